@@ -83,6 +83,17 @@ async def test_strong_read_beside_the_leader_is_confirmed_too(servers: Pair) -> 
         await proxy.run(client)
 
 
+async def test_reads_that_fall_back_to_the_leader_wait_for_it_once(servers: Pair) -> None:
+    async with cluster(servers) as proxy:
+        servers.catch_up()
+        proxy.confirmed = 1
+        with await proxy.run(proxy.connect) as connection:
+            for is_ready, asked in ((True, 0), (False, 1), (False, 1), (True, 1), (False, 2)):
+                proxy.change(database_ready=is_ready)
+                assert await proxy.run(lambda: rows(connection, COUNT)) == [(3,)]
+                assert proxy.positions_asked == asked
+
+
 async def test_hint_holds_for_its_own_query_only(servers: Pair) -> None:
     async with cluster(servers) as proxy:
 

@@ -32,7 +32,7 @@ class View(msgspec.Struct, frozen=True, kw_only=True):
         rebound: `Progress.rebound` for a standalone proxy; None if the node's release does not keep it.
         database_ready: this node's MariaDB accepts connections, and may be given any statement.
         shown_before: this node's MariaDB may have shown this GTID sequence before it last ceased to serve. A
-            crash loses its newest commits, which it must apply again.
+            crash or a clone can set it back.
         inspectable: a session that chooses this node gets its MariaDB, even if the data there is damaged.
         database_socket: the unix socket of this node's MariaDB.
         node_account: the name of the node's own MariaDB account.
