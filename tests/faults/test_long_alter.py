@@ -25,9 +25,8 @@ from tests.support.replication.groups import client_groups
 from tests.support.seeds import CHAOS, chance_from
 from tests.support.waiting import until
 from wolfscale.mysql.error_numbers import Errno
-from wolfscale.replication.lifecycle import follower_alters, open_alters
-from wolfscale.replication.mariadb import alter_conflicts
-from wolfscale.replication.mariadb.alter_connection import AlterConnection
+from wolfscale.replication.alters import alter_conflicts, follower_alters, open_alters
+from wolfscale.replication.alters.alter_connection import AlterConnection
 from wolfscale.replication.mariadb.lock_waits import lock_holders
 from wolfscale.replication.mariadb.replica_threads import BESIDE
 

@@ -5,6 +5,8 @@ from dataclasses import dataclass
 
 from wolfscale.changes import Changes
 from wolfscale.mysql.changed_tables import TableName
+from wolfscale.replication.alters.open_alters import OpenAlters
+from wolfscale.replication.alters.schema_changes import SchemaChanges
 from wolfscale.replication.comparison.findings import Findings
 from wolfscale.replication.feed.barriers import FeedBarriers
 from wolfscale.replication.feed.feed import Feed
@@ -13,7 +15,6 @@ from wolfscale.replication.lifecycle.ddl_throttle import DdlThrottle
 from wolfscale.replication.lifecycle.first_database import Application
 from wolfscale.replication.lifecycle.global_settings import GlobalSettings
 from wolfscale.replication.lifecycle.lost_rows import EmptiedTables
-from wolfscale.replication.lifecycle.open_alters import OpenAlters
 from wolfscale.replication.lifecycle.replica_health import Retries
 from wolfscale.replication.lifecycle.statistics import LifecycleStatistics
 from wolfscale.replication.log.interface import ReplicatedLog
@@ -21,7 +22,6 @@ from wolfscale.replication.mariadb.database import Database
 from wolfscale.replication.mariadb.demand import Demand
 from wolfscale.replication.mariadb.held_up import HeldUp
 from wolfscale.replication.mariadb.process import Account
-from wolfscale.replication.mariadb.schema_changes import SchemaChanges
 from wolfscale.replication.members.cluster import Cluster
 from wolfscale.replication.members.notice import Cause
 from wolfscale.replication.recovery.durable_intent_mark import DurableIntentMark

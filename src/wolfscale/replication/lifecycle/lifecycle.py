@@ -13,6 +13,8 @@ import trio
 from wolfscale import logs
 from wolfscale.changes import Changes
 from wolfscale.errors import InvariantError, WolfScaleError
+from wolfscale.replication.alters.open_alters import OpenAlters
+from wolfscale.replication.alters.schema_changes import SchemaChanges
 from wolfscale.replication.comparison.arbiter import Arbiter
 from wolfscale.replication.comparison.findings import Findings
 from wolfscale.replication.comparison.panel import Panels
@@ -34,7 +36,6 @@ from wolfscale.replication.lifecycle.global_settings import GlobalSettings
 from wolfscale.replication.lifecycle.leader_choice import LeaderChoice
 from wolfscale.replication.lifecycle.leadership_transfer import LeadershipTransfer
 from wolfscale.replication.lifecycle.lost_rows import EmptiedTables
-from wolfscale.replication.lifecycle.open_alters import OpenAlters
 from wolfscale.replication.lifecycle.primary_step import PrimaryStep
 from wolfscale.replication.lifecycle.promotion import no_uploads
 from wolfscale.replication.lifecycle.recovery_step import RecoveryStep
@@ -47,7 +48,6 @@ from wolfscale.replication.lifecycle.version_rules import VersionRules
 from wolfscale.replication.mariadb.database import Database
 from wolfscale.replication.mariadb.held_up import HeldUp
 from wolfscale.replication.mariadb.process import Account
-from wolfscale.replication.mariadb.schema_changes import SchemaChanges
 from wolfscale.replication.members.cluster import Cluster
 from wolfscale.replication.members.notice import MemberNotice, Soundness
 from wolfscale.replication.members.steps import DatabaseState, Situation, Step, next_step
@@ -380,7 +380,7 @@ class Lifecycle:
         Raises:
             InvariantError: WolfScale has a bug; the node must stop.
         """
-        async with self._database.applier.running(), trio.open_nursery() as nursery:
+        async with self._database.applier.running(self._replica.alters.stop), trio.open_nursery() as nursery:
             nursery.start_soon(self._leader_choice.run)
             nursery.start_soon(self._settings_keeper.run)
             for part in (self.findings, self.concerns, self.corruption, self.verifier, self._arbiter):
@@ -435,7 +435,7 @@ class Lifecycle:
         """
         database, condition = self._database, self._condition
         if condition.tenure is None and condition.state is DatabaseState.REPLICA:
-            async with database.applier.running():
+            async with database.applier.running(self._replica.alters.stop):
                 try:
                     await database.applier.detach()
                     position = await database.position()

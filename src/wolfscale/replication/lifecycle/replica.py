@@ -9,11 +9,11 @@ from wolfscale import logs
 from wolfscale.changes import Changes
 from wolfscale.errors import WolfScaleError
 from wolfscale.net.timers import sleep_aligned
+from wolfscale.replication.alters.follower_alters import FollowerAlters
 from wolfscale.replication.errors import Superseded
 from wolfscale.replication.lifecycle.condition import Condition
 from wolfscale.replication.lifecycle.context import DatabaseContext
 from wolfscale.replication.lifecycle.follower import Follower
-from wolfscale.replication.lifecycle.follower_alters import FollowerAlters
 from wolfscale.replication.lifecycle.replica_health import watch_responses
 from wolfscale.replication.lifecycle.settings_keeper import SettingsKeeper
 from wolfscale.replication.log.positions import CommittedSequence
@@ -42,10 +42,11 @@ class Replica:
         self._condition = condition
         self._settings = settings
         self._follower = Follower(context.for_follower())
-        self.alters = FollowerAlters(context, self._may_alter)
+        self.alters = FollowerAlters(
+            context.cluster, context.database, context.feed, context.feed_login, self._may_alter
+        )
         """The follower runs the leader's long ALTER statements through this object."""
         context.feed.gate.alters = self.alters
-        context.database.applier.stop_others = self.alters.stop
 
     def _may_alter(self) -> bool:
         is_sound = self._context.concerns.soundness is Soundness.SOUND

@@ -24,6 +24,8 @@ STRICT_SECONDS = 10.0
 
 ErrorPolicy = Callable[[ReplicaStatus, int], Awaitable[bool]]
 """A policy gets a status with an error and the applied GTID sequence number, and gives up with False."""
+StopOthers = Callable[[], Awaitable[None]]
+"""Such a function returns when no other replication connection is left."""
 
 
 class Applier:
@@ -35,13 +37,11 @@ class Applier:
     Attributes:
         threads: the statements and queries; other tasks use only the queries.
         changes: notified when something is asked for, and when an action ends.
-        stop_others: returns when no other replication connection is left.
     """
 
     def __init__(self, threads: ReplicaThreads) -> None:
         self.threads = threads
         self.changes = Changes()
-        self.stop_others: Callable[[], Awaitable[None]] = trio.lowlevel.checkpoint
         self._state = ApplierState()
         self._actions = 0
         self._action_scope = trio.CancelScope()
@@ -54,7 +54,7 @@ class Applier:
 
     @property
     def allows_others(self) -> bool:
-        """Return whether another connection may replicate, until `stop_others` is called."""
+        """Return whether another connection may replicate, until `running` calls its `stop_others`."""
         return self._state.allows_others
 
     @property
@@ -184,14 +184,14 @@ class Applier:
         self.changes.notify()
 
     @asynccontextmanager
-    async def running(self) -> AsyncIterator[None]:
+    async def running(self, stop_others: StopOthers = trio.lowlevel.checkpoint) -> AsyncIterator[None]:
         """Run the applier's task inside the context; the threads then stay as they are.
 
         A cancellation reaches the task last, so that it can still undo what the cancelled tasks wanted.
         """
         scope = trio.CancelScope(shield=True)
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(self._run, scope)
+            nursery.start_soon(self._run, scope, stop_others)
             try:
                 yield
             finally:
@@ -207,21 +207,23 @@ class Applier:
         if self._error is not before and self._error is not None:
             raise self._error
 
-    async def _run(self, scope: trio.CancelScope) -> None:
+    async def _run(self, scope: trio.CancelScope, stop_others: StopOthers) -> None:
         with scope:
             while True:
                 if (action := self._state.next()) is None:
                     await self.changes.wait()
-                elif not await self._try(action):
+                elif not await self._try(action, stop_others):
                     with trio.move_on_after(RETRY_SECONDS):
                         await self.changes.wait()
 
-    async def _try(self, action: Action) -> bool:
+    async def _try(self, action: Action, stop_others: StopOthers) -> bool:
         succeeded = False
         self._actions += 1
         self._state.begin(action)
         try:
             with trio.CancelScope() as self._action_scope:
+                if action is Action.STOP_ALL:
+                    await stop_others()  # first, since the SQL thread may be waiting for their locks
                 await self._execute(action)
                 succeeded = True
         except InvariantError:
@@ -237,8 +239,6 @@ class Applier:
         threads = self.threads
         match action:
             case Action.STOP_ALL | Action.STOP:
-                if action is Action.STOP_ALL:
-                    await self.stop_others()  # first, since the SQL thread may be waiting for their locks
                 await threads.stop(interrupt_workers=self._state.may_have_workers)
             case Action.DETACH:
                 await threads.reset()

@@ -9,8 +9,8 @@ import trio
 from tests.support.mariadb import ScratchMariaDB
 from tests.support.waiting import until
 from wolfscale.mysql.errors import ServerError
-from wolfscale.replication.mariadb import schema_changes
-from wolfscale.replication.mariadb.schema_changes import SchemaChanges
+from wolfscale.replication.alters import schema_changes
+from wolfscale.replication.alters.schema_changes import SchemaChanges
 from wolfscale.replication.members.notice import SchemaChange, SchemaPhase
 from wolfscale.replication.members.steps import DatabaseState
 

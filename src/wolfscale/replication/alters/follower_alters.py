@@ -19,16 +19,18 @@ from wolfscale.changes import Changes
 from wolfscale.mysql.binlog.gtid import Gtid
 from wolfscale.mysql.binlog.two_phase_alter import Execution, Phase, build_phase, build_phase_gtid
 from wolfscale.mysql.errors import ConnectionLost, ServerError
+from wolfscale.replication.alters.alter_conflicts import AlterConflicts
+from wolfscale.replication.alters.alter_connection import AlterConnection
+from wolfscale.replication.alters.alter_feed import AlterFeed, serving_alter
 from wolfscale.replication.errors import DatabaseUnavailable
-from wolfscale.replication.feed.alter_feed import AlterFeed, serving_alter
+from wolfscale.replication.feed.feed import Feed
 from wolfscale.replication.feed.session import ReplicaGone
-from wolfscale.replication.lifecycle.context import DatabaseContext
-from wolfscale.replication.lifecycle.obstacles import backups
 from wolfscale.replication.log.group_reader import LoggedGroup, short_group
-from wolfscale.replication.mariadb.alter_conflicts import AlterConflicts
-from wolfscale.replication.mariadb.alter_connection import AlterConnection
+from wolfscale.replication.mariadb.backup_locks import backups
+from wolfscale.replication.mariadb.database import Database
+from wolfscale.replication.mariadb.process import Account
 from wolfscale.replication.mariadb.replica_threads import BESIDE
-from wolfscale.replication.members.cluster import primary_of
+from wolfscale.replication.members.cluster import Cluster, primary_of
 from wolfscale.replication.members.notice import MemberNotice
 
 log = logs.logger("wolfscale.replication.alter")
@@ -72,15 +74,22 @@ class FollowerAlters:
     """One task runs one ALTER at a time, and outlives the server's roles.
 
     Args:
-        context: the database's shared context.
+        cluster: the node and its peers.
+        database: the MariaDB server.
+        log_feed: the binlog server of the first replication connection.
+        login: the account with which MariaDB logs in to a feed.
         is_fit: returns whether the server is a replica that has the leader's tables.
     """
 
-    def __init__(self, context: DatabaseContext, is_fit: Callable[[], bool]) -> None:
-        self._context = context
-        self._database = context.database
+    def __init__(
+        self, cluster: Cluster, database: Database, log_feed: Feed, login: Account, is_fit: Callable[[], bool]
+    ) -> None:
+        self._cluster = cluster
+        self._database = database
+        self._log_feed = log_feed
+        self._login = login
         self._is_fit = is_fit
-        self._connection = AlterConnection(context.database)
+        self._connection = AlterConnection(database)
         self._changes = Changes()
         self._attempt: _Attempt | None = None
         self._is_attended = False
@@ -97,7 +106,7 @@ class FollowerAlters:
         """Return how long the ALTER has been running that this group commits; 0 for any other group."""
         if (attempt := self._attempt) is None:
             return 0.0
-        group = short_group(self._context.cluster.log, sequence)
+        group = short_group(self._cluster.log, sequence)
         is_its_end = group is not None and group.alter is not None and group.alter.start == attempt.start
         return trio.current_time() - attempt.began_at if is_its_end else 0.0
 
@@ -168,7 +177,7 @@ class FollowerAlters:
             self._changes.notify()
 
     def _primary(self) -> MemberNotice | None:
-        primary = primary_of(self._context.cluster)
+        primary = primary_of(self._cluster)
         return primary.notice if primary is not None else None
 
     def _may_run(self) -> bool:
@@ -185,16 +194,15 @@ class FollowerAlters:
     async def _wait_wanted(self) -> int:
         while (start := self._wanted()) is None:
             if (primary := self._primary()) is None or not primary.open_alters:
-                await self._context.cluster.changes.wait()
+                await self._cluster.changes.wait()
             if self._wanted() is None:
                 await trio.sleep(NOTICE_SECONDS)
         return start
 
     async def _try(self, start: int) -> None:
-        context = self._context
         if not await self._reach(start, start):
             return
-        group = short_group(context.cluster.log, start)
+        group = short_group(self._cluster.log, start)
         if group is None or group.alter is None or group.alter.execution is None:
             self._give_up(start, "the log does not hold its START ALTER in a form that is understood")
             return
@@ -207,8 +215,8 @@ class FollowerAlters:
         if self._wanted() != start:
             return
         attempt = self._attempt = _Attempt(start=start, execution=group.alter.execution.in_time_zone(zone))
-        async with serving_alter(context.feed_login, group.format) as feed:
-            await self._connection.open(feed.address, context.feed_login)
+        async with serving_alter(self._login, group.format) as feed:
+            await self._connection.open(feed.address, self._login)
             await self._begin(attempt, feed)
             if attempt.gtid is None:
                 await self._connection.close(interrupt=True)
@@ -231,7 +239,7 @@ class FollowerAlters:
         Of two recorded GTIDs the position is the one whose group has *begun* later (`sub_id` in MariaDB's
         sql/rpl_gtid.cc), so the log can go on as soon as a worker thread has the group.
         """
-        with self._context.feed.gate.holds.hold() as hold:
+        with self._log_feed.gate.holds.hold() as hold:
             if not await self._reach(hold.limit, attempt.start):
                 return
             if (gtid := await self._database.position()) is None or self._wanted() != attempt.start:
@@ -284,7 +292,7 @@ class FollowerAlters:
     async def _why_in_the_way(self, start: int, conflicts: AlterConflicts | None) -> str:
         if not self._may_run():
             return "the replica threads are stopped"
-        primary, served = self._primary(), self._context.feed.served
+        primary, served = self._primary(), self._log_feed.served
         sent = served.sequence if served is not None else 0
         is_open = primary is not None and start in primary.open_alters
         # The feed sends nothing after a COMMIT ALTER until that has been dealt with here.
