@@ -6,9 +6,10 @@ import pytest
 import trio
 
 from tests.faults.fault_rig import running_rig
-from wolfscale.replication.comparison.patch import Patch
 from wolfscale.replication.errors import BeyondRepair
-from wolfscale.replication.lifecycle import doubtful_apply, replica_health
+from wolfscale.replication.mariadb import replica_errors
+from wolfscale.replication.repair import doubtful_apply
+from wolfscale.replication.repair.patch import Patch
 
 pytestmark = pytest.mark.faults
 
@@ -63,8 +64,8 @@ async def test_data_beyond_repair_is_cloned(monkeypatch):
 
 
 async def test_error_that_repeats_is_reported_and_then_repaired(monkeypatch):
-    monkeypatch.setattr(replica_health, "RETRY_SECONDS", 0.1)
-    monkeypatch.setattr(replica_health, "MAX_RETRIES", 2)
+    monkeypatch.setattr(replica_errors, "RETRY_SECONDS", 0.1)
+    monkeypatch.setattr(replica_errors, "MAX_RETRIES", 2)
     async with running_rig(members=2) as rig:
         follower = await _break_follower(
             rig,

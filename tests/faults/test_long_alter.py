@@ -356,7 +356,7 @@ async def test_alter_that_a_read_lock_ends_before_its_thread_is_seen_begins_agai
 @pytest.mark.parametrize("alter", [COPY, INDEX])
 async def test_member_that_is_cloned_from_a_follower_joins_the_alter(alter):
     async with shop_rig(3) as (rig, follower), altering(rig, alter) as held:
-        follower.lifecycle.repair.leader = lambda: None
+        follower.lifecycle.repair._source.leader = lambda: None
         await follower.records.update(differs="it needs a clone")
         follower.kill_server()
         await rig.until(lambda: follower.lifecycle.statistics.clones == 1)

@@ -267,7 +267,7 @@ async def test_data_that_differs_is_found_and_cloned_from_a_follower_that_applie
             return await open_clone(peer, request)
 
         follower.open_clone = note_donor
-        follower.lifecycle.repair.leader = lambda: None  # as under a leader of an older release
+        follower.lifecycle.repair._source.leader = lambda: None  # as under a leader of an older release
         await start_workers(rig, follower)
         await follower.database.query("SET STATEMENT sql_log_bin = 0 FOR DELETE FROM busy.hot")
         await rig.on_leader("UPDATE busy.hot SET n = n + 1")

@@ -8,7 +8,7 @@ internals, peer connections or clients.
 has committed the last fragment, the capture acknowledges the group, and only then does the primary commit. On
 every other node, `feed` acts as a binlog server and sends the committed groups to the local MariaDB.
 
-The folders are layers, and each imports only from those after it: `lifecycle`, `alters`,
+The folders are layers, and each imports only from those after it: `lifecycle`, `alters` and `repair`,
 `comparison`, `feed`, `recovery`, `mariadb`, `capture` and `members`, `log`.
 
 `errors` and `server_errors` define the exceptions. Importing this package imports none of its modules.

@@ -9,7 +9,6 @@ from hypothesis import strategies as st
 from tests.support.replication.logged_groups import append_group
 from tests.support.replication.memory_log import MemoryLog
 from wolfscale.mysql.binlog.gtid import Gtid
-from wolfscale.replication.lifecycle.last_resort import LastResort, Worth, best_placed, judge, standpoint
 from wolfscale.replication.mariadb.binlog_files import BinlogPosition
 from wolfscale.replication.members.cluster import Peer
 from wolfscale.replication.members.notice import MemberNotice
@@ -30,6 +29,7 @@ from wolfscale.replication.recovery.node_record import (
     Tenure,
     Unsettled,
 )
+from wolfscale.replication.repair.last_resort import LastResort, Worth, best_placed, judge, standpoint
 
 TERM = 7
 NEWEST = 9

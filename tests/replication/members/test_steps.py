@@ -10,6 +10,7 @@ FOLLOWER = Situation(
     state=DatabaseState.REPLICA, is_leader=False, term=5, term_start_committed=False, tenure=None
 )
 LEADER = dataclasses.replace(FOLLOWER, is_leader=True, term_start_committed=True)
+IN_DOUBT = dataclasses.replace(FOLLOWER, state=DatabaseState.CLONE_NEEDED, repairable=True)
 
 
 @pytest.mark.parametrize(
@@ -19,6 +20,9 @@ LEADER = dataclasses.replace(FOLLOWER, is_leader=True, term_start_committed=True
         (dataclasses.replace(FOLLOWER, state=DatabaseState.STOPPED), Step.RECOVER),
         (dataclasses.replace(FOLLOWER, state=DatabaseState.CLONE_NEEDED), Step.CLONE),
         (dataclasses.replace(FOLLOWER, state=DatabaseState.FAILED), Step.WAIT),
+        (dataclasses.replace(FOLLOWER, repair_due=True), Step.REPAIR),
+        (IN_DOUBT, Step.REPAIR_RECOVERED),
+        (dataclasses.replace(IN_DOUBT, state=DatabaseState.STOPPED), Step.RECOVER),
         (LEADER, Step.PROMOTE),
         (dataclasses.replace(LEADER, term_start_committed=False), Step.WAIT),
         (dataclasses.replace(LEADER, stepping_down=True), Step.WAIT),

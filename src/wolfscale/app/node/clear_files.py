@@ -7,11 +7,11 @@ from pathlib import Path
 from wolfscale.backup.keeper.spool import SPOOL
 from wolfscale.config import Config
 from wolfscale.node.storage.raft_storage import WAL_NAME
-from wolfscale.replication.comparison.saved_rows import REPLACED_DIRECTORY
 from wolfscale.replication.log.file_names import BINLOG_BASE
 from wolfscale.replication.mariadb.external import RECOVERY_LOG
 from wolfscale.replication.mariadb.managed import DATA_NAME, RUN_NAME, TEMPORARY_NAME
 from wolfscale.replication.mariadb.settings import RELAY_LOG, variable_of
+from wolfscale.replication.repair.saved_rows import REPLACED_DIRECTORY
 
 _QUERY_LOGS = {"general_log": "general_log", "slow_query_log": "slow_log"}
 """Each of these options turns on a log, which has a table of this name in the schema `mysql`."""

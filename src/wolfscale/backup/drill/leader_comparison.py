@@ -22,10 +22,10 @@ from wolfscale.replication.comparison.comparison import Bookmarks, Comparison, M
 from wolfscale.replication.comparison.reader import LocalReader, Reader, rows_of
 from wolfscale.replication.comparison.remote import COMPARE_STREAM, Opening, RemoteReader
 from wolfscale.replication.comparison.report import Report
-from wolfscale.replication.lifecycle.lost_rows import MEMORY_TABLES
 from wolfscale.replication.mariadb.local_changes import is_table
 from wolfscale.replication.mariadb.schema import MARKER_TABLE, SCHEMA
 from wolfscale.replication.recovery.backup_programs import beside
+from wolfscale.replication.repair.lost_rows import MEMORY_TABLES
 
 OpenLeader = Callable[[str, bytes], Awaitable[trio.abc.Stream]]
 """The function opens a stream of some kind, with a header, to the leader; or it raises `NoCluster`."""

@@ -11,9 +11,8 @@ import trio
 from wolfscale import logs
 from wolfscale.errors import InvariantError, WolfScaleError
 from wolfscale.replication.lifecycle.context import DatabaseContext
-from wolfscale.replication.lifecycle.last_resort import LastResort, Worth, judge
-from wolfscale.replication.lifecycle.replica_health import TABLESPACE_MISSING
 from wolfscale.replication.log.positions import CommittedSequence
+from wolfscale.replication.mariadb.replica_errors import TABLESPACE_MISSING
 from wolfscale.replication.mariadb.schema import SCHEMA
 from wolfscale.replication.members.candidates import donor, newest_lineage
 from wolfscale.replication.members.cluster import Peer
@@ -22,6 +21,7 @@ from wolfscale.replication.members.notice import Cause, CloneProgress
 from wolfscale.replication.recovery.clone import CloneState, Phase, receive_clone
 from wolfscale.replication.recovery.clone_frames import RESUME_SECONDS, Request
 from wolfscale.replication.recovery.decision import CloneNeeded, CloneReason
+from wolfscale.replication.repair.last_resort import LastResort, Worth, judge
 from wolfscale.replication.server_errors import CloneFailed
 
 log = logs.logger("wolfscale.replication.cloning")

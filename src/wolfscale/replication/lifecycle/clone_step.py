@@ -10,8 +10,6 @@ from wolfscale.replication.errors import DatabaseUnavailable
 from wolfscale.replication.lifecycle.clone_need import Cloning
 from wolfscale.replication.lifecycle.condition import Condition
 from wolfscale.replication.lifecycle.context import DatabaseContext
-from wolfscale.replication.lifecycle.last_resort import LastResort, best_placed, replay_tolerantly, standpoint
-from wolfscale.replication.lifecycle.repair_step import RepairStep
 from wolfscale.replication.lifecycle.replica import Replica
 from wolfscale.replication.lifecycle.settings_keeper import SettingsKeeper
 from wolfscale.replication.lifecycle.version_rules import VersionRules
@@ -22,6 +20,7 @@ from wolfscale.replication.members.steps import DatabaseState
 from wolfscale.replication.recovery.boot import move, recover, settle_recovery
 from wolfscale.replication.recovery.decision import CloneNeeded, CloneReason, latest
 from wolfscale.replication.recovery.system_tables import upgrade_tables
+from wolfscale.replication.repair.last_resort import LastResort, best_placed, replay_tolerantly, standpoint
 
 log = logs.logger("wolfscale.replication.lifecycle")
 
@@ -39,7 +38,6 @@ class CloneStep:
         condition: Condition,
         *,
         need: Cloning,
-        repair: RepairStep,
         versions: VersionRules,
         replica: Replica,
         settings: SettingsKeeper,
@@ -51,7 +49,6 @@ class CloneStep:
             context: the database's shared context.
             condition: the database's current state.
             need: the reason for the clone, and the means to run it.
-            repair: repairs the data instead, where that is possible.
             versions: the rules for which donors' data this server can open.
             replica: makes the server apply the groups that its own data lacks.
             settings: the keeper of the server's global variables.
@@ -60,7 +57,6 @@ class CloneStep:
         self._context = context
         self._condition = condition
         self._need = need
-        self._repair = repair
         self._versions = versions
         self._replica = replica
         self._settings = settings
@@ -68,7 +64,7 @@ class CloneStep:
         self._notices_due: float | None = None
 
     async def run(self) -> None:
-        """Repair the data, or replace it with a clone from a peer, or wait while there is no donor.
+        """Replace the data with a clone from a peer, or wait while there is no donor.
 
         Raises:
             WolfScaleError, OSError: the clone failed, or the server returned an error or is gone.
@@ -76,9 +72,6 @@ class CloneStep:
         condition, need = self._condition, self._need
         donor = self._versions.donor(need.failed_donors)
         needed = need.needed
-        if donor is not None and needed is not None and needed.evidence is not None:
-            await self._repair.run_on_recovered(needed, needed.evidence)
-            return
         if donor is None:
             await self._do_without_donor()
             return

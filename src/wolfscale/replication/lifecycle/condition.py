@@ -153,6 +153,12 @@ class Condition:
         self.changes.notify()
 
     @property
+    def doubt(self) -> CloneNeeded | None:
+        """Return why a recovery could not vouch for the data, if a repair may spare the clone."""
+        needed = self._clone_need.needed
+        return needed if needed is not None and needed.evidence is not None else None
+
+    @property
     def _is_deposed(self) -> bool:
         """Return whether the server's term as primary is over, and its process has yet to end."""
         cluster = self._context.cluster

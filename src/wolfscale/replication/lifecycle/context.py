@@ -1,63 +1,40 @@
 """The steps and roles of a database's lifecycle share one context, of which a follower needs a part."""
 
-from collections.abc import Awaitable, Callable, Collection
 from dataclasses import dataclass
 
 from wolfscale.changes import Changes
-from wolfscale.mysql.changed_tables import TableName
 from wolfscale.replication.alters.open_alters import OpenAlters
 from wolfscale.replication.alters.schema_changes import SchemaChanges
-from wolfscale.replication.comparison.findings import Findings
 from wolfscale.replication.feed.barriers import FeedBarriers
-from wolfscale.replication.feed.feed import Feed
-from wolfscale.replication.lifecycle.concerns import Concerns
 from wolfscale.replication.lifecycle.ddl_throttle import DdlThrottle
 from wolfscale.replication.lifecycle.first_database import Application
 from wolfscale.replication.lifecycle.global_settings import GlobalSettings
-from wolfscale.replication.lifecycle.lost_rows import EmptiedTables
-from wolfscale.replication.lifecycle.replica_health import Retries
 from wolfscale.replication.lifecycle.statistics import LifecycleStatistics
-from wolfscale.replication.log.interface import ReplicatedLog
-from wolfscale.replication.mariadb.database import Database
 from wolfscale.replication.mariadb.demand import Demand
 from wolfscale.replication.mariadb.held_up import HeldUp
 from wolfscale.replication.mariadb.process import Account
-from wolfscale.replication.members.cluster import Cluster
-from wolfscale.replication.members.notice import Cause
+from wolfscale.replication.mariadb.replica_errors import Retries
 from wolfscale.replication.recovery.durable_intent_mark import DurableIntentMark
-from wolfscale.replication.recovery.node_record import RecordStore
 from wolfscale.replication.recovery.open_intents import OpenIntents
+from wolfscale.replication.repair.context import ConflictContext, RepairContext
+from wolfscale.replication.repair.lost_rows import EmptiedTables
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class FollowerContext:
-    """A follower works with these components; see `DatabaseContext` for most of them.
+class FollowerContext(ConflictContext):
+    """A follower works with these components, which `DatabaseContext` and its base describe."""
 
-    Attributes:
-        log: the log that the feed serves.
-        report: records that a change with this GTID sequence number does not fit some tables, or any.
-    """
-
-    database: Database
-    log: ReplicatedLog
-    records: RecordStore
-    feed: Feed
     feed_login: Account
     barriers: FeedBarriers
     settings: GlobalSettings
     retries: Retries
-    report: Callable[[Cause, Collection[TableName] | None, int], Awaitable[None]]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class DatabaseContext:
+class DatabaseContext(RepairContext):
     """The context holds one member's database and the components that work with it.
 
     Attributes:
-        cluster: the node and its peers.
-        database: the MariaDB server.
-        records: the node's durable record of the server's data.
-        feed: the node's binlog server, from which MariaDB replicates.
         feed_login: the account with which MariaDB logs in to the feed.
         barriers: the conditions that the feed waits for before it sends certain groups.
         intent_mark: the DDL-in-progress marker on disk.
@@ -72,17 +49,10 @@ class DatabaseContext:
         applied_demand: the demand that tasks renew when they wait for the server to apply a group.
         held_up: the session whose lock keeps the server from writing.
         schema_changes: the schema changes that the server is running.
-        retries: restarts the replica threads after transient errors.
-        findings: what the comparisons of the members' data have found.
-        concerns: what this member has seen against its own data.
         probe_seconds: the idle time after which a primary must show progress, and the timeout for doing so.
         max_lag_seconds: the best follower's backlog above which a primary's commits are slowed.
     """
 
-    cluster: Cluster
-    database: Database
-    records: RecordStore
-    feed: Feed
     feed_login: Account
     barriers: FeedBarriers
     intent_mark: DurableIntentMark
@@ -97,9 +67,6 @@ class DatabaseContext:
     applied_demand: Demand
     held_up: HeldUp
     schema_changes: SchemaChanges
-    retries: Retries
-    findings: Findings
-    concerns: Concerns
     probe_seconds: float
     max_lag_seconds: float
 

@@ -14,12 +14,12 @@ from wolfscale.replication.errors import DatabaseUnavailable, Superseded, Writeb
 from wolfscale.replication.lifecycle.condition import Condition
 from wolfscale.replication.lifecycle.context import DatabaseContext
 from wolfscale.replication.lifecycle.fencing import fence
-from wolfscale.replication.lifecycle.replica_health import ReplicaBroken
 from wolfscale.replication.lifecycle.version_rules import VersionRules
 from wolfscale.replication.log.gtid_position import parse_position
 from wolfscale.replication.log.start_position import POSITION_ERRNO
 from wolfscale.replication.mariadb.database import DAMAGE_ERRNOS
 from wolfscale.replication.mariadb.filesystem import describe_fault, has_room
+from wolfscale.replication.mariadb.replica_errors import ReplicaBroken
 from wolfscale.replication.members.candidates import are_stranded
 from wolfscale.replication.members.steps import DatabaseState, Step
 from wolfscale.replication.recovery.decision import CloneNeeded, CloneReason, has_gap
@@ -133,7 +133,7 @@ class FailureHandler:
         now = trio.current_time()
         repeated = now - self._failed_at < REPEATED_FAILURE_SECONDS
         self._failed_at = now
-        if repeated or step is Step.CLONE:
+        if repeated or step in {Step.CLONE, Step.REPAIR_RECOVERED}:
             condition.failure = failure.reason
         return repeated
 

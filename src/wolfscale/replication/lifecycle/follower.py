@@ -5,13 +5,13 @@ from contextlib import asynccontextmanager
 
 import trio
 
-from wolfscale.replication.lifecycle.conflicts import Conflicts
 from wolfscale.replication.lifecycle.context import FollowerContext
 from wolfscale.replication.lifecycle.parallel_apply import ParallelApply
 from wolfscale.replication.lifecycle.replica_health import watch_process, watch_replica
 from wolfscale.replication.lifecycle.row_searches import RowSearches
 from wolfscale.replication.lifecycle.table_preparation import TablePreparation
 from wolfscale.replication.mariadb.applied import AppliedTracker
+from wolfscale.replication.repair.conflicts import Conflicts
 
 
 class Follower:

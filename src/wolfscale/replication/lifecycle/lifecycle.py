@@ -24,10 +24,8 @@ from wolfscale.replication.feed.barriers import FeedBarriers
 from wolfscale.replication.feed.feed import Feed
 from wolfscale.replication.lifecycle.clone_need import Cloning
 from wolfscale.replication.lifecycle.clone_step import CloneStep
-from wolfscale.replication.lifecycle.concerns import Concerns
 from wolfscale.replication.lifecycle.condition import DEPOSED, Condition
 from wolfscale.replication.lifecycle.context import DatabaseContext
-from wolfscale.replication.lifecycle.corruption import CorruptionChecks
 from wolfscale.replication.lifecycle.ddl_throttle import DdlThrottle
 from wolfscale.replication.lifecycle.failures import FailureHandler
 from wolfscale.replication.lifecycle.fencing import fence
@@ -35,19 +33,18 @@ from wolfscale.replication.lifecycle.first_database import Application
 from wolfscale.replication.lifecycle.global_settings import GlobalSettings
 from wolfscale.replication.lifecycle.leader_choice import LeaderChoice
 from wolfscale.replication.lifecycle.leadership_transfer import LeadershipTransfer
-from wolfscale.replication.lifecycle.lost_rows import EmptiedTables
 from wolfscale.replication.lifecycle.primary_step import PrimaryStep
 from wolfscale.replication.lifecycle.promotion import no_uploads
 from wolfscale.replication.lifecycle.recovery_step import RecoveryStep
 from wolfscale.replication.lifecycle.repair_step import RepairStep
 from wolfscale.replication.lifecycle.replica import Replica
-from wolfscale.replication.lifecycle.replica_health import Retries
 from wolfscale.replication.lifecycle.settings_keeper import SettingsKeeper
 from wolfscale.replication.lifecycle.statistics import LifecycleStatistics
 from wolfscale.replication.lifecycle.version_rules import VersionRules
 from wolfscale.replication.mariadb.database import Database
 from wolfscale.replication.mariadb.held_up import HeldUp
 from wolfscale.replication.mariadb.process import Account
+from wolfscale.replication.mariadb.replica_errors import Retries
 from wolfscale.replication.members.cluster import Cluster
 from wolfscale.replication.members.notice import MemberNotice, Soundness
 from wolfscale.replication.members.steps import DatabaseState, Situation, Step, next_step
@@ -56,6 +53,9 @@ from wolfscale.replication.recovery.decision import Position
 from wolfscale.replication.recovery.durable_intent_mark import DurableIntentMark
 from wolfscale.replication.recovery.node_record import RecordStore
 from wolfscale.replication.recovery.open_intents import OpenIntents
+from wolfscale.replication.repair.concerns import Concerns
+from wolfscale.replication.repair.corruption import CorruptionChecks
+from wolfscale.replication.repair.lost_rows import EmptiedTables
 
 log = logs.logger("wolfscale.replication.lifecycle")
 
@@ -110,6 +110,7 @@ class StepChoice:
             stepping_down=self._transfer.planned,
             outdated=condition.state is DatabaseState.REPLICA and self._versions.outdated,
             repair_due=self._repair.is_due,
+            repairable=condition.doubt is not None and self._versions.donor() is not None,
         )
 
 
@@ -214,7 +215,6 @@ class Lifecycle:
             context,
             condition,
             need=clone_need,
-            repair=self.repair,
             versions=versions,
             replica=self._replica,
             settings=settings,
@@ -417,6 +417,8 @@ class Lifecycle:
                 await self._clone.run()
             case Step.REPAIR:
                 await self.repair.run()
+            case Step.REPAIR_RECOVERED:
+                await self.repair.run_on_recovered()
             case Step.PROMOTE:
                 await self._primary.run()
             case Step.FENCE:

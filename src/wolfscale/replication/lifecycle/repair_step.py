@@ -14,23 +14,17 @@ import trio
 
 from wolfscale import logs
 from wolfscale.errors import WolfScaleError
-from wolfscale.mariadb_versions import series_of
 from wolfscale.mysql.binlog.gtid import Gtid
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.replication.comparison.reader import LocalReader, ReaderLost
 from wolfscale.replication.comparison.remote import RemoteReader
-from wolfscale.replication.comparison.saved_rows import SavedRows
 from wolfscale.replication.errors import BeyondRepair, DatabaseUnavailable
 from wolfscale.replication.lifecycle.condition import Condition
 from wolfscale.replication.lifecycle.context import DatabaseContext
-from wolfscale.replication.lifecycle.doubt_keeper import DoubtKeeper
-from wolfscale.replication.lifecycle.last_resort import standpoint
-from wolfscale.replication.lifecycle.repair import Repair
-from wolfscale.replication.lifecycle.repair_orders import RepairOrders
 from wolfscale.replication.lifecycle.replica import Replica
 from wolfscale.replication.lifecycle.settings_keeper import SettingsKeeper
 from wolfscale.replication.members.candidates import newest_lineage
-from wolfscale.replication.members.cluster import Peer, primary_of
+from wolfscale.replication.members.cluster import Peer
 from wolfscale.replication.members.notice import Cause, Soundness
 from wolfscale.replication.members.steps import DatabaseState
 from wolfscale.replication.recovery.boot import make_durable, settle_recovery
@@ -40,22 +34,19 @@ from wolfscale.replication.recovery.log_evidence import CommittedLog
 from wolfscale.replication.recovery.node_record import Placed, Repairing
 from wolfscale.replication.recovery.scope import EVERYTHING, Scope
 from wolfscale.replication.recovery.system_tables import upgrade_tables
+from wolfscale.replication.repair.doubt_keeper import DoubtKeeper
+from wolfscale.replication.repair.last_resort import standpoint
+from wolfscale.replication.repair.repair import Repair
+from wolfscale.replication.repair.repair_orders import RepairOrders
+from wolfscale.replication.repair.saved_rows import SavedRows
+from wolfscale.replication.repair.source import POLL_SECONDS, RepairSource
 
 log = logs.logger("wolfscale.replication.repair")
 
-LOG_SECONDS = 5.0
-"""A repair waits this long for the leader's notice, or for its whole log."""
 MAX_FAILURES = 3
 """After this many repairs have failed with the same leader, the data is cloned."""
 RETRY_SECONDS = 60.0
 """An automatic repair that has failed, and must not end in a clone, is tried again after this time."""
-VOTER_SECONDS = 30.0
-"""While no member takes writes, a clone waits this long for a voter that may return with good data."""
-_POLL_SECONDS = 0.1
-_LACKS_DATA = frozenset({DatabaseState.CLONE_NEEDED, DatabaseState.CLONING})
-_MAY_LEAD = frozenset(
-    {DatabaseState.REPLICA, DatabaseState.PROMOTING, DatabaseState.PRIMARY, DatabaseState.DEMOTING}
-)
 
 
 class RepairOutcome(msgspec.Struct, frozen=True, kw_only=True):
@@ -85,12 +76,12 @@ class RepairStep:
         self._replica = replica
         self._settings = settings
         self._orders = RepairOrders(context)
+        self._source = RepairSource(context.cluster, context.database)
         self._refill_failed_in = 0
         self._retry_at = -math.inf
         self._failures: Counter[int] = Counter()
         self._given_up_at = -1
         """No repair is tried while the node has made this many clones."""
-        self._voter_due: float | None = None
         self._outcome = RepairOutcome()
 
     @property
@@ -100,26 +91,17 @@ class RepairStep:
             self._outcome, running=bool(self._orders.requested) or not self._condition.serving
         )
 
-    def leader(self) -> Peer | None:
-        """Return the leader if it takes writes and this member can be compared with it."""
-        if (primary := primary_of(self._context.cluster)) is None or primary.notice.verification is None:
-            return None
-        is_alike = series_of(primary.notice.server_version) == series_of(self._context.database.version)
-        return primary if is_alike else None
-
     async def request(self, names: Collection[TableName], source: str) -> None:
         """Have objects of this replica made equal to those of the leader, whose name must be `source`.
 
         Raises:
             DatabaseUnavailable: the server is no replica, or cannot be compared with that member's.
         """
-        cluster = self._context.cluster
-        with trio.move_on_after(LOG_SECONDS):  # a new leader's notice may be on its way
-            await cluster.changes.wait_until(lambda: cluster.is_leader or self.leader() is not None)
+        await self._source.wait_for_notice()
         # An automatic repair of the same objects may have begun a moment ago.
         if self._condition.state not in {DatabaseState.REPLICA, DatabaseState.RECOVERING}:
             raise DatabaseUnavailable(f"it is {self._condition.state.value}, and only a replica is repaired")
-        if (leader := self.leader()) is None or leader.name != source:
+        if (leader := self._source.leader()) is None or leader.name != source:
             raise DatabaseUnavailable(
                 f"{source} does not lead, or has other versions of MariaDB or WolfScale"
             )
@@ -132,7 +114,7 @@ class RepairStep:
         """Return whether a replica that serves has something to repair, and a leader to compare it with."""
         context, orders = self._context, self._orders
         lacks_rows = context.emptied_tables.are_empty
-        if not (orders.requested or orders.wrong or lacks_rows) or (leader := self.leader()) is None:
+        if not (orders.requested or orders.wrong or lacks_rows) or (leader := self._source.leader()) is None:
             return False
         # Another release may word a definition differently, and a refill is not worth the risk of a clone.
         is_alike = leader.notice.server_version == context.database.version
@@ -141,7 +123,7 @@ class RepairStep:
 
     def _wrong(self) -> set[TableName]:
         """Return the objects that are shown to be wrong here, and may be taken from the leader now."""
-        if (leader := self.leader()) is None or trio.current_time() < self._retry_at:
+        if (leader := self._source.leader()) is None or trio.current_time() < self._retry_at:
             return set()
         return {name for name in self._orders.wrong if self._orders.may_replace(name, leader)}
 
@@ -167,13 +149,13 @@ class RepairStep:
             log.warning("a repair was given up", reason=str(error))
             self._outcome = RepairOutcome(error=str(error))
         finally:
-            if context.emptied_tables.are_empty and self.leader() is not None:
+            if context.emptied_tables.are_empty and self._source.leader() is not None:
                 self._refill_failed_in = term
         await self._serve()
 
     async def _give_up(self, error: BeyondRepair, repairing: Repairing) -> None:
         """Have damaged data cloned, unless that could replace the only right copy of a table."""
-        context, leader = self._context, self.leader()
+        context, leader = self._context, self._source.leader()
         is_wrong = context.concerns.soundness is Soundness.DAMAGED and not context.concerns.undecided
         if is_wrong and leader is not None and leader.notice.soundness is Soundness.SOUND:
             self._given_up_at, self._outcome = context.statistics.clones, RepairOutcome(error=str(error))
@@ -182,25 +164,26 @@ class RepairStep:
         else:
             self._retry_at = trio.current_time() + RETRY_SECONDS
 
-    async def run_on_recovered(self, needed: CloneNeeded, recovery: Recovery) -> None:
+    async def run_on_recovered(self) -> None:
         """Repair the running server whose recovery has ended in doubt, wait for a leader, or ask for a clone.
 
         Raises:
             WolfScaleError, OSError: the repair failed, and the server must be recovered.
         """
         context, term = self._context, self._context.cluster.term
-        # Without a majority a clone would help nobody, and the voters that return may have good data.
-        lacks_majority = self.leader() is None and not await self._has_whole_log()
-        if lacks_majority or self._awaits_leader() or self._awaits_voter():
-            await trio.sleep(_POLL_SECONDS)
+        needed = self._condition.doubt
+        assert needed is not None
+        assert needed.evidence is not None
+        if await self._source.is_awaited():
+            await trio.sleep(POLL_SECONDS)
             return
         try:
             if self._given_up_at == context.statistics.clones or self._failures[term] >= MAX_FAILURES:
                 raise BeyondRepair(self._outcome.error or f"{MAX_FAILURES} attempts have failed")
-            if self.leader() is None:
-                raise BeyondRepair(self._why_no_leader())
-            if await self._has_whole_log():
-                await self._repair_recovered(recovery)
+            if self._source.leader() is None:
+                raise BeyondRepair(self._source.why_none())
+            if await self._source.has_whole_log():
+                await self._repair_recovered(needed.evidence)
                 self._failures.clear()
                 await self._serve()
         except BeyondRepair as error:
@@ -213,45 +196,8 @@ class RepairStep:
             else:  # the attempt has changed what the data is worth as a last resort
                 self._condition.become(DatabaseState.STOPPED, f"it cannot be repaired: {error}")
         except (WolfScaleError, ExceptionGroup):
-            self._failures[term] += self.leader() is not None
+            self._failures[term] += self._source.leader() is not None
             raise
-
-    def _awaits_leader(self) -> bool:
-        """Return whether no member takes writes, or a damaged one does, while a better one is about to."""
-        voters = [peer.notice for peer in self._context.cluster.peers() if peer.votes]
-        able = [notice for notice in voters if notice.state in _MAY_LEAD]
-        if (primary := primary_of(self._context.cluster)) is not None:
-            return any(other.soundness > primary.notice.soundness is Soundness.DAMAGED for other in able)
-        return bool(able) or any(notice.state is DatabaseState.RECOVERING for notice in voters)
-
-    def _awaits_voter(self) -> bool:
-        """Return whether no member takes writes, and a voter that is absent or stopped still has time."""
-        if primary_of(self._context.cluster) is None and not self._all_voters_lack_data():
-            if self._voter_due is None:
-                self._voter_due = trio.current_time() + VOTER_SECONDS
-            if trio.current_time() < self._voter_due:
-                return True
-        self._voter_due = None
-        return False
-
-    def _why_no_leader(self) -> str:
-        if primary_of(self._context.cluster) is not None:
-            return "no leader has its versions of MariaDB and WolfScale"
-        if self._all_voters_lack_data():
-            return "no voter has good data"
-        return f"no voter with good data has returned within {VOTER_SECONDS:.0f} s"
-
-    def _all_voters_lack_data(self) -> bool:
-        cluster = self._context.cluster
-        lacking = sum(peer.votes and peer.notice.state in _LACKS_DATA for peer in cluster.peers())
-        return lacking >= cluster.votes_elsewhere
-
-    async def _has_whole_log(self) -> bool:
-        with trio.move_on_after(LOG_SECONDS):
-            if await self._context.cluster.has_whole_log():
-                return True
-            await trio.sleep(_POLL_SECONDS)
-        return False
 
     async def _repair_recovered(self, recovery: Recovery) -> None:
         context = self._context
@@ -289,7 +235,7 @@ class RepairStep:
         """Repair a scope; `names` are the objects that gave rise to it, `requested` those of an operator."""
         context, started = self._context, trio.current_time()
         await self._replica.start()
-        if (leader := self.leader()) is None:
+        if (leader := self._source.leader()) is None:
             raise ReaderLost("the leader takes no writes any more")
 
         def may_replace(name: TableName) -> bool:

@@ -1,6 +1,6 @@
 """A write that the log lacks has not happened, unless the cluster has kept its primary's data regardless.
 
-That is a last resort (`lifecycle/last_resort.py`), which the next leader takes only after its election. So
+That is a last resort (`repair/last_resort.py`), which the next leader takes only after its election. So
 the end of a term does not yet show that a statement can run again.
 """
 

@@ -37,9 +37,11 @@ class Step(Enum):
     RECOVER = "recover"
     """The lifecycle makes sure that no server runs, recovers the data, and boots the server as a replica."""
     CLONE = "clone"
-    """The lifecycle repairs data that is in doubt, or replaces it with a clone from a peer."""
+    """The lifecycle replaces the data with a clone from a peer, or goes on with it as a last resort."""
     REPAIR = "repair"
     """The lifecycle makes some tables of a serving replica equal to the leader's."""
+    REPAIR_RECOVERED = "repair after recovery"
+    """The lifecycle repairs what a recovery has left in doubt, before the server serves again."""
     PROMOTE = "promote"
     """The lifecycle promotes the replica to primary of the current term."""
     FENCE = "fence"
@@ -59,6 +61,7 @@ class Situation:
         stepping_down: whether a planned leadership transfer is under way.
         outdated: whether a newer MariaDB wrote the next group in the log, which this replica must not apply.
         repair_due: whether the replica has tables to repair, and a leader to compare them with.
+        repairable: whether a recovery has left the data in doubt, and another member has data that serves.
     """
 
     state: DatabaseState
@@ -69,6 +72,7 @@ class Situation:
     stepping_down: bool = False
     outdated: bool = False
     repair_due: bool = False
+    repairable: bool = False
 
 
 def next_step(situation: Situation) -> Step:
@@ -84,7 +88,7 @@ def next_step(situation: Situation) -> Step:
         case DatabaseState.STOPPED:
             return Step.RECOVER
         case DatabaseState.CLONE_NEEDED:
-            return Step.CLONE
+            return Step.REPAIR_RECOVERED if s.repairable else Step.CLONE
         case DatabaseState.REPLICA if s.term_start_committed and s.is_leader:
             return Step.WAIT if s.outdated or s.stepping_down else Step.PROMOTE
         case DatabaseState.REPLICA if s.repair_due:

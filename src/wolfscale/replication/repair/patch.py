@@ -30,15 +30,15 @@ from wolfscale.replication.comparison.definitions import (
     read_files,
 )
 from wolfscale.replication.comparison.reader import ROW_SESSION, Reader, on_each, quoted, rows_of
-from wolfscale.replication.comparison.redefinition import Redefinition
 from wolfscale.replication.comparison.rows import Table, describe
-from wolfscale.replication.comparison.saved_rows import SavedRows, append_with_room, as_inserts
 from wolfscale.replication.errors import BeyondRepair
 from wolfscale.replication.mariadb.applier_limits import lift_limits
 from wolfscale.replication.mariadb.database import DAMAGE_ERRNOS, Database
 from wolfscale.replication.mariadb.definition_files import file_stems
 from wolfscale.replication.mariadb.local_changes import alter_locally
 from wolfscale.replication.recovery.scope import SYSTEM_SCHEMA
+from wolfscale.replication.repair.redefinition import Redefinition
+from wolfscale.replication.repair.saved_rows import SavedRows, append_with_room, as_inserts
 
 BUCKETS = 4096
 """A chunk that differs is cut into this many parts by a hash of its rows, and only parts are fetched."""

@@ -7,16 +7,16 @@ nothing is known.
 from collections.abc import Collection, Set
 
 from wolfscale.mysql.changed_tables import TableName
-from wolfscale.replication.lifecycle.context import DatabaseContext
 from wolfscale.replication.members.cluster import Peer
 from wolfscale.replication.members.damage import SELF_EVIDENT, UNEXPLAINED, may_be_right, may_be_source
 from wolfscale.replication.members.notice import Cause, Soundness
+from wolfscale.replication.repair.context import RepairContext
 
 
 class RepairOrders:
     """This object remembers which repairs an operator has requested, and which verdicts were acted on."""
 
-    def __init__(self, context: DatabaseContext) -> None:
+    def __init__(self, context: RepairContext) -> None:
         self._context = context
         self._requested: set[TableName] = set()
         self._requested_in = 0

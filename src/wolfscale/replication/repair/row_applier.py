@@ -15,11 +15,11 @@ from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.error_numbers import Errno, is_corruption
 from wolfscale.mysql.errors import ServerError
-from wolfscale.replication.lifecycle.displaced_rows import DisplacedRows
-from wolfscale.replication.lifecycle.replica_health import OF_THE_TABLE, PASSING_ERRNOS, ReplicaBroken
 from wolfscale.replication.mariadb.database import Database
 from wolfscale.replication.mariadb.local_changes import is_table
+from wolfscale.replication.mariadb.replica_errors import OF_THE_TABLE, PASSING_ERRNOS, ReplicaBroken
 from wolfscale.replication.members.notice import Cause
+from wolfscale.replication.repair.displaced_rows import DisplacedRows
 
 _DUPLICATES = frozenset({Errno.DUP_KEY, Errno.DUP_ENTRY, Errno.DUP_ENTRY_WITH_KEY_NAME})
 _CONFLICTS = _DUPLICATES | {

@@ -14,15 +14,15 @@ from contextlib import AsyncExitStack, ExitStack
 from wolfscale import logs
 from wolfscale.replication.comparison.reader import quoted
 from wolfscale.replication.errors import BeyondRepair
-from wolfscale.replication.lifecycle.conflicts import Conflicts
-from wolfscale.replication.lifecycle.context import DatabaseContext
-from wolfscale.replication.lifecycle.doubt_keeper import DoubtKeeper
-from wolfscale.replication.lifecycle.last_resort import ALREADY_DONE
-from wolfscale.replication.lifecycle.replica_health import ReplicaBroken
 from wolfscale.replication.log.group_tables import GroupTables, visit_groups
 from wolfscale.replication.mariadb.local_changes import query_locally
+from wolfscale.replication.mariadb.replica_errors import ReplicaBroken
 from wolfscale.replication.mariadb.replica_threads import ReplicaStatus, failure
 from wolfscale.replication.recovery.boot import move
+from wolfscale.replication.repair.conflicts import Conflicts
+from wolfscale.replication.repair.context import RepairContext
+from wolfscale.replication.repair.doubt_keeper import DoubtKeeper
+from wolfscale.replication.repair.last_resort import ALREADY_DONE
 
 log = logs.logger("wolfscale.replication.repair")
 
@@ -37,13 +37,13 @@ _CRASHED = frozenset({126, 127, 134, 144, 145, 1034, 1194, 1195})
 class DoubtfulApply:
     """This object drives the replica threads during one repair; they must have been started."""
 
-    def __init__(self, context: DatabaseContext, doubt: DoubtKeeper) -> None:
+    def __init__(self, context: RepairContext, doubt: DoubtKeeper) -> None:
         self._context = context
         self._database = context.database
         self._applier = context.database.applier
         self._doubt = doubt
         self._retries = context.retries
-        self._conflicts = Conflicts(context.for_follower())
+        self._conflicts = Conflicts(context.for_conflicts())
         self._failures = 0
         self._skipped = 0
 

@@ -3,7 +3,7 @@
 import pytest
 
 from wolfscale.mysql.error_numbers import Errno
-from wolfscale.replication.lifecycle.replica_health import passes
+from wolfscale.replication.mariadb.replica_errors import passes
 from wolfscale.replication.mariadb.replica_threads import ReplicaStatus, failure
 
 DIFFERENT_ERRORS = (

@@ -5,7 +5,11 @@ import dataclasses
 import msgspec
 import pytest
 
-from wolfscale.replication.lifecycle.last_resort import (
+from wolfscale.replication.members.candidates import are_stranded
+from wolfscale.replication.members.cluster import Peer
+from wolfscale.replication.members.notice import Doubt, MemberNotice, Salvage
+from wolfscale.replication.members.steps import DatabaseState
+from wolfscale.replication.repair.last_resort import (
     ALREADY_DONE,
     LastResort,
     Worth,
@@ -13,10 +17,6 @@ from wolfscale.replication.lifecycle.last_resort import (
     created_object,
     judge,
 )
-from wolfscale.replication.members.candidates import are_stranded
-from wolfscale.replication.members.cluster import Peer
-from wolfscale.replication.members.notice import Doubt, MemberNotice, Salvage
-from wolfscale.replication.members.steps import DatabaseState
 
 OWN = 100
 HOPELESS, UNNAMED, NAMED = Doubt.HOPELESS, Doubt.UNNAMED, Doubt.NAMED

@@ -12,9 +12,9 @@ from wolfscale.mysql.client import Connection
 from wolfscale.mysql.literals import identifier
 from wolfscale.replication.comparison.reader import Reader, quoted, rows_of
 from wolfscale.replication.comparison.rows import Table, describe
-from wolfscale.replication.comparison.saved_rows import SavedRows
 from wolfscale.replication.mariadb.local_changes import is_table
 from wolfscale.replication.recovery.scope import SYSTEM_SCHEMA
+from wolfscale.replication.repair.saved_rows import SavedRows
 
 SCRATCH = TableName(SYSTEM_SCHEMA, "wolfscale_conflict_log")
 """Comparisons ignore the logs of the schema `mysql`, and so a scratch table that a crash has left."""

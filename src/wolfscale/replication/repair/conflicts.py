@@ -27,18 +27,18 @@ from wolfscale.mysql.client import Connection
 from wolfscale.mysql.errors import ServerError
 from wolfscale.replication.comparison.definitions import cascades, reached_by_cascades
 from wolfscale.replication.comparison.reader import ROW_SESSION, LocalReader, Reader
-from wolfscale.replication.comparison.saved_rows import SavedRows
 from wolfscale.replication.errors import DatabaseUnavailable
-from wolfscale.replication.lifecycle.context import FollowerContext
-from wolfscale.replication.lifecycle.displaced_rows import DisplacedRows
-from wolfscale.replication.lifecycle.replica_health import PASSING_ERRNOS, RETRY_SECONDS, ReplicaBroken
-from wolfscale.replication.lifecycle.row_applier import RowApplier
 from wolfscale.replication.log.group_reader import GroupReader, LoggedGroup
 from wolfscale.replication.log.group_tables import group_tables
 from wolfscale.replication.mariadb.applier_limits import lift_limits
+from wolfscale.replication.mariadb.replica_errors import PASSING_ERRNOS, RETRY_SECONDS, ReplicaBroken
 from wolfscale.replication.members.damage import DEFINITIONS
 from wolfscale.replication.members.notice import Cause
 from wolfscale.replication.recovery.boot import move
+from wolfscale.replication.repair.context import ConflictContext
+from wolfscale.replication.repair.displaced_rows import DisplacedRows
+from wolfscale.replication.repair.row_applier import RowApplier
+from wolfscale.replication.repair.saved_rows import SavedRows
 
 log = logs.logger("wolfscale.replication.repair")
 
@@ -51,7 +51,7 @@ _WITHOUT_CHANGES = frozenset({EventType.GTID, EventType.XID, EventType.XA_PREPAR
 class Conflicts:
     """This object takes a replica past the groups at which its SQL thread stops."""
 
-    def __init__(self, context: FollowerContext) -> None:
+    def __init__(self, context: ConflictContext) -> None:
         self._context = context
         self._repetition = logs.Repetition()
 
@@ -117,7 +117,7 @@ class _Batch:
 
     def __init__(
         self,
-        context: FollowerContext,
+        context: ConflictContext,
         reader: GroupReader,
         groups: Sequence[LoggedGroup],
         saved: SavedRows,

@@ -7,11 +7,11 @@ from msgspec.structs import replace
 
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.replication.comparison.definitions import STATEMENT_TABLES, reached_by_cascades
-from wolfscale.replication.lifecycle.context import DatabaseContext
 from wolfscale.replication.log.group_tables import GroupsDropped, GroupTables, visit_groups
 from wolfscale.replication.members.notice import Cause
 from wolfscale.replication.recovery.node_record import Repairing
 from wolfscale.replication.recovery.scope import EVERYTHING, NOTHING, Scope
+from wolfscale.replication.repair.context import RepairContext
 
 
 class DoubtKeeper:
@@ -21,7 +21,7 @@ class DoubtKeeper:
     repair only when it skips a change, or begins to replace a table.
 
     Args:
-        context: the database's shared context.
+        context: the member's components.
         repairing: the scope, and the position from which the log may spread it.
         emptied: the MEMORY tables that lack their rows, which is no reason to record anything.
         source: the name of the member that the repair takes from.
@@ -38,7 +38,7 @@ class DoubtKeeper:
 
     def __init__(
         self,
-        context: DatabaseContext,
+        context: RepairContext,
         repairing: Repairing,
         emptied: Collection[TableName],
         *,

@@ -24,16 +24,16 @@ from wolfscale.replication.comparison.definitions import (
     list_objects,
     read_definition,
 )
-from wolfscale.replication.comparison.patch import Patch
 from wolfscale.replication.comparison.reader import Reader, on_each, rows_of
 from wolfscale.replication.comparison.rows import Table, describe
-from wolfscale.replication.comparison.saved_rows import SavedRows
 from wolfscale.replication.errors import BeyondRepair
-from wolfscale.replication.lifecycle.context import DatabaseContext
-from wolfscale.replication.lifecycle.doubt_keeper import DoubtKeeper
-from wolfscale.replication.lifecycle.doubtful_apply import DoubtfulApply
 from wolfscale.replication.recovery.boot import make_durable
 from wolfscale.replication.recovery.scope import NOTHING, Scope
+from wolfscale.replication.repair.context import RepairContext
+from wolfscale.replication.repair.doubt_keeper import DoubtKeeper
+from wolfscale.replication.repair.doubtful_apply import DoubtfulApply
+from wolfscale.replication.repair.patch import Patch
+from wolfscale.replication.repair.saved_rows import SavedRows
 
 log = logs.logger("wolfscale.replication.repair")
 
@@ -64,7 +64,7 @@ class Repair:
     """One repair runs with one leader, on a replica whose threads have been started.
 
     Args:
-        context: the database's shared context.
+        context: the member's components.
         doubt: what is in doubt.
         leader: reads the leader's server.
         local: reads this server.
@@ -80,7 +80,7 @@ class Repair:
 
     def __init__(
         self,
-        context: DatabaseContext,
+        context: RepairContext,
         doubt: DoubtKeeper,
         *,
         leader: Reader,

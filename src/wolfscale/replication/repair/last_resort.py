@@ -20,11 +20,11 @@ import trio
 from wolfscale import logs
 from wolfscale.mysql.binlog.gtid import Gtid
 from wolfscale.mysql.error_numbers import Errno
-from wolfscale.replication.lifecycle.replica_health import RETRY_SECONDS, ReplicaBroken, passes
 from wolfscale.replication.log.fragments import Fragment, decode_fragment
 from wolfscale.replication.log.interface import ReplicatedLog
 from wolfscale.replication.log.positions import newest_group
 from wolfscale.replication.mariadb.database import Database
+from wolfscale.replication.mariadb.replica_errors import RETRY_SECONDS, ReplicaBroken, passes
 from wolfscale.replication.mariadb.replica_threads import ReplicaStatus, failure
 from wolfscale.replication.members.cluster import Peer
 from wolfscale.replication.members.notice import Doubt, Salvage, Soundness

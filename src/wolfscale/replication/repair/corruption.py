@@ -25,9 +25,9 @@ from wolfscale.replication.comparison.reader import (
     rows_of,
 )
 from wolfscale.replication.comparison.rows import describe
-from wolfscale.replication.lifecycle.context import DatabaseContext
 from wolfscale.replication.mariadb.local_changes import is_table
 from wolfscale.replication.members.notice import Cause
+from wolfscale.replication.repair.context import RepairContext
 
 log = logs.logger("wolfscale.replication.repair")
 
@@ -59,11 +59,11 @@ class CorruptionChecks:
     """This object runs one check at a time. One task calls `run`.
 
     Args:
-        context: the database's shared context.
+        context: the member's components.
         position: returns the server's GTID sequence number, or None while it does not serve.
     """
 
-    def __init__(self, context: DatabaseContext, position: Callable[[], int | None]) -> None:
+    def __init__(self, context: RepairContext, position: Callable[[], int | None]) -> None:
         self._context = context
         self._position = position
         self._hints: deque[tuple[str, str]] = deque(maxlen=MAX_HINTS)
