@@ -8,8 +8,9 @@ import pytest
 import trio
 
 from tests.node.node_cluster import Cluster, Running, cluster, committed_everywhere, open_storage, propose
-from wolfscale.app.node.survey import Report, Survey
-from wolfscale.app.node.takeover_plan import TakeoverRefused, plan_takeover
+from wolfscale.app.sites.errors import TakeoverRefused
+from wolfscale.app.sites.survey import Report, Survey
+from wolfscale.app.sites.takeover_plan import plan_takeover
 from wolfscale.node.membership.admission import JoinRequest, JoinResponse, Standing
 from wolfscale.node.membership.identity import load_or_create_identity
 from wolfscale.node.membership.join import question

@@ -35,7 +35,6 @@ from wolfscale.app.node.partitions import Partitions
 from wolfscale.app.node.preferred_leader import keep_preferred_leader
 from wolfscale.app.node.removal import Removals, RemovedFromCluster
 from wolfscale.app.node.retention import keep_log_short
-from wolfscale.app.node.sites import RestartNeeded, SiteCalls
 from wolfscale.app.node.sizes import Sizes, sizes_of
 from wolfscale.app.node.stored_programs import watch_programs
 from wolfscale.app.node.switch_over import SwitchOvers
@@ -61,6 +60,7 @@ from wolfscale.app.proxies.statement_calls import StatementCalls
 from wolfscale.app.proxies.views import ViewPublisher
 from wolfscale.app.proxies.workers import Workers, bind_clients
 from wolfscale.app.proxies.write_locks import WriteLockCalls
+from wolfscale.app.sites.calls import RestartNeeded, SiteCalls
 from wolfscale.config import Config, parse_address
 from wolfscale.errors import WolfScaleError
 from wolfscale.net.timers import sleep_aligned

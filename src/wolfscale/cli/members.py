@@ -4,7 +4,7 @@ from collections.abc import Awaitable, Callable
 from typing import TypeVar
 
 from wolfscale.app.node.peer_client import with_peer_client
-from wolfscale.app.node.survey import SurveyFailed
+from wolfscale.app.sites.errors import ChangeFailed, SurveyFailed
 from wolfscale.app.standalone_proxy.as_owner import own_address
 from wolfscale.cli.exits import CommandError, Exit
 from wolfscale.config import Config
@@ -17,7 +17,7 @@ def on_members(config: Config, work: Callable[[RpcClient, str], Awaitable[_Resul
     """Run a coroutine function with an RPC client and the peer address of this machine's node.
 
     Raises:
-        CommandError: that node does not respond.
+        CommandError: that node does not respond, or a change of the voters has failed.
     """
 
     async def run(rpc: RpcClient) -> _Result:
@@ -27,5 +27,7 @@ def on_members(config: Config, work: Callable[[RpcClient, str], Awaitable[_Resul
             raise CommandError(
                 str(error), exit_code=Exit.UNREACHABLE, next_step="start it, or wait until it has restarted"
             ) from error
+        except ChangeFailed as error:
+            raise CommandError(str(error), next_step=error.next_step) from error
 
     return with_peer_client(config, run)

@@ -1,29 +1,14 @@
 """`wolfscale move-votes` makes some members the voters, such as those of another site."""
 
-from collections.abc import Sequence
-from dataclasses import replace
 from functools import partial
 from typing import Annotated
 
-import trio
 import typer
 
-from wolfscale.app.node.sites import RESIGN, TAKE_VOTE
-from wolfscale.app.node.survey import Report, Survey, take_survey
+from wolfscale.app.sites.move_votes import move_votes
 from wolfscale.cli.as_owner import read_with_secret
 from wolfscale.cli.configuration import ConfigOption
-from wolfscale.cli.exits import CommandError
 from wolfscale.cli.members import on_members
-from wolfscale.node.errors import RpcError
-from wolfscale.node.peers.rpc import RpcClient
-from wolfscale.raft.types import Membership, Suffrage
-from wolfscale.replication.members.steps import SERVING, DatabaseState
-
-POLL_SECONDS = 0.2
-PATIENCE_SECONDS = 10.0
-"""The command waits this long for a leader, and for members that are silent."""
-STEP_SECONDS = 120.0
-"""A member's step times out after this long, which is more than a switchover and a membership change take."""
 
 
 def command(
@@ -31,77 +16,4 @@ def command(
     config: ConfigOption = None,
 ) -> None:
     """Give these members a vote, and take it from all others but witnesses."""
-    on_members(read_with_secret(config), partial(_move, list(dict.fromkeys(nodes))))
-
-
-async def _move(names: Sequence[str], rpc: RpcClient, address: str) -> None:
-    survey = await take_survey(rpc, address)
-    with trio.move_on_after(PATIENCE_SECONDS):
-        while survey.silent or not any(report.writable for report in survey.reports):
-            await trio.sleep(POLL_SECONDS)
-            survey = await take_survey(rpc, address)
-    # Members that have left this cluster in a takeover keep their names, but have new ids.
-    known = survey.reports[0].membership
-    survey = replace(survey, reports=tuple(report for report in survey.reports if known.get(report.id)))
-    leader = next((report for report in survey.reports if report.writable), None)
-    if survey.older:
-        raise CommandError(f"the node at {survey.older[0]} runs an older WolfScale", next_step="upgrade it")
-    if leader is None:
-        raise CommandError("no leader takes writes; nothing was changed", next_step="see `wolfscale status`")
-    membership = leader.membership
-    gaining = [_new_voter(survey, membership, name) for name in names]
-    losing = _former_voters(survey, membership, names)
-
-    async def step(member: Report, call: str, payload: bytes, done: str) -> None:
-        try:
-            await rpc.call(member.address, call, payload, timeout=STEP_SECONDS)
-        except RpcError as error:
-            raise CommandError(
-                f"the move stopped at {member.name}: {error}",
-                next_step="the cluster is in order; run the command again, or name the former voters",
-            ) from error
-        typer.echo(f"{member.name} {done}")
-
-    for member in gaining:
-        await step(member, TAKE_VOTE, b"", "votes")
-    # The leader comes first, so that all keep their votes if no new voter can lead.
-    for member in sorted(losing, key=lambda report: report is not leader):
-        await step(member, RESIGN, names[0].encode(), "has no vote")
-    witnesses = [member.name for member in membership.members if member.suffrage is Suffrage.WITNESS]
-    typer.echo(f"voters: {', '.join(sorted([*names, *witnesses]))}")
-
-
-def _new_voter(survey: Survey, membership: Membership, name: str) -> Report:
-    member = membership.by_name(name)
-    if member is None:
-        known = ", ".join(sorted(member.name for member in membership.members))
-        raise CommandError(f"no member is called {name}, only {known}")
-    report = survey.of(member)
-    if report is None:
-        raise CommandError(f"{name} does not respond; nothing was changed", next_step="start it")
-    if report.state == DatabaseState.NONE.value:
-        raise CommandError(
-            f"{name} is a witness, and keeps its vote", next_step="name only members with data"
-        )
-    if report.state not in {state.value for state in SERVING}:
-        raise CommandError(
-            f"the MariaDB of {name} is {report.state}; nothing was changed", next_step="wait until it serves"
-        )
-    return report
-
-
-def _former_voters(survey: Survey, membership: Membership, names: Sequence[str]) -> list[Report]:
-    """Return the other members with data, including learners, which might ask for a vote later."""
-    found = []
-    for member in membership.members:
-        report = survey.of(member)
-        if member.name in names:
-            continue
-        if report is None and member.suffrage is Suffrage.VOTER:
-            raise CommandError(
-                f"the voter {member.name} does not respond; nothing was changed",
-                next_step=f"start it, or run `wolfscale remove {member.name}`",
-            )
-        if report is not None and report.state != DatabaseState.NONE.value:
-            found.append(report)
-    return found
+    on_members(read_with_secret(config), partial(move_votes, list(dict.fromkeys(nodes)), typer.echo))

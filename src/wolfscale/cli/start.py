@@ -12,7 +12,7 @@ from wolfscale import logs
 from wolfscale.app.member import run
 from wolfscale.app.node.bootstrap import note_path
 from wolfscale.app.node.removal import RemovedFromCluster
-from wolfscale.app.node.sites import RestartNeeded
+from wolfscale.app.sites.calls import RestartNeeded
 from wolfscale.cli.configuration import ConfigOption, as_command_error, locate, read
 from wolfscale.cli.events import LogFormatOption, LogLevel, LogLevelOption, configure_logs
 from wolfscale.cli.exits import CommandError, Exit

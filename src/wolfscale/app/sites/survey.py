@@ -6,7 +6,7 @@ from dataclasses import dataclass
 import msgspec
 import trio
 
-from wolfscale.errors import WolfScaleError
+from wolfscale.app.sites.errors import SurveyFailed
 from wolfscale.mysql.binlog.header import parse_header
 from wolfscale.node.errors import RpcError, RpcFailed
 from wolfscale.node.node import Node
@@ -21,10 +21,6 @@ from wolfscale.replication.members.steps import DatabaseState
 REPORT = "member.report"
 REPORT_SECONDS = 3.0
 _ANY_SEQUENCE = (1 << 63) - 1
-
-
-class SurveyFailed(WolfScaleError):
-    """The node that a survey begins with does not respond."""
 
 
 class Report(msgspec.Struct, frozen=True, kw_only=True):

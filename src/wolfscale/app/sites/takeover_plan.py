@@ -3,8 +3,8 @@
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from wolfscale.app.node.survey import Report, Survey
-from wolfscale.errors import WolfScaleError
+from wolfscale.app.sites.errors import TakeoverRefused
+from wolfscale.app.sites.survey import Report, Survey
 from wolfscale.node.membership.identity import new_id
 from wolfscale.node.membership.takeover import TERM_GAP, Order
 from wolfscale.raft.quorum import majority
@@ -13,10 +13,6 @@ from wolfscale.replication.members.steps import DatabaseState
 
 NUMBER_GAP = 16
 """A takeover skips this many member numbers, which the old cluster may have assigned and put into ids."""
-
-
-class TakeoverRefused(WolfScaleError):
-    """A takeover is not needed, or not possible; the message says why and what to do."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

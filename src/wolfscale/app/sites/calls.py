@@ -7,9 +7,9 @@ import trio
 
 from wolfscale import logs
 from wolfscale.app.node.announcement import Announcement
-from wolfscale.app.node.survey import REPORT, build_report
 from wolfscale.app.node.switch_over import SwitchOvers
-from wolfscale.app.node.takeover_plan import TakeoverRefused
+from wolfscale.app.sites.errors import TakeoverRefused
+from wolfscale.app.sites.survey import REPORT, build_report
 from wolfscale.config import Config
 from wolfscale.errors import WolfScaleError
 from wolfscale.node.membership.takeover import Order, store_order
