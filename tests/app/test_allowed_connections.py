@@ -9,8 +9,8 @@ import pytest
 
 from tests.support.single_server import fresh_node
 from wolfscale.app.node.database import build_server
-from wolfscale.app.node.sizes import sizes_of
 from wolfscale.config import load
+from wolfscale.config.sizes import sizes_of
 from wolfscale.replication.mariadb.managed import ManagedServer
 from wolfscale.replication.mariadb.process import Account
 

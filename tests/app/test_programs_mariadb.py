@@ -7,8 +7,8 @@ import pytest
 
 from tests.support.single_server import Node, Primary, fresh_node
 from wolfscale import logs
-from wolfscale.app.node import stored_programs as programs
-from wolfscale.app.node.stored_programs import forbidden_programs
+from wolfscale.app.primary import stored_programs as programs
+from wolfscale.app.primary.stored_programs import forbidden_programs
 
 pytestmark = pytest.mark.mariadb
 

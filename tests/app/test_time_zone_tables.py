@@ -6,8 +6,8 @@ from pathlib import Path
 import pytest
 
 from tests.support.mariadb import ScratchMariaDB
-from wolfscale.app.standalone_proxy import time_zones
-from wolfscale.app.standalone_proxy.time_zones import NoTimeZones, read_zones, statements
+from wolfscale.app.commands import time_zones
+from wolfscale.app.commands.time_zones import NoTimeZones, read_zones, statements
 
 FILES = Path("/usr/share/zoneinfo")
 

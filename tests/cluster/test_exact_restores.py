@@ -15,9 +15,9 @@ from tests.support.cluster.writing import writers_running
 from tests.support.held_alters import PROCESSES
 from tests.support.mariadb import ScratchMariaDB, scratch_directory
 from tests.support.waiting import until
-from wolfscale.app.drill import reaching_leader
+from wolfscale.app.commands.as_owner import known_addresses
+from wolfscale.app.commands.drill import reaching_leader
 from wolfscale.app.node.identity import peer_dialer
-from wolfscale.app.standalone_proxy.as_owner import known_addresses
 from wolfscale.backup.store.clusters import cluster_directories, read_catalog
 from wolfscale.backup.store.rclone import Remote
 from wolfscale.cli.exits import Exit

@@ -12,7 +12,7 @@ import pytest
 
 from tests.support.paths import ROOT
 from tests.support.requirements import Requirement
-from wolfscale.app.proxies.priority import NICE
+from wolfscale.host.priority import NICE
 
 pytestmark = pytest.mark.slow
 

@@ -9,8 +9,8 @@ from wolfscale.app.node.announcement import Announcement
 from wolfscale.app.node.bootstrap import creates_first_data
 from wolfscale.app.node.cluster import NodeCluster
 from wolfscale.app.node.database import build_server
-from wolfscale.app.node.sizes import Sizes
 from wolfscale.config import Config
+from wolfscale.config.sizes import Sizes
 from wolfscale.mariadb_versions import is_newer
 from wolfscale.mysql.binlog.gtid import Gtid
 from wolfscale.node.node import Node

@@ -21,7 +21,6 @@ from wolfscale.app.database_parts import DatabaseParts, build_database_parts
 from wolfscale.app.http.access import http_options
 from wolfscale.app.http.api_account import api_account, keep_account
 from wolfscale.app.http.gateway import Gateway
-from wolfscale.app.http.helper_columns import HelperColumns
 from wolfscale.app.http.status import NodeStatusSource
 from wolfscale.app.importing.duty import ImportDuty
 from wolfscale.app.node.announcement import Announcement
@@ -35,13 +34,13 @@ from wolfscale.app.node.partitions import Partitions
 from wolfscale.app.node.preferred_leader import keep_preferred_leader
 from wolfscale.app.node.removal import Removals, RemovedFromCluster
 from wolfscale.app.node.retention import keep_log_short
-from wolfscale.app.node.sizes import Sizes, sizes_of
-from wolfscale.app.node.stored_programs import watch_programs
 from wolfscale.app.node.switch_over import SwitchOvers
 from wolfscale.app.node.verification import Verifications
 from wolfscale.app.observation.metrics.registry import build_registry
 from wolfscale.app.observation.recorder import Recorder
 from wolfscale.app.peer_streams import PeerStreams
+from wolfscale.app.primary.helper_columns import HelperColumns
+from wolfscale.app.primary.stored_programs import watch_programs
 from wolfscale.app.proxies.account_lookup import AccountLookup
 from wolfscale.app.proxies.call_handlers import call_handlers
 from wolfscale.app.proxies.descriptor_passing import DescriptorPassing
@@ -62,8 +61,7 @@ from wolfscale.app.proxies.workers import Workers, bind_clients
 from wolfscale.app.proxies.write_locks import WriteLockCalls
 from wolfscale.app.sites.calls import RestartNeeded, SiteCalls
 from wolfscale.config import Config, parse_address
-from wolfscale.errors import WolfScaleError
-from wolfscale.net.timers import sleep_aligned
+from wolfscale.config.sizes import Sizes, sizes_of
 from wolfscale.node.node import Node
 from wolfscale.node.options import NodeOptions
 from wolfscale.node.storage.raft_storage import RaftStorage
@@ -72,8 +70,8 @@ from wolfscale.proxy.cluster.control_stream import Caller
 from wolfscale.proxy.cluster.shared_numbers import SharedNumbers, shared_memory
 from wolfscale.proxy.cluster.staleness import Staleness
 from wolfscale.raft.types import Suffrage
-from wolfscale.replication.lifecycle.leader_choice import PUBLISH_SECONDS
 from wolfscale.replication.lifecycle.lifecycle import Lifecycle
+from wolfscale.replication.lifecycle.witness import run_witness
 from wolfscale.replication.log.fragments import sequence_of
 from wolfscale.replication.mariadb.waits import Waits
 from wolfscale.replication.members.notice import MemberNotice, encode_notice
@@ -85,7 +83,6 @@ log = logs.logger("wolfscale.app.member")
 
 STOP_SECONDS = 60.0
 STEP_DOWN_SECONDS = 20.0
-RETRY_SECONDS = 1.0
 
 
 def run(config: Config, *, bootstrap: bool, note: Path) -> int:
@@ -357,8 +354,7 @@ class _Member:
         nursery.start_soon(keep_note, self._node, self._note)
         nursery.start_soon(keep_log_short, self._node, self._storage, self._notice, self._config.wal)
         if self._parts is None:
-            nursery.start_soon(self._be_witness)
-            nursery.start_soon(self._announce_witness)
+            nursery.start_soon(run_witness, NodeCluster(self._node), self._waits, self._publish_notice)
         lifecycle_scope = trio.CancelScope()
         lifecycle_ended = trio.Event()
         if self._parts is not None:
@@ -420,24 +416,6 @@ class _Member:
             )
         finally:
             self._http_ended.set()
-
-    async def _be_witness(self) -> None:
-        """Ask the leader for a vote until this witness gets one; a witness has no data to catch up on."""
-        cluster, refusals = NodeCluster(self._node), logs.Repetition()
-        with self._waits.on() as wait:
-            while not cluster.is_voter:
-                try:
-                    await cluster.report_ready()
-                except WolfScaleError as error:
-                    wait.say(f"the leader gives it no vote: {error}")
-                    if times := refusals.times(str(error)):
-                        log.info("not a witness yet", reason=str(error), times=times)
-                    await trio.sleep(RETRY_SECONDS)
-
-    async def _announce_witness(self) -> None:
-        while True:
-            self._publish_notice()
-            await sleep_aligned(PUBLISH_SECONDS)
 
     async def _run_lifecycle(self, lifecycle: Lifecycle, scope: trio.CancelScope, ended: trio.Event) -> None:
         try:

@@ -4,7 +4,7 @@ from typing import Annotated
 
 import typer
 
-from wolfscale.app.standalone_proxy.accounts import change_password, create_account
+from wolfscale.app.commands.accounts import change_password, create_account
 from wolfscale.cli.as_owner import read_with_secret, run_as_owner
 from wolfscale.cli.configuration import ConfigOption
 from wolfscale.cli.exits import CommandError, Exit

@@ -10,9 +10,9 @@ import trio
 import typer
 
 from wolfscale import logs
-from wolfscale.app.drill import reaching_leader
+from wolfscale.app.commands.as_owner import known_addresses
+from wolfscale.app.commands.drill import reaching_leader
 from wolfscale.app.node.identity import peer_dialer
-from wolfscale.app.standalone_proxy.as_owner import known_addresses
 from wolfscale.backup.drill.drill import DrillRun, Result, record
 from wolfscale.backup.drill.leader_comparison import NoCluster, OpenLeader
 from wolfscale.backup.drill.scratch import scratch_in

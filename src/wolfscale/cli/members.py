@@ -3,9 +3,9 @@
 from collections.abc import Awaitable, Callable
 from typing import TypeVar
 
-from wolfscale.app.node.peer_client import with_peer_client
+from wolfscale.app.commands.as_owner import own_address
+from wolfscale.app.commands.peer_client import with_peer_client
 from wolfscale.app.sites.errors import ChangeFailed, SurveyFailed
-from wolfscale.app.standalone_proxy.as_owner import own_address
 from wolfscale.cli.exits import CommandError, Exit
 from wolfscale.config import Config
 from wolfscale.node.peers.rpc import RpcClient

@@ -16,7 +16,6 @@ import typer
 from wolfscale import logs
 from wolfscale.app.node.database import build_external_server
 from wolfscale.app.node.identity import lock_data_directory, node_account
-from wolfscale.app.node.sizes import sizes_of
 from wolfscale.backup import places
 from wolfscale.backup.archive import open_archive
 from wolfscale.backup.keeper.spool import SPOOL, emptied
@@ -32,6 +31,7 @@ from wolfscale.cli.exits import CommandError, Exit
 from wolfscale.cli.store import BackupNameOption, is_store, only_cluster, open_store, read_time
 from wolfscale.cli.transfer import Steps, headed, printable, shown_size
 from wolfscale.config import Config, DatabaseMode, secret_path
+from wolfscale.config.sizes import sizes_of
 from wolfscale.mysql.binlog.errors import BinlogError
 from wolfscale.mysql.binlog.gtid import Gtid, parse_gtid
 from wolfscale.replication.mariadb.managed import ManagedServer

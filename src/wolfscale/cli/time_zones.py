@@ -5,7 +5,7 @@ from typing import Annotated
 
 import typer
 
-from wolfscale.app.standalone_proxy.time_zones import load, read_zones
+from wolfscale.app.commands.time_zones import load, read_zones
 from wolfscale.cli.as_owner import read_with_secret, run_as_owner
 from wolfscale.cli.configuration import ConfigOption
 

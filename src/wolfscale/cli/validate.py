@@ -8,16 +8,16 @@ from pathlib import Path
 import trio
 import typer
 
-from wolfscale.app.node.clear_files import clear_files
+from wolfscale.app.commands.clear_files import clear_files
 from wolfscale.app.node.database import build_external_server
 from wolfscale.app.node.identity import certificate_files, given_certificates, node_account
 from wolfscale.app.node.option_effects import option_effects
-from wolfscale.app.node.sizes import sizes_of
 from wolfscale.backup.errors import StoreFailed
 from wolfscale.backup.store.rclone import Remote
 from wolfscale.cli.configuration import ConfigOption, locate, read
 from wolfscale.cli.exits import CommandError, Exit
 from wolfscale.config import Config, DatabaseMode
+from wolfscale.config.sizes import sizes_of
 from wolfscale.errors import WolfScaleError
 from wolfscale.node.peers.tls import Credentials
 from wolfscale.replication.mariadb.adoption import Obstacle

@@ -14,7 +14,7 @@ from typing import Final
 
 import msgspec
 
-from wolfscale.app.node.peer_client import with_peer_client
+from wolfscale.app.commands.peer_client import with_peer_client
 from wolfscale.app.node.removal import REQUEST_REMOVAL, Call, Outcome
 from wolfscale.cli.remove import TIMEOUT_SECONDS
 from wolfscale.config import parse

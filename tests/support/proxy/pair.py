@@ -19,7 +19,6 @@ import trio
 from tests.support.mariadb import SCHEMAS_AND_ACCOUNTS, ScratchMariaDB
 from tests.support.waiting import until
 from wolfscale.app.proxies.name_lookup import NameLookup
-from wolfscale.app.proxies.session_relay import log_in_and_relay
 from wolfscale.mariadb_versions import Version, parse_version
 from wolfscale.mysql.binlog.events import thread_of_group
 from wolfscale.mysql.binlog.files import MAGIC, scan_file
@@ -35,6 +34,7 @@ from wolfscale.mysql.results import parse_ok
 from wolfscale.net.reactor import EventLoop
 from wolfscale.net.shared_link import SharedLink
 from wolfscale.net.streams import NonblockingStream, open_unix_stream
+from wolfscale.proxy.backend.session_relay import log_in_and_relay
 from wolfscale.proxy.cluster.accounts import Account, parse_accounts
 from wolfscale.proxy.cluster.confirmed_socket import ConfirmedChannel
 from wolfscale.proxy.cluster.kill_calls import KillCall, Killed

@@ -8,13 +8,13 @@ import trio
 from msgspec.structs import replace
 
 from wolfscale import logs
-from wolfscale.app.backups.appointment import best_keeper, may_back_up
 from wolfscale.app.backups.options import KeeperOptions
 from wolfscale.app.child_messages import decoded
 from wolfscale.app.child_process import child_process, lines_of, send_line
 from wolfscale.app.node.announcement import Announcement
 from wolfscale.app.node.cluster import NodeCluster
 from wolfscale.app.node.identity import certificate_files
+from wolfscale.backup.keeper.appointment import best_keeper, may_back_up
 from wolfscale.backup.keeper.orders import DAY_SECONDS, Orders, Schedule, Source
 from wolfscale.backup.keeper.spool import SPOOL
 from wolfscale.backup.store.names import TermMark

@@ -7,8 +7,8 @@ from contextlib import asynccontextmanager, contextmanager, suppress
 import trio
 
 from wolfscale.api.problems import Problem
+from wolfscale.app.commands.as_owner import WAIT_SECONDS, leader_address
 from wolfscale.app.http.ddl_checks import checked_ddl
-from wolfscale.app.standalone_proxy.as_owner import WAIT_SECONDS, leader_address
 from wolfscale.app.standalone_proxy.followed_cluster import FollowedCluster
 from wolfscale.errors import WolfScaleError
 from wolfscale.importing.errors import ImportFailed

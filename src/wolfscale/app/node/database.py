@@ -3,9 +3,9 @@
 from pathlib import Path
 
 from wolfscale import logs
-from wolfscale.app.node.sizes import Sizes
 from wolfscale.config import Config, DatabaseMode, is_elsewhere
 from wolfscale.config import Durability as ConfiguredDurability
+from wolfscale.config.sizes import Sizes
 from wolfscale.host.process import allow_open_files
 from wolfscale.replication.mariadb.external import ExternalServer
 from wolfscale.replication.mariadb.managed import ManagedServer, find_program

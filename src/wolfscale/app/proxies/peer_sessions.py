@@ -13,12 +13,12 @@ import trio
 from wolfscale import logs
 from wolfscale.app.proxies.leader_links import KIND, LOGIN_KIND
 from wolfscale.app.proxies.leader_session import REBOUND_KIND
-from wolfscale.app.proxies.session_relay import log_in_and_relay, relay_session
 from wolfscale.changes import Changes
 from wolfscale.net.reactor import EventLoop
 from wolfscale.net.shared_link import SharedLink
 from wolfscale.net.streams import NonblockingStream
 from wolfscale.node.peers.acceptor import Acceptor, StreamHandler
+from wolfscale.proxy.backend.session_relay import log_in_and_relay, relay_session
 from wolfscale.proxy.cluster.confirmed_socket import Confirmer, confirmed
 from wolfscale.proxy.cluster.node_backends import open_local_socket
 from wolfscale.proxy.cluster.view import View, Views

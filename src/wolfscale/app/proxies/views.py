@@ -14,7 +14,6 @@ import trio
 
 from wolfscale.app.node.announcement import Announcement
 from wolfscale.app.node.leader_change import missing_for_majority
-from wolfscale.app.proxies.local_reads import LocalReads
 from wolfscale.app.proxies.read_leases import ReadLeases
 from wolfscale.changes import Changes
 from wolfscale.config import Config
@@ -22,6 +21,7 @@ from wolfscale.mysql.changed_tables import TableName
 from wolfscale.net.timers import sleep_aligned
 from wolfscale.node.node import Node
 from wolfscale.proxy.cluster.isolation import Contact, Isolation
+from wolfscale.proxy.cluster.local_reads import LocalReads
 from wolfscale.proxy.cluster.progress import Progress
 from wolfscale.proxy.cluster.shared_numbers import SharedNumbers
 from wolfscale.proxy.cluster.view import View, Views

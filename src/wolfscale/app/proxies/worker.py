@@ -17,8 +17,8 @@ from wolfscale.app.proxies.client_tls import client_tls
 from wolfscale.app.proxies.leader_links import LeaderLinks
 from wolfscale.app.proxies.leader_session import open_log, open_read_session
 from wolfscale.app.proxies.peer_sessions import PeerSessions, serve_passed_on
-from wolfscale.app.proxies.priority import raise_priority
 from wolfscale.app.proxies.worker_options import WorkerOptions
+from wolfscale.host.priority import raise_priority
 from wolfscale.net.reactor import EventLoop
 from wolfscale.net.timers import sleep_aligned
 from wolfscale.node.peers.acceptor import Acceptor

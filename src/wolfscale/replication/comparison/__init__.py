@@ -1,1 +1,1 @@
-"""These modules compare the members' data at one position of the log, and make it equal."""
+"""These modules compare the members' data at one position of the log, and decide whose is right."""

@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 
-from wolfscale.app.standalone_proxy.as_owner import run_on_leader
+from wolfscale.app.commands.as_owner import run_on_leader
 from wolfscale.config import Config
 from wolfscale.errors import WolfScaleError
 from wolfscale.mysql.client import Connection

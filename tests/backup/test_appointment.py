@@ -2,7 +2,7 @@
 
 import pytest
 
-from wolfscale.app.backups.appointment import best_keeper, may_back_up
+from wolfscale.backup.keeper.appointment import best_keeper, may_back_up
 from wolfscale.replication.members.backups import BackupNotice
 from wolfscale.replication.members.cluster import Peer
 from wolfscale.replication.members.notice import CloneProgress, MemberNotice, Soundness

@@ -10,7 +10,7 @@ import subprocess
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
-from wolfscale.app.standalone_proxy.as_owner import run_on_leader
+from wolfscale.app.commands.as_owner import run_on_leader
 from wolfscale.config import Config
 from wolfscale.errors import WolfScaleError
 from wolfscale.mysql.client import Connection

@@ -2,8 +2,8 @@
 
 import pytest
 
-from wolfscale.app.proxies import local_reads
-from wolfscale.app.proxies.local_reads import BUSY_STATEMENTS, LocalReads
+from wolfscale.proxy.cluster import local_reads
+from wolfscale.proxy.cluster.local_reads import BUSY_STATEMENTS, LocalReads
 
 
 @pytest.fixture

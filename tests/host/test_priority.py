@@ -6,13 +6,13 @@ import sys
 
 import pytest
 
-from wolfscale.app.proxies.priority import NICE
+from wolfscale.host.priority import NICE
 
 pytestmark = pytest.mark.slow
 
 PROGRAM = """
 import os, resource
-from wolfscale.app.proxies.priority import raise_priority
+from wolfscale.host.priority import raise_priority
 
 {before}
 raise_priority()

@@ -9,12 +9,12 @@ from pathlib import Path
 import pytest
 import trio
 
-from wolfscale.app.proxies.session_relay import relay_session
 from wolfscale.net.reactor import EventLoop
 from wolfscale.net.shared_link import SharedLink
 from wolfscale.net.streams import NonblockingStream, over_tls
 from wolfscale.node import Credentials
 from wolfscale.node.peers.tls import HOSTNAME
+from wolfscale.proxy.backend.session_relay import relay_session
 from wolfscale.proxy.cluster.confirmed_socket import Heads, confirmed
 
 HEADER = b"PROXY TCP4 192.0.2.1 192.0.2.2 1 2\r\n"

@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from wolfscale.app.node.sizes import sizes_of
 from wolfscale.config import parse
+from wolfscale.config.sizes import sizes_of
 from wolfscale.host.resources import Resources
 
 WORKERS = '\n[proxy]\nworkers = "auto"'
