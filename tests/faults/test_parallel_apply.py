@@ -309,4 +309,7 @@ async def test_worker_thread_that_searches_rows_without_a_key_gets_an_index(
         await rig.on_leader(
             "UPDATE busy.keyless SET b = b + 1 ORDER BY a DESC", "INSERT INTO busy.done VALUES ()"
         )
+        await rig.level()
+        searches = [member.lifecycle._replica._follower.row_searches for member in rig.members.values()]
+        await rig.until(lambda: not any(each.has_indexes for each in searches))
         await assert_equal_without_a_clone(rig)
