@@ -6,6 +6,7 @@ import pytest
 import trio
 
 from tests.faults.fault_rig import running_rig
+from wolfscale.mysql.errors import ServerError
 from wolfscale.replication.errors import BeyondRepair
 from wolfscale.replication.mariadb import replica_errors
 from wolfscale.replication.repair import doubtful_apply
@@ -61,6 +62,36 @@ async def test_data_beyond_repair_is_cloned(monkeypatch):
         await rig.sound()
         assert await rig.differences() == []
         assert follower.lifecycle.statistics.clones == 1
+
+
+async def test_patch_that_keeps_failing_beside_ddl_ends_in_a_clone(monkeypatch):
+    async def fail(_):
+        await rig.on_leader("ALTER TABLE demo.t COMMENT 'migrated'")
+        raise ServerError(1050, "42S01", "Table 't' already exists")
+
+    monkeypatch.setattr(Patch, "run", fail)
+    async with running_rig() as rig:
+        follower = await _break_follower(
+            rig, "INSERT INTO demo.t VALUES (8, 8), (9, 9)", "INSERT INTO demo.t VALUES (9, 0)"
+        )
+        await rig.sound()
+        assert await rig.differences() == []
+        assert follower.lifecycle.statistics.clones == 1
+
+
+@pytest.mark.parametrize("engine", ["InnoDB", "Aria", "MyISAM"])
+async def test_table_that_only_its_engine_knows_is_repaired(engine):
+    """A kill leaves such a table when ALTER or RENAME has renamed it in the engine, but not its .frm yet."""
+    async with running_rig() as rig:
+        await rig.on_leader(f"CREATE TABLE demo.t (id INT PRIMARY KEY, a INT) ENGINE={engine} SELECT 1 id")
+        await rig.level()
+        follower = rig.members[2]
+        (follower.database.data_directory / "demo" / "t.frm").unlink()
+        await follower.database.query("FLUSH LOCAL TABLES")
+        await rig.on_leader("INSERT INTO demo.t VALUES (2, 2)")
+        await rig.sound()
+        assert await rig.differences() == []
+        assert follower.lifecycle.statistics.clones == 0
 
 
 async def test_error_that_repeats_is_reported_and_then_repaired(monkeypatch):

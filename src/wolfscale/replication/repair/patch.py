@@ -241,8 +241,10 @@ class Patch:
         steps: list[_Step] = []
         if found is not None:
             await self._save_whole(name, found)
-            drop = f"DROP {'VIEW' if found.is_view else 'TABLE'} IF EXISTS {quoted(name)}"
-            steps += [files.drop_triggers, partial(self._define, drop)]
+            steps.append(files.drop_triggers)
+        if found or wanted:  # InnoDB may have a table of this name that lacks its .frm (MARIADB.md, 16.11)
+            kind = "VIEW" if found and found.is_view else "TABLE"
+            steps.append(partial(self._define, f"DROP {kind} IF EXISTS {quoted(name)}"))
         if wanted is None:
             return steps
         use = f"USE {identifier(name.schema)}"

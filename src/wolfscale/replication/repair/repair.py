@@ -40,6 +40,8 @@ log = logs.logger("wolfscale.replication.repair")
 LOCKED_SECONDS = 2.0
 """The leader's writers of a locked table wait no longer than this for the replica to reach the position."""
 MAX_FAILED_PASSES = 3
+MAX_FAILED_PATCHES = 5
+"""The data is cloned once this many patches of an object have failed, whatever DDL the leader has run."""
 MAX_DISTURBED, BRIEF_SECONDS = 2, 5.0
 """A unit is locked on the leader once DDL has spoilt this many comparisons that were this brief."""
 RETRY_SECONDS = 0.5
@@ -100,6 +102,7 @@ class Repair:
         self._apply = DoubtfulApply(context, doubt)
         self._cascades: _Cascades = ()
         self._disturbed: Counter[TableName] = Counter()
+        self._failed_patches: Counter[TableName] = Counter()
         self._corrupt = set(corrupt)
         doubt.add(Scope.of(corrupt))
 
@@ -242,7 +245,14 @@ class Repair:
         # Clients' locks would keep the patch waiting, and their sessions have cached the stored programs.
         await database.sessions.kill_all()
         async with self._doubt.replacing(patch.changed):
-            await patch.run()
+            try:
+                await patch.run()
+            except ServerError as error:
+                name = patch.changed[0]
+                self._failed_patches[name] += error.errno not in PASSING_ERRNOS
+                if self._failed_patches[name] >= MAX_FAILED_PATCHES:
+                    raise BeyondRepair(f"{name} gives error {error.errno}") from None
+                raise
             await make_durable(database)
         log.info(
             "made equal to the leader's", tables=", ".join(map(str, patch.changed)), rows=patch.fetched_rows
