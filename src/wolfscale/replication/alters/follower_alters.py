@@ -26,8 +26,8 @@ from wolfscale.replication.errors import DatabaseUnavailable
 from wolfscale.replication.feed.feed import Feed
 from wolfscale.replication.feed.session import ReplicaGone
 from wolfscale.replication.log.group_reader import LoggedGroup, short_group
-from wolfscale.replication.mariadb.backup_locks import backups
 from wolfscale.replication.mariadb.database import Database
+from wolfscale.replication.mariadb.lock_waits import backups
 from wolfscale.replication.mariadb.process import Account
 from wolfscale.replication.mariadb.replica_threads import BESIDE
 from wolfscale.replication.members.cluster import Cluster, primary_of
@@ -206,7 +206,7 @@ class FollowerAlters:
         if group is None or group.alter is None or group.alter.execution is None:
             self._give_up(start, "the log does not hold its START ALTER in a form that is understood")
             return
-        if await backups(self._database):
+        if await backups(self._database.query):
             return
         if await self._database.replica.has_killed_worker():
             await self._database.applier.restart()  # the server then has new worker threads

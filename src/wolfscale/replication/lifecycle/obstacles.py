@@ -11,9 +11,8 @@ from contextlib import asynccontextmanager
 import trio
 
 from wolfscale import logs
-from wolfscale.replication.mariadb.backup_locks import backups
 from wolfscale.replication.mariadb.database import Database
-from wolfscale.replication.mariadb.lock_waits import LockHolder, lock_holders
+from wolfscale.replication.mariadb.lock_waits import LockHolder, backups, lock_holders
 
 log = logs.logger("wolfscale.replication.obstacles")
 
@@ -56,4 +55,4 @@ async def _obstacles(database: Database) -> list[LockHolder]:
     in_its_way = await lock_holders(database.query, applier) if applier else None
     clients = [holder for holder in in_its_way or () if holder.user != database.account.user]
     # Clones and `wolfscale backup` use the node's account; the node's own sessions take no such locks.
-    return list(dict.fromkeys([*clients, *await backups(database)]))
+    return list(dict.fromkeys([*clients, *await backups(database.query)]))

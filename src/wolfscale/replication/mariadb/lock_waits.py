@@ -25,6 +25,13 @@ A session that waits for its ACK, for the preceding commit or for the disk shows
 _STRONG = re.compile(r"MDL_(BACKUP_(FTWRL|START|FLUSH|WAIT|BLOCK)|SHARED_(READ_ONLY|NO_)|EXCLUSIVE)")
 """These lock modes block other sessions' reads or writes; ordinary statements use the rest (sql/mdl.h)."""
 _BACKUP = "l.lock_type = 'Backup lock'"
+_WAITING_BACKUPS = (
+    "SELECT id, user, host FROM information_schema.processlist "
+    "WHERE state = 'Waiting for backup lock' AND info REGEXP '^[[:space:]]*(BACKUP|FLUSH)[[:space:]]'"
+)
+"""The query finds backups that wait for another backup; they block all DDL and setting `gtid_slave_pos`."""
+_BLOCKING_BACKUP = "l.lock_mode REGEXP '^MDL_BACKUP_(FTWRL|FLUSH|WAIT)'"
+"""The condition finds backups past BACKUP STAGE START, in which InnoDB's files are copied; they block DDL."""
 _ACCOUNTS = (
     "l.lock_mode = 'MDL_SHARED_WRITE' AND l.table_schema = 'mysql' AND l.table_name IN "
     "('global_priv', 'db', 'tables_priv', 'columns_priv', 'procs_priv', 'proxies_priv', 'roles_mapping')"
@@ -88,6 +95,16 @@ async def lock_holders(
     if table is not None:
         condition += f" AND l.table_schema = {literal(table[0])} AND l.table_name = {literal(table[1])}"
     return await _holders(query, condition)
+
+
+async def backups(query: Query) -> list[LockHolder]:
+    """Return the sessions that block DDL with a backup's lock, or wait for that lock.
+
+    Raises:
+        ServerError, ConnectionLost: a query failed.
+    """
+    waiting = (await query(_WAITING_BACKUPS)).rows
+    return [_holder(row) for row in (*waiting, *await _held(query, _BLOCKING_BACKUP))]
 
 
 async def used_tables(query: Query, connection_id: int) -> list[tuple[str, str]]:
