@@ -44,11 +44,12 @@ async def slowed(cluster: ClusterUnderTest, numbers: Sequence[int]) -> AsyncIter
 
 @asynccontextmanager
 async def churning(cluster: ClusterUnderTest, leader: int) -> AsyncIterator[None]:
-    """Change all rows of a table again and again, until the block or the leader ends."""
+    """Change all rows of a table repeatedly, in a session with a lock, until the block or the leader ends."""
     stop = threading.Event()
 
     def churn() -> None:
         with suppress(pymysql.err.MySQLError), cluster.clients.connect(leader) as connection:
+            connection.query("DO GET_LOCK('churn', 0)")
             while not stop.is_set():
                 connection.query("UPDATE churned SET n = n + 1")
 

@@ -5,15 +5,16 @@ import pytest
 
 from tests.support.proxy.fast_path_session import PLAIN_READ, PLAIN_WRITE
 from wolfscale.mysql.lexer import LexerMode
+from wolfscale.pacing import Pacing
 from wolfscale.proxy.cluster.consistency import Level, SessionConsistency
 from wolfscale.proxy.cluster.limits import SessionLimits
 from wolfscale.proxy.cluster.view import View, Views
-from wolfscale.proxy.routing import Target, Wait, route
+from wolfscale.proxy.routing import Target, Wait, route, waits_for_followers
 from wolfscale.proxy.rules.classifier import Classifier
-from wolfscale.proxy.rules.statement import Kind, Statement
+from wolfscale.proxy.rules.statement import Effect, Kind, Statement
 from wolfscale.proxy.state.facts import RoutingFacts
 from wolfscale.proxy.state.transaction.machine import Transaction
-from wolfscale.proxy.state.transaction.states import Open, ReadOnly, Snapshot
+from wolfscale.proxy.state.transaction.states import Begun, Idle, Open, ReadOnly, Snapshot
 
 FOLLOWER = View(term=1, writable=True, database_ready=True, committed_sequence=9, applied_sequence=5)
 BEGIN = Statement(kind=Kind.TRANSACTION, reason="", begins=True)
@@ -83,6 +84,43 @@ def test_local_transaction_stays_local_and_waits_until_it_has_its_snapshot(snaps
 )
 def test_leader_that_steps_down_gets_no_new_transaction(statement, facts, wait):
     assert routed(statement, facts=facts, ending=True).wait is wait
+
+
+UPDATE, SELECT, ALTER = "UPDATE t SET a = 1", "SELECT * FROM t", "ALTER TABLE t ADD INDEX (a)"
+
+
+@pytest.mark.parametrize(
+    ("sql", "wrote", "facts", "waits"),
+    [
+        (UPDATE, [7], {}, True),
+        (UPDATE, [7, 8], {}, True),
+        (UPDATE, [8], {}, False),
+        ("CALL p()", [7], {}, True),
+        (SELECT, [7], {}, False),
+        (SELECT, [7], {"autocommit": False}, True),
+        ("SELECT 1", [7], {"autocommit": False}, False),
+        ("ROLLBACK", [7], {"autocommit": False}, False),
+        ("SHOW PROCESSLIST", [7], {}, False),
+        (f"{SELECT} FOR UPDATE", [7], {"transaction": Transaction(Begun(command=b""))}, True),
+        (UPDATE, [7], {"transaction": Transaction(Open())}, False),
+        (UPDATE, [7], {"transaction": Transaction(Idle(may_hold_locks=True))}, False),
+        (UPDATE, [7], {"effects": Effect.TABLE_LOCKS}, False),
+        (UPDATE, [7], {"effects": Effect.USER_LOCKS}, False),
+        (ALTER, [], {}, True),
+        ("CREATE INDEX i ON t (a)", [], {"effects": Effect.USER_LOCKS}, True),
+        (ALTER, [], {"effects": Effect.TABLE_LOCKS}, False),
+        (ALTER, [], {"transaction": Transaction(Open())}, False),
+        ("CREATE TABLE u (a INT)", [], {}, False),
+    ],
+)
+def test_large_writer_and_alter_wait_for_followers_only_without_locks(sql, wrote, facts, waits):
+    view = msgspec.structs.replace(FOLLOWER, pacing=Pacing(writers=(7,), alters=True))
+    consistency = SessionConsistency()
+    for sequence in wrote:
+        consistency.on_written(sequence)
+    session = Classifier().classify(sql.encode(), LexerMode()), RoutingFacts(**facts), consistency
+    assert waits_for_followers(*session, view) is waits
+    assert not waits_for_followers(*session, msgspec.structs.replace(view, writable=False))
 
 
 WITH_CHOSEN_NODE = {

@@ -64,7 +64,8 @@ class SoakCluster(NetworkCluster):
             "database": DATABASE,
             "proxy": {"workers": shape.workers},
             "wal": {"segment_size_mb": 1, "max_size_mb": LOG_MB},
-            "cluster": {"verify_percent": 5, "verify_interval_seconds": 10},
+            # At this limit the session of a bulk load, and each ALTER after it, waits for the followers.
+            "cluster": {"verify_percent": 5, "verify_interval_seconds": 10, "flow_control_lag_ms": 2000},
             "backup": {"target": str(self.store), "archive_every_seconds": 3},
         }
         nodes = tuple(

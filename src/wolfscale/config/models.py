@@ -337,8 +337,9 @@ class ClusterConfig(Section):
         default=5000,
         ge=0,
         le=86_400_000,
-        description="The leader slows commits while even its best follower needs longer than this to catch "
-        "up, in milliseconds; at least 2000. 0 switches flow control off.",
+        description="The leader delays heavy sessions, and then all commits, while even its best follower "
+        "needs longer than this to catch up, in milliseconds; at least 2000. 0 switches flow control "
+        "off.",
     )
     clone_mb_per_second: int = Field(
         default=0,

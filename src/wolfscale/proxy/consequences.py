@@ -72,6 +72,7 @@ class Consequences(msgspec.Struct, frozen=True):
         awaits_commit: the response carries a GTID that the log is not known to have committed.
         asks_characteristics: the server must be asked whether SET TRANSACTION still holds.
         reports_corruption: the server's node must be told of the error.
+        awaits_followers: flow control may delay the response to this commit.
     """
 
     decline: Decline | None = None
@@ -81,6 +82,7 @@ class Consequences(msgspec.Struct, frozen=True):
     awaits_commit: bool = False
     asks_characteristics: bool = False
     reports_corruption: bool = False
+    awaits_followers: bool = False
 
 
 def consequences(
@@ -134,7 +136,14 @@ def consequences(
         and _lacks_characteristics(connection, statement, facts.transaction)
     )
     return Consequences(
-        decline, changes_session, asks_transaction, asks_gtid, awaits_commit, asks_characteristics, is_corrupt
+        decline,
+        changes_session,
+        asks_transaction,
+        asks_gtid,
+        awaits_commit,
+        asks_characteristics,
+        is_corrupt,
+        gtid is not None and is_response_delayed(gtid, views.current),
     )
 
 
@@ -166,6 +175,11 @@ def is_committed(writer: BackendConnection, gtid: str, progress: Progress) -> bo
         or progress.is_committed(sequence, writer.term)
         or writer.committed_sequence >= sequence
     )
+
+
+def is_response_delayed(gtid: str, view: View) -> bool:
+    """Return whether flow control delays the response to a commit."""
+    return bool(view.pacing.responses) and view.writable and sequence_of(gtid) in view.pacing.responses
 
 
 def decline_of(

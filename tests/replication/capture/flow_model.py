@@ -19,12 +19,16 @@ FIRST_SEQUENCE = 1000
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Transaction:
-    """Its size, and how long it takes a writer and a follower of speed 1."""
+    """Its size, and how long it takes a writer and a follower of speed 1.
+
+    `waits` is the field of `Pacing` that its writer obeys, or empty if it cannot wait.
+    """
 
     size: int
     write_seconds: float
     apply_seconds: float
     plain: bool = True
+    waits: str = ""
 
 
 @dataclass(slots=True, kw_only=True)
@@ -56,6 +60,7 @@ class Model:
         self._apply_seconds = [0.0]  # of all groups up to each
         self._writing: list[tuple[float, float, Transaction, bool]] = []
         self._batch: list[tuple[Transaction, bool]] = []
+        self._waiting: dict[int, Transaction] = {}
         self._proposed = 0
         for replica in self.replicas:
             replica.next_notice = self._random.random()
@@ -69,6 +74,7 @@ class Model:
         for _ in range(round(seconds / STEP_SECONDS)):
             self.now += STEP_SECONDS
             self._commit()
+            self._release()
             for replica in self.replicas:
                 self._apply(replica)
             total = self._apply_seconds[-1]
@@ -108,10 +114,18 @@ class Model:
             self._apply_seconds.append(self._apply_seconds[-1] + seconds)
             self.commits.append(self.now)
             self._proposed += 1
-        for transaction, repeat in self._batch:
-            if repeat:
-                self.write(transaction)
+        first = FIRST_SEQUENCE + len(self._apply_seconds) - len(self._batch)
+        self._waiting |= {
+            sequence: each for sequence, (each, repeat) in enumerate(self._batch, first) if repeat
+        }
         self._batch, self._proposed = [], 0
+
+    def _release(self) -> None:
+        if self._waiting:
+            self.flow.poll(self.now)
+        for sequence, transaction in list(self._waiting.items()):
+            if sequence not in getattr(self.flow.pacer.pacing, transaction.waits, ()):
+                self.write(self._waiting.pop(sequence))
 
     def _apply(self, replica: Replica) -> None:
         if not replica.blocked:

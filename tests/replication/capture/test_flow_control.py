@@ -1,4 +1,4 @@
-"""Flow control in a seeded model of writers and followers."""
+"""Flow control in a seeded model of followers, and of writers that cannot wait between transactions."""
 
 import random
 from itertools import pairwise
@@ -6,6 +6,7 @@ from itertools import pairwise
 import pytest
 
 from tests.replication.capture.flow_model import LIMIT_SECONDS, Model, Replica, Transaction
+from wolfscale.replication.capture.flow_control import PACED_GROUPS
 from wolfscale.replication.capture.follower_speed import MAX_MARKS, Follower, WorkHistory
 from wolfscale.replication.lifecycle.primary import best_follower
 from wolfscale.replication.members.cluster import Peer
@@ -46,7 +47,7 @@ def test_lag_is_bounded_for_any_writers_and_they_go_as_fast_as_the_follower(seed
     model = Model(seed, [Replica(), Replica(speed=choose.uniform(0.1, 1))])
     model.write(transaction, writers=writers)
     model.run(200)
-    assert model.longest_backlog(since=150) < LIMIT_SECONDS + 1
+    assert model.longest_backlog(since=150) < LIMIT_SECONDS + 1 + PACED_GROUPS * apply_seconds
     assert model.commits_per_second(since=150) * apply_seconds > 0.9
     assert model.longest_pause(since=150) < 1
 
@@ -58,7 +59,7 @@ def test_lag_is_bounded_by_a_few_transactions_where_each_takes_long(seed: int, a
     large = Transaction(size=1 << 28, write_seconds=apply_seconds, apply_seconds=apply_seconds)
     model.write(large, writers=4)
     model.run(50 * apply_seconds)
-    assert model.longest_backlog(since=35 * apply_seconds) < 8 * apply_seconds
+    assert model.longest_backlog(since=35 * apply_seconds) < 10 * apply_seconds
 
 
 @seeds
@@ -67,7 +68,7 @@ def test_lag_is_bounded_where_large_and_small_transactions_mix(seed: int) -> Non
     model.write(SMALL, writers=8)
     model.write(Transaction(size=3_000_000, write_seconds=2, apply_seconds=4))
     model.run(400)
-    assert model.longest_backlog(since=200) < 5 * LIMIT_SECONDS
+    assert model.longest_backlog(since=200) < 5 * LIMIT_SECONDS + PACED_GROUPS * 1.2 * 4
 
 
 @seeds

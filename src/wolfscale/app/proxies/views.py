@@ -20,6 +20,7 @@ from wolfscale.config import Config
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.net.timers import sleep_aligned
 from wolfscale.node.node import Node
+from wolfscale.pacing import Pacing
 from wolfscale.proxy.cluster.isolation import Contact, Isolation
 from wolfscale.proxy.cluster.local_reads import LocalReads
 from wolfscale.proxy.cluster.progress import Progress
@@ -215,6 +216,7 @@ class ViewPublisher:
             leader_address=leader.address if leader else None,
             writable=writable,
             ending=ending,
+            pacing=self._pacing(notice),
             closed=self._closed(notice) if writable else self.views.current.closed,
             requires_tls=any(map(requires_tls, hardenings)),
             tls_1_3_only=any(map(tls_1_3_only, hardenings)),
@@ -259,6 +261,11 @@ class ViewPublisher:
         """Return the databases that the writable leader closes."""
         is_own = self._lifecycle is not None and self._lifecycle.writable
         return self._announcement.closed if is_own else notice.closed
+
+    def _pacing(self, notice: MemberNotice) -> Pacing:
+        """Return which sessions the leader makes wait for the followers."""
+        lifecycle = self._lifecycle
+        return lifecycle.pacing if lifecycle is not None and lifecycle.writable else notice.pacing
 
     def _leader_notice(self) -> MemberNotice:
         """Return the leader's latest notice; it is empty if this node leads, or has none."""

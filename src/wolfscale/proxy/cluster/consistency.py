@@ -37,6 +37,8 @@ class SessionConsistency:
 
     Attributes:
         required: the newest GTID sequence that this session has written or seen.
+        written: the GTID sequences of the session's last commits, by which flow control names it. It has
+            several, since a job may note its progress before the proxy hears of its large commit.
         leader_was_read: a statement on the leader may have shown commits newer than `required`, whose numbers
             are unknown. The next local read asks the leader for its position first.
         replica_was_read: a local read may have shown commits that the leader's MariaDB does not show yet.
@@ -54,6 +56,7 @@ class SessionConsistency:
         "replica_was_read",
         "required",
         "sync_wait",
+        "written",
     )
 
     def __init__(
@@ -71,6 +74,7 @@ class SessionConsistency:
         """
         self._acknowledged = acknowledged or Acknowledged()
         self.required = 0
+        self.written = (0, 0, 0)
         self.leader_was_read = self.replica_was_read = False
         self._default = default
         self._level = default
@@ -111,6 +115,7 @@ class SessionConsistency:
         Everything that the session saw before comes earlier in the log.
         """
         self._acknowledged.note(sequence)
+        self.written = (sequence, self.written[0], self.written[1])
         if sequence > self.required:
             self.required = sequence
         self.leader_was_read = self.replica_was_read = False

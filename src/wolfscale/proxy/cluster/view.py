@@ -7,6 +7,7 @@ import msgspec
 import trio
 
 from wolfscale.changes import Changes
+from wolfscale.pacing import Pacing
 from wolfscale.proxy.cluster.plain_names import PlainNames
 from wolfscale.proxy.cluster.progress import Progress
 from wolfscale.proxy.cluster.read_lease import ReadLease
@@ -24,6 +25,7 @@ class View(msgspec.Struct, frozen=True, kw_only=True):
         leader_address: the leader's peer address.
         writable: the leader has announced that it is a capturing, caught-up primary in `term`.
         ending: the leader is about to step down as planned, so no transaction should begin on it.
+        pacing: the sessions that wait for the followers; valid only if `writable`.
         is_leader: this node is that leader.
         committed_sequence: the newest GTID sequence that this node knows to be committed; 0 if
             `Views.progress` is shared with the node.
@@ -61,6 +63,7 @@ class View(msgspec.Struct, frozen=True, kw_only=True):
     leader_address: str | None = None
     writable: bool = False
     ending: bool = False
+    pacing: Pacing = Pacing()
     is_leader: bool = False
     committed_sequence: int = 0
     applied_sequence: int = 0

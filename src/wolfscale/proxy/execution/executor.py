@@ -129,6 +129,7 @@ class Executor:
             ClientGone: the client has disconnected.
             PartlySent: the client has received part of a response, so the session cannot continue.
         """
+        await self._runner.follower_waits.before_statement(statement)
         while True:
             try:
                 return await self._dispatch(statement, request, sql)

@@ -14,6 +14,7 @@ from wolfscale.proxy.consequences import Consequences, Decline
 from wolfscale.proxy.errors import ControlLost, PasswordExpired, TransactionLost
 from wolfscale.proxy.execution.connections import Connections, Phase
 from wolfscale.proxy.execution.exchange import Exchange
+from wolfscale.proxy.execution.follower_waits import FollowerWaits
 from wolfscale.proxy.execution.outcomes import Outcomes
 from wolfscale.proxy.execution.services import Recovery
 from wolfscale.proxy.rules.statement import Effect, Statement
@@ -38,6 +39,7 @@ class Responses:
         settings: SettingsTracker,
         outcomes: Outcomes,
         recovery: Recovery,
+        follower_waits: FollowerWaits,
         statistics: Statistics,
     ) -> None:
         self.misjudged: Statement | None = None
@@ -49,6 +51,7 @@ class Responses:
         self._settings = settings
         self._outcomes = outcomes
         self._recovery = recovery
+        self._follower_waits = follower_waits
         self._statistics = statistics
 
     async def finish(
@@ -173,6 +176,8 @@ class Responses:
             self._transaction.on_settings(self._journal)
         if response.connection.leader:
             await self._outcomes.apply(response, due, sent=sent)
+            if response.gtid is not None:
+                await self._follower_waits.before_response(response.gtid)
             return
         if due.changes_session:
             await self._settings.on_statement(response.connection, response.statement, response.sql)

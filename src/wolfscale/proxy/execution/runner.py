@@ -35,6 +35,7 @@ from wolfscale.proxy.errors import ClosedDatabase, NoLeader, OutcomeUnknown, Pro
 from wolfscale.proxy.execution.connections import Connections
 from wolfscale.proxy.execution.diagnostics import Diagnostics
 from wolfscale.proxy.execution.exchange import Exchange
+from wolfscale.proxy.execution.follower_waits import FollowerWaits
 from wolfscale.proxy.execution.freshness import Freshness
 from wolfscale.proxy.execution.intent_mark import IntentMark, LeaderReplaced
 from wolfscale.proxy.execution.keepalive import Keepalive
@@ -162,6 +163,11 @@ class Runner:
         return Keepalive(self.connections)
 
     @cached_property
+    def follower_waits(self) -> FollowerWaits:
+        """Return the object that delays the session for flow control."""
+        return FollowerWaits(self.connections, self.facts, self.consistency, self.keepalive)
+
+    @cached_property
     def answers(self) -> Responses:
         """Return the handler that applies complete responses and sends their ends to the client."""
         return Responses(
@@ -171,6 +177,7 @@ class Runner:
             settings=self.settings,
             outcomes=self.outcomes,
             recovery=self.recovery,
+            follower_waits=self.follower_waits,
             statistics=self._statistics,
         )
 

@@ -20,7 +20,7 @@ from wolfscale.proxy.execution.steps import Await, Confirm, Run, Steps
 from wolfscale.proxy.failover.commit_markers import MARKER_COMMAND, begin_commit
 from wolfscale.proxy.relay.deferred import MAX_SET_BYTES, Deferral, DeferredResponses, ok_packet
 from wolfscale.proxy.relay.response_path import DONE, FALL_BACK, SEND, STEP, ResponsePath, Verdict
-from wolfscale.proxy.routing import LOCAL, NO_WAIT, Route, Wait, route, wait_for_leader
+from wolfscale.proxy.routing import LOCAL, NO_WAIT, Route, Wait, route, wait_for_leader, waits_for_followers
 from wolfscale.proxy.rules.classifier import Classifier
 from wolfscale.proxy.rules.statement import Kind, Statement
 from wolfscale.proxy.split.split_transactions import SplitTransactions
@@ -195,6 +195,7 @@ class FastPath(ResponsePath):
             or connection.term != runner.views.relayed_term
             or connection.variables.get(b"completion_type") == b"RELEASE"
             or runner.head_start.delays(statement, facts)
+            or waits_for_followers(statement, facts, runner.consistency, runner.views.current)
         ):
             return None
         return connection if connection.is_passable(runner.journal.last_number) else None

@@ -204,6 +204,7 @@ class ResponsePath:
             or due.asks_characteristics
             or due.asks_gtid
             or due.reports_corruption
+            or due.awaits_followers
             or self.exchange.may_be_rebound
         ):
             return FALL_BACK

@@ -4,6 +4,8 @@ A failover lasts as long as the successor needs to apply its backlog. When the b
 the limit, the leader's rate is reduced to that follower's rate or below, but never below half of it. So
 writers never stop. A follower that is stuck on one statement has no known speed, and throttles nobody.
 
+This slows all writers alike, so it is the second resort: first `pacer` makes those of large groups wait.
+
 Groups wait before they are proposed, not before their ACK. MariaDB releases all commits of a group commit
 together, so late ACKs would let one transaction of each writer into the log at once, however many writers
 there are. Followers would also show rows for seconds before the leader shows them.
@@ -19,11 +21,13 @@ import trio
 
 from wolfscale.mysql.binlog.groups import GroupSlice
 from wolfscale.mysql.binlog.primary_dump import Checkpoint
+from wolfscale.pacing import Pacing
 from wolfscale.replication.capture.follower_speed import GROUP_WORK, Follower, FollowerSpeed, WorkHistory
 from wolfscale.replication.capture.groups import CaptureStatistics
+from wolfscale.replication.capture.pacer import LARGE_BYTES, Pacer
 
 POLL_SECONDS = 0.1
-"""Flow control polls the follower's position this often while groups arrive, and never otherwise."""
+"""Flow control polls the follower's position this often while groups arrive."""
 AIM = 0.8
 """When the backlog is this share of its limit, the leader goes exactly as fast as the follower."""
 MIN_SHARE = 0.5
@@ -42,6 +46,8 @@ LONG_WAIT_SECONDS = 1.0
 The limit doubles with each large group that the follower has yet to apply. So a single large group stops no
 writer, and a stream of them is still throttled.
 """
+PACED_GROUPS = 4
+"""This many large groups beyond the limit delay no others, since their writers should be waiting."""
 Piece = GroupSlice | Checkpoint
 
 MIN_WAIT_SECONDS = 0.005
@@ -56,21 +62,37 @@ class FlowControl:
         best_follower: returns the follower that has applied the most, or None if no voter is a replica.
         now: the current time, on the clock that all later calls use.
         sequence: the GTID sequence of the log's newest group.
+        announce: tells the proxies which sessions wait for the followers.
 
     Attributes:
         rate: the work that may enter the log per second; infinite while commits are not throttled.
+        pacer: names those sessions.
     """
 
     def __init__(
-        self, limit_seconds: float, best_follower: Callable[[], Follower | None], *, now: float, sequence: int
+        self,
+        limit_seconds: float,
+        best_follower: Callable[[], Follower | None],
+        *,
+        now: float,
+        sequence: int,
+        announce: Callable[[Pacing], None] = lambda _pacing: None,
     ) -> None:
         self.rate = math.inf
+        self.pacer = Pacer(limit_seconds, announce)
         self._limit_seconds = limit_seconds
         self._best_follower = best_follower
         self._history = WorkHistory(now, sequence)
         self._speed = FollowerSpeed(self._history)
         self._polled_at = self._waited_at = self._free_at = now
         self._large: list[int] = []  # the sequences of groups whose wait was cut short
+
+    def poll(self, now: float) -> bool:
+        """Update the pacer while no group arrives, and return whether it needs that again."""
+        follower = self._best_follower()
+        self.pacer.observe(now, follower)
+        is_applying = follower is not None and follower.applied_sequence < self._history.sequence
+        return is_applying or self.pacer.pacing != Pacing()
 
     def wait_seconds(self, now: float) -> float:
         """Return how long the next group must wait before the next check, or 0 if it may enter the log."""
@@ -81,10 +103,16 @@ class FlowControl:
         self._waited_at = now
         return min(self._free_at - now, POLL_SECONDS)
 
+    def note_size(self, now: float, sequence: int, size: int) -> None:
+        """Note a group's size so far, so that the proxies hear of a large one before its commit."""
+        if size >= LARGE_BYTES and sequence > self._history.sequence:
+            self.pacer.add(now, sequence, size)
+
     def count(self, now: float, sequence: int, size: int, *, plain: bool) -> None:
         """Count a group of `size` bytes that has entered the log."""
         if sequence <= self._history.sequence:
             return  # the primary resent the group after a reconnect
+        self.note_size(now, sequence, size)
         work = size + GROUP_WORK
         self._history.add(now, sequence, work, plain=plain)
         if self.rate == math.inf:
@@ -92,7 +120,8 @@ class FlowControl:
         seconds, longest = work / self.rate, LONG_WAIT_SECONDS * 2 ** len(self._large)
         if seconds > longest:
             self._large.append(sequence)
-        self._free_at = max(self._free_at, now - BURST_SECONDS) + min(seconds, longest)
+        if size < LARGE_BYTES or self.pacer.is_overrun(PACED_GROUPS):
+            self._free_at = max(self._free_at, now - BURST_SECONDS) + min(seconds, longest)
 
     def end(self) -> None:
         """Stop throttling for good, because writers are waiting for a planned leadership transfer."""
@@ -103,6 +132,7 @@ class FlowControl:
         history, speed, follower = self._history, self._speed, self._best_follower()
         history.mark(now)
         speed.observe(now, follower)
+        self.pacer.observe(now, follower)
         behind = speed.backlog_seconds > self._limit_seconds
         if self.rate == math.inf:
             if behind:
@@ -182,4 +212,6 @@ class Gate:
                 self._group_bytes += len(piece.data)
                 if piece.end is not None:
                     flow_control.count(now, piece.gtid.sequence, self._group_bytes, plain=piece.end.plain)
+                else:
+                    flow_control.note_size(now, piece.gtid.sequence, self._group_bytes)
         return len(self._pieces)

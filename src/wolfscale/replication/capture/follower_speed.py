@@ -35,10 +35,12 @@ class Follower:
     Attributes:
         applied_sequence: the GTID sequence of the newest group that the follower has applied.
         blocked: true if a session's lock keeps the follower from applying.
+        catch_up_seconds: the follower's own estimate of its backlog.
     """
 
     applied_sequence: int
     blocked: bool = False
+    catch_up_seconds: float = 0.0
 
 
 class _Mark(NamedTuple):

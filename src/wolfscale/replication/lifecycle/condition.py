@@ -6,6 +6,7 @@ from collections.abc import Callable
 import trio
 
 from wolfscale.changes import Changes
+from wolfscale.pacing import Pacing
 from wolfscale.replication.lifecycle.clone_need import Cloning
 from wolfscale.replication.lifecycle.context import DatabaseContext
 from wolfscale.replication.lifecycle.leadership_transfer import LeadershipTransfer
@@ -96,6 +97,7 @@ class Condition:
         tenure: the term in which this MariaDB is primary; None if it is not primary.
         writable_term: the term in which the server accepts writes; 0 if it accepts none.
         ending: whether the server still lets open transactions finish, but accepts no new ones.
+        pacing: the sessions that this primary makes wait for the followers.
         tracker: follows the replica's applied position; None until the server first becomes a replica.
         committed: the GTID sequence number of the newest group that this node knows to be committed.
         retiring: whether this member is about to stop.
@@ -114,6 +116,7 @@ class Condition:
         self.tenure: int | None = None
         self.writable_term = 0
         self.ending = False
+        self.pacing = Pacing()
         self.tracker: AppliedTracker | None = None
         self.committed = CommittedSequence(context.cluster.log)
         self.retiring = self.replaying = self.repairing = False
@@ -141,6 +144,11 @@ class Condition:
         if sequence != self._unconfirmed_sequence:
             self._unconfirmed_sequence = sequence
             self.publish()
+
+    def note_pacing(self, pacing: Pacing) -> None:
+        """Publish which sessions wait for the followers."""
+        self.pacing = pacing
+        self.publish()
 
     def need_clone(self, needed: CloneNeeded) -> None:
         """Record that the data must be repaired or cloned, and enter the matching state."""
@@ -221,6 +229,7 @@ class Condition:
             writable=self.writable,
             term=self.writable_term,
             ending=self.ending,
+            pacing=self.pacing,
             applied_sequence=self.applied_sequence,
             applied_index=cluster.log.find_sequence(self.applied_sequence) or 0,
             committed_sequence=self.committed.value,

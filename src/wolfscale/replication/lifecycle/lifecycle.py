@@ -13,6 +13,7 @@ import trio
 from wolfscale import logs
 from wolfscale.changes import Changes
 from wolfscale.errors import InvariantError, WolfScaleError
+from wolfscale.pacing import Pacing
 from wolfscale.replication.alters.open_alters import OpenAlters
 from wolfscale.replication.alters.schema_changes import SchemaChanges
 from wolfscale.replication.comparison.arbiter import Arbiter
@@ -248,6 +249,11 @@ class Lifecycle:
     def ending(self) -> bool:
         """Return whether this primary accepts no new transactions, while it still runs statements."""
         return self._condition.ending
+
+    @property
+    def pacing(self) -> Pacing:
+        """Return which sessions this primary makes wait for the followers."""
+        return self._condition.pacing
 
     async def takes_statements_of(self, connection_id: int) -> bool:
         """Return whether a session may run any statement; during a drain, only an open transaction may."""

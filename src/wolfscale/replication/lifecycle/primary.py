@@ -14,6 +14,7 @@ from wolfscale.changes import Changes
 from wolfscale.mysql.binlog.gtid import Gtid, parse_gtid
 from wolfscale.mysql.binlog.two_phase_alter import Phase
 from wolfscale.mysql.errors import ConnectionLost, ServerError
+from wolfscale.pacing import Pacing
 from wolfscale.replication.capture.capture import Capture
 from wolfscale.replication.capture.flow_control import FlowControl
 from wolfscale.replication.capture.follower_speed import Follower
@@ -24,6 +25,7 @@ from wolfscale.replication.lifecycle.first_database import create_missing
 from wolfscale.replication.lifecycle.promotion import become_primary, drain
 from wolfscale.replication.lifecycle.sequence_marks import SequenceMarks
 from wolfscale.replication.log.group_reader import short_group
+from wolfscale.replication.log.positions import seconds_on_leader
 from wolfscale.replication.mariadb.binlog_files import BinlogPosition
 from wolfscale.replication.mariadb.client_sessions import OpenTransaction
 from wolfscale.replication.mariadb.scheduled_events import ScheduledEvents
@@ -84,7 +86,13 @@ def best_follower(peers: Iterable[Peer]) -> Follower | None:
     """Return the replica that has applied the most among those that could be elected."""
     notices = [peer.notice for peer in ranked(peers)]
     best = max(notices, key=lambda notice: notice.applied_sequence, default=None)
-    return Follower(applied_sequence=best.applied_sequence, blocked=best.lock is not None) if best else None
+    if best is None:
+        return None
+    return Follower(
+        applied_sequence=best.applied_sequence,
+        blocked=best.lock is not None,
+        catch_up_seconds=best.catch_up_seconds or 0.0,
+    )
 
 
 class PrimaryRole:
@@ -95,13 +103,14 @@ class PrimaryRole:
         settler: makes the acknowledged groups durable.
     """
 
-    def __init__(self, context: DatabaseContext, term: int) -> None:
+    def __init__(self, context: DatabaseContext, term: int, announce: Callable[[Pacing], None]) -> None:
         reader = primary_position(context.database, self._acknowledged)
         self.settler = Settler(context.database, context.records, context.intent_mark, reader)
         self._read_visible = primary_position(context.database, self._acknowledged)
         self._context = context
         self._sequence_marks = SequenceMarks(context.database, context.intents)
         self._enabled_events = EnabledEvents(context.database.events)
+        self._announce = announce
         self.term = term
         self._capture: Capture | None = None
         self._flow_control: FlowControl | None = None
@@ -125,6 +134,7 @@ class PrimaryRole:
                 lambda: best_follower(context.cluster.peers()),
                 now=trio.current_time(),
                 sequence=start.sequence if start else 0,
+                announce=self._announce,
             )
             self._capture = Capture(
                 connect=context.database.connect,
@@ -138,6 +148,7 @@ class PrimaryRole:
                 flow_control=self._flow_control,
             )
             nursery.start_soon(self._capture.run)
+            nursery.start_soon(self._pace, self._flow_control, self._capture)
             return self._capture
 
         capture = await become_primary(
@@ -164,6 +175,16 @@ class PrimaryRole:
         await context.emptied_tables.empty_everywhere()
         await self._sequence_marks.catch_up()
         nursery.start_soon(self._sequence_marks.run, lambda: capture.acknowledged, capture.changes)
+
+    async def _pace(self, flow_control: FlowControl, capture: Capture) -> None:
+        """Release the waiting sessions when the followers catch up, even if nobody else commits."""
+        try:
+            while True:
+                if not flow_control.poll(trio.current_time()):
+                    await capture.changes.wait()
+                await trio.sleep(POLL_SECONDS)
+        finally:
+            flow_control.pacer.observe(trio.current_time(), None)
 
     async def create_missing(self) -> None:
         """Create the application's database and first account that the configuration names.
@@ -256,6 +277,9 @@ class PrimaryRole:
                 self._newest_start = group.gtid
                 return
         self._context.definitions.note(group.index, is_ddl=group.is_ddl)
+        if group.is_ddl and self._flow_control is not None:
+            seconds = seconds_on_leader(self._context.cluster.log, group.gtid.sequence)
+            self._flow_control.pacer.add_ddl(trio.current_time(), group.gtid.sequence, seconds)
         if group.statement is not None:
             self._sequence_marks.note_definition(group.statement.sql)
 

@@ -93,7 +93,7 @@ class PrimaryStep:
                 group.
         """
         context, condition = self._context, self._condition
-        role = PrimaryRole(context, context.cluster.term)
+        role = PrimaryRole(context, context.cluster.term, condition.note_pacing)
         stepped_down = trio.current_time()
         drained: Position | None = None
         try:

@@ -7,6 +7,7 @@ import msgspec
 
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.redaction import shorten
+from wolfscale.pacing import Pacing
 from wolfscale.replication.members.backups import BackupNotice, WrongData
 from wolfscale.replication.members.steps import DatabaseState
 
@@ -302,6 +303,7 @@ class MemberNotice(msgspec.Struct, frozen=True, kw_only=True):
         term: the term to which `writable` refers.
         ending: whether the primary is about to stop accepting writes as planned, so that no transaction
             should begin on it.
+        pacing: the sessions that the primary makes wait for the followers.
         applied_sequence: the GTID sequence number that the server has applied; 0 when it has applied nothing.
         applied_index: the log index of that group.
         committed_sequence: the GTID sequence number of the newest group that the member knows to be
@@ -358,6 +360,7 @@ class MemberNotice(msgspec.Struct, frozen=True, kw_only=True):
     writable: bool = False
     term: int = 0
     ending: bool = False
+    pacing: Pacing = Pacing()
     applied_sequence: int = 0
     applied_index: int = 0
     committed_sequence: int = 0
