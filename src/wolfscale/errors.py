@@ -4,6 +4,8 @@ Each package adds its own errors under `WolfScaleError` in its `errors` module. 
 happened, to what, and what to do next.
 """
 
+from collections.abc import Iterator
+
 
 class WolfScaleError(Exception):
     """All WolfScale errors derive from this class, which is never raised itself."""
@@ -11,3 +13,12 @@ class WolfScaleError(Exception):
 
 class InvariantError(WolfScaleError):
     """An invariant was violated, which indicates a bug in WolfScale; the node stops rather than continue."""
+
+
+def leaves(group: BaseExceptionGroup[BaseException]) -> Iterator[BaseException]:
+    """Yield the exceptions of a group, and of the groups within it."""
+    for error in group.exceptions:
+        if isinstance(error, BaseExceptionGroup):
+            yield from leaves(error)
+        else:
+            yield error

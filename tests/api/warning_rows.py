@@ -21,6 +21,7 @@ from wolfscale.api.models import (
     DatabaseState,
     DatabaseStatus,
     DrillStatus,
+    FailedTaskStatus,
     FailoverStatus,
     HostStatus,
     LoadStatus,
@@ -209,6 +210,15 @@ WARNING_ROWS: list[Row] = [
         WARNING,
         "the disk of node-2 is nearly full: 5120 MiB of 102400 MiB",
         "retention_hours",
+    ),
+    (
+        "failed task",
+        with_member(
+            2, host=HostStatus(failed_tasks=(FailedTaskStatus(name="scan", error="KeyError", times=3),))
+        ),
+        WARNING,
+        "a task of node-2 has failed 3 times: scan (KeyError)",
+        "traceback",
     ),
     (
         "saturated process",

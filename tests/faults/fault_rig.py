@@ -21,6 +21,7 @@ from tests.support.contents import Contents, differences
 from tests.support.hold import HeldDatabase, LogView, SharedLog
 from tests.support.replication.groups import until_settled
 from tests.support.replication.servers import contents_of
+from tests.support.side_tasks import FatalSideTasks
 from tests.support.single_server import ACCOUNT as NODE_ACCOUNT
 from tests.support.single_server import OPTIONS, copy_new_data, scratch
 from tests.support.waiting import until
@@ -113,6 +114,7 @@ class Member:
             intent_mark=self.intent_mark,
             application=Application(),
             probe_seconds=PROBE_SECONDS,
+            side_tasks=FatalSideTasks(),
             founds=lambda: False,
         )
 

@@ -15,6 +15,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from tests.support.forked_worker import PR_SET_PDEATHSIG, keep_workers_ready
+from wolfscale import side_tasks
 from wolfscale.app.admin import admin_connection_info
 from wolfscale.app.node import retention
 from wolfscale.cli import main
@@ -90,6 +91,17 @@ class ForkedCluster(DemoCluster):
 
     def __init__(self, plan: ClusterPlan) -> None:
         super().__init__(plan, access=admin_connection_info)
+        self.failing_tasks: set[str] = set()
+        """A test makes these side tasks fail on purpose."""
+
+    async def stop(self) -> bool:
+        """Stop all nodes, and check that no side task has failed, which a node would have outlived."""
+        is_clean = await super().stop()
+        for path in filter(Path.exists, (node.log_path for node in self.plan.nodes)):
+            for line in path.read_text(encoding="utf-8", errors="replace").splitlines():
+                if side_tasks.FAILED in line:
+                    assert any(name in line for name in self.failing_tasks), f"{path}: {line}"
+        return is_clean
 
     def start_process(self, node: NodePlan, *, bootstrap: bool) -> ForkedCommand:
         """See `DemoCluster`."""

@@ -186,6 +186,20 @@ class LoadStatus(Shown):
     waiting: float = 0.0
 
 
+class FailedTaskStatus(Shown):
+    """A task of a member has failed within the last 15 minutes, and is started again.
+
+    Attributes:
+        name: the task's job, in words.
+        error: the class of its last exception.
+        times: the number of its failures.
+    """
+
+    name: str
+    error: str
+    times: int
+
+
 class HostStatus(Shown):
     """A member reports these facts about its machine and its process.
 
@@ -206,6 +220,7 @@ class HostStatus(Shown):
             fraction of a second.
         process_load: the load of the member's own process.
         worker_loads: the load of each of its proxy workers; empty when unknown.
+        failed_tasks: its tasks that have failed lately.
     """
 
     version: str = ""
@@ -220,6 +235,7 @@ class HostStatus(Shown):
     clock_offset_seconds: float = 0.0
     process_load: LoadStatus = LoadStatus()
     worker_loads: tuple[LoadStatus, ...] = ()
+    failed_tasks: tuple[FailedTaskStatus, ...] = ()
 
 
 class MemberStatus(Shown):

@@ -105,7 +105,9 @@ async def serve_http(
                 trio.SSLListener(accepting, options.tls, https_compatible=True) if options.tls else accepting
             ]
             taking.start_soon(_take, connections, listeners, serving)
-            taking.start_soon(services.health.run, services.status.status)
+            services.side_tasks.start(
+                taking, "health history", lambda: services.health.run(services.status.status)
+            )
             if options.refresh is not None:
                 taking.start_soon(_repeat, options.refresh)
             task_status.started()

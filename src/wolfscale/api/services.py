@@ -13,6 +13,7 @@ from wolfscale.api.removal import MemberRemover
 from wolfscale.api.serving.requests import RequestCounts
 from wolfscale.api.switching import LeaderSwitch
 from wolfscale.api.verification import DataVerifier
+from wolfscale.side_tasks import SideTasks
 from wolfscale.statement_report import StatementSource
 
 
@@ -65,6 +66,7 @@ class Services:
     Attributes:
         status: the source of the node's own status.
         health: the watch that remembers the last seconds for health checks.
+        side_tasks: runs the tasks whose failure must not end the server.
         ids: the source of snowflake ids; None if there is none.
         history: the last minutes, for the dashboard.
         metrics: the Prometheus registry.
@@ -78,6 +80,7 @@ class Services:
 
     status: StatusSource
     health: HealthWatch = field(default_factory=HealthWatch)
+    side_tasks: SideTasks = field(default_factory=SideTasks)
     ids: IdSource | None = None
     history: HistorySource = field(default_factory=NoHistory)
     metrics: CollectorRegistry = field(default_factory=CollectorRegistry)

@@ -91,6 +91,7 @@ def build_database_parts(
         background=Background(
             share=config.cluster.verify_percent / 100, interval_seconds=config.cluster.verify_interval_seconds
         ),
+        side_tasks=announcement.side_tasks,
         founds=lambda: creates_first_data(node),
     )
     return DatabaseParts(database=database, feed=feed, lifecycle=lifecycle)

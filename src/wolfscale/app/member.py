@@ -1,11 +1,11 @@
 """This module builds a node's parts from its configuration, and starts and stops them in the right order."""
 
-import functools
 import gc
 import signal
 import socket as sockets
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
+from functools import partial
 from pathlib import Path
 
 import trio
@@ -167,6 +167,7 @@ class _Member:
         self._config = config
         self._sizes = sizes
         self._announcement = announcement
+        self._side_tasks = announcement.side_tasks
         self._note = note
         self._storage = storage
         self._node = node
@@ -320,7 +321,10 @@ class _Member:
 
     @asynccontextmanager
     async def _services(self, nursery: trio.Nursery, http: sockets.socket | None) -> AsyncIterator[None]:
-        """Start the node's services in dependency order, and stop them in reverse order."""
+        """Start the node's services in dependency order, and stop them in reverse order.
+
+        All but the side tasks guard the data or what clients see, so their failure ends the node.
+        """
         await nursery.start(self._recorder.run)
         if http is not None:
             requests = RequestCounts()
@@ -335,51 +339,24 @@ class _Member:
                 members=self._removals,
                 verifier=self._verifications,
                 statements=self._statements,
+                side_tasks=self._side_tasks,
             )
             nursery.start_soon(self._gateway.run)
-            nursery.start_soon(self._staleness.run, self._gateway.confirmed_sequence)
             await nursery.start(self._serve_http, services, http)
         else:
             self._http_ended.set()
         await nursery.start(self._node.run)
-        nursery.start_soon(self._waits.watch)
         nursery.start_soon(self._publisher.run)
         nursery.start_soon(self._locks.run)
         nursery.start_soon(self._write_locks.run)
-        nursery.start_soon(self._ids.run)
-        nursery.start_soon(self._partitions.run)
-        nursery.start_soon(self._backups.run)
         if self._imports is not None:
             nursery.start_soon(self._imports.run)
-        nursery.start_soon(keep_note, self._node, self._note)
-        nursery.start_soon(keep_log_short, self._node, self._storage, self._notice, self._config.wal)
-        if self._parts is None:
-            nursery.start_soon(run_witness, NodeCluster(self._node), self._waits, self._publish_notice)
+        self._start_side_tasks(nursery)
         lifecycle_scope = trio.CancelScope()
         lifecycle_ended = trio.Event()
         if self._parts is not None:
             await nursery.start(self._parts.feed.run)
-            nursery.start_soon(
-                keep_database_access,
-                self._config.data_dir,
-                self._parts.database,
-                self._parts.lifecycle.changes,
-            )
-            nursery.start_soon(self._announcement.watch_clone_room, self._parts.database.data_directory)
-            nursery.start_soon(
-                functools.partial(
-                    keep_preferred_leader,
-                    self._node,
-                    self._parts.lifecycle,
-                    self._switch_overs,
-                    priority=self._config.node.priority,
-                )
-            )
-            nursery.start_soon(HelperColumns(self._parts.database, self._parts.lifecycle, self._gateway).run)
-            nursery.start_soon(keep_account, self._parts.database, self._parts.lifecycle, self._api_account)
-            nursery.start_soon(
-                watch_programs, self._parts.database, self._parts.lifecycle, self._config.database.user
-            )
+            self._start_database_side_tasks(nursery, self._parts)
             nursery.start_soon(self._run_lifecycle, self._parts.lifecycle, lifecycle_scope, lifecycle_ended)
         workers_scope = trio.CancelScope()
         if self._workers is not None:
@@ -402,6 +379,46 @@ class _Member:
         finally:
             with trio.CancelScope(shield=True, deadline=trio.current_time() + STOP_SECONDS):
                 await self._stop(lifecycle_scope, lifecycle_ended, workers_scope)
+
+    def _start_side_tasks(self, nursery: trio.Nursery) -> None:
+        node, start = self._node, partial(self._side_tasks.start, nursery)
+        start("log of long waits", self._waits.watch)
+        start("lease on ids", self._ids.run)
+        start("search for partitions", self._partitions.run, after_failure=self._partitions.forget)
+        start("automatic backups", self._backups.run, after_failure=self._backups.resign)
+        start("note against a second bootstrap", partial(keep_note, node, self._note))
+        start(
+            "purge of the log", partial(keep_log_short, node, self._storage, self._notice, self._config.wal)
+        )
+        if self._config.api.enabled:
+            # Without recent polls, all data counts as stale.
+            start("staleness of HTTP reads", partial(self._staleness.run, self._gateway.confirmed_sequence))
+        if self._parts is None:
+            start(
+                "witness's status", partial(run_witness, NodeCluster(node), self._waits, self._publish_notice)
+            )
+
+    def _start_database_side_tasks(self, nursery: trio.Nursery, parts: DatabaseParts) -> None:
+        config, database, lifecycle = self._config, parts.database, parts.lifecycle
+        start = partial(self._side_tasks.start, nursery)
+        start(
+            "access file for tools",
+            partial(keep_database_access, config.data_dir, database, lifecycle.changes),
+        )
+        start("room for a clone", partial(self._announcement.watch_clone_room, database.data_directory))
+        start(
+            "preferred leader",
+            partial(
+                keep_preferred_leader,
+                self._node,
+                lifecycle,
+                self._switch_overs,
+                priority=config.node.priority,
+            ),
+        )
+        start("removal of helper columns", HelperColumns(database, lifecycle, self._gateway).run)
+        start("account for HTTP", partial(keep_account, database, lifecycle, self._api_account))
+        start("scan of stored programs", partial(watch_programs, database, lifecycle, config.database.user))
 
     async def _serve_http(
         self, services: Services, http: sockets.socket, task_status: trio.TaskStatus[None]

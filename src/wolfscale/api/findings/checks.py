@@ -43,6 +43,7 @@ CHECKS: tuple[Callable[[Seen], Iterator[Finding]], ...] = (
     machines.full_disks,
     machines.no_room_for_clone,
     machines.unsynced_logs,
+    machines.failed_tasks,
     backups.failing_uploads,
     backups.mixed_targets,
     backups.gaps,

@@ -69,6 +69,18 @@ def unsynced_logs(seen: Seen) -> Iterator[Finding]:
         )
 
 
+def failed_tasks(seen: Seen) -> Iterator[Finding]:
+    """Report each side task that has failed lately."""
+    for member in seen.alive:
+        for task in member.host.failed_tasks:
+            times = "once" if task.times == 1 else f"{task.times} times"
+            yield warning(
+                f"a task of {member.name} has failed {times}: {task.name} ({task.error})",
+                "it starts again by itself, and its work waits meanwhile; the node's log has the error and "
+                "its traceback: remove the cause, or report it as a bug",
+            )
+
+
 def expiring_certificates(seen: Seen) -> Iterator[Finding]:
     """Report each certificate that expires soon or has expired."""
     for member in seen.alive:

@@ -91,6 +91,11 @@ class BackupDuty:
                 self._learn(peers)
                 await sleep_aligned(TICK_SECONDS)
 
+    def resign(self) -> None:
+        """Tell the members that `run` has failed, so that another one keeps the backups."""
+        self._take_report(KeeperReport())
+        self._note(appointed="", keeps=False, gave_up_at=time.time())
+
     def _follow_appointment(self, peers: Sequence[Peer]) -> None:
         """Note whether this member is the keeper; without a leader it stays, to upload the log's end."""
         node = self._node

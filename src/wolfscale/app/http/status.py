@@ -15,6 +15,7 @@ from wolfscale.api.models import (
     DatabaseState,
     DatabaseStatus,
     DifferingStatus,
+    FailedTaskStatus,
     FailoverStatus,
     HostStatus,
     LeaderStatus,
@@ -194,6 +195,7 @@ def _host(host: HostNotice, age: float | None) -> HostStatus:
         clock_offset_seconds=round(offset, 3),
         process_load=LoadStatus(**asdict(host.process_load)),
         worker_loads=tuple(LoadStatus(**asdict(load)) for load in host.worker_loads),
+        failed_tasks=tuple(FailedTaskStatus(**asdict(task)) for task in host.failed_tasks),
     )
 
 

@@ -19,6 +19,7 @@ from wolfscale.replication.members.backups import BackupNotice
 from wolfscale.replication.members.notice import HostNotice, Load, MemberNotice, OptionEffect, Pace
 from wolfscale.replication.recovery.clone_space import measure_data, missing_bytes
 from wolfscale.security.expiry import ExpiryWatch
+from wolfscale.side_tasks import SideTasks
 
 POLL_SECONDS = 10.0
 """The figures about disk space and certificates are refreshed when they are older than this."""
@@ -46,10 +47,12 @@ class Announcement:
         locked_until: `Progress.locked_until` by the term that this node leads; updated by `WriteLockCalls`.
         locks_first: whether the node's transactions owe no locks and incur none; updated by `LockCalls`.
         wants_vote: whether the member asks for a vote if it has none; updated by `SiteCalls`.
+        side_tasks: the node's side tasks, whose failures are announced.
         directories: the directories that must not run out of disk space.
     """
 
     def __init__(self, config: Config, *, leader: Callable[[], str], address: Callable[[], str]) -> None:
+        self.side_tasks = SideTasks()
         self.pace = Pace()
         self.log_problem = ""
         self.process_load = Load()
@@ -110,6 +113,7 @@ class Announcement:
             clone_missing_bytes=self._clone_missing_bytes,
             process_load=self.process_load,
             worker_loads=self.worker_loads,
+            failed_tasks=self.side_tasks.failed,
         )
         return msgspec.structs.replace(
             notice,

@@ -73,6 +73,10 @@ class Partitions:
             self._polls = {pair: self._polls.get(pair, 0) + 1 for pair in self._look()}
             await trio.sleep(POLL_SECONDS)
 
+    def forget(self) -> None:
+        """Report no partition until the checks run again."""
+        self._polls, self._announcement.hears = {}, {}
+
     def _look(self) -> set[Pair]:
         status, notices = self._node.status(), self._node.notices
         others = [member for member in status.members if member.id != status.id]

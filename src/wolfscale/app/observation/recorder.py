@@ -16,11 +16,11 @@ from wolfscale.app.node.announcement import Announcement
 from wolfscale.app.observation.events import EventLog
 from wolfscale.app.observation.loads import Loads
 from wolfscale.histogram import counts_between, quantile
-from wolfscale.net.timers import next_aligned
+from wolfscale.net.timers import next_aligned, sleep_aligned
 from wolfscale.node.node import Node
 from wolfscale.node.storage.raft_storage import RaftStorage
 from wolfscale.replication.lifecycle.lifecycle import Lifecycle
-from wolfscale.replication.members.notice import Pace, decode_notice
+from wolfscale.replication.members.notice import Load, Pace, decode_notice
 
 REFUSALS_SECONDS = 10.0
 """Refused statements are counted and reported as one event at most this often."""
@@ -129,13 +129,27 @@ class Recorder:
         """Record samples and events until cancelled; report the task as started once events are captured."""
         with logs.subscription(self._events.receive):
             task_status.started()
-            await take_regularly(self._take, self._samples.add_gap)
+            async with trio.open_nursery() as nursery:
+                self._announcement.side_tasks.start(
+                    nursery, "performance samples", self._sample, after_failure=self._withdraw
+                )
+                while True:
+                    # The choice of a leader rests on this, so it is no part of the side task.
+                    self._announcement.log_problem = self._node.status().disk_problem or ""
+                    await sleep_aligned(INTERVAL_SECONDS)
+
+    async def _sample(self) -> None:
+        self._samples = Samples()  # samples have no times of their own, so a pause would misdate older ones
+        await take_regularly(self._take, self._samples.add_gap)
+
+    def _withdraw(self) -> None:
+        announcement = self._announcement
+        announcement.pace, announcement.process_load, announcement.worker_loads = Pace(), Load(), ()
 
     def _take(self) -> None:
         node, lifecycle = self._node, self._lifecycle
         pace = self._commit_latency()
         self._announcement.pace = pace if node.is_leader else Pace()
-        self._announcement.log_problem = node.status().disk_problem or ""
         proxy = self._proxy()
         counters = proxy.counters if proxy is not None else {}
         now = time.monotonic()

@@ -82,7 +82,11 @@ class SchemaChanges:
                     continue
                 except (ServerError, ConnectionLost, trio.TooSlowError):
                     pass  # the tasks of the server's role deal with its failures
-            self._statements, self._polled_at = {}, None
+            self.forget()
+
+    def forget(self) -> None:
+        """Report no schema change until the next poll."""
+        self._statements, self._polled_at = {}, None
 
     async def poll(self, *, with_clients: bool) -> None:
         """Read the schema changes of the replica threads, and with `with_clients` those of all sessions.

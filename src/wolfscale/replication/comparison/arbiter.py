@@ -48,13 +48,7 @@ class Arbiter:
         self._panels = panels
         self._cases: dict[_Subject, _Case] = {}
 
-    async def run(self) -> None:
-        """Compare what is due, until cancelled."""
-        async with trio.open_nursery() as nursery:
-            nursery.start_soon(self._watch_conflicts)
-            await self._examine_due()
-
-    async def _watch_conflicts(self) -> None:
+    async def watch_conflicts(self) -> None:
         """Note at once if the leader's writes fit no majority, since each further one may overwrite a row."""
         weighed: set[tuple[TableName, str]] = set()
         while True:
@@ -70,7 +64,8 @@ class Arbiter:
                 await Judge(self._cluster, self._findings).weigh_conflicts(name)
             weighed = conflicts
 
-    async def _examine_due(self) -> None:
+    async def examine_due(self) -> None:
+        """Compare what is due, until cancelled."""
         while True:
             await sleep_aligned(_POLL_SECONDS)
             if not self._panels.is_primary():

@@ -108,6 +108,12 @@ class Verifier:
                 assert self._job is not None
                 await self._run_job(self._job)
 
+    def abandon(self) -> None:
+        """End a user's comparison with an error, after `run` has failed."""
+        if self._job is not None and (report := self._job.report).running:
+            report.running, report.current = False, ""
+            report.error = "the comparison has failed unexpectedly: see the leader's log, and begin again"
+
     async def _run_job(self, job: _Job) -> None:
         report, only, began, clones = job.report, job.only, time.time(), self._clones()
 

@@ -18,6 +18,7 @@ from wolfscale.replication.recovery.durable_intent_mark import DurableIntentMark
 from wolfscale.replication.recovery.open_intents import OpenIntents
 from wolfscale.replication.repair.context import ConflictContext, RepairContext
 from wolfscale.replication.repair.lost_rows import EmptiedTables
+from wolfscale.side_tasks import SideTasks
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -45,6 +46,7 @@ class DatabaseContext(RepairContext):
         emptied_tables: the MEMORY tables whose rows were lost when the server started.
         settings: global variables that clients have set for the cluster.
         application: the database and account that the primary creates if they do not exist.
+        side_tasks: runs the tasks whose failure must not end the node.
         statistics: the lifecycle's counters.
         applied_demand: the demand that tasks renew when they wait for the server to apply a group.
         held_up: the session whose lock keeps the server from writing.
@@ -63,6 +65,7 @@ class DatabaseContext(RepairContext):
     emptied_tables: EmptiedTables
     settings: GlobalSettings
     application: Application
+    side_tasks: SideTasks
     statistics: LifecycleStatistics
     applied_demand: Demand
     held_up: HeldUp

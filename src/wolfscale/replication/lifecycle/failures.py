@@ -1,7 +1,6 @@
 """The failure handler deals with the errors that end a step of a database's lifecycle."""
 
 import contextlib
-from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Self
@@ -9,6 +8,7 @@ from typing import Self
 import trio
 
 from wolfscale import logs
+from wolfscale.errors import leaves
 from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.replication.errors import DatabaseUnavailable, Superseded, WritebackLost
 from wolfscale.replication.lifecycle.condition import Condition
@@ -59,7 +59,7 @@ class Failure:
     @classmethod
     def of(cls, group: BaseExceptionGroup[BaseException], data_directory: Path) -> Self:
         """Summarize a group of errors from the server that uses this data directory."""
-        errors = list(_leaves(group))
+        errors = list(leaves(group))
         reasons = (
             describe_fault(error, data_directory) if isinstance(error, OSError) else str(error)
             for error in errors
@@ -76,14 +76,6 @@ class Failure:
             crashed=all(isinstance(error, DatabaseUnavailable | ConnectionLost) for error in errors),
             damaged=any(isinstance(error, ServerError) and error.errno in DAMAGE_ERRNOS for error in errors),
         )
-
-
-def _leaves(group: BaseExceptionGroup[BaseException]) -> Iterator[BaseException]:
-    for error in group.exceptions:
-        if isinstance(error, BaseExceptionGroup):
-            yield from _leaves(error)
-        else:
-            yield error
 
 
 class FailureHandler:

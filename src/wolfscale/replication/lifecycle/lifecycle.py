@@ -57,6 +57,7 @@ from wolfscale.replication.recovery.open_intents import OpenIntents
 from wolfscale.replication.repair.concerns import Concerns
 from wolfscale.replication.repair.corruption import CorruptionChecks
 from wolfscale.replication.repair.lost_rows import EmptiedTables
+from wolfscale.side_tasks import SideTasks
 
 log = logs.logger("wolfscale.replication.lifecycle")
 
@@ -132,6 +133,7 @@ class Lifecycle:
         intent_mark: DurableIntentMark,
         application: Application,
         probe_seconds: float,
+        side_tasks: SideTasks,
         founds: Callable[[], bool],
         max_lag_seconds: float = math.inf,
         clone_bytes_per_second: int = 0,
@@ -184,6 +186,7 @@ class Lifecycle:
             emptied_tables=EmptiedTables(database, self.open_intents),
             settings=self.settings,
             application=application,
+            side_tasks=side_tasks,
             statistics=self.statistics,
             applied_demand=self.applied_demand,
             held_up=HeldUp(),
@@ -389,12 +392,13 @@ class Lifecycle:
         async with self._database.applier.running(self._replica.alters.stop), trio.open_nursery() as nursery:
             nursery.start_soon(self._leader_choice.run)
             nursery.start_soon(self._settings_keeper.run)
-            for part in (self.findings, self.concerns, self.corruption, self.verifier, self._arbiter):
-                nursery.start_soon(part.run)
+            nursery.start_soon(self.findings.run)
+            nursery.start_soon(self.concerns.run)
+            nursery.start_soon(self._arbiter.watch_conflicts)
             nursery.start_soon(self._replica.alters.run)
             nursery.start_soon(self._publish_damage)
-            nursery.start_soon(self._context.schema_changes.run, lambda: self.state)
             nursery.start_soon(self._versions.watch, self._condition.publish)
+            self._start_side_tasks(nursery)
             while True:
                 step = self._choice.next()
                 try:
@@ -407,6 +411,18 @@ class Lifecycle:
                     await self._transfer.run_without_server()
                     if is_repeated:
                         await self._choice.pause(RETRY_SECONDS)
+
+    def _start_side_tasks(self, nursery: trio.Nursery) -> None:
+        start, changes = self._context.side_tasks.start, self._context.schema_changes
+        start(nursery, "check of corrupt tables", self.corruption.run)
+        start(nursery, "comparison of the data", self.verifier.run, after_failure=self.verifier.abandon)
+        start(nursery, "comparison of disputed tables", self._arbiter.examine_due)
+        start(
+            nursery,
+            "progress of schema changes",
+            lambda: changes.run(lambda: self.state),
+            after_failure=changes.forget,
+        )
 
     async def _publish_damage(self) -> None:
         publish = self._condition.publish

@@ -11,6 +11,7 @@ from collections.abc import Awaitable, Callable, Iterable, Set
 import trio
 
 from wolfscale.changes import Changes
+from wolfscale.errors import WolfScaleError
 from wolfscale.mysql.binlog.gtid import Gtid, parse_gtid
 from wolfscale.mysql.binlog.two_phase_alter import Phase
 from wolfscale.mysql.errors import ConnectionLost, ServerError
@@ -169,8 +170,10 @@ class PrimaryRole:
             held_up=context.held_up,
         )
         nursery.start_soon(self._progress.run)
-        nursery.start_soon(context.intents.sweep)
-        nursery.start_soon(context.open_alters.run)
+        context.side_tasks.start(
+            nursery, "end of abandoned DDL markers", context.intents.sweep, raises=(WolfScaleError, OSError)
+        )
+        context.side_tasks.start(nursery, "announcement of long ALTERs", context.open_alters.run)
         nursery.start_soon(self._enabled_events.run)
         await context.emptied_tables.empty_everywhere()
         await self._sequence_marks.catch_up()

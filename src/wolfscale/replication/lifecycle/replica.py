@@ -122,6 +122,7 @@ class ReplicaRole:
         self._database = database
         self._committed = committed
         self._held_up = context.held_up
+        self._side_tasks = context.side_tasks
         self._follower = follower
 
     @asynccontextmanager
@@ -146,7 +147,9 @@ class ReplicaRole:
         ):
             nursery.start_soon(self.settler.run)
             nursery.start_soon(self._forward, applied)
-            nursery.start_soon(self._watch_locks)
+            self._side_tasks.start(
+                nursery, "search for blocking locks", self._watch_locks, raises=(WolfScaleError, OSError)
+            )
             nursery.start_soon(watch_responses, self._database)
             nursery.start_soon(alters.watch)
             if watch:

@@ -10,6 +10,7 @@ from wolfscale.mysql.redaction import shorten
 from wolfscale.pacing import Pacing
 from wolfscale.replication.members.backups import BackupNotice, WrongData
 from wolfscale.replication.members.steps import DatabaseState
+from wolfscale.side_tasks import FailedTask
 
 
 class CloneProgress(msgspec.Struct, frozen=True, kw_only=True):
@@ -83,6 +84,7 @@ class HostNotice(msgspec.Struct, frozen=True, kw_only=True):
         certificate_file: the path of that certificate.
         process_load: the load of the node's process.
         worker_loads: the load of each proxy worker.
+        failed_tasks: the side tasks that have failed lately.
     """
 
     version: str = ""
@@ -97,6 +99,7 @@ class HostNotice(msgspec.Struct, frozen=True, kw_only=True):
     certificate_file: str = ""
     process_load: Load = Load()
     worker_loads: tuple[Load, ...] = ()
+    failed_tasks: tuple[FailedTask, ...] = ()
 
     def clock_offset(self, own_clock: float) -> float:
         """Return the seconds by which the member's clock is ahead, or 0 when it is unknown.
