@@ -212,6 +212,13 @@ WARNING_ROWS: list[Row] = [
         "retention_hours",
     ),
     (
+        "held log",
+        with_member(2, host=HostStatus(log_held_for=("node-3",))),
+        WARNING,
+        "node-3 holds the log beyond its limits on node-2",
+        "remove the member",
+    ),
+    (
         "failed task",
         with_member(
             2, host=HostStatus(failed_tasks=(FailedTaskStatus(name="scan", error="KeyError", times=3),))

@@ -161,6 +161,9 @@ class SoakCluster(NetworkCluster):
         events = (event for name, path in self.logs().items() for event in log_events(name, path))
         return [event.at for event in events if "the cluster goes on with this member's data" in event.text]
 
+    def check_side_tasks(self) -> None:
+        """Leave a failed task's traceback to `node_logs`, so that it is shown in the timeline."""
+
     def server_log(self, number: int) -> Path:
         """Return the error log of a member's MariaDB."""
         return self.node(number).data_dir / "server" / "mysql.err"

@@ -95,13 +95,17 @@ class ForkedCluster(DemoCluster):
         """A test makes these side tasks fail on purpose."""
 
     async def stop(self) -> bool:
-        """Stop all nodes, and check that no side task has failed, which a node would have outlived."""
+        """Stop all nodes, and check their side tasks."""
         is_clean = await super().stop()
+        self.check_side_tasks()
+        return is_clean
+
+    def check_side_tasks(self) -> None:
+        """Check that no side task has failed, which a node would have outlived."""
         for path in filter(Path.exists, (node.log_path for node in self.plan.nodes)):
             for line in path.read_text(encoding="utf-8", errors="replace").splitlines():
                 if side_tasks.FAILED in line:
                     assert any(name in line for name in self.failing_tasks), f"{path}: {line}"
-        return is_clean
 
     def start_process(self, node: NodePlan, *, bootstrap: bool) -> ForkedCommand:
         """See `DemoCluster`."""

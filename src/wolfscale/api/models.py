@@ -210,6 +210,7 @@ class HostStatus(Shown):
         disk_free_bytes: the free space on that file system.
         clone_missing_bytes: the space that MariaDB's disk lacks for a clone beside the data; 0 if none.
         log_problem: the reason why the member's log cannot be written at the moment; empty when it can.
+        log_held_for: the names of the members for which its log is kept beyond its limits.
         fsync: true if the member syncs its log before it acknowledges anything.
         certificate_ends: the earliest expiry of the member's configured certificates, in seconds since 1970;
             0 without any.
@@ -228,6 +229,7 @@ class HostStatus(Shown):
     disk_free_bytes: int = 0
     clone_missing_bytes: int = 0
     log_problem: str = ""
+    log_held_for: tuple[str, ...] = ()
     fsync: bool = True
     certificate_ends: float = 0.0
     certificate_due: float = 0.0

@@ -33,7 +33,7 @@ from wolfscale.app.node.ids import NodeIds, NodePlace
 from wolfscale.app.node.partitions import Partitions
 from wolfscale.app.node.preferred_leader import keep_preferred_leader
 from wolfscale.app.node.removal import Removals, RemovedFromCluster
-from wolfscale.app.node.retention import keep_log_short
+from wolfscale.app.node.retention import Retention
 from wolfscale.app.node.switch_over import SwitchOvers
 from wolfscale.app.node.verification import Verifications
 from wolfscale.app.observation.metrics.registry import build_registry
@@ -387,9 +387,9 @@ class _Member:
         start("search for partitions", self._partitions.run, after_failure=self._partitions.forget)
         start("automatic backups", self._backups.run, after_failure=self._backups.resign)
         start("note against a second bootstrap", partial(keep_note, node, self._note))
-        start(
-            "purge of the log", partial(keep_log_short, node, self._storage, self._notice, self._config.wal)
-        )
+        need = self._parts.lifecycle.log_need if self._parts is not None else None
+        retention = Retention(node, self._storage, self._config.wal, self._announcement, self._notice, need)
+        start("purge of the log", retention.run)
         if self._config.api.enabled:
             # Without recent polls, all data counts as stale.
             start("staleness of HTTP reads", partial(self._staleness.run, self._gateway.confirmed_sequence))

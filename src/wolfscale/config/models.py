@@ -392,7 +392,8 @@ class WalConfig(Section):
         default=168,
         ge=0,
         le=24 * 3650,
-        description="How long the log is kept, in hours; longer while a living node still needs it. "
+        description="How long the log is kept, in hours; longer while a member holds it, shorter on a "
+        "nearly full disk. "
         "A node that was away for longer copies another one's data.",
     )
     max_size_mb: int = Field(

@@ -41,6 +41,7 @@ CHECKS: tuple[Callable[[Seen], Iterator[Finding]], ...] = (
     saturation.saturated_processes,
     saturation.saturated_workers,
     machines.full_disks,
+    machines.held_logs,
     machines.no_room_for_clone,
     machines.unsynced_logs,
     machines.failed_tasks,

@@ -47,6 +47,17 @@ def full_disks(seen: Seen) -> Iterator[Finding]:
         )
 
 
+def held_logs(seen: Seen) -> Iterator[Finding]:
+    """Report each member for which a log is kept beyond its limits."""
+    for holder in sorted({name for member in seen.alive for name in member.host.log_held_for}):
+        where = [member.name for member in seen.alive if holder in member.host.log_held_for]
+        yield warning(
+            f"{holder} holds the log beyond its limits on {names(where)}",
+            f"wait if {holder} is being cloned or repaired, or catches up; otherwise get its MariaDB to "
+            "apply the log, or remove the member. Lower limits in [wal] free nothing meanwhile",
+        )
+
+
 def no_room_for_clone(seen: Seen) -> Iterator[Finding]:
     """Report each member whose disk could not hold a clone beside its data."""
     for member in seen.alive:

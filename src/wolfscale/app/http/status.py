@@ -188,6 +188,7 @@ def _host(host: HostNotice, age: float | None) -> HostStatus:
         disk_free_bytes=host.disk_free_bytes,
         clone_missing_bytes=host.clone_missing_bytes,
         log_problem=host.log_problem,
+        log_held_for=host.log_held_for,
         fsync=host.fsync,
         certificate_ends=host.certificate_ends,
         certificate_due=host.certificate_due,

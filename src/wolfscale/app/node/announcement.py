@@ -38,6 +38,7 @@ class Announcement:
     Attributes:
         pace: the node's commit latency, updated by the `Recorder`.
         log_problem: why the node cannot write its log now, or empty; updated by the `Recorder`.
+        log_held_for: the members for which the log is kept beyond its limits; updated by `Retention`.
         process_load: the load of the node's process, updated by the `Recorder`.
         worker_loads: the load of each proxy worker, updated by the `Recorder`.
         hears: whether the node hears from each other member, by id; updated by `Partitions`.
@@ -55,6 +56,7 @@ class Announcement:
         self.side_tasks = SideTasks()
         self.pace = Pace()
         self.log_problem = ""
+        self.log_held_for: tuple[str, ...] = ()
         self.process_load = Load()
         self.worker_loads: tuple[Load, ...] = ()
         self.hears: dict[str, bool] = {}
@@ -110,6 +112,7 @@ class Announcement:
             self._host,
             clock=time.time(),
             log_problem=self.log_problem,
+            log_held_for=self.log_held_for,
             clone_missing_bytes=self._clone_missing_bytes,
             process_load=self.process_load,
             worker_loads=self.worker_loads,

@@ -1,87 +1,124 @@
-"""A node purges log entries that are past the retention time or the size limit, once MariaDB has them."""
+"""A node purges its log by age, size and free space, as far as `log_holds` allows."""
 
 import itertools
+import shutil
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Sequence
+from dataclasses import replace
 
 import trio
 
 from wolfscale import logs
+from wolfscale.app.node.announcement import Announcement
 from wolfscale.app.node.cluster import NodeCluster
+from wolfscale.app.node.log_holds import Holds, Limits, holds_of
 from wolfscale.config.models import WalConfig
 from wolfscale.errors import WolfScaleError
 from wolfscale.node.node import Node
 from wolfscale.node.storage.raft_storage import RaftStorage
-from wolfscale.raft.types import Suffrage
+from wolfscale.replication.lifecycle.log_need import LogNeed
 from wolfscale.replication.members.notice import MemberNotice
-from wolfscale.replication.members.steps import DatabaseState
 from wolfscale.wal.retention import SegmentInfo
 
 log = logs.logger("wolfscale.app.retention")
 
 CHECK_SECONDS = 60.0
-
-_BEING_REPLACED = frozenset({DatabaseState.CLONE_NEEDED, DatabaseState.CLONING})
-
-
-async def keep_log_short(
-    node: Node, storage: RaftStorage, own_notice: Callable[[], MemberNotice], config: WalConfig
-) -> None:
-    """Purge the log entries that are no longer needed once a minute, until cancelled."""
-    cluster = NodeCluster(node)
-    while True:
-        await trio.sleep(CHECK_SECONDS)
-        segments = storage.segments()
-        index = last_to_purge(
-            node.id,
-            {member.id: member.suffrage for member in node.membership.members},
-            {peer.id: peer.notice for peer in cluster.peers()} | {node.id: own_notice()},
-            too_old=_last_index_older_than(segments, time.time() - config.retention_hours * 3600),
-            too_large=last_index_beyond(segments, config.max_size_mb << 20) if config.max_size_mb else 0,
-        )
-        if not segments or index < max(storage.first_stored, segments[0].last):
-            continue
-        try:
-            base = await node.purge(index)
-        except (WolfScaleError, OSError) as error:
-            log.warning("the log could not be shortened", reason=str(error))
-        else:
-            log.info("shortened the log", first_index=base + 1)
+RESERVE_SHARE, MAX_RESERVE_BYTES = 0.05, 16 << 30
+"""The log leaves this share of its disk free, or this many bytes if that is less."""
 
 
-def last_to_purge(
-    own: str,
-    members: Mapping[str, Suffrage],
-    notices: Mapping[str, MemberNotice],
-    *,
-    too_old: int,
-    too_large: int,
-) -> int:
-    """Return the index up to which a member may purge its log.
-
-    The log is not kept for a silent member, which is cloned if it misses entries.
+class Retention:
+    """One task keeps the node's log within its limits, and announces the members that prevent that.
 
     Args:
-        own: the member's id.
-        members: the suffrage of all members, by id.
-        notices: the status of this member and of its live peers, by id.
-        too_old: the last index that is past the retention time.
-        too_large: the last index that must be purged to meet the size limit.
+        node: the Raft node.
+        storage: the storage of its log.
+        config: the limits.
+        announcement: the object that publishes for whom the log is kept.
+        own_notice: returns this member's status.
+        need: what the node's MariaDB needs of the log; None on a witness.
     """
-    settled = {
-        id: notice.settled_index for id, notice in notices.items() if members.get(id) is not Suffrage.WITNESS
-    }
-    usable = {id: index for id, index in settled.items() if notices[id].state not in _BEING_REPLACED}
-    voters = sorted(usable.get(id, 0) for id, suffrage in members.items() if suffrage is Suffrage.VOTER)
-    on_majority = voters[(len(voters) - 1) // 2] if voters else 0
-    # A witness has no data that could stand in for the entries which it has acknowledged.
-    here = settled.get(own, on_majority)
-    # A member finds its position by the entry of its last checkpointed group, so that entry is kept too.
-    by_age = min(too_old, min([here, *settled.values()]) - 1)
-    # The size limit may reach entries that are seconds old, so their safety must not rest on one server. A
-    # member that waits for a clone keeps its own log, and must not fill the others' disks meanwhile.
-    by_size = min(too_large, min([here, on_majority, *usable.values()]) - 1)
-    return max(0, by_age, by_size)
+
+    def __init__(
+        self,
+        node: Node,
+        storage: RaftStorage,
+        config: WalConfig,
+        announcement: Announcement,
+        own_notice: Callable[[], MemberNotice],
+        need: LogNeed | None,
+    ) -> None:
+        self._node = node
+        self._cluster = NodeCluster(node)
+        self._storage = storage
+        self._config = config
+        self._announcement = announcement
+        self._own_notice = own_notice
+        self._need = need
+        self._overdue = 0
+
+    async def run(self) -> None:
+        """Purge the log entries that are no longer needed once a minute, until cancelled."""
+        while True:
+            await trio.sleep(CHECK_SECONDS)
+            self._announcement.log_held_for = ()
+            try:
+                if (segments := self._storage.segments()) and (index := self._decide(segments)):
+                    log.info("shortened the log", first_index=await self._node.purge(index) + 1)
+            except (WolfScaleError, OSError) as error:
+                log.warning("the log could not be shortened", reason=str(error))
+
+    def _decide(self, segments: Sequence[SegmentInfo]) -> int:
+        """Announce who holds the log, and return the end of the last segment to purge, or 0."""
+        node, limits = self._node, self._limits(segments)
+        ends = [
+            each.last for each in segments if self._storage.first_stored <= each.last <= node.commit_index
+        ]
+
+        def end_up_to(index: int) -> int:
+            return max((end for end in ends if end <= index), default=0)
+
+        holds = self._holds(accepts_clone=True)
+        index = end_up_to(holds.last_to_purge(limits))
+        if not (index and self._need is not None and self._need.can_spare(index)):
+            holds = self._holds(accepts_clone=False)
+        holders = holds.holders(limits, end_up_to(self._overdue))
+        self._announcement.log_held_for = tuple(
+            sorted(each.name for each in node.membership.members if each.id in holders)
+        )
+        # Healthy members hold the newest entries too, so one segment and one check are allowed for.
+        self._overdue = max(limits) - 1
+        return end_up_to(holds.last_to_purge(limits))
+
+    def _limits(self, segments: Sequence[SegmentInfo]) -> Limits:
+        config, disk = self._config, shutil.disk_usage(segments[-1].path.parent)
+        room = room_for_log(
+            sum(each.bytes for each in segments), total_bytes=disk.total, free_bytes=disk.free
+        )
+        return Limits(
+            age=_last_index_older_than(segments, time.time() - config.retention_hours * 3600),
+            size=last_index_beyond(segments, config.max_size_mb << 20) if config.max_size_mb else 0,
+            free_space=last_index_beyond(segments, room),
+        )
+
+    def _holds(self, *, accepts_clone: bool) -> Holds:
+        return holds_of(
+            replace(self._cluster.own, notice=self._own_notice()),
+            self._cluster.peers(),
+            {member.id: member.suffrage for member in self._node.membership.members},
+            self._node.log.find_sequence,
+            accepts_clone=accepts_clone,
+        )
+
+
+def room_for_log(log_bytes: int, *, total_bytes: int, free_bytes: int) -> int:
+    """Return the size in bytes at which the log leaves the disk's reserve free.
+
+    The log may always be as large as the reserve. Otherwise a disk that is full of other files would cost a
+    clone at each restart of a peer, and a gap in the archive each minute.
+    """
+    reserve = min(int(total_bytes * RESERVE_SHARE), MAX_RESERVE_BYTES)
+    return max(reserve, log_bytes + free_bytes - reserve)
 
 
 def last_index_beyond(segments: Sequence[SegmentInfo], limit_bytes: int) -> int:

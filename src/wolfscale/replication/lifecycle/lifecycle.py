@@ -34,6 +34,7 @@ from wolfscale.replication.lifecycle.first_database import Application
 from wolfscale.replication.lifecycle.global_settings import GlobalSettings
 from wolfscale.replication.lifecycle.leader_choice import LeaderChoice
 from wolfscale.replication.lifecycle.leadership_transfer import LeadershipTransfer
+from wolfscale.replication.lifecycle.log_need import LogNeed
 from wolfscale.replication.lifecycle.primary_step import PrimaryStep
 from wolfscale.replication.lifecycle.promotion import no_uploads
 from wolfscale.replication.lifecycle.recovery_step import RecoveryStep
@@ -205,6 +206,8 @@ class Lifecycle:
         self._settings_keeper = settings = SettingsKeeper(self.settings, versions, condition)
         self.corruption = CorruptionChecks(context, lambda: self.applied_sequence if self.serving else None)
         """The checks take the errors by which this server has called a table corrupt."""
+        self.log_need = LogNeed(context, condition)
+        """The purge of the log asks here whether this server can do without entries."""
         self._transfer = condition.transfer
         self._leader_choice = LeaderChoice(context, condition, versions, self._transfer)
         self._failures = FailureHandler(context, condition, versions)
@@ -401,6 +404,7 @@ class Lifecycle:
             self._start_side_tasks(nursery)
             while True:
                 step = self._choice.next()
+                self.log_need.on_step(step)
                 try:
                     await self._take(step)
                 except* InvariantError:

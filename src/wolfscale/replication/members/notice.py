@@ -76,6 +76,7 @@ class HostNotice(msgspec.Struct, frozen=True, kw_only=True):
         disk_free_bytes: the free space on that file system.
         clone_missing_bytes: the space that MariaDB's disk lacks for a clone beside the data; 0 if none.
         log_problem: the reason why the member's log cannot be written now; empty when it can.
+        log_held_for: the names of the members for which its log is kept beyond its limits.
         fsync: whether the log is synced before anything is acknowledged.
         certificate_ends: the earliest expiry of the configured certificates, in seconds since 1970; 0 without
             any.
@@ -93,6 +94,7 @@ class HostNotice(msgspec.Struct, frozen=True, kw_only=True):
     disk_free_bytes: int = 0
     clone_missing_bytes: int = 0
     log_problem: str = ""
+    log_held_for: tuple[str, ...] = ()
     fsync: bool = True
     certificate_ends: float = 0.0
     certificate_due: float = 0.0
