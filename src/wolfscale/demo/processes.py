@@ -13,6 +13,7 @@ from typing import Protocol
 import trio
 
 from wolfscale.host.process import sees_same_paths
+from wolfscale.host.system_calls import pidfd_open
 
 _SERVER_NAMES = frozenset({"mariadbd", "mysqld"})
 _NODE_VARIABLES = ("WOLFSCALE_CONFIG", "WOLFSCALE_SECRET")
@@ -106,7 +107,7 @@ def kill_now(pids: Sequence[int]) -> None:
     descriptors = []
     for pid in pids:
         with contextlib.suppress(ProcessLookupError):
-            descriptors.append(os.pidfd_open(pid))
+            descriptors.append(pidfd_open(pid))
             os.kill(pid, signal.SIGKILL)
     for descriptor in descriptors:
         # A killed process exits as soon as it is next scheduled, so this needs no timeout.
@@ -127,7 +128,7 @@ def is_alive(pid: int) -> bool:
 async def wait_ended(pid: int) -> None:
     """Wait until a process has exited, even if it is not our child; return at once if it does not exist."""
     try:
-        descriptor = os.pidfd_open(pid)
+        descriptor = pidfd_open(pid)
     except ProcessLookupError:
         await trio.lowlevel.checkpoint()
         return

@@ -28,6 +28,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from wolfscale.errors import WolfScaleError
+from wolfscale.host.system_calls import memfd_create
 from wolfscale.security.keys import derived_key
 
 AUTHORITY_FILE = "tls-authority.pem"
@@ -105,7 +106,7 @@ class ServerCertificate:
     def context(self) -> ssl.SSLContext:
         """Create a TLS server context with this certificate."""
         # ssl loads a key only from a file name; this file is in memory and never has a name on a disk.
-        descriptor = os.memfd_create("wolfscale-client-key")
+        descriptor = memfd_create("wolfscale-client-key")
         try:
             # The CA is sent too, so that a client can distinguish an untrusted certificate from an incomplete
             # chain. It accepts the former from a server that authenticates itself by the password.

@@ -21,6 +21,7 @@ from tests.support.single_server import (
     scratch,
 )
 from tests.support.waiting import until
+from wolfscale.host.system_calls import pidfd_open
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.replication.mariadb.children import servers_on
@@ -258,7 +259,7 @@ async def test_killed_node_leaves_no_server_behind() -> None:
             assert process.stdout is not None
             pid = int(await trio.to_thread.run_sync(process.stdout.readline))
             assert servers_on(node.server.data_directory) == [pid]
-            descriptor = os.pidfd_open(pid)
+            descriptor = pidfd_open(pid)
             process.kill()
             with trio.fail_after(TIMEOUT_SECONDS):
                 await trio.lowlevel.wait_readable(descriptor)

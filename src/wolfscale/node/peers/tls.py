@@ -24,6 +24,7 @@ from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from wolfscale import logs
+from wolfscale.host.system_calls import memfd_create
 from wolfscale.node.errors import NodeError
 from wolfscale.security.certificates import file_identity, no_password, why_unusable
 
@@ -92,7 +93,7 @@ class Credentials:
         ) + certificate.public_bytes(serialization.Encoding.PEM)
         trusted = authority.public_bytes(serialization.Encoding.PEM).decode()
         # `ssl` loads a key only from a path; this file lives in memory and never has a name on disk.
-        descriptor = os.memfd_create("wolfscale-node-key")
+        descriptor = memfd_create("wolfscale-node-key")
         try:
             os.write(descriptor, chain)
             file = f"/proc/self/fd/{descriptor}"

@@ -10,6 +10,8 @@ position of each recent term.
 import mmap
 import os
 
+from wolfscale.host.system_calls import memfd_create
+
 NUMBER_BYTES = 8
 TERMS = 1 << 16
 """Commit positions are kept for this many terms. Pages that were never written use no memory."""
@@ -27,7 +29,7 @@ def shared_memory(processes: int) -> int:
     Raises:
         OSError: the memory cannot be created.
     """
-    descriptor = os.memfd_create("wolfscale-numbers")
+    descriptor = memfd_create("wolfscale-numbers")
     try:
         os.ftruncate(descriptor, NUMBER_BYTES * (_FOR_PROCESS * processes + _OTHERS))
     except OSError:

@@ -17,6 +17,7 @@ from typing import IO
 import trio
 
 from wolfscale.host.process import sees_same_paths
+from wolfscale.host.system_calls import pidfd_open, pidfd_send_signal
 
 _PR_SET_PDEATHSIG = 1
 _libc = ctypes.CDLL(None, use_errno=True)
@@ -80,7 +81,7 @@ class Child:
 
     def __init__(self, process: subprocess.Popen[bytes]) -> None:
         self._process = process
-        self._descriptor = os.pidfd_open(process.pid)
+        self._descriptor = pidfd_open(process.pid)
         self.pid = process.pid
         self.stdout = process.stdout
         self.stderr = process.stderr
@@ -269,14 +270,14 @@ def kill_servers_on(directory: Path) -> list[int]:
 
 def _kill_server(pid: int, directory: Path) -> bool:
     try:
-        descriptor = os.pidfd_open(pid)
+        descriptor = pidfd_open(pid)
     except ProcessLookupError:
         return False
     try:
         # The pid may have been reused since it was found; a process descriptor cannot be.
         if pid not in servers_on(directory):
             return False
-        signal.pidfd_send_signal(descriptor, signal.SIGKILL)
+        pidfd_send_signal(descriptor, signal.SIGKILL)
         poll = select.poll()
         poll.register(descriptor, select.POLLIN)
         if not poll.poll(LEFTOVER_EXIT_SECONDS * 1000):

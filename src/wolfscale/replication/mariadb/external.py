@@ -16,6 +16,7 @@ import trio
 
 from wolfscale import logs
 from wolfscale.errors import InvariantError
+from wolfscale.host.system_calls import pidfd_open
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.replication.log.file_names import BINLOG_BASE
@@ -260,7 +261,7 @@ class ExternalServer:
         if not self.process_id:
             return
         try:
-            descriptor = os.pidfd_open(self.process_id)
+            descriptor = pidfd_open(self.process_id)
         except ProcessLookupError:
             return
         try:

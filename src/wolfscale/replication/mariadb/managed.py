@@ -13,6 +13,7 @@ from pathlib import Path
 import trio
 
 from wolfscale import logs
+from wolfscale.host.system_calls import memfd_create
 from wolfscale.replication.mariadb.changed_password import start_with_present_password
 from wolfscale.replication.mariadb.children import (
     Child,
@@ -326,7 +327,7 @@ class ManagedServer:
             tls = []
             if self._tls_pem is not None:
                 # The server keeps the file open while it runs, so that FLUSH SSL can read it again.
-                descriptors.append(os.memfd_create("mariadb-tls"))
+                descriptors.append(memfd_create("mariadb-tls"))
                 os.write(descriptors[-1], self._tls_pem)
                 path = f"/proc/self/fd/{descriptors[-1]}"
                 tls = [f"--ssl-cert={path}", f"--ssl-key={path}"]
