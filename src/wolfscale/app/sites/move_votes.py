@@ -1,7 +1,7 @@
 """The command `move-votes` gives the new voters their votes before the former ones resign."""
 
 from collections.abc import Callable, Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
 
 import trio
 
@@ -10,6 +10,7 @@ from wolfscale.app.sites.errors import ChangeFailed
 from wolfscale.app.sites.survey import Report, Survey, take_survey
 from wolfscale.node.errors import RpcError
 from wolfscale.node.peers.rpc import RpcClient
+from wolfscale.raft.quorum import majority
 from wolfscale.raft.types import Membership, Suffrage
 from wolfscale.replication.members.steps import SERVING, DatabaseState
 
@@ -20,12 +21,48 @@ STEP_SECONDS = 120.0
 """A member's step times out after this long, which is more than a switchover and a membership change take."""
 
 
-async def move_votes(names: Sequence[str], say: Callable[[str], None], rpc: RpcClient, address: str) -> None:
-    """Make the named members and the witnesses the only voters, and say each step that is done.
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Move:
+    """A move makes some members and the witnesses the only voters.
+
+    Attributes:
+        membership: the members before the move.
+        gaining: the new voters; the first of them leads if the leader loses its vote.
+        losing: the other members with data, in the order in which they resign.
+    """
+
+    membership: Membership
+    gaining: tuple[Report, ...]
+    losing: tuple[Report, ...]
+
+    @property
+    def witnesses(self) -> list[str]:
+        """Return the names of the witnesses, which keep their votes."""
+        return [member.name for member in self.membership.members if member.suffrage is Suffrage.WITNESS]
+
+    @property
+    def warning(self) -> str:
+        """Return a sentence on how the move lowers fault tolerance, or an empty string if it does not."""
+        witnesses = len(self.witnesses)
+        before = _may_fail(len(self.membership.voters()) - witnesses, witnesses)
+        after = _may_fail(len(self.gaining), witnesses)
+        if after >= before:
+            return ""
+        return f"the number of voters that may fail without stopping writes falls from {before} to {after}"
+
+
+def _may_fail(with_data: int, witnesses: int) -> int:
+    """Return how many voters may fail, whichever they are; a majority and one MariaDB must remain."""
+    voters = with_data + witnesses
+    return min(voters - majority(voters), with_data - 1)
+
+
+async def plan_move(names: Sequence[str], rpc: RpcClient, address: str) -> Move:
+    """Return the move of the votes to the named members, without changing anything.
 
     Raises:
         SurveyFailed: the node at this address does not respond.
-        ChangeFailed: the members are not ready for the move, or a step has failed.
+        ChangeFailed: the members are not ready for the move.
     """
     survey = await take_survey(rpc, address)
     with trio.move_on_after(PATIENCE_SECONDS):
@@ -43,6 +80,18 @@ async def move_votes(names: Sequence[str], say: Callable[[str], None], rpc: RpcC
     membership = leader.membership
     gaining = [_new_voter(survey, membership, name) for name in names]
     losing = _former_voters(survey, membership, names)
+    # The leader comes first, so that all keep their votes if no new voter can lead.
+    losing.sort(key=lambda report: report is not leader)
+    return Move(membership=membership, gaining=tuple(gaining), losing=tuple(losing))
+
+
+async def move_votes(move: Move, say: Callable[[str], None], rpc: RpcClient) -> None:
+    """Execute a move, and say each step that is done.
+
+    Raises:
+        ChangeFailed: a step has failed.
+    """
+    names = [member.name for member in move.gaining]
 
     async def step(member: Report, call: str, payload: bytes, done: str) -> None:
         try:
@@ -54,13 +103,11 @@ async def move_votes(names: Sequence[str], say: Callable[[str], None], rpc: RpcC
             ) from error
         say(f"{member.name} {done}")
 
-    for member in gaining:
+    for member in move.gaining:
         await step(member, TAKE_VOTE, b"", "votes")
-    # The leader comes first, so that all keep their votes if no new voter can lead.
-    for member in sorted(losing, key=lambda report: report is not leader):
+    for member in move.losing:
         await step(member, RESIGN, names[0].encode(), "has no vote")
-    witnesses = [member.name for member in membership.members if member.suffrage is Suffrage.WITNESS]
-    say(f"voters: {', '.join(sorted([*names, *witnesses]))}")
+    say(f"voters: {', '.join(sorted([*names, *move.witnesses]))}")
 
 
 def _new_voter(survey: Survey, membership: Membership, name: str) -> Report:
