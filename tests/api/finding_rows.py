@@ -35,6 +35,7 @@ ROWS: list[Row] = [
     ("stale log", backed_up(log_stale_at=NOW - 1), ERROR, "lacks the last 15 minutes", "store"),
     ("stopped import", importing(problem="x", stopped=True), ERROR, "has stopped: x", "import resume"),
     ("differing import", importing(differing=("shop.t",)), ERROR, "source: shop.t", "import compare"),
+    ("replaced", node().model_copy(update={"replaced": "x"}), ERROR, "no clients: x", "wolfscale backup"),
     ("gap", backed_up(gaps=1), INFO, "has a gap", "backup list"),
     ("once suspect", suspect_until(NOW - 901), INFO, "UTC may differ in shop.t: why", "another time"),
     ("undeleted", backed_up(undeleted="denied"), INFO, "are not deleted: denied", "own rules"),

@@ -7,6 +7,7 @@ import pytest
 from tests.network.network_cluster import MARKS, NetworkCluster, network_cluster
 from tests.support.cluster.backups import backing_up, wait_uploaded
 from tests.support.cluster.commands import config_of, run
+from tests.support.cluster.health import is_replaced_replica
 from tests.support.cluster.writing import assert_nothing_lost, writers_running, written_wholly
 from tests.support.forked_nodes import run_command
 from wolfscale.api.models import NodeStatus
@@ -115,24 +116,19 @@ async def test_second_site_gets_the_votes_gives_them_back_and_takes_over(tmp_pat
         assert new.term > TERM_GAP
         assert voters(new) == names(FAR)
 
-        # The old majority returns, and works among itself.
-        cluster.network.heal()
+        # The old majority returns, and works among itself until it reaches a survivor.
         for number in NEAR:
             cluster.launch(number)
         await cluster.wait_for(both_sites_lead, "each site to have a leader")
-        await cluster.wait_for(
-            lambda found: (
-                (one := found[1]) is not None
-                and sum("take-over" in member.unreachable for member in one.members) == len(FAR)
-            ),
-            "node-1 to say why the survivors refuse it",
-        )
-        code, said = await command(cluster, 1, "move-votes", "node-3")
-        assert (code, "node-3 does not respond" in said) == (Exit.FAILED, True), said
         await run(cluster, 1, [NOTE.format(3)])
         await run(cluster, 3, [NOTE.format(4)])
         for number in (1, 3):
             await wait_uploaded(cluster, number)
+        cluster.network.heal()
+        await cluster.wait_for(
+            lambda found: all(is_replaced_replica(found[number]) for number in NEAR),
+            "the old members to know that they were replaced",
+        )
         assert (await cluster.status_of(1)).term < TERM_GAP
         await cluster.wait_row_count(2, NOTES, 3)
         await cluster.wait_row_count(4, NOTES, 2)

@@ -1,6 +1,6 @@
 """Survivors form a new cluster by their orders, and the old cluster can do nothing to it."""
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from pathlib import Path
 
 import msgspec
@@ -8,46 +8,19 @@ import pytest
 import trio
 
 from tests.node.node_cluster import Cluster, Running, cluster, committed_everywhere, open_storage, propose
+from tests.support.reports import report
+from tests.support.waiting import until
 from wolfscale.app.sites.errors import TakeoverRefused
-from wolfscale.app.sites.survey import Report, Survey
+from wolfscale.app.sites.survey import REPORT, Report, Survey
 from wolfscale.app.sites.takeover_plan import plan_takeover
+from wolfscale.app.sites.takeover_watch import TakeoverWatch
+from wolfscale.node import Node
 from wolfscale.node.membership.admission import JoinRequest, JoinResponse, Standing
 from wolfscale.node.membership.identity import load_or_create_identity
 from wolfscale.node.membership.join import question
+from wolfscale.node.membership.replacement import REPLACED_FILE, load_replacement
 from wolfscale.node.membership.takeover import ORDER_FILE, TERM_GAP, execute_order, store_order
-from wolfscale.raft.history import History, TermStart
-from wolfscale.raft.types import EntryKind, Index, Member, Membership, NodeId, Suffrage, Term
-
-FIVE = Membership(
-    members=tuple(
-        Member(id=NodeId(name), name=name, address=f"{name}:1", number=number, suffrage=Suffrage.VOTER)
-        for number, name in enumerate("abcde", 1)
-    ),
-    next_number=6,
-)
-
-
-def report(name: str, starts: dict[int, int], last_index: int, committed: int, **more: object) -> Report:
-    """Return the report of one of `FIVE`, whose terms begin at these indexes."""
-    member = FIVE.by_name(name)
-    assert member is not None
-    terms = tuple(TermStart(term=Term(term), index=Index(at), token=b"") for term, at in starts.items())
-    plain = Report(
-        id=member.id,
-        name=name,
-        number=member.number,
-        address=member.address,
-        term=max(starts),
-        membership=FIVE,
-        first_index=1,
-        last_index=last_index,
-        committed=committed,
-        history=History(starts=terms),
-        state="replica",
-        has_data=True,
-    )
-    return msgspec.structs.replace(plain, **more)
-
+from wolfscale.raft.types import EntryKind, Index, NodeId
 
 WITNESS = {"state": "none", "has_data": False}
 CHOICES = {
@@ -181,3 +154,46 @@ async def test_minority_takes_over_at_the_second_attempt_and_ignores_the_old_maj
         assert events(leader) == [b"1", b"2", b"3", b"4"]
         assert leader.node.term < TERM_GAP
         assert not any(one.error or one.node.removed for one in nodes.running)
+
+
+def watching(nodes: Cluster, name: str, *, asks: bool = True) -> Callable[[Node], None]:
+    """Return what gives a node its watch, and lets it respond with its report."""
+
+    def prepare(node: Node) -> None:
+        def own() -> Report:
+            found = report("a", {1: 1}, 0, 0, history=node.history(), membership=node.membership)
+            return msgspec.structs.replace(found, id=node.id, term=node.term, replaced=node.replaced)
+
+        async def respond(_payload: bytes) -> bytes:
+            return msgspec.msgpack.encode(own())
+
+        node.handle_rpc(REPORT, respond)
+        watch = TakeoverWatch(node, nodes.directory / name, (), own)
+        if asks:
+            nodes.nursery.start_soon(watch.run)
+
+    return prepare
+
+
+async def test_old_member_learns_of_the_takeover_tells_another_and_remembers_it(tmp_path: Path) -> None:
+    async with cluster(tmp_path) as nodes:
+        everybody = list(await nodes.grow(3))
+        await committed_everywhere(everybody, await propose(await nodes.leader(), b"1"))
+        for one in everybody:
+            await one.stop()
+        [everybody[0]] = await give_orders(nodes, everybody[:1], 1)
+        await everybody[0].stop()
+        survivor, told, asking = [
+            await nodes.start(
+                one.node.name,
+                bind_address=one.node.address,
+                prepare=watching(nodes, one.node.name, asks=asks),
+            )
+            for one, asks in zip(everybody, (True, False, True), strict=True)
+        ]
+        await told.node.role_changes.wait_until(lambda: told.node.replaced is not None)
+        directory = asking.options.data_dir
+        await until((directory / REPLACED_FILE).exists)
+        assert survivor.node.replaced is None
+        assert (await Node.create(asking.options, storage=asking.storage)).replaced == asking.node.replaced
+        assert load_replacement(directory, NodeId("a later id")) is None

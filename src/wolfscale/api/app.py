@@ -1,9 +1,9 @@
 """The HTTP application combines all routers with the node's services, and knows nothing of sockets."""
 
-from fastapi import FastAPI
+from fastapi import Depends, FastAPI
 
 from wolfscale import __version__
-from wolfscale.api.problems import ProblemBody, answer_problems
+from wolfscale.api.problems import Problem, ProblemBody, answer_problems
 from wolfscale.api.routes import (
     dashboard,
     dashboard_data,
@@ -35,6 +35,7 @@ ROUTERS = (
     metrics.router,
     docs.router,
 )
+_DATA_ROUTERS = (writes.router, query.router, ids.router)
 
 
 def build_app(services: Services) -> FastAPI:
@@ -48,7 +49,13 @@ def build_app(services: Services) -> FastAPI:
         responses={422: {"model": ProblemBody}},
     )
     answer_problems(app)
+
+    async def check_serving() -> None:
+        if services.refusal is not None and (reason := await services.refusal()):
+            raise Problem(503, "replaced", reason)
+
     for router in ROUTERS:
-        app.include_router(router(services))
+        checks = [Depends(check_serving)] if router in _DATA_ROUTERS else []
+        app.include_router(router(services), dependencies=checks)
     describe_api(app)
     return app

@@ -23,6 +23,7 @@ _CHANGING_ROLE = frozenset({DatabaseState.PROMOTING, DatabaseState.DEMOTING})
 _RUNNING = frozenset({DatabaseState.REPLICA, DatabaseState.PRIMARY, *_CHANGING_ROLE})
 _NO_VOTE = frozenset({RaftRole.LEARNER, RaftRole.WITNESS, RaftRole.JOINING})
 _NO_LEADER = "this node knows no leader"
+_REPLACED = "a takeover has replaced this cluster"
 _LEADS_UNREADY = "this node leads, and its MariaDB does not take writes yet"
 
 
@@ -61,6 +62,8 @@ def health(
 
 
 def _why_not(status: NodeStatus, wanted: WantedRole, past: RecentPast) -> str:
+    if status.replaced:
+        return _REPLACED
     if status.role in _NO_VOTE:
         waits = f": {status.joining}" if status.joining else ""
         return f"this node is {_described(status.role)}{waits}"
@@ -208,6 +211,8 @@ _ROLE_BY_SUFFRAGE = {"learner": RaftRole.LEARNER, "witness": RaftRole.WITNESS}
 def _why_not_member(member: MemberStatus, seen_by: NodeStatus, past: RecentPast) -> str:
     if member.id == seen_by.id:
         return _why_not(seen_by, WantedRole.ANY, past)
+    if seen_by.replaced:
+        return _REPLACED
     if not member.alive:
         return f"{seen_by.name} has not heard from it lately"
     if (role := member_role(member, seen_by)) in _NO_VOTE:

@@ -481,6 +481,7 @@ class NodeStatus(Shown):
         leader: the leader, as far as this node knows; None during an election.
         members: all members, this node included.
         joining: the step that this node is taking or waiting for to become a member; empty when it is one.
+        replaced: the takeover that has left this node out, so that it serves no clients; empty if none has.
         failover: the estimated cost of losing the leader now; None while no leader is known.
         flow_control_share: the share of the last ten seconds for which the leader kept commits waiting, so
             that its followers catch up; from 0 to 1.
@@ -507,6 +508,7 @@ class NodeStatus(Shown):
     proxy: ProxyStatus | None = None
     process: ProcessStatus
     joining: str = ""
+    replaced: str = ""
     failover: FailoverStatus | None = None
     flow_control_share: float = 0.0
     verification: VerificationStatus | None = None

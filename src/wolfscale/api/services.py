@@ -1,5 +1,6 @@
 """The HTTP API reaches its node through these narrow interfaces, one for each group of routes."""
 
+from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
 from typing import Protocol
 
@@ -76,6 +77,7 @@ class Services:
         members: removes members; None if there is no cluster.
         verifier: compares and repairs the members' data; None if there is no cluster.
         statements: the source of the statistics by digest; None if there is no cluster.
+        refusal: returns why a replaced node serves no data, or else None; None if there is no cluster.
     """
 
     status: StatusSource
@@ -90,3 +92,4 @@ class Services:
     members: MemberRemover | None = None
     verifier: DataVerifier | None = None
     statements: StatementSource | None = None
+    refusal: Callable[[], Awaitable[str | None]] | None = None

@@ -60,6 +60,7 @@ from wolfscale.app.proxies.views import ViewPublisher
 from wolfscale.app.proxies.workers import Workers, bind_clients
 from wolfscale.app.proxies.write_locks import WriteLockCalls
 from wolfscale.app.sites.calls import RestartNeeded, SiteCalls
+from wolfscale.app.sites.takeover_watch import TakeoverWatch
 from wolfscale.config import Config, parse_address
 from wolfscale.config.sizes import Sizes, sizes_of
 from wolfscale.node.node import Node
@@ -211,6 +212,7 @@ class _Member:
         self._switch_overs = SwitchOvers(node, parts.lifecycle if parts else None, publisher.views)
         self._removals = Removals(node, self._switch_overs)
         self._sites = SiteCalls(config, node, storage, self._notice, announcement, self._switch_overs)
+        self._takeovers = TakeoverWatch(node, config.data_dir, config.cluster.peers, self._sites.report)
         self._is_told_to_stop = False
         self._verifications = Verifications(node, parts.lifecycle if parts else None)
         server = (parts.database, parts.lifecycle) if parts else None
@@ -283,10 +285,10 @@ class _Member:
                     tables=tables,
                     descriptor_passing=DescriptorPassing(node, sizes.workers),
                 )
-                node.handle_stream("watch", self._workers.watch)
+                self._takeovers.handle_stream("watch", self._workers.watch)
             clone_rate = config.cluster.clone_mb_per_second << 20
             PeerStreams(node, parts.database, parts.lifecycle, clone_rate).register()
-            PeerSessions(node.loop, publisher.views).register(node.handle_stream)
+            PeerSessions(node.loop, publisher.views).register(self._takeovers.handle_stream)
 
     async def run(self) -> int:
         """Run the node until a signal, a failure or its removal from the cluster, then shut it down in order.
@@ -340,12 +342,14 @@ class _Member:
                 verifier=self._verifications,
                 statements=self._statements,
                 side_tasks=self._side_tasks,
+                refusal=self._takeovers.refusal,
             )
             nursery.start_soon(self._gateway.run)
             await nursery.start(self._serve_http, services, http)
         else:
             self._http_ended.set()
         await nursery.start(self._node.run)
+        nursery.start_soon(self._takeovers.run)
         nursery.start_soon(self._publisher.run)
         nursery.start_soon(self._locks.run)
         nursery.start_soon(self._write_locks.run)
@@ -443,7 +447,8 @@ class _Member:
 
     async def _run_workers(self, workers: Workers, scope: trio.CancelScope) -> None:
         with scope:
-            await workers.run()
+            await self._takeovers.while_serving(workers.run)
+            workers.close()
 
     async def _stop(
         self,

@@ -24,6 +24,7 @@ from wolfscale.node.membership.admission import (
 )
 from wolfscale.node.membership.identity import Identity, load_or_create_identity, new_identity
 from wolfscale.node.membership.keeper import MembershipKeeper
+from wolfscale.node.membership.replacement import Replacement, load_replacement
 from wolfscale.node.membership.takeover import execute_order
 from wolfscale.node.options import (
     TICKS_PER_HEARTBEAT,
@@ -71,6 +72,8 @@ class Node:
         """This notifier fires when the role, term, leader, commit index, membership or a notice changes."""
         self.role_changes = Changes()
         """This notifier fires only when the role, term, leader or membership changes, which is rare."""
+        self.replaced: Replacement | None = None
+        """This record is set once the member knows that a takeover has left it out."""
         self._notices: dict[NodeId, Notice] = {}
         self.loop = EventLoop()
         """The event loop serves the sockets that commits wait for, and others that need low overhead."""
@@ -163,6 +166,7 @@ class Node:
             log.warning("this node's log is gone: it joins again as a new member", node=identity.id)
             identity = await trio.to_thread.run_sync(new_identity, options.data_dir, options.name)
             node = cls(options=options, identity=identity, storage=storage, dialer=node.dialer)
+        node.replaced = await trio.to_thread.run_sync(load_replacement, options.data_dir, identity.id)
         return node
 
     # Identity and role
@@ -345,6 +349,12 @@ class Node:
         """Set `resigned` durably."""
         if resigned != self.resigned:
             await self._keeper.save(replace(self._keeper.identity, resigned=resigned))
+
+    def note_replaced(self, replacement: Replacement) -> None:
+        """Set `replaced` at once; the caller stores the record."""
+        self.replaced = replacement
+        self.role_changes.notify()
+        self.changes.notify()
 
     async def _ask_for(self, suffrage: Suffrage, timeout: float) -> None:
         def has_it() -> bool:

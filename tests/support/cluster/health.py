@@ -8,6 +8,7 @@ import trio
 
 from tests.support.cluster.under_test import ClusterUnderTest
 from tests.support.waiting import PATIENCE, until, until_equal
+from wolfscale.api.models import DatabaseState, NodeStatus
 from wolfscale.demo.plan import LOOPBACK
 
 
@@ -45,3 +46,7 @@ async def wait_left_out(cluster: ClusterUnderTest, asked: int, numbers: set[int]
         return {node["name"] for node in body["nodes"] if not node["healthy"]}
 
     await until_equal(left_out, {f"node-{number}" for number in numbers}, every=0.1)
+
+
+def is_replaced_replica(status: NodeStatus | None) -> bool:
+    return status is not None and bool(status.replaced) and status.database.state is DatabaseState.REPLICA

@@ -18,6 +18,7 @@ from wolfscale.api.health import cluster_summary
 from wolfscale.api.models import NodeStatus
 
 CHECKS: tuple[Callable[[Seen], Iterator[Finding]], ...] = (
+    cluster.replaced,
     cluster.joining,
     cluster.no_leader,
     cluster.leader_takes_no_writes,
@@ -72,5 +73,7 @@ _ORDER = {Severity.ERROR: 0, Severity.WARNING: 1, Severity.INFO: 2}
 def findings(status: NodeStatus, history: History, events: Sequence[Event]) -> tuple[Finding, ...]:
     """Run all checks and return their findings, worst first."""
     seen = Seen(status=status, cluster=cluster_summary(status), history=history, events=events)
-    found = [finding for check in CHECKS for finding in check(seen)]
+    # The other findings would advise mending a cluster that must stay out of use.
+    checks = (cluster.replaced,) if status.replaced else CHECKS
+    found = [finding for check in checks for finding in check(seen)]
     return tuple(sorted(found, key=lambda finding: _ORDER[finding.severity]))

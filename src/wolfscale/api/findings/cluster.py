@@ -16,6 +16,16 @@ UNSTABLE_CHANGES = 4
 _TRANSIENT_STATES = frozenset({DatabaseState.RECOVERING, DatabaseState.PROMOTING, DatabaseState.DEMOTING})
 
 
+def replaced(seen: Seen) -> Iterator[Finding]:
+    """Report that a takeover has left this node out."""
+    if seen.status.replaced:
+        yield error(
+            f"{seen.status.name} was replaced, and serves no clients: {seen.status.replaced}",
+            "point clients at the new cluster. Run `wolfscale backup` here if you need the lost commits; "
+            "then empty this node and let it join: see docs/second-site.md, When old members return",
+        )
+
+
 def joining(seen: Seen) -> Iterator[Finding]:
     """Report that this node does not belong to a cluster yet."""
     if seen.status.role is RaftRole.JOINING:

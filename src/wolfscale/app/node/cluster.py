@@ -65,8 +65,8 @@ class NodeCluster:
 
     @property
     def is_leader(self) -> bool:
-        """Return whether this node is the leader of the current term."""
-        return self._node.is_leader
+        """Return whether this node leads in the current term; a replaced one must have no primary."""
+        return self._node.is_leader and self._node.replaced is None
 
     @property
     def is_voter(self) -> bool:

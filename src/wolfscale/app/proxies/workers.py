@@ -134,6 +134,11 @@ class Workers:
             os.close(self._numbers_descriptor)
             self._descriptor_passing.close()
 
+    def close(self) -> None:
+        """Close the sockets on which clients would wait for a worker, when none will run any more."""
+        self._listener.close()
+        self._descriptor_passing.close()
+
     async def drain(self) -> None:
         """Stop accepting clients, and wait up to a timeout for the sessions to finish their current work.
 

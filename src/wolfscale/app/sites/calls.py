@@ -9,7 +9,7 @@ from wolfscale import logs
 from wolfscale.app.node.announcement import Announcement
 from wolfscale.app.node.switch_over import SwitchOvers
 from wolfscale.app.sites.errors import TakeoverRefused
-from wolfscale.app.sites.survey import REPORT, build_report
+from wolfscale.app.sites.survey import REPORT, Report, build_report
 from wolfscale.config import Config
 from wolfscale.errors import WolfScaleError
 from wolfscale.node.membership.takeover import Order, store_order
@@ -80,9 +80,12 @@ class SiteCalls:
         await trio.sleep(RESPONSE_SECONDS)
         stopping.set()
 
+    def report(self) -> Report:
+        """Return this node's current report."""
+        return build_report(self._node, self._storage, self._notice(), restarting=self.restarting)
+
     async def _on_report(self, _payload: bytes) -> bytes:
-        report = build_report(self._node, self._storage, self._notice(), restarting=self.restarting)
-        return msgspec.msgpack.encode(report)
+        return msgspec.msgpack.encode(self.report())
 
     async def _on_take_over(self, payload: bytes) -> bytes:
         call, node = msgspec.msgpack.decode(payload, type=TakeOverCall), self._node

@@ -9,6 +9,7 @@ import trio
 from wolfscale.app.sites.errors import SurveyFailed
 from wolfscale.mysql.binlog.header import parse_header
 from wolfscale.node.errors import RpcError, RpcFailed
+from wolfscale.node.membership.replacement import Replacement
 from wolfscale.node.node import Node
 from wolfscale.node.peers.rpc import UNKNOWN_CALL, RpcClient
 from wolfscale.node.storage.raft_storage import RaftStorage
@@ -36,6 +37,7 @@ class Report(msgspec.Struct, frozen=True, kw_only=True):
         state: the `DatabaseState` of its MariaDB.
         has_data: whether its MariaDB has data from which a cluster could continue.
         restarting: whether it has stored an order for a takeover, and not yet executed it.
+        replaced: the takeover that has left it out, if it knows of one.
     """
 
     id: NodeId
@@ -56,6 +58,7 @@ class Report(msgspec.Struct, frozen=True, kw_only=True):
     has_data: bool
     writable: bool = False
     restarting: bool = False
+    replaced: Replacement | None = None
 
     def is_of(self, member: Member) -> bool:
         """Return whether this node is that member, whose id an interrupted takeover may have changed."""
@@ -107,6 +110,7 @@ def build_report(node: Node, storage: RaftStorage, notice: MemberNotice, *, rest
         and not (notice.state is DatabaseState.CLONE_NEEDED and is_hopeless),
         writable=notice.writable,
         restarting=restarting,
+        replaced=node.replaced,
     )
 
 
