@@ -15,6 +15,8 @@ from tests.support.cluster.http import Http, Reply
 from tests.support.cluster.logs import logged
 from tests.support.cluster.under_test import ClusterUnderTest
 from tests.support.waiting import until
+from wolfscale.app.commands.as_owner import run_on_leader
+from wolfscale.config import load
 from wolfscale.demo.accounts import ACCOUNT, DATABASE, PASSWORD
 from wolfscale.demo.plan import LOOPBACK
 from wolfscale.mysql.client import Connection
@@ -247,6 +249,31 @@ async def test_switch_overs_under_load_are_no_error_for_any_client(cluster: Clus
     for node in cluster.numbers:
         assert set(await cluster.query(node, "SELECT * FROM demo.switched")) == acknowledged
     await assert_identical(cluster)
+
+
+async def test_command_that_a_switch_over_interrupts_begins_again_on_the_next_leader(
+    cluster: ClusterUnderTest,
+) -> None:
+    await cluster.wait_serving()
+    old = await cluster.wait_writable()
+    heir = cluster.followers(old)[0]
+    sleeping = "SELECT 1 FROM information_schema.processlist WHERE info LIKE 'INSERT INTO demo.commanded%'"
+
+    async def work(connection: Connection) -> list[str]:
+        term = await connection.value("SELECT @@server_id")
+        return [
+            "CREATE OR REPLACE TABLE demo.commanded (id INT PRIMARY KEY)",
+            f"INSERT INTO demo.commanded VALUES (SLEEP(600 * (@@server_id = {term})))",
+        ]
+
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(run_on_leader, load(cluster.node(heir).config_path), work)
+        await cluster.wait_row_count(old, sleeping, 1)
+        await Http(cluster).done(old, "/cluster/leader", {"to": cluster.node(heir).name})
+        assert not await cluster.query(old, sleeping)
+    await cluster.wait_level()
+    for number in cluster.numbers:
+        assert await cluster.query(number, "SELECT id FROM demo.commanded") == ((0,),)
 
 
 async def test_switch_over_to_who_cannot_lead_is_refused_and_changes_nothing(

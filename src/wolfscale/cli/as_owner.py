@@ -5,7 +5,7 @@ from pathlib import Path
 
 import trio
 
-from wolfscale.app.commands.as_owner import NoLeader
+from wolfscale.app.commands.leader_sessions import NoLeader
 from wolfscale.cli.configuration import as_command_error, read
 from wolfscale.cli.exits import CommandError, Exit
 from wolfscale.config import Config, ConfigError, find_secret

@@ -18,9 +18,10 @@ async def test_session_that_begins_while_the_sessions_are_listed_keeps_its_inten
         scope.cancel()
         return set()
 
-    database = SimpleNamespace(sessions=SimpleNamespace(ids=ids))
+    database = SimpleNamespace(sessions=SimpleNamespace(ids=ids, marked=set()))
     intents = OpenIntents(database=database, mark=SimpleNamespace(begin=nothing, end=lambda _session: None))
     await intents.begin(1)
     with trio.CancelScope() as scope:
         await intents.sweep()
     assert intents.count == 1
+    assert database.sessions.marked == {2}

@@ -5,16 +5,17 @@ account's password. So anyone who can read a node's data directory can create th
 account that is indispensable.
 """
 
+import math
 from collections.abc import Awaitable, Callable, Sequence
 
 import trio
 
+from wolfscale.app.commands.leader_sessions import open_leader_sessions
 from wolfscale.app.node.identity import node_account, peer_dialer
-from wolfscale.app.standalone_proxy.followed_cluster import FollowedCluster
 from wolfscale.config import Config, find_secret, parse_address
-from wolfscale.errors import WolfScaleError
+from wolfscale.importing.target import RETRY_SECONDS, is_passing
 from wolfscale.mysql.client import Connection
-from wolfscale.mysql.proxy_protocol import build_local
+from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.replication.mariadb.password_rules import query_unchecked
 
 WAIT_SECONDS = 30.0
@@ -22,59 +23,41 @@ WAIT_SECONDS = 30.0
 NAME = "account"
 
 
-class NoLeader(WolfScaleError):
-    """No node responds, or no node accepts writes."""
-
-
 async def run_on_leader(config: Config, work: Callable[[Connection], Awaitable[Sequence[str]]]) -> None:
     """Run the statements that `work` returns on the leader, under the leader's DDL-in-progress marker.
 
+    After a change of leader all of them run again, so they must have the same result then.
+
     Args:
         config: a node's configuration, which supplies the cluster secret.
-        work: the function that returns the statements; it may query the leader first.
+        work: the function that returns the statements; it may read on the leader first. It is not
+            called again, since it would see what the first attempt has done.
 
     Raises:
         NoLeader: no node accepts writes now.
+        ConnectionLost: the session was lost again and again.
         ServerError: the leader's MariaDB refused a statement.
     """
     secret = find_secret(config)
     account = node_account(config, secret)
     dialer = peer_dialer(config, secret, NAME)
-    cluster = FollowedCluster(dialer, known_addresses(config), quiet=True)
-    async with trio.open_nursery() as nursery:
-        nursery.start_soon(cluster.watch)
-        stream = await dialer.open_stream(await leader_address(cluster), "session", build_local())
-        connection = await Connection.connect(user=account.user, password=account.password, stream=stream)
-        async with connection:
-            statements = await work(connection)
-            connection_id, node = connection.connection_id, cluster.control
-            await node.set_mark(connection_id)
-            finished = False
-            try:
-                for statement in statements:
-                    await query_unchecked(connection, statement)
-                finished = True
-            finally:
-                with trio.CancelScope(shield=True, deadline=trio.current_time() + WAIT_SECONDS):
-                    await node.clear_mark(connection_id, finished=finished)
-        nursery.cancel_scope.cancel()
-
-
-async def leader_address(cluster: FollowedCluster, seconds: float = WAIT_SECONDS) -> str:
-    """Wait for a leader that accepts writes, and return its peer address.
-
-    Raises:
-        NoLeader: none has appeared in time.
-    """
-    with trio.move_on_after(seconds):
+    statements: Sequence[str] | None = None
+    give_up = math.inf
+    async with open_leader_sessions(dialer, known_addresses(config)) as sessions:
         while True:
-            view = cluster.views.current
-            if view.writable and view.leader_address is not None:
-                return view.leader_address
-            await cluster.views.changes.wait()
-    raise NoLeader(
-        f"no node took writes for {seconds:.0f} s: is this node running, and a majority of the others?"
-    )
+            try:
+                async with await sessions.connect(account, WAIT_SECONDS) as connection:
+                    if statements is None:
+                        statements = await work(connection)
+                    async with sessions.marked(connection):
+                        for statement in statements:
+                            await query_unchecked(connection, statement)
+                break
+            except (ConnectionLost, ServerError) as error:
+                give_up = min(give_up, trio.current_time() + WAIT_SECONDS)
+                if not is_passing(error) or trio.current_time() > give_up:
+                    raise
+            await trio.sleep(RETRY_SECONDS)
 
 
 def known_addresses(config: Config) -> tuple[str, ...]:

@@ -5,7 +5,7 @@ from contextlib import asynccontextmanager
 
 import trio
 
-from wolfscale.app.commands.as_owner import NoLeader, leader_address
+from wolfscale.app.commands.leader_sessions import NoLeader, leader_address
 from wolfscale.app.standalone_proxy.followed_cluster import FollowedCluster
 from wolfscale.backup.drill.leader_comparison import NoCluster, OpenLeader
 from wolfscale.node.peers.dialer import Dialer

@@ -65,6 +65,8 @@ class ClientSessions:
     def __init__(self, query: Callable[[str], Awaitable[Result]], *, own_user: str) -> None:
         self._query = query
         self._own_user = own_user
+        self.marked: set[int] = set()
+        """These sessions hold the intent mark. They count as clients, as a command has the node's account."""
 
     async def open_transactions(self) -> set[OpenTransaction]:
         """Return the open transactions of client sessions, except those that are committing."""
@@ -109,7 +111,7 @@ class ClientSessions:
                 past_proxies=row["Host"] == "localhost",
             )
             for row in rows
-            if row["User"] not in own
+            if row["User"] not in own or int(row["Id"] or 0) in self.marked
         ]
 
     async def threads(self) -> tuple[tuple[str, ...], list[list[str | None]]]:

@@ -38,6 +38,8 @@ class OpenIntents:
     async def begin(self, connection_id: int, tables: Collection[TableName] | None = None) -> None:
         """Make the intent mark durable before a session's non-transactional statement is sent.
 
+        Until the intent is closed, a switchover ends the session, even one of the node's account.
+
         Args:
             connection_id: the session's connection id in this MariaDB.
             tables: the tables whose rows the statement may change; None if its text does not show them.
@@ -45,6 +47,10 @@ class OpenIntents:
         Raises:
             OSError: the mark cannot be written; the statement must not be sent.
         """
+        self._database.sessions.marked.add(connection_id)
+        await self._begin(connection_id, tables)
+
+    async def _begin(self, connection_id: int, tables: Collection[TableName] | None) -> None:
         reason = f"session {connection_id} runs a statement that is no plain transaction"
         await self._mark.begin(reason, session=connection_id, tables=tables)
         self._open[connection_id] = self._open.get(connection_id, 0) + 1
@@ -73,7 +79,7 @@ class OpenIntents:
             OSError: the mark cannot be written.
         """
         async with await self._database.connect() as connection:
-            await self.begin(connection.connection_id, changed_tables(statement, ""))
+            await self._begin(connection.connection_id, changed_tables(statement, ""))
             finished = False
             try:
                 await connection.query(statement)
@@ -86,6 +92,7 @@ class OpenIntents:
 
     def forget_all(self) -> None:
         """Close all intents after the server was killed; recovery relies on the intent mark on disk."""
+        self._database.sessions.marked.clear()
         for connection_id in list(self._open):
             while connection_id in self._open:
                 self._close(connection_id)
@@ -112,6 +119,7 @@ class OpenIntents:
             return
         if count == 1:
             del self._open[connection_id]
+            self._database.sessions.marked.discard(connection_id)
             self._changed |= dict.fromkeys(self._named.pop(connection_id), connection_id)
             self._changes.notify()
         else:
