@@ -5,6 +5,7 @@ import trio
 
 from tests.faults.fault_rig import running_rig
 from tests.support.waiting import until
+from wolfscale.replication.lifecycle import sequence_marks
 from wolfscale.replication.recovery.settler import Settler
 
 pytestmark = pytest.mark.faults
@@ -12,9 +13,10 @@ pytestmark = pytest.mark.faults
 
 async def _wait_recorded(rig, name, value):
     sql = f"SELECT value FROM wolfscale.sequence_value WHERE sequence_name = '{name}'"
+    wanted = [] if value is None else [(str(value),)]
 
     async def is_recorded():
-        return [tuple(row) for row in (await rig.leader.database.query(sql)).rows] == [(str(value),)]
+        return [tuple(row) for row in (await rig.leader.database.query(sql)).rows] == wanted
 
     await until(is_recorded)
 
@@ -30,3 +32,23 @@ async def test_new_or_renamed_sequence_is_recorded_before_the_ddl_is_settled(mon
         await _wait_recorded(rig, "s", 11)
         await rig.on_leader("RENAME TABLE demo.s TO demo.renamed")
         await _wait_recorded(rig, "renamed", 11)
+
+
+async def test_row_is_deleted_only_when_its_sequence_has_long_been_gone(monkeypatch):
+    async with running_rig(members=1) as rig:
+        await rig.on_leader(
+            "CREATE DATABASE other",
+            *(f"CREATE SEQUENCE {name}" for name in ("other.o", "demo.dropped", "demo.DROPPED", "demo.s")),
+        )
+        await _wait_recorded(rig, "s", 1)
+        await rig.on_leader(
+            "DROP DATABASE other", "DROP SEQUENCE demo.dropped", "RENAME TABLE demo.s TO demo.r"
+        )
+        await _wait_recorded(rig, "r", 1)
+        await _wait_recorded(rig, "s", 1)
+        monkeypatch.setattr(sequence_marks, "FORGET_SECONDS", 0)
+        await rig.on_leader("CREATE TABLE demo.dropped (i INT)")
+        for name, value in {"o": None, "dropped": None, "s": None, "DROPPED": 1, "r": 1}.items():
+            await _wait_recorded(rig, name, value)
+        await rig.on_leader("RENAME TABLE demo.r TO demo.s")
+        await _wait_recorded(rig, "s", 1)

@@ -32,6 +32,11 @@ PAUSE = 20
 LOCK_WAIT_SECONDS = 1
 AT_ONCE = 100
 """One query reads this many sequences; reading them singly, or thousands at once, is four times slower."""
+FORGET_SECONDS = 600.0
+"""A row outlives its sequence by this long, since a migration may rename a sequence back and forth."""
+
+_NO_SEQUENCE = frozenset({Errno.NO_SUCH_TABLE, Errno.BAD_FIELD_ERROR})
+"""Reading a sequence gives these errors if nothing has its name, or a table has."""
 
 Name = tuple[str, str]
 """A sequence is identified by its schema and its name."""
@@ -80,6 +85,7 @@ class SequenceMarks:
         self._names: Sequence[Name] = ()
         self._names_are_stale = True
         self._recorded: dict[Name, int] = {}
+        self._missing_since: dict[Name, float] = {}
         self._over = False
 
     def note_definition(self, sql: str) -> None:
@@ -143,6 +149,8 @@ class SequenceMarks:
                 if not is_listed:
                     self._names = await self._database.tables("table_type = 'SEQUENCE'")
                 await self._write(await self._states(self._names))
+                if not self._over:
+                    await self._forget_missing()
             except (ServerError, ConnectionLost) as error:
                 log.debug("sequences could not be looked at", reason=str(error))
                 is_locked = isinstance(error, ServerError) and error.errno == Errno.LOCK_WAIT_TIMEOUT
@@ -169,6 +177,33 @@ class SequenceMarks:
             await self._intents.run(SEQUENCE_VALUES)
             await self._database.query(statement)
         self._recorded |= {name: state.value for name, state in changed.items()}
+
+    async def _forget_missing(self) -> None:
+        """Delete the rows of sequences that are long gone; a renamed one has a row under its new name."""
+        now = trio.current_time()
+        missing = self._recorded.keys() - self._names
+        self._missing_since = {name: self._missing_since.get(name, now) for name in missing}
+        due = [name for name, since in self._missing_since.items() if now - since >= FORGET_SECONDS]
+        gone = []
+        for name in due[:AT_ONCE]:
+            del self._missing_since[name]
+            try:
+                await self._read_states([name])
+            except ServerError as error:
+                if error.errno not in _NO_SEQUENCE:
+                    raise
+                gone.append(name)
+            else:
+                self._names_are_stale = True  # a listing can miss a sequence that is being renamed
+        if not gone:
+            return
+        # The DELETE may take effect without a response, and a new sequence of such a name needs its row.
+        for name in gone:
+            del self._recorded[name]
+        keys = ", ".join(f"({literal(schema)}, {literal(name)})" for schema, name in gone)
+        await self._database.query(
+            f"DELETE FROM {SCHEMA}.sequence_value WHERE (schema_name, sequence_name) IN ({keys})"
+        )
 
     async def _rows(self) -> list[tuple[Name, int, int]]:
         try:
