@@ -6,6 +6,7 @@ import trio
 from tests.facts.facts_on_one_server import Attempt, capturing_primary, column, session, state_of
 from tests.support.single_server import Node
 from tests.support.waiting import until
+from wolfscale.replication.mariadb.primary_position import EngineCommits
 from wolfscale.replication.recovery.decision import CloneNeeded, CloneReason, Position
 
 pytestmark = pytest.mark.mariadb
@@ -60,7 +61,7 @@ async def test_fact_09_waiting_account_statement_hangs_nothing_of_the_nodes() ->
         with trio.fail_after(BOUND_SECONDS):
             await (await database.connect()).aclose()
             assert await database.waiting_commits() == 1
-            await database.engine_position()
+            await EngineCommits(database, node.log).lower_bound()
             await primary.settler.settle()
             with trio.move_on_after(0.3):
                 await database.native_password_hashes("plain")

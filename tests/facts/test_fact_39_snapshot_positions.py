@@ -13,11 +13,19 @@ from wolfscale.replication.comparison.reader import rows_of
 from wolfscale.replication.log.file_names import file_number
 from wolfscale.replication.log.file_positions import FilePosition, GroupEnds
 from wolfscale.replication.log.fragments import decode_fragment
+from wolfscale.replication.mariadb.primary_position import EngineCommits, shown_position
 
 pytestmark = pytest.mark.mariadb
 
 SNAPSHOTS = 1000 if CHAOS else 60
 FLUSHES = "SELECT 1 FROM information_schema.processlist WHERE info LIKE 'FLUSH%'"
+
+
+async def shown_on(node):
+    async def run(sql):
+        return (await node.database.query(sql)).rows
+
+    return await shown_position(run)
 
 
 async def assert_exact(reader, first, locked=()):
@@ -33,33 +41,40 @@ async def test_fact_39_1_rotation_overtakes_a_waiting_commit():
         node.reading() as reader,
         await primary.client() as admin,
     ):
-        first, old = node.log.newest().sequence, await node.database.engine_position()
+        first, old = node.log.newest().sequence, await shown_on(node)
         node.log.held = True
         await primary.leave_waiting("INSERT INTO app.t VALUES (1, '')")
         await primary.captured_everything()
+        end, commits = await node.database.binlog_end(), EngineCommits(node.database, node.log)
+        assert not await commits.includes(first + 1, end)
         flush = Attempt(primary.nursery, admin, "FLUSH BINARY LOGS")
 
         async def has_rotated():
             # The new file's checkpoint must not wake the capture later.
             files = (
                 decode_fragment(node.log.entries[-1].data).file,
-                (await node.database.engine_position()).file,
+                (await shown_on(node)).file,
             )
             return old.file not in files
 
         await until(has_rotated)
-        shown = await node.database.engine_position()
+        shown = await shown_on(node)
         assert await node.database.value("SELECT COUNT(*) FROM app.t") == "0"
 
-        async def reader_waits():
-            return len((await node.database.query(FLUSHES)).rows) == 2
+        async def assert_included_only_when_visible():
+            assert await commits.includes(first + 1, end)
+            assert await node.database.value("SELECT COUNT(*) FROM app.t") == "1"
+
+        async def both_wait():
+            return len((await node.database.query(FLUSHES)).rows) == 3
 
         # The log has committed the group, and the capture has not heard of that.
         node.log.commit_index = len(node.log.entries)
         assert GroupEnds(node.log).sequence_at(FilePosition(file_number(shown.file), shown.offset)) is None
         async with trio.open_nursery() as nursery:
             nursery.start_soon(assert_exact, reader, first)
-            await until(reader_waits)
+            nursery.start_soon(assert_included_only_when_visible)
+            await until(both_wait)
             node.log.held = False
             node.log.commit()
         assert await flush.wait() == ""

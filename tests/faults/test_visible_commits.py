@@ -5,6 +5,7 @@ import trio
 
 from tests.faults.fault_rig import running_rig
 from wolfscale.replication.capture.dump import Dump
+from wolfscale.replication.mariadb import primary_position
 from wolfscale.replication.mariadb.binlog_files import BinlogPosition
 
 pytestmark = pytest.mark.faults
@@ -16,14 +17,14 @@ async def test_wait_for_visible_commits_lasts_until_the_primary_has_the_ack(
     async with running_rig(1) as rig, trio.open_nursery() as nursery:
         await rig.on_leader("CREATE DATABASE shown", "CREATE TABLE shown.t (id INT PRIMARY KEY)")
         leader = await rig.writable()
-        send, engine_position = Dump.send, leader.database.engine_position
+        send, shown_position = Dump.send, primary_position.shown_position
         held: list[Dump] = []
 
         def hold(dump: Dump) -> None:
             held.append(dump)
 
-        async def release_ack_after_reading() -> BinlogPosition:
-            position = await engine_position()
+        async def release_ack_after_reading(run: primary_position.Run) -> BinlogPosition:
+            position = await shown_position(run)
             monkeypatch.undo()
             for dump in held:
                 send(dump)
@@ -34,8 +35,7 @@ async def test_wait_for_visible_commits_lasts_until_the_primary_has_the_ack(
         before = leader.lifecycle.committed_sequence
         await rig.until(lambda: leader.lifecycle.committed_sequence > before)
         assert await leader.database.value("SELECT COUNT(*) FROM shown.t") == "0"
-        shown = await engine_position()
 
-        monkeypatch.setattr(leader.database, "engine_position", release_ack_after_reading)
+        monkeypatch.setattr(primary_position, "shown_position", release_ack_after_reading)
         await leader.lifecycle.wait_visible(rig.log.commit_index)
-        assert await engine_position() != shown
+        assert await leader.database.value("SELECT COUNT(*) FROM shown.t") == "1"

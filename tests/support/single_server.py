@@ -26,6 +26,7 @@ from wolfscale.replication.log.interface import EVENTS
 from wolfscale.replication.mariadb.binlog_files import BinlogPosition
 from wolfscale.replication.mariadb.database import Database
 from wolfscale.replication.mariadb.managed import ManagedServer
+from wolfscale.replication.mariadb.primary_position import EngineCommits
 from wolfscale.replication.mariadb.process import Account
 from wolfscale.replication.mariadb.settings import ServerOptions
 from wolfscale.replication.recovery.boot import begin_tenure, create_data, recover, settle_recovery
@@ -221,7 +222,10 @@ class Primary:
         await database.write_marker(self.term, "node-1")
         await database.set_read_only(False)
         self.settler = Settler(
-            database, node.store, node.intent_mark, primary_position(database, self.acknowledged)
+            database,
+            node.store,
+            node.intent_mark,
+            primary_position(EngineCommits(database, node.log), self.acknowledged),
         )
 
     async def _capture(self) -> None:

@@ -4,6 +4,7 @@ GTIDs would not serve as positions: MySQL's are of another kind, and Galera's di
 """
 
 import ssl
+from collections.abc import Sequence
 from enum import Enum
 
 import msgspec
@@ -13,10 +14,10 @@ from wolfscale.importing.errors import ImportFailed, SourceUnavailable
 from wolfscale.importing.login import log_in
 from wolfscale.mariadb_versions import parse_version
 from wolfscale.mysql.binlog.errors import BinlogError
-from wolfscale.mysql.client import Connection
+from wolfscale.mysql.client import Connection, Row
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ProtocolError, ServerError
-from wolfscale.replication.comparison.primary_position import READINGS
+from wolfscale.replication.mariadb.primary_position import is_own_position, shown_position
 
 LOGIN_SECONDS = 10.0
 SNAPSHOT_ATTEMPTS = 60
@@ -189,13 +190,16 @@ async def open_snapshot(connection: Connection) -> Position:
 
 async def _without_lock(connection: Connection) -> Position | None:
     """Take the snapshot's position from MariaDB, which may show another session's (MARIADB.md, 39)."""
+
+    async def run(sql: str) -> Sequence[Row]:
+        return (await connection.query(sql)).rows
+
     await begin_snapshot(connection)
-    readings = set()
-    for _ in range(READINGS):
-        [(_, file), (_, offset)] = (await connection.query("SHOW STATUS LIKE 'binlog_snapshot_%'")).rows
-        readings.add(Position.at(file or "", int(offset or 0)))
-    position = readings.pop()
-    return position if not readings and position <= await end_of_binlog(connection) else None
+    shown = await shown_position(run)
+    if not await is_own_position(run, shown):
+        return None
+    position = Position.at(shown.file, shown.offset)
+    return position if position <= await end_of_binlog(connection) else None
 
 
 async def _under_lock(connection: Connection) -> Position | None:

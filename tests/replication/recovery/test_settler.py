@@ -34,9 +34,9 @@ class FakeDatabase:
         await trio.lowlevel.checkpoint()
         return Gtid(domain=0, server_id=7, sequence=self.applied) if self.applied else None
 
-    async def engine_position(self) -> BinlogPosition:
+    async def includes(self, _sequence: int, end: BinlogPosition) -> bool:
         await trio.lowlevel.checkpoint()
-        return self.engine
+        return (self.engine.file, self.engine.offset) >= (end.file, end.offset)
 
     async def flush_engine_logs(self) -> None:
         self.calls.append("flush")
@@ -140,7 +140,7 @@ async def test_primary_settles_what_it_was_given_last_as_a_replica(
     await replica.before_not_plain(Gtid(domain=0, server_id=7, sequence=3), 30)
     # It is promoted as soon as that is applied.
     real = cast("Database", database)
-    primary = Settler(real, store, intent_mark, primary_position(real, lambda: _at(4, 400)))
+    primary = Settler(real, store, intent_mark, primary_position(database, lambda: _at(4, 400)))
     await primary.settle()
     assert store.current.unsettled is not None
     database.engine = BinlogPosition(file="binlog-000001.000001", offset=400)
@@ -151,7 +151,7 @@ async def test_primary_settles_what_it_was_given_last_as_a_replica(
 
 async def test_primary_position_is_acknowledged_and_in_the_engine(database: FakeDatabase) -> None:
     acknowledged: Settled | None = None
-    read = primary_position(cast("Database", database), lambda: acknowledged)
+    read = primary_position(database, lambda: acknowledged)
     assert await read() is None
     acknowledged = _at(3, 300)
     assert await read() is None
@@ -169,7 +169,7 @@ async def test_settler_of_a_primary_purges_binlogs_before_the_settled_one(
     store = RecordStore.open(tmp_path / "record")
     acknowledged = _at(3, 300)
     real = cast("Database", database)
-    settler = Settler(real, store, DurableIntentMark(store), primary_position(real, lambda: acknowledged))
+    settler = Settler(real, store, DurableIntentMark(store), primary_position(database, lambda: acknowledged))
     database.engine = BinlogPosition(file="binlog-000001.000002", offset=900)
     await settler.settle_now(3)
     acknowledged = _at(4, 400)

@@ -17,7 +17,6 @@ from wolfscale.mysql.client import Connection, Row, TakeRow
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.mysql.literals import identifier, literal
-from wolfscale.replication.comparison.primary_position import PrimaryPosition
 from wolfscale.replication.errors import ReplicationError
 from wolfscale.replication.feed.feed import Feed
 from wolfscale.replication.feed.holds import Hold
@@ -25,6 +24,7 @@ from wolfscale.replication.log.interface import ReplicatedLog
 from wolfscale.replication.log.positions import newest_group
 from wolfscale.replication.mariadb.database import Database
 from wolfscale.replication.mariadb.definition_files import read_file
+from wolfscale.replication.mariadb.primary_position import PrimaryPosition
 
 ROW_SESSION = (
     "SET SESSION character_set_client=utf8mb4, collation_connection=binary, character_set_results=binary, "

@@ -29,6 +29,7 @@ from wolfscale.replication.log.group_reader import short_group
 from wolfscale.replication.log.positions import seconds_on_leader
 from wolfscale.replication.mariadb.binlog_files import BinlogPosition
 from wolfscale.replication.mariadb.client_sessions import OpenTransaction
+from wolfscale.replication.mariadb.primary_position import EngineCommits
 from wolfscale.replication.mariadb.scheduled_events import ScheduledEvents
 from wolfscale.replication.mariadb.watchdog import Progress
 from wolfscale.replication.members.cluster import Peer
@@ -105,9 +106,10 @@ class PrimaryRole:
     """
 
     def __init__(self, context: DatabaseContext, term: int, announce: Callable[[Pacing], None]) -> None:
-        reader = primary_position(context.database, self._acknowledged)
+        commits = EngineCommits(context.database, context.cluster.log)
+        reader = primary_position(commits, self._acknowledged)
         self.settler = Settler(context.database, context.records, context.intent_mark, reader)
-        self._read_visible = primary_position(context.database, self._acknowledged)
+        self._read_visible = primary_position(commits, self._acknowledged)
         self._context = context
         self._sequence_marks = SequenceMarks(context.database, context.intents)
         self._enabled_events = EnabledEvents(context.database.events)

@@ -283,20 +283,6 @@ class Database:
             raise ConnectionLost("the server has no binlog: it was not started by this node")
         return BinlogPosition(file=rows[0]["File"] or "", offset=int(rows[0]["Position"] or 0))
 
-    async def engine_position(self) -> BinlogPosition:
-        """Return the binlog position after the last group that the storage engine has committed.
-
-        `binlog_snapshot_*` is advanced under the lock in which the engine commits (MariaDB sql/log.cc,
-        `trx_group_commit_leader`), after the wait for the ACK. Only around a rotation can it include a
-        waiting group (MARIADB.md, 39.1).
-        """
-        rows = (await self.query("SHOW GLOBAL STATUS LIKE 'binlog_snapshot_%'")).rows
-        values = {(name or "").lower(): value or "" for name, value in rows}
-        return BinlogPosition(
-            file=values.get("binlog_snapshot_file", ""),
-            offset=int(values.get("binlog_snapshot_position") or 0),
-        )
-
     async def reset_binlog(self, number: int = 1) -> None:
         """Delete the server's binlog and begin the file with this number; no capture may be attached.
 

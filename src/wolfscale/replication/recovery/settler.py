@@ -18,9 +18,10 @@ import trio
 from wolfscale.mysql.binlog.gtid import Gtid
 from wolfscale.net.timers import sleep_aligned
 from wolfscale.replication.errors import WritebackLost
-from wolfscale.replication.mariadb.binlog_files import BinlogPosition, order
+from wolfscale.replication.mariadb.binlog_files import BinlogPosition
 from wolfscale.replication.mariadb.database import Database
 from wolfscale.replication.mariadb.filesystem import sync_file_system
+from wolfscale.replication.mariadb.primary_position import EngineCommits
 from wolfscale.replication.recovery.durable_intent_mark import DurableIntentMark
 from wolfscale.replication.recovery.node_record import RecordStore, Settled, Unsettled
 
@@ -184,14 +185,14 @@ def replica_position(database: Database, index_of: Callable[[int], int | None]) 
     return read
 
 
-def primary_position(database: Database, acknowledged: Callable[[], Settled | None]) -> PositionReader:
+def primary_position(commits: EngineCommits, acknowledged: Callable[[], Settled | None]) -> PositionReader:
     """Return a primary's position reader, for groups that a quorum has acknowledged *and* InnoDB committed.
 
     `gtid_binlog_pos` would be too high, since it counts groups that still wait for their ACK. And a group
     that was just acknowledged may not have been committed in the engine yet.
 
     Args:
-        database: the primary's server.
+        commits: knows what the primary's engine has committed.
         acknowledged: returns the newest group that the capture has acknowledged, with its binlog position.
     """
     latest: Settled | None = None
@@ -199,18 +200,13 @@ def primary_position(database: Database, acknowledged: Callable[[], Settled | No
     async def read() -> Settled | None:
         nonlocal latest
         candidate = acknowledged()
-        if candidate is not None and candidate != latest and candidate.binlog is not None:
-            engine = await database.engine_position()
-            if _reaches(engine, candidate.binlog):
-                latest = candidate
+        if candidate is None or candidate == latest or candidate.binlog is None:
+            return latest
+        if await commits.includes(_sequence(candidate), candidate.binlog):
+            latest = candidate
         return latest
 
     return read
-
-
-def _reaches(engine: BinlogPosition, wanted: BinlogPosition) -> bool:
-    """Return whether a position is at or after another in the binlog of one primary."""
-    return (*order(engine.file), engine.offset) >= (*order(wanted.file), wanted.offset)
 
 
 def _sequence(settled: Settled) -> int:

@@ -7,14 +7,11 @@ from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.node.node import Node
 from wolfscale.replication.errors import DatabaseUnavailable
 from wolfscale.replication.lifecycle.lifecycle import Lifecycle
-from wolfscale.replication.log.file_names import file_number
-from wolfscale.replication.log.file_positions import FilePosition, GroupEnds
 from wolfscale.replication.mariadb.database import Database
+from wolfscale.replication.mariadb.primary_position import EngineCommits
 
 VISIBLE = "snapshots.visible"
 CALL_SECONDS = 1.0
-RECENT_GROUPS = 256
-"""The search ends after this many groups, since MariaDB may show the position of an old snapshot."""
 
 
 class VisibleCalls:
@@ -22,9 +19,8 @@ class VisibleCalls:
 
     def __init__(self, node: Node, database: Database, lifecycle: Lifecycle) -> None:
         self._node = node
-        self._database = database
         self._lifecycle = lifecycle
-        self._ends = GroupEnds(node.log)
+        self._commits = EngineCommits(database, node.log)
         node.handle_rpc(VISIBLE, self._on_visible)
 
     async def ask(self) -> int:
@@ -39,10 +35,6 @@ class VisibleCalls:
         if not self._lifecycle.writable:
             raise DatabaseUnavailable("it is not the primary")
         try:
-            shown = await self._database.engine_position()
+            return (await self._commits.lower_bound()).to_bytes(8)
         except (ServerError, ConnectionLost) as error:
             raise DatabaseUnavailable(str(error)) from error
-        sequence = None
-        if (file := file_number(shown.file)) is not None:
-            sequence = self._ends.sequence_at(FilePosition(file, shown.offset), max_groups=RECENT_GROUPS)
-        return (sequence or 0).to_bytes(8)
