@@ -2,6 +2,7 @@
 
 import contextlib
 import os
+import re
 import time
 from collections.abc import Awaitable, Callable
 from pathlib import Path
@@ -9,6 +10,7 @@ from typing import IO, Self
 
 import trio
 
+from wolfscale import logs
 from wolfscale.host.durability import sync_directory
 from wolfscale.mysql.client import Row
 from wolfscale.mysql.errors import ServerError
@@ -17,9 +19,15 @@ from wolfscale.replication.comparison.reader import ROW_SESSION, Reader, quoted
 from wolfscale.replication.comparison.rows import Table
 from wolfscale.replication.errors import BeyondRepair
 
+log = logs.logger("wolfscale.replication.repair")
+
 REPLACED_DIRECTORY = "replaced-rows"
 INSERT_BYTES = 1 << 18
 RESERVED_BYTES = 1 << 30
+KEPT_DAYS, KEPT_BYTES = 90, 1 << 30
+"""Saved rows may exist nowhere else, so they are deleted only beyond both of these limits."""
+
+_FILE_NAME = re.compile(r"\d{8}T\d{6}Z\.sql")
 
 
 def append_with_room(file: IO[bytes], data: bytes) -> None:
@@ -41,6 +49,7 @@ class SavedRows:
     def __init__(self, path: Path) -> None:
         self.path = path
         self.count = 0
+        self._has_written = False
 
     @classmethod
     def beside(cls, directory: Path) -> Self:
@@ -53,7 +62,23 @@ class SavedRows:
 
     async def write(self, text: str) -> None:
         """Append a statement or a comment."""
+        if not self._has_written:
+            self._has_written = True
+            await self._delete_expired()
         await trio.to_thread.run_sync(self._append, text)
+
+    async def _delete_expired(self) -> None:
+        try:
+            for path in await trio.to_thread.run_sync(_expired, self.path.parent):
+                log.warning(
+                    "deleting old rows that a repair had replaced",
+                    file=path,
+                    kept_days=KEPT_DAYS,
+                    kept_mb=KEPT_BYTES >> 20,
+                )
+                await trio.Path(path).unlink(missing_ok=True)
+        except OSError as error:
+            log.warning("old files of replaced rows cannot be deleted: move them away", reason=str(error))
 
     def _append(self, text: str) -> None:
         self.path.parent.mkdir(mode=0o700, exist_ok=True)
@@ -66,6 +91,19 @@ class SavedRows:
         with contextlib.suppress(FileNotFoundError), self.path.open("rb") as file:
             os.fsync(file.fileno())
             sync_directory(self.path.parent)
+
+
+def _expired(directory: Path) -> list[Path]:
+    """Return the files older than `KEPT_DAYS` for which the newer of them leave no room in `KEPT_BYTES`."""
+    files = {path: path.lstat() for path in directory.glob("*") if _FILE_NAME.fullmatch(path.name)}
+    cutoff = time.time() - KEPT_DAYS * 86400
+    expired, room = [], KEPT_BYTES
+    for path in sorted((path for path in files if files[path].st_mtime < cutoff), reverse=True):
+        if files[path].st_size > room:
+            expired.append(path)
+        else:
+            room -= files[path].st_size
+    return expired
 
 
 async def as_inserts(
