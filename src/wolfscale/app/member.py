@@ -74,6 +74,7 @@ from wolfscale.raft.types import Suffrage
 from wolfscale.replication.lifecycle.lifecycle import Lifecycle
 from wolfscale.replication.lifecycle.witness import run_witness
 from wolfscale.replication.log.fragments import sequence_of
+from wolfscale.replication.mariadb.error_log import keep_error_log_short
 from wolfscale.replication.mariadb.waits import Waits
 from wolfscale.replication.members.notice import MemberNotice, encode_notice
 from wolfscale.replication.members.past_writes import PastWrites
@@ -421,6 +422,7 @@ class _Member:
             ),
         )
         start("removal of helper columns", HelperColumns(database, lifecycle, self._gateway).run)
+        start("rotation of the error log", partial(keep_error_log_short, database))
         start("account for HTTP", partial(keep_account, database, lifecycle, self._api_account))
         start("scan of stored programs", partial(watch_programs, database, lifecycle, config.database.user))
 

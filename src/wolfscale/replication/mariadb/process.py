@@ -3,6 +3,7 @@
 import os
 import re
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
@@ -254,6 +255,11 @@ def access_denied(socket_path: str, account: Account, error: ServerError, log: s
     )
 
 
+def rotated(error_log: Path) -> Path:
+    """Return the path that an error log has after its rotation."""
+    return error_log.with_suffix(".old.err")
+
+
 class LogTail:
     """A log tail reads the lines that a server appends to its error log from now on."""
 
@@ -265,19 +271,23 @@ class LogTail:
             whole: whether to read from the beginning of the file instead.
         """
         self._path = path
-        try:
-            self._offset = 0 if whole else path.stat().st_size
-        except FileNotFoundError:
-            self._offset = 0
+        self._inode: int | None = None
+        self._offset = 0
+        with suppress(FileNotFoundError):
+            status = path.stat()
+            self._inode, self._offset = status.st_ino, 0 if whole else status.st_size
 
     def read(self) -> str:
-        """Return the text appended to the error log, or "" if the file does not exist. Blocks."""
-        try:
-            with self._path.open("rb") as file:
-                file.seek(self._offset)
-                return file.read().decode(errors="replace")
-        except FileNotFoundError:
-            return ""
+        """Return the text appended to the error log, also across a rotation. Blocks."""
+        data = b""
+        for path in (rotated(self._path), self._path):
+            with suppress(FileNotFoundError), path.open("rb") as file:
+                if os.fstat(file.fileno()).st_ino == self._inode:
+                    file.seek(self._offset)
+                elif path != self._path:
+                    continue
+                data += file.read()
+        return data.decode(errors="replace")
 
     def last_line(self) -> str:
         """Return the newest appended line without its timestamp, or "" if there is none. Blocks."""
