@@ -260,7 +260,7 @@ class _Member:
                     procedures=procedures,
                     errors=errors,
                     settings=GlobalSettingCalls(node, parts.lifecycle),
-                    sessions=SessionCalls(node, parts.lifecycle, callers),
+                    sessions=SessionCalls(node, parts.lifecycle, parts.database.sessions, callers),
                     statements=self._statements,
                     tables=tables,
                     names=NameLookup(parts.database.query, publisher.rebindings, publisher.views),

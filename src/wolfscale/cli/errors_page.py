@@ -180,7 +180,8 @@ PROXY: Final = (
     ),
     Row(
         Errno.NO_SUCH_THREAD,
-        "`KILL` or `SHOW EXPLAIN FOR` names a session that does not exist, or that runs on another node",
+        "`KILL` or `SHOW EXPLAIN FOR` names a session that does not exist, or that runs on another node; "
+        "the id of a `KILL` [means two clients](sessions.md#mariadbs-own-ids)",
         "use the ids of `SHOW PROCESSLIST`: [Sessions](sessions.md#connection_id-and-kill)",
     ),
     Row(

@@ -267,6 +267,7 @@ async def test_worker_that_leaves_ends_the_service_quietly() -> None:
 def test_message_of_a_kill_has_the_fields_that_all_versions_know() -> None:
     call = KillCall(connection=True, by="app", user="app", except_session=7)
     message = msgspec.to_builtins(call)
-    assert set(message) == {"connection", "by", "privileged", "id", "leader_id", "user", "but"}
+    assert set(message) >= {"connection", "by", "privileged", "id", "leader_id", "user", "but"}
     assert message["but"] == 7
+    del message["unless_ambiguous"]
     assert msgspec.convert(message, KillCall) == call

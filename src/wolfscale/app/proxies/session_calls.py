@@ -12,16 +12,18 @@ from wolfscale.node.node import Node
 from wolfscale.proxy.cluster.control_stream import Caller
 from wolfscale.proxy.cluster.kill_calls import KillCall, Killed
 from wolfscale.proxy.cluster.node_names import node_name
-from wolfscale.proxy.cluster.processes import COLUMNS, NodeProcesses, Processes, Row, merged
+from wolfscale.proxy.cluster.processes import COLUMNS, NodeProcesses, Processes, Row, is_ambiguous, merged
 from wolfscale.proxy.errors import ControlLost
 from wolfscale.replication.errors import DatabaseUnavailable
 from wolfscale.replication.lifecycle.lifecycle import Lifecycle
+from wolfscale.replication.mariadb.client_sessions import ClientSessions
 
 KILL = "sessions.kill"
 INTERRUPT = "sessions.interrupt"
 INTERRUPT_READ = "sessions.interrupt_read"
 UPLOADS = "sessions.uploads"
 PROCESSES = "sessions.processes"
+HAS_THREAD = "sessions.has_thread"
 KILL_SECONDS = 9.0
 UPLOADS_SECONDS = 1.0
 """Counting the uploads in progress has this short timeout, because writes are paused meanwhile."""
@@ -51,15 +53,19 @@ class SessionCalls:
             removes its caller.
     """
 
-    def __init__(self, node: Node, lifecycle: Lifecycle, workers: set[Caller]) -> None:
+    def __init__(
+        self, node: Node, lifecycle: Lifecycle, clients: ClientSessions, workers: set[Caller]
+    ) -> None:
         self.workers = workers
         self._node = node
         self._lifecycle = lifecycle
+        self._clients = clients
         node.handle_rpc(KILL, self._on_kill)
         node.handle_rpc(INTERRUPT, self._on_interrupt)
         node.handle_rpc(INTERRUPT_READ, self._on_interrupt_read)
         node.handle_rpc(UPLOADS, self._on_uploads)
         node.handle_rpc(PROCESSES, self._on_processes)
+        node.handle_rpc(HAS_THREAD, self._on_has_thread)
         lifecycle.count_uploads = self.uploads
 
     async def kill(self, call: KillCall) -> Killed:
@@ -68,6 +74,8 @@ class SessionCalls:
         An unreachable member may have had the session. In that case the session is gone, or cannot be killed
         now.
         """
+        if call.unless_ambiguous and call.id is not None and await self._is_ambiguous(call.id):
+            return Killed(ambiguous=1)
         found = [await self._kill_here(call)]
         if found[0].found and call.user is None:
             return found[0]
@@ -133,14 +141,28 @@ class SessionCalls:
         Args:
             described: return `Processes.sessions` instead of the rows.
         """
-        reports = [await self._processes_here()]
-        reports += await ask_others(self._node, PROCESSES, b"", NodeProcesses, timeout=PROCESSES_SECONDS)
+        reports = await self._reports()
         known = {node.node for node in reports}
         silent = [node_name(member.id) for member in self._node.membership.members if member.id not in known]
         processes = merged(reports, silent)
         if described:
             return Processes(rows=[], silent=silent, sessions=processes.sessions)
         return msgspec.structs.replace(processes, sessions=[])
+
+    async def _is_ambiguous(self, number: int) -> bool:
+        """Ask the leader first, so that a KILL seldom has to wait for the reports of all members."""
+        if self._node.leader is None:
+            return False
+        try:
+            response = await self._node.call(None, HAS_THREAD, str(number).encode(), timeout=SERVER_SECONDS)
+        except WolfScaleError:
+            return False  # KILL must work with a leader that hangs, or is of an older release
+        return response == b"\x01" and is_ambiguous(await self._reports(), number)
+
+    async def _reports(self) -> list[NodeProcesses]:
+        reports = [await self._processes_here()]
+        reports += await ask_others(self._node, PROCESSES, b"", NodeProcesses, timeout=PROCESSES_SECONDS)
+        return reports
 
     async def _processes_here(self) -> NodeProcesses:
         columns: tuple[str, ...] = COLUMNS
@@ -187,6 +209,13 @@ class SessionCalls:
 
     async def _on_processes(self, _payload: bytes) -> bytes:
         return msgspec.msgpack.encode(await self._processes_here())
+
+    async def _on_has_thread(self, payload: bytes) -> bytes:
+        try:
+            ids = await self._clients.ids()
+        except (ServerError, ConnectionLost) as error:
+            raise DatabaseUnavailable(str(error)) from error
+        return b"\x01" if int(payload) in ids else b"\x00"
 
     async def _on_kill(self, payload: bytes) -> bytes:
         killed = await self._kill_here(msgspec.msgpack.decode(payload, type=KillCall))

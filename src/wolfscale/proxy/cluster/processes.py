@@ -123,6 +123,16 @@ def merged(told: Sequence[NodeProcesses], silent: Sequence[str] = ()) -> Process
     return Processes(rows=listed, silent=list(silent), places=places, sessions=sessions)
 
 
+def is_ambiguous(told: Sequence[NodeProcesses], number: int) -> bool:
+    """Return whether a number is one session's id and also another client's connection id on the leader."""
+    id = str(number)
+    rows = [row for node in told for row in node.sessions]
+    pooled = [row for row in rows if SPARE in row]
+    named = [row for row in rows if SPARE not in row and row["Id"] == id]
+    is_on_leader = any(node.leads and id in node.by_id for node in told)
+    return bool(named) and is_on_leader and all(row["Leader_id"] != id for row in named + pooled)
+
+
 def _row(session: Mapping[str, str], thread: Row | None) -> Row:
     """Build a process list row from the proxy's view of a session and the server's view of its thread."""
     known: dict[str, str | None] = dict(zip(COLUMNS, thread or ["0"] * len(COLUMNS), strict=True))

@@ -17,7 +17,7 @@ WORKERS = 64
 _NODES = 1024
 _COUNTED = 1 << 16
 FIRST_ID = WORKERS * _COUNTED
-"""Session ids begin here; smaller numbers are MariaDB's own connection ids."""
+"""Session ids begin here. MariaDB's own ids get this far in time, so KILL refuses a number that is both."""
 
 _NAME = b"connection_id"
 _MAX_BYTES = 1 << 16

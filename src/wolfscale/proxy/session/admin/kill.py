@@ -47,13 +47,18 @@ class Killing:
             return await self._kill_user(kill, kill.user)
         number = kill.id if kill.id is not None else await self._evaluate(kill.expression or b"")
         if kill.by_query_id:
-            await self.kill(await self._running(number), connection=kill.connection)
+            await self.kill(await self._running(number), connection=kill.connection, is_listed=True)
         else:
             await self.kill(number, connection=kill.connection)
         return 0
 
-    async def kill(self, number: int, *, connection: bool) -> None:
+    async def kill(self, number: int, *, connection: bool, is_listed: bool = False) -> None:
         """Kill a session by the id that its client knows, or by its connection id on the leader.
+
+        Args:
+            number: either id.
+            connection: end the session, not only its statement.
+            is_listed: the number is known to be from the cluster's process list.
 
         Raises:
             ProxyError: as `run`.
@@ -61,7 +66,10 @@ class Killing:
         if number == self._session_id:
             self._end_itself(connection=connection)
         if number >= FIRST_ID:
-            killed = await self._ask(KillCall(connection=connection, by=self._user, id=number))
+            may_be_either = not (is_listed or self._runner.facts.chosen_node)
+            killed = await self._ask(
+                KillCall(connection=connection, by=self._user, id=number, unless_ambiguous=may_be_either)
+            )
             if killed.found:
                 self._check(killed, number)
                 return
@@ -99,6 +107,14 @@ class Killing:
         self._check(killed, number)
 
     def _check(self, killed: Killed, number: int) -> None:
+        if killed.ambiguous:
+            raise ProxyError(
+                Errno.NO_SUCH_THREAD,
+                "HY000",
+                f"Ambiguous thread id: {number} is the Id of one session, and the leader's connection id of "
+                "another, so nothing was killed. Find the one that you mean in SHOW WOLFSCALE SESSIONS, "
+                "and give KILL its Id while wolfscale_node is set",
+            )
         if killed.denied:
             raise ProxyError(Errno.KILL_DENIED_ERROR, "HY000", f"You are not owner of thread {number}")
         if killed.waiting:
