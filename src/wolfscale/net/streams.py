@@ -32,6 +32,8 @@ _TURNS = 16
 """A stream yields to other tasks after this many operations that did not have to wait."""
 RECORD_BYTES = 16 * 1024
 """A TLS record holds at most this many bytes, so one read never returns more."""
+_BULK_BYTES = 256 * 1024
+"""A callback gets up to this many bytes at once from a peer that sends much."""
 RECORDS = 16
 """At most this many TLS records are read in a row from a busy peer."""
 
@@ -107,17 +109,20 @@ class NonblockingStream(trio.abc.Stream):
         Raises:
             trio.BrokenResourceError: the connection broke, or has ended.
         """
-        receive = self.socket.recv
+        receive, size = self.socket.recv, RECEIVE_BYTES
 
         def take_some() -> bool:
+            nonlocal size
             try:
-                data = receive(RECEIVE_BYTES)
+                data = receive(size)
             except NOT_NOW:
                 return False
             except OSError as error:
                 raise self._broken(error) from error
             if not data:
                 raise trio.BrokenResourceError("the peer closed the connection")
+            # Allocating a large buffer would slow down every short message.
+            size = RECEIVE_BYTES if len(data) < RECORD_BYTES else _BULK_BYTES
             take(data)
             return until()
 

@@ -1,6 +1,7 @@
 """The walk over small transactions gives what decoder and assembler give, whatever comes, cut anywhere."""
 
 import itertools
+from unittest.mock import Mock
 
 import pytest
 from hypothesis import given
@@ -19,7 +20,7 @@ from wolfscale.errors import WolfScaleError
 from wolfscale.mysql.binlog.dump import DumpDecoder
 from wolfscale.mysql.binlog.events import build_heartbeat, build_rotate
 from wolfscale.mysql.binlog.format import BinlogFormat, build_format_description
-from wolfscale.mysql.binlog.groups import GroupAssembler
+from wolfscale.mysql.binlog.groups import SLICE_BYTES, GroupAssembler
 from wolfscale.mysql.binlog.header import build_event
 from wolfscale.mysql.binlog.primary_dump import SMALL_BYTES, Checkpoint, PrimaryDump
 from wolfscale.mysql.errors import ServerError
@@ -121,6 +122,30 @@ def test_small_transactions_never_reach_the_assembler_wherever_they_are_cut(monk
         monkeypatch.setattr(reader, "assembler", type("Named", (), {"file": "bin.000001"}))
         slices = reader.feed(data[:at]) + reader.feed(data[at:])
         assert [(piece.gtid.sequence, piece.end.acknowledge) for piece in slices] == [(1, False), (2, True)]
+
+
+@pytest.mark.parametrize("size", [5000, 200_000, 3 << 20])
+def test_large_group_has_the_same_slices_and_few_of_its_events_reach_the_assembler(monkeypatch, size):
+    events = transaction(1, *[8000] * 500, 300_000, 8000)
+    chunks = list(cut(packets(events), [SMALL_BYTES + 1, *[size] * 1000]))
+    reader = PrimaryDump()
+    monkeypatch.setattr(reader.assembler, "receive", receive := Mock(wraps=reader.assembler.receive))
+    slices, _ = found = outcome(reader, chunks)
+    assert found == outcome(TheLongWay(), chunks)
+    assert b"".join(piece.data for piece in slices) == b"".join(events)
+    assert {len(piece.data) for piece in slices[:-1]} == {SLICE_BYTES}
+    assert receive.call_count < 60
+
+
+def test_large_group_with_any_byte_of_a_row_packet_changed_comes_out_alike():
+    events = transaction(1, SMALL_BYTES, 10, 10, 10)
+    beginning, rest = packets(events[:-4]), packets(events[-4:])
+    outcomes = []
+    for at in range(len(rest)):
+        chunks = [beginning, rest[:at] + bytes([rest[at] ^ 1]) + rest[at + 1 :]]
+        outcomes.append(outcome(PrimaryDump(), chunks))
+        assert outcomes[-1] == outcome(TheLongWay(), chunks)
+    assert outcomes.count("refused") >= sum(map(len, events[-4:]))
 
 
 def test_checkpoint_comes_in_its_place_between_groups():

@@ -76,6 +76,11 @@ class DumpDecoder:
         """Return whether no byte of the next event has arrived yet."""
         return not (self._rest or self._left or self._continues)
 
+    def take_back(self) -> bytes:
+        """Remove and return the bytes that were fed and are not decoded yet."""
+        rest, self._rest = self._rest, b""
+        return rest
+
     def feed(self, data: bytes | bytearray) -> list[EventPart]:
         """Add received bytes, and return the events and event parts that they complete.
 
@@ -186,8 +191,7 @@ class DumpEncoder:
         """
         out: list[bytes | memoryview] = []
         if self._pending:
-            data = self._pending + bytes(data)
-            self._pending = b""
+            data = self._complete_pending(memoryview(data), out)
         # A view of a short event costs more than its copy.
         view = bytes(data) if len(data) <= PART_BYTES else memoryview(data)
         position, end = 0, len(view)
@@ -211,6 +215,15 @@ class DumpEncoder:
             self._packet_left -= _PREFIX_BYTES
         self.sequence &= 0xFF
         return b"".join(out)
+
+    def _complete_pending(self, data: memoryview, out: list[bytes | memoryview]) -> bytes | memoryview:
+        """Encode the short event that the last call left incomplete, and return the bytes that remain."""
+        pending, self._pending = self._pending, b""
+        if len(pending) >= HEADER_BYTES:
+            missing = TYPE_AND_LENGTH.unpack_from(pending)[1] - len(pending)
+            if self._put_whole(pending + data[:missing], 0, out):
+                return data[missing:]
+        return pending + data
 
     def _put_whole(self, view: bytes | memoryview, position: int, out: list[bytes | memoryview]) -> int:
         """Encode the complete events that fit into one packet each, and return the next event's offset."""

@@ -140,7 +140,7 @@ class _Group:
         self.begin = begin
         self.flags2 = flags2
         self.number = 0
-        self.parts: list[bytes] = []
+        self.parts: list[bytes | memoryview] = []
         self.size = 0
         self.statement: Statement | None = None
 
@@ -185,6 +185,15 @@ class GroupAssembler:
     def awaits_usual_group(self) -> bool:
         """Return whether no group is open, and the next has checksums and positions that fit into 32 bits."""
         return self._group is None and self._checksums and self.format is not None and not self._long_file_end
+
+    @property
+    def awaits_rows(self) -> bool:
+        """Return whether a group with checksums is open, and all its events so far are complete."""
+        return self._group is not None and self._event is None and self._checksums
+
+    def receive_rows(self, events: bytes) -> list[GroupSlice]:
+        """Add whole row events whose checksums the caller has verified, and return the completed slices."""
+        return self._extend(self._open(events[4]), events)
 
     def receive(
         self, data: bytes, *, first: bool = True, last: bool = True, acknowledge: bool = False
@@ -233,16 +242,18 @@ class GroupAssembler:
         if event.left < 0 or (last and event.left):
             raise BinlogError(f"an event of type {event.type} is not {event.length} bytes long as it claims")
         if not last:
-            group = self._open(event.type)
-            group.parts.append(data)
-            group.size += len(data)
-            return self._full_slices(group)
+            return self._extend(self._open(event.type), data)
         self._event = None
         if self._checksums and event.checksum != int.from_bytes(event.tail, "little"):
             raise ChecksumMismatch(event.type, event.end_position)
         return self._append(
             data, event.head, event.type, event.end_position, whole=False, acknowledge=acknowledge
         )
+
+    def _extend(self, group: _Group, data: bytes) -> list[GroupSlice]:
+        group.parts.append(data)
+        group.size += len(data)
+        return self._full_slices(group)
 
     def _control(self, event_type: int, event: bytes) -> None:
         """Handle an event that belongs to the file or the stream, not to a group."""
@@ -350,23 +361,20 @@ class GroupAssembler:
     def _full_slices(self, group: _Group) -> list[GroupSlice]:
         """Cut the full slices off a group, always leaving some bytes for the last slice."""
         size = self._slice_bytes
-        if group.size <= size:
-            return []
-        data = b"".join(group.parts)
         slices = []
-        start = 0
-        while len(data) - start > size:
+        while group.size > size:
+            # Slices are cut after each part, so all that exceeds this slice is in the last part.
+            last = memoryview(group.parts.pop())
+            group.size -= size
             slices.append(
                 GroupSlice(
                     gtid=group.gtid,
                     flags2=group.flags2,
                     number=group.number,
-                    data=data[start : start + size],
+                    data=b"".join([*group.parts, last[: -group.size]]),
                     end=None,
                 )
             )
             group.number += 1
-            start += size
-        group.parts = [data[start:]]
-        group.size = len(data) - start
+            group.parts = [last[-group.size :]]
         return slices

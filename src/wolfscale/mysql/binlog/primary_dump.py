@@ -2,6 +2,7 @@
 
 Nearly all groups are small row-based transactions, and a client waits for each, so a fast path reads them in
 one pass. Any other group, or a damaged one, goes to `DumpDecoder` and `GroupAssembler` from its beginning.
+All clients wait for a large group, so its row events are only verified here, and passed on together.
 """
 
 import struct
@@ -10,7 +11,7 @@ from zlib import crc32
 import msgspec
 
 from wolfscale.mysql.binlog.commit_marker import is_marker
-from wolfscale.mysql.binlog.dump import DumpDecoder
+from wolfscale.mysql.binlog.dump import PART_BYTES, DumpDecoder
 from wolfscale.mysql.binlog.groups import GroupAssembler, GroupEnd, GroupSlice, is_transactional
 from wolfscale.mysql.binlog.gtid import Gtid
 from wolfscale.mysql.binlog.header import CHECKSUM_BYTES, CRC32_RESIDUE, HEADER_BYTES, EventType
@@ -78,6 +79,10 @@ class PrimaryDump:
                 return slices
             self._beginning = b""
         assembler = self.assembler
+        if assembler.awaits_rows:
+            rows, data = _leading_rows(self.decoder.take_back() + data)
+            if rows:
+                slices += assembler.receive_rows(rows)
         for part in self.decoder.feed(data):
             slices += assembler.receive(
                 part.data, first=part.first, last=part.last, acknowledge=part.acknowledge
@@ -137,3 +142,26 @@ class PrimaryDump:
         )
         gtid = Gtid(domain=domain, server_id=server_id, sequence=sequence)
         return GroupSlice(gtid=gtid, flags2=flags2, number=0, data=b"".join(events), end=end)
+
+
+def _leading_rows(data: bytes) -> tuple[bytes, bytes]:
+    """Return the intact, unflagged row events of the leading packets, and the bytes after these packets."""
+    events, view, at = [], memoryview(data), 0
+    size, read = len(data), _PACKET.unpack_from
+    last = size - _PACKET.size
+    while at <= last:
+        header, prefix, kind, length = read(data, at)
+        start = at + _BEFORE_EVENT
+        end = start + length
+        if (
+            end > size
+            or prefix != _UNFLAGGED
+            or kind not in ROW_EVENTS
+            or header & 0xFFFFFF != length + 3
+            or not _SHORTEST <= length <= PART_BYTES
+            or crc32(event := view[start:end]) != CRC32_RESIDUE
+        ):
+            break
+        events.append(event)
+        at = end
+    return b"".join(events), data[at:]

@@ -382,19 +382,22 @@ class Links:
         return ended
 
     def _receive(self, peer: NodeId, stream: NonblockingStream, inbox: Inbox) -> None:
-        messages: list[Message] = []
+        records: list[bytes] = []
         ended = False
         try:
             for _ in range(RECORDS):
                 data = stream.socket.recv(RECORD_BYTES)
-                messages += inbox.feed(data)
-                if len(data) < RECORD_BYTES:
+                records.append(data)
+                # A short message usually comes alone, but the short end of a batch is followed by more.
+                if not data or len(records[0]) < RECORD_BYTES:
                     ended = not data
                     break
         except NOT_NOW:
             pass
         except OSError:
             ended = True
+        try:
+            messages = inbox.feed(b"".join(records))
         except (FrameError, RaftError) as error:
             log.warning("closed the stream of a peer that sent nonsense", peer=peer, reason=str(error))
             stream.close()

@@ -28,6 +28,7 @@ from wolfscale.replication.capture.dump_commands import NON_BLOCKING, DumpReques
 from wolfscale.replication.feed.dump import FeedDump, FeedStatistics, Gate, NotPlainHook
 from wolfscale.replication.feed.joining import JOINED_BYTES, PARALLEL_JOINED_BYTES
 from wolfscale.replication.feed.session import FeedSession, ReplicaGone
+from wolfscale.replication.log.fragments import MAX_SLICE_BYTES
 from wolfscale.replication.log.group_reader import GroupReader
 from wolfscale.replication.log.interface import ReplicatedLog
 from wolfscale.replication.log.start_position import POSITION_ERRNO, find_start
@@ -152,6 +153,8 @@ class Feed:
                 await trio.aclose_forcefully(listener)
 
     async def _handle(self, accepted: trio.SocketStream) -> None:
+        # With trio's limit of 16 KiB, the dump would be woken many times for each fragment.
+        accepted.setsockopt(socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT, MAX_SLICE_BYTES)
         # Trio's own stream would cost one iteration of the event loop for each send.
         stream = NonblockingStream(socket.socket(fileno=accepted.socket.detach()))
         self.statistics.connections += 1
