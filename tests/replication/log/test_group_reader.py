@@ -1,3 +1,5 @@
+from unittest.mock import patch
+
 import pytest
 import trio
 from hypothesis import given
@@ -123,6 +125,43 @@ def test_large_group_is_read_a_second_time_instead_of_kept() -> None:
     assert body(reader, large) == b"".join(events(1, 900_000, 900_000, 9_000_000))
     assert log.most_bytes_read <= READ_BYTES + 200
     assert KEPT_BYTES < 9_000_000
+
+
+@pytest.mark.parametrize("plain", [True, False])
+def test_middle_of_a_large_group_is_read_ahead_only_if_it_cannot_be_rolled_back(plain: bool) -> None:
+    log = MemoryLog()
+    append_group(log, 1, 9_000_000, plain=plain)
+    log.commit()
+    with patch.object(log, "read", wraps=log.read) as read:
+        (group,) = read_all(GroupReader(log, 1))
+    assert (group.index - 1 in {call.args[0] for call in read.call_args_list}) != plain
+
+
+@pytest.mark.parametrize("between", ["Raft's entry", "second attempt", "next term"])
+def test_large_group_that_is_interrupted_is_served_whole(between: str) -> None:
+    log, term = MemoryLog(), 8 if between == "next term" else 7
+    pieces = fragments(1, 9_000_000)
+    for data in pieces[:7]:
+        log.append(data, term=7)
+    if between != "second attempt":
+        log.append(b"", term=term, kind=NOOP)
+    for data in pieces[7:] if between == "Raft's entry" else fragments(1, 9_000_000, server_id=term):
+        log.append(data, term=term)
+    reader = GroupReader(log, 1)
+    log.commit()
+    (group,) = read_all(reader)
+    assert body(reader, group) == b"".join(events(1, 9_000_000, server_id=term))
+
+
+def test_large_group_with_its_middle_out_of_order_is_a_broken_invariant() -> None:
+    log, pieces = MemoryLog(), fragments(1, 9_000_000)
+    pieces[6], pieces[7] = pieces[7], pieces[6]
+    for data in pieces:
+        log.append(data, term=7)
+    log.commit()
+    reader = GroupReader(log, 1)
+    with pytest.raises(InvariantError, match="does not continue"):
+        body(reader, read_all(reader)[0])
 
 
 @given(

@@ -12,6 +12,7 @@ import msgspec
 from wolfscale.errors import InvariantError
 from wolfscale.mysql.binlog.events import GroupFlag
 from wolfscale.mysql.binlog.format import BinlogFormat
+from wolfscale.mysql.binlog.groups import is_transactional
 from wolfscale.mysql.binlog.gtid import Gtid
 from wolfscale.mysql.binlog.two_phase_alter import LoggedAlter, Phase, read_alter
 from wolfscale.replication.log.fragments import Fragment, decode_fragment
@@ -19,7 +20,7 @@ from wolfscale.replication.log.interface import EVENTS, LogEntry, ReplicatedLog
 
 READ_BYTES = 1 << 20
 KEPT_BYTES = 4 << 20
-"""A group of several fragments is kept in memory up to this size, and read a second time beyond it."""
+"""A group of several fragments is kept in memory up to this size, and read on demand beyond it."""
 _STANDALONE = int(GroupFlag.STANDALONE)
 
 
@@ -67,6 +68,7 @@ class _Open(msgspec.Struct, kw_only=True, gc=False):
     gtid: Gtid
     format: BinlogFormat
     first_index: int
+    flags2: int
     next_number: int = 0
     size: int = 0
     bodies: list[bytes | memoryview] | None = msgspec.field(default_factory=list)
@@ -119,19 +121,36 @@ class GroupReader:
                 group = self._take(entry.index, decode_fragment(entry.data))
                 if group is not None:
                     groups.append(group)
+        opened = self._open
+        # Damage in a group that cannot be rolled back must be found before any of it is applied.
+        if opened is not None and opened.bodies is None and is_transactional(opened.flags2):
+            self._skip_middle(opened, last)
         return groups
 
     def bodies(self, group: LoggedGroup) -> Iterator[bytes | memoryview]:
-        """Yield the slices of a group, from memory or by reading them from the log again."""
+        """Yield the slices of a group, from memory or from the log. It raises as `read` does."""
         if group.bodies is not None:
             yield from group.bodies
             return
-        index = group.first_index
+        index, number = group.first_index, 0
         while index <= group.index:
             for entry in self._entries(index, group.index):
                 index = entry.index + 1
                 if entry.kind == EVENTS:
-                    yield decode_fragment(entry.data).body
+                    fragment = decode_fragment(entry.data)
+                    if fragment.gtid != group.gtid or fragment.number != number:
+                        raise _out_of_order(entry.index, fragment)
+                    number += 1
+                    yield fragment.body
+
+    def _skip_middle(self, opened: _Open, last: int) -> None:
+        """Move on to an open group's last fragment, if only its other fragments can lie before that."""
+        index = self._log.find_sequence(opened.gtid.sequence) if self.next_index < last else None
+        if index is None or not self.next_index < index <= last:
+            return
+        end = decode_fragment(self._entries(index, index)[0].data)
+        if end.gtid == opened.gtid and end.number - opened.next_number == index - self.next_index:
+            self.next_index, opened.next_number = index, end.number
 
     def _entries(self, first: int, last: int) -> Sequence[LogEntry]:
         self._requested_index = first
@@ -173,13 +192,12 @@ class GroupReader:
         if fragment.number == 0:
             # Any group that is still open has no end: it is a checkpoint, or its capture was lost.
             assert fragment.format is not None
-            self._open = _Open(gtid=fragment.gtid, format=fragment.format, first_index=index)
+            self._open = _Open(
+                gtid=fragment.gtid, format=fragment.format, first_index=index, flags2=fragment.flags2
+            )
         opened = self._open
         if opened is None or opened.gtid != fragment.gtid or opened.next_number != fragment.number:
-            raise InvariantError(
-                f"log entry {index} is fragment {fragment.number} of group {fragment.gtid} and does not "
-                "continue what stands before it"
-            )
+            raise _out_of_order(index, fragment)
         opened.next_number += 1
         opened.size += len(fragment.body)
         if opened.bodies is not None:
@@ -187,6 +205,13 @@ class GroupReader:
             if opened.size > KEPT_BYTES:
                 opened.bodies = None
         return opened
+
+
+def _out_of_order(index: int, fragment: Fragment) -> InvariantError:
+    return InvariantError(
+        f"log entry {index} is fragment {fragment.number} of group {fragment.gtid} and does not "
+        "continue what stands before it"
+    )
 
 
 def short_group(log: ReplicatedLog, sequence: int) -> LoggedGroup | None:
