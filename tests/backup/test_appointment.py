@@ -35,6 +35,18 @@ def test_sound_follower_is_appointed_and_stays(followers: list[Peer], keeper: st
     assert best_keeper([peer("a", state=DatabaseState.PRIMARY), *followers], "a") == keeper
 
 
+@pytest.mark.parametrize(
+    ("state", "keeps", "keeper"),
+    [
+        (DatabaseState.REPLICA, True, "a"),
+        (DatabaseState.PRIMARY, True, "b"),
+        (DatabaseState.REPLICA, False, "b"),
+    ],
+)
+def test_elected_keeper_stays_until_it_is_promoted(state: DatabaseState, keeps: bool, keeper: str) -> None:
+    assert best_keeper([peer("a", state=state, keeps=keeps), peer("b")], "a") == keeper
+
+
 def test_nobody_is_appointed_without_a_target() -> None:
     assert best_keeper([peer("a", target="")], "a") == ""
 

@@ -17,7 +17,7 @@ from wolfscale.raft import NodeId, RaftError, Suffrage
 from wolfscale.replication.mariadb.applier_state import ApplierState
 from wolfscale.replication.members.backlog import Applied, Backlog
 from wolfscale.replication.members.cluster import Peer
-from wolfscale.replication.members.notice import MemberNotice
+from wolfscale.replication.members.notice import LockNotice, MemberNotice
 from wolfscale.replication.members.steps import DatabaseState, Situation, Step, next_step
 from wolfscale.replication.members.succession import Outlook, Succession
 
@@ -216,6 +216,7 @@ class Member:
             if applied and missing > 0
             else 0,
             priority=self.priority,
+            lock=LockNotice() if now < self.backup_ends and missing > 0 else None,
             leader=raft.leader or "",
         )
         world.notices += [(self.id, other, self.notice) for other in world.members if other != self.id]

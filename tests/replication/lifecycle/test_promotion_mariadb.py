@@ -140,6 +140,27 @@ async def test_backup_of_a_replica_does_not_keep_it_from_becoming_primary() -> N
         nursery.cancel_scope.cancel()
 
 
+async def test_backup_of_a_server_that_catches_up_ends_only_when_the_server_waits_for_it() -> None:
+    async with fresh_node() as node:
+        await node.boot()
+        polls = []
+
+        def has_caught_up() -> bool:
+            polls.append(None)
+            return False
+
+        async with await node.database.connect() as backup, ending_obstacles(node.database, has_caught_up):
+            await backup.query("BACKUP STAGE START")
+            await backup.query("BACKUP STAGE BLOCK_DDL")
+            polls.clear()
+            await until(lambda: len(polls) > 3)
+            assert await backup.value("SELECT 1") == "1"
+            with trio.fail_after(TIMEOUT_SECONDS):
+                await node.database.query("SET STATEMENT sql_log_bin=0 FOR CREATE DATABASE waits")
+            with pytest.raises(ConnectionLost):
+                await backup.query("SELECT 1")
+
+
 async def _server_id_of(connection: Connection) -> int:
     return int((await connection.query("SELECT @@server_id")).rows[0][0] or 0)
 

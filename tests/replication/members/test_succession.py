@@ -5,14 +5,16 @@ from typing import Any
 
 import pytest
 
+from wolfscale.replication.members.backups import BackupNotice, KeeperReport
 from wolfscale.replication.members.cluster import Peer
-from wolfscale.replication.members.notice import HostNotice, MemberNotice, Soundness
+from wolfscale.replication.members.notice import HostNotice, LockNotice, MemberNotice, Soundness
 from wolfscale.replication.members.ranking import OLDER_SECONDS, ranked, seconds_to_writable, successor
 from wolfscale.replication.members.steps import DatabaseState
 from wolfscale.replication.members.succession import Choice, Outlook, Succession
 
 OLD, NEW = "10.11.19-MariaDB-log", "11.8.9-MariaDB-log"
 RECOVERING, CLONING = DatabaseState.RECOVERING, DatabaseState.CLONING
+BACKING_UP = BackupNotice(keeps=True, report=KeeperReport(copied_bytes=0))
 PROMOTE, WAIT = Choice(may_promote=True), Choice()
 
 
@@ -38,6 +40,7 @@ def test_ranking_goes_by_time_to_writable_then_by_priority_then_by_position() ->
         member("preferred", 0.3, priority=5),
         member("level"),
         member("a moment behind", 0.1),
+        member("level, but in a backup", backups=BACKING_UP),
         member("preferred, but behind", 3, priority=9),
         member("newer", server_version=NEW),
         member("in an ALTER", 3600),
@@ -46,7 +49,7 @@ def test_ranking_goes_by_time_to_writable_then_by_priority_then_by_position() ->
     ]
     assert ranked(reversed(order)) == order
     assert successor(order) == order[0]
-    assert successor(order, "newer") == order[4]
+    assert successor(order, "newer") == order[5]
 
 
 @pytest.mark.parametrize(
@@ -81,6 +84,8 @@ def test_older_release_that_tells_no_seconds_is_judged_by_its_transactions() -> 
         (member("a"), member("b", priority=2), True),
         (member("a", server_version=NEW), member("b"), True),
         (member("a", 0.1), member("b"), False),
+        (member("a", backups=BACKING_UP), member("b", 0.1), True),
+        (member("a", backups=BACKING_UP), member("b", 60), False),
         (member("a"), member("b", 60, priority=2), False),
         (member("a", state=CLONING), member("b", state=RECOVERING), False),
         (member("a", 60), member("b", state=DatabaseState.PRIMARY), False),
@@ -96,10 +101,13 @@ def test_follower_campaigns_late_when_another_is_better_placed(own: Peer, other:
     [
         (member("a", state=CLONING), member("b", 60), True),
         (member("a", state=RECOVERING), member("b"), True),
-        (member("a", 60), member("b", 20), True),
+        (member("a", 60), member("b"), True),
+        (member("a", 60), member("b", 20, lock=LockNotice()), True),
+        (member("a", 60), member("b", 20), False),
+        (member("a", 60), member("b", 0.1), False),
         (member("a", server_version=NEW), member("b", 5), True),
         (member("a", 60), member("b", server_version=NEW), True),
-        (member("a", 60), member("b", 50), False),
+        (member("a", 60), member("b", 50, lock=LockNotice()), False),
         (member("a", 0.3), member("b"), False),
         (member("a"), member("b", priority=2), False),
         (member("a", 5), member("b", server_version=NEW), False),

@@ -4,7 +4,7 @@ from collections.abc import Iterable
 
 from wolfscale.replication.members.cluster import Peer
 from wolfscale.replication.members.notice import MemberNotice, Soundness
-from wolfscale.replication.members.steps import SERVING
+from wolfscale.replication.members.steps import SERVING, DatabaseState
 
 
 def is_fit(notice: MemberNotice) -> bool:
@@ -16,14 +16,16 @@ def best_keeper(live: Iterable[Peer], leader: str) -> str:
     """Return the id of the member that should be the keeper; empty if none has a target.
 
     A sound follower comes first, then a sound leader; any other member can still upload the log. Among
-    equals the keeper stays, so that a failover does not end a backup, unless it has given up.
+    equals the keeper stays, so that a failover does not end a backup, unless it has given up. An elected
+    keeper counts as a follower while it catches up, since another member may still take writes first.
     """
 
     def rank(member: Peer) -> tuple[object, ...]:
         notice = member.notice
         own = notice.backups
         may_lead = member.votes, notice.priority
-        return not is_fit(notice), member.id == leader, own.gave_up_at, not own.keeps, may_lead, member.name
+        leads = member.id == leader and not (own.keeps and notice.state is DatabaseState.REPLICA)
+        return not is_fit(notice), leads, own.gave_up_at, not own.keeps, may_lead, member.name
 
     best = min((member for member in live if member.notice.backups.target), key=rank, default=None)
     return best.id if best is not None else ""

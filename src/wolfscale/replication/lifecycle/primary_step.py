@@ -129,9 +129,11 @@ class PrimaryStep:
     async def _promote(self, role: PrimaryRole, nursery: trio.Nursery) -> None:
         context, condition = self._context, self._condition
         started = trio.current_time()
-        async with ending_obstacles(context.database):
+        caught_up = trio.Event()
+        async with ending_obstacles(context.database, caught_up.is_set):
             async with self._replica.running() as tracker:
                 await self._apply_everything(tracker)
+                caught_up.set()
                 await self._replica.drop_used_indexes()
                 await self._wait_chosen()
                 # From here on leadership is not transferred, since that would cost a recovery.

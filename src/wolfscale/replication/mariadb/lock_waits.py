@@ -107,6 +107,20 @@ async def backups(query: Query) -> list[LockHolder]:
     return [_holder(row) for row in (*waiting, *await _held(query, _BLOCKING_BACKUP))]
 
 
+async def is_backup_awaited(query: Query, own_user: str) -> bool:
+    """Return whether a replica thread or the node, other than for a backup, waits for what backups lock.
+
+    Raises:
+        ServerError, ConnectionLost: the query failed.
+    """
+    result = await query(
+        f"SELECT id FROM information_schema.processlist WHERE user IN ('system user', {literal(own_user)}) "
+        "AND state REGEXP '^Waiting (for (backup lock|table flush)|due to global read lock)' "
+        "AND COALESCE(info, '') NOT LIKE 'BACKUP %'"
+    )
+    return bool(result.rows)
+
+
 async def used_tables(query: Query, connection_id: int) -> list[tuple[str, str]]:
     """Return the schema and name of each table in a session's transaction; none without the lock plugin.
 

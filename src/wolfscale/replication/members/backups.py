@@ -121,3 +121,8 @@ class BackupNotice(msgspec.Struct, frozen=True, kw_only=True):
     keeps: bool = False
     gave_up_at: float = 0.0
     report: KeeperReport = KeeperReport()
+
+    @property
+    def is_running(self) -> bool:
+        """Return whether the member is taking a backup, which its promotion would end."""
+        return self.keeps and self.report.copied_bytes is not None

@@ -39,7 +39,8 @@ def ranked(members: Iterable[Peer]) -> list[Peer]:
 
     Sound data comes before all else, since a leader's damage would spread. Then the best voter is the one
     that is writable soonest, where a newer server counts `OLDER_SECONDS` more.
-    Among up-to-date voters the highest priority wins, and then the most advanced position.
+    Among up-to-date voters the highest priority wins, then one that takes no backup, and then the most
+    advanced position.
     """
     members = list(members)
     lineage = newest_lineage(members)
@@ -52,12 +53,18 @@ def ranked(members: Iterable[Peer]) -> list[Peer]:
         and member.notice.lineage in (None, lineage)
     ]
 
-    def rank(member: Peer) -> tuple[int, float, int, int]:
+    def rank(member: Peer) -> tuple[int, float, int, bool, int]:
         notice = member.notice
         seconds = max(CURRENT_SECONDS, seconds_to_writable(notice))
         if any(is_newer(notice.server_version, other.notice.server_version) for other in able):
             seconds += OLDER_SECONDS
-        return -notice.soundness, seconds, -notice.priority, -notice.applied_sequence
+        return (
+            -notice.soundness,
+            seconds,
+            -notice.priority,
+            notice.backups.is_running,
+            -notice.applied_sequence,
+        )
 
     return sorted(able, key=rank)
 

@@ -134,10 +134,11 @@ class Succession:
             return best if order[0] is best else None
         if outlook.is_ready:
             return None
-        # The margin keeps two members with fluctuating estimates from passing leadership back and forth.
-        if 2 * seconds + CURRENT_SECONDS < own_seconds:
-            return best
         is_current = best.notice.applied_sequence >= own.notice.committed_sequence
+        # A member catches up no faster for leading, unless it must end a session's lock. So estimates alone
+        # move nothing: those of two members in one long statement overtake each other again and again.
+        if (is_current or best.notice.lock is not None) and 2 * seconds + CURRENT_SECONDS < own_seconds:
+            return best
         if is_current and outlook.now > self._committed_at + self._timeout:
             # This server is slower than it estimates, or hangs. If all are slow, one must get enough time
             # eventually.
@@ -156,6 +157,7 @@ def _is_outranked(own: Peer, peers: Sequence[Peer]) -> bool:
         own not in order
         or seconds_to_writable(own.notice) > CURRENT_SECONDS
         or own.notice.priority < best.notice.priority
+        or own.notice.backups.is_running
         or _differ_in_kind(own, best)
     )
 
