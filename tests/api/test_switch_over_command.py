@@ -20,7 +20,7 @@ class Switch:
         self.asked: list[str | None] = []
         self._failure = failure
 
-    async def switch_over(self, to: str | None, *, accept_damage: bool = False) -> SwitchedOver:
+    async def switch_over(self, to: str | None, **_: object) -> SwitchedOver:
         self.asked.append(to)
         if self._failure is not None:
             raise self._failure
@@ -82,3 +82,25 @@ def test_command_that_is_refused_ends_with_one_and_a_next_step(
     assert run("--to", "node-2") == 1
     said: Sequence[str] = capsys.readouterr().err.splitlines()
     assert said == ["wolfscale: node-2 has not been heard from", "  next: look with `wolfscale status`"]
+
+
+def test_command_names_the_work_that_it_has_not_waited_for(
+    answers: list[SwitchedOver | Exception], capsys: pytest.CaptureFixture[str]
+) -> None:
+    answers.append(SwitchedOver(leader="b", term=7, changed=True, seconds=9, running=["the backup on b"]))
+    assert run() == 0
+    assert "did not wait for the backup on b" in capsys.readouterr().out
+
+
+def test_command_that_waits_says_each_reason_once_and_ends_at_one_that_stays(
+    answers: list[SwitchedOver | Exception],
+    capsys: pytest.CaptureFixture[str],
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(module, "RETRY_SECONDS", 0)
+    answers += [
+        SwitchOverFailed(word, 409, word) for word in ("busy", "busy", "not_caught_up", "unreachable")
+    ]
+    assert run("--wait") == 1
+    said = capsys.readouterr().err.splitlines()
+    assert said[:3] == ["waiting: busy", "waiting: not_caught_up", "wolfscale: unreachable"]

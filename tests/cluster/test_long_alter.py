@@ -1,11 +1,14 @@
 """A client's long ALTER outlives its leader, and programs outside the cluster see one plain statement."""
 
 import re
+from functools import partial
 
 import pytest
 import trio
 
 from tests.support.cluster.commands import config_of, run, wolfscale
+from tests.support.cluster.http import Http
+from tests.support.cluster.logs import logged
 from tests.support.held_alters import (
     COPY,
     INDEX,
@@ -17,11 +20,13 @@ from tests.support.held_alters import (
 from tests.support.mariadb import ScratchMariaDB
 from tests.support.waiting import PATIENCE, until
 from wolfscale.api.client import switch_over
+from wolfscale.api.switching import SwitchOverFailed
 from wolfscale.cli.exits import Exit
 from wolfscale.demo.accounts import ACCOUNT
 from wolfscale.demo.cluster import Part
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.replication.lifecycle.first_database import password_hash, replica_statement
+from wolfscale.replication.lifecycle.promotion import OPEN_TRANSACTIONS_RETRY_SECONDS
 
 pytestmark = [pytest.mark.cluster, NEEDS_TWO_PHASES]
 
@@ -45,7 +50,9 @@ async def test_alter_that_a_new_term_ends_is_run_again_for_the_client(cluster, p
     async with altering(cluster, COPY, through=follower) as held:
         if is_planned:
             heir = cluster.node(follower).name
-            await switch_over(cluster.node(leader).endpoint, heir, timeout_seconds=PATIENCE)
+            done = await switch_over(cluster.node(leader).endpoint, heir, timeout_seconds=PATIENCE)
+            assert done.running == [f"a schema change of shop.t by {ACCOUNT}"]
+            assert logged(cluster, leader, "interrupted a schema change for a switchover")
         else:
             cluster.kill(leader, Part.BOTH)
         await held.ended.wait()
@@ -56,6 +63,34 @@ async def test_alter_that_a_new_term_ends_is_run_again_for_the_client(cluster, p
     await cluster.wait_serving()
     await assert_like_plain(cluster, plain, COPY, WRITE)
     assert all(map(cluster.keeps_its_data, cluster.followers(leader)))
+
+
+async def test_switchover_that_waits_names_long_work_and_lets_it_finish(cluster, plain):
+    await cluster.on_writable(SET_UP)
+    leader = await cluster.wait_writable()
+    heir = cluster.followers(leader)[0]
+    node = cluster.node(heir)
+
+    async def is_named(work):
+        await trio.sleep(OPEN_TRANSACTIONS_RETRY_SECONDS)  # or InnoDB never renews its list
+        with pytest.raises(SwitchOverFailed) as failure:
+            await switch_over(node.endpoint, node.name, timeout_seconds=PATIENCE, wait_seconds=0)
+        assert (failure.value.status, failure.value.word) == (409, "busy")
+        return work in str(failure.value)
+
+    async with altering(cluster, INDEX, through=heir) as held, trio.open_nursery() as nursery:
+        with cluster.clients.connect(leader) as client:
+            client.query("BEGIN")
+            client.query("INSERT INTO shop.other VALUES (1)")
+            await until(partial(is_named, f"a long transaction by {ACCOUNT}"))
+        assert await is_named(f"a schema change of shop.t by {ACCOUNT}")
+        nursery.start_soon(
+            Http(cluster).done, heir, "/cluster/leader", {"to": node.name, "wait_seconds": 600}
+        )
+        assert await held.finish() == 0
+    assert await cluster.wait_writable() == heir
+    await cluster.wait_serving()
+    await assert_like_plain(cluster, plain, INDEX)
 
 
 async def test_switchover_interrupts_the_alter_of_a_procedure(cluster, plain):

@@ -9,9 +9,9 @@ from wolfscale.pacing import Pacing
 from wolfscale.proxy.cluster.consistency import Level, SessionConsistency
 from wolfscale.proxy.cluster.limits import SessionLimits
 from wolfscale.proxy.cluster.view import View, Views
-from wolfscale.proxy.routing import Target, Wait, route, waits_for_followers
+from wolfscale.proxy.routing import Target, Wait, route, waits_for_followers, waits_for_switchover
 from wolfscale.proxy.rules.classifier import Classifier
-from wolfscale.proxy.rules.statement import Effect, Kind, Statement
+from wolfscale.proxy.rules.statement import Effect, Kind, Statement, Trait
 from wolfscale.proxy.state.facts import RoutingFacts
 from wolfscale.proxy.state.transaction.machine import Transaction
 from wolfscale.proxy.state.transaction.states import Begun, Idle, Open, ReadOnly, Snapshot
@@ -121,6 +121,17 @@ def test_large_writer_and_alter_wait_for_followers_only_without_locks(sql, wrote
     session = Classifier().classify(sql.encode(), LexerMode()), RoutingFacts(**facts), consistency
     assert waits_for_followers(*session, view) is waits
     assert not waits_for_followers(*session, msgspec.structs.replace(view, writable=False))
+
+
+def test_leader_that_prepares_a_switchover_gets_all_but_an_alter_that_can_wait():
+    alter = Statement(kind=Kind.WRITE, reason="", traits=frozenset({Trait.ALTERS}))
+    view = msgspec.structs.replace(FOLLOWER, holds_alters=True)
+    assert waits_for_switchover(alter, RoutingFacts(), view)
+    assert not waits_for_switchover(alter, RoutingFacts(), FOLLOWER)
+    assert not waits_for_switchover(alter, RoutingFacts(), msgspec.structs.replace(view, cut_off=True))
+    assert not waits_for_switchover(alter, RoutingFacts(effects=Effect.TABLE_LOCKS), view)
+    assert not waits_for_switchover(alter, RoutingFacts(transaction=Transaction(Open())), view)
+    assert not waits_for_switchover(BEGIN, RoutingFacts(), view)
 
 
 WITH_CHOSEN_NODE = {

@@ -219,9 +219,12 @@ class Faults:
     async def switch_over(self, chance: random.Random) -> None:
         asked = chance.choice(self._shape.members)
         to = chance.choice([None, *(f"node-{n}" for n in self._shape.servers if n != self._shape.learner)])
-        self._tell(f"ask node-{asked} for a switchover to {to or 'any member'}")
+        wait = chance.choice([None, None, 3])
+        self._tell(f"ask node-{asked} for a switchover to {to or 'any member'}, wait_seconds={wait}")
         try:
-            await switch_over(self._cluster.node(asked).endpoint, to, timeout_seconds=PATIENCE)
+            await switch_over(
+                self._cluster.node(asked).endpoint, to, timeout_seconds=PATIENCE, wait_seconds=wait
+            )
         except ApiError as error:
             self._tell(f"no switchover: {error}")
 

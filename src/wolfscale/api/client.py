@@ -218,11 +218,15 @@ async def switch_over(
     access: Access = Access(),
     timeout_seconds: float,
     accept_damage: bool = False,
+    wait_seconds: float | None = None,
 ) -> SwitchedOver:
     """Request a switchover; raise the errors of `ask`, `TokenRefusedError`, or `SwitchOverFailed`."""
-    body = (
-        {"to": to, "accept_damage": True} if accept_damage else {"to": to}
-    )  # older releases refuse the field
+    body: dict[str, object] = {"to": to}
+    # Older releases refuse these fields.
+    if accept_damage:
+        body["accept_damage"] = True
+    if wait_seconds is not None:
+        body["wait_seconds"] = wait_seconds
     response = await ask(
         endpoint, "/cluster/leader", access=access, timeout_seconds=timeout_seconds, body=body
     )

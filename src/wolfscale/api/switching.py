@@ -8,6 +8,10 @@ from wolfscale.api.errors import ApiError
 
 NOT_SOUND = "not_sound"
 """A switchover fails with this word if the named member's data is worse than the leader's."""
+BUSY, NOT_CAUGHT_UP, UNDER_WAY = "busy", "not_caught_up", "under_way"
+PASSING = frozenset({BUSY, NOT_CAUGHT_UP, UNDER_WAY})
+"""A switchover that waits tries again after a failure with one of these words."""
+RETRY_SECONDS = 1.0
 
 
 class ClusterChangeFailed(ApiError):
@@ -36,23 +40,28 @@ class SwitchedOver(BaseModel):
         term: the term in which it leads.
         changed: false if the member was the leader already.
         seconds: the time from the request until the leader took writes.
+        running: the long work that was under way, and that the switchover has not waited for.
     """
 
     leader: str
     term: int
     changed: bool
     seconds: float
+    running: list[str] = []
 
 
 class LeaderSwitch(Protocol):
     """A leader switch performs a switchover, from any node."""
 
-    async def switch_over(self, to: str | None, *, accept_damage: bool = False) -> SwitchedOver:
+    async def switch_over(
+        self, to: str | None, *, accept_damage: bool = False, wait_seconds: float | None = None
+    ) -> SwitchedOver:
         """Transfer leadership to a member, and return when that member takes writes.
 
         Args:
             to: the member's name or id; None for the best-placed member.
             accept_damage: whether that member may lead although its data is worse than the leader's.
+            wait_seconds: how long to wait for long work, which is then never ended; None ends it.
 
         Raises:
             SwitchOverFailed: the member does not lead, or not yet.

@@ -83,7 +83,7 @@ from wolfscale.wal import WalOptions
 
 log = logs.logger("wolfscale.app.member")
 
-STOP_SECONDS = 60.0
+STOP_SECONDS = 75.0
 STEP_DOWN_SECONDS = 20.0
 
 
@@ -470,15 +470,16 @@ class _Member:
         if lifecycle.state is DatabaseState.PRIMARY:
             # Step down even without a successor: a kill would force the last member's MariaDB to recover.
             has_heirs = NodeCluster(self._node).votes_elsewhere > 0
-            lifecycle.step_down()
-            with trio.move_on_after(STEP_DOWN_SECONDS):
-                await lifecycle.changes.wait_until(
-                    lambda: (
-                        lifecycle.tenure is None
-                        and lifecycle.state is not DatabaseState.DEMOTING
-                        and not (has_heirs and self._node.is_leader)
+            async with self._switch_overs.prepared_to_stop(lifecycle):
+                lifecycle.step_down()
+                with trio.move_on_after(STEP_DOWN_SECONDS):
+                    await lifecycle.changes.wait_until(
+                        lambda: (
+                            lifecycle.tenure is None
+                            and lifecycle.state is not DatabaseState.DEMOTING
+                            and not (has_heirs and self._node.is_leader)
+                        )
                     )
-                )
         workers_scope.cancel()
         lifecycle_scope.cancel()
         await lifecycle_ended.wait()

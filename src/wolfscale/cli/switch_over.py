@@ -2,14 +2,15 @@
 
 from typing import Annotated
 
+import trio
 import typer
 
 from wolfscale.api.client import Access, switch_over
-from wolfscale.api.switching import SwitchedOver
+from wolfscale.api.switching import PASSING, RETRY_SECONDS, SwitchedOver, SwitchOverFailed
 from wolfscale.cli.configuration import ConfigOption
 from wolfscale.cli.endpoint import AuthorityOption, EndpointOption, TokenFileOption, ask_for_change, target
 
-TIMEOUT_SECONDS = 60.0
+TIMEOUT_SECONDS = 150.0
 """The switchover request times out after this long, which is more than any node takes to respond."""
 
 
@@ -20,6 +21,10 @@ def command(
             "--to", metavar="NODE", help="The member that is to lead. Default: the one that is placed best."
         ),
     ] = None,
+    wait: Annotated[
+        bool,
+        typer.Option("--wait", help="Wait for schema changes and other long work, instead of ending them."),
+    ] = False,
     endpoint: EndpointOption = None,
     token_file: TokenFileOption = None,
     ca_file: AuthorityOption = None,
@@ -30,13 +35,32 @@ def command(
     Any node can be asked. Exits with 1 if the member cannot lead; the old leader then continues.
     """
     url, credentials = target(endpoint, config, token_file, ca_file, right="admin")
-    done = _ask(url, to, credentials)
+    done = _ask(url, to, credentials, wait=wait)
     verb = "leads now" if done.changed else "leads already"
     typer.echo(f"{done.leader} {verb} and takes writes (term {done.term}, {done.seconds:.1f} s)")
+    for work in done.running:
+        typer.echo(f"  did not wait for {work}; --wait would")
 
 
-def _ask(url: str, to: str | None, credentials: Access) -> SwitchedOver:
+def _ask(url: str, to: str | None, credentials: Access, *, wait: bool) -> SwitchedOver:
     async def ask() -> SwitchedOver:
-        return await switch_over(url, to, access=credentials, timeout_seconds=TIMEOUT_SECONDS)
+        told = ""
+        while True:
+            try:
+                # The waiting is done here, so that Ctrl-C ends it.
+                return await switch_over(
+                    url,
+                    to,
+                    access=credentials,
+                    timeout_seconds=TIMEOUT_SECONDS,
+                    wait_seconds=0 if wait else None,
+                )
+            except SwitchOverFailed as error:
+                if not wait or error.word not in PASSING:
+                    raise
+                if str(error) != told:
+                    told = str(error)
+                    typer.echo(f"waiting: {told}", err=True)
+            await trio.sleep(RETRY_SECONDS)
 
     return ask_for_change(ask)

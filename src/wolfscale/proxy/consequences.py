@@ -105,7 +105,11 @@ def consequences(
     tracker, facts = connection.tracker, settings.facts
     state = facts.transaction.state
     error, changes, status = tracker.error, tracker.changes, tracker.status
-    decline = None if error is None else decline_of(connection, error, views.current, has_writer=has_writer)
+    decline = (
+        None
+        if error is None
+        else decline_of(connection, error, views.current, has_writer=has_writer, may_alter=statement.intent)
+    )
     is_corrupt = error is not None and is_corruption(error.errno, error.message)
     if not connection.leader:
         if is_corrupt:
@@ -183,7 +187,12 @@ def is_response_delayed(gtid: str, view: View) -> bool:
 
 
 def decline_of(
-    connection: BackendConnection, error: ServerError, view: View, *, has_writer: bool
+    connection: BackendConnection,
+    error: ServerError,
+    view: View,
+    *,
+    has_writer: bool,
+    may_alter: bool = False,
 ) -> Decline | None:
     """Return why another server should run a failed statement, or None if the client gets the error."""
     if connection.leader:
@@ -191,7 +200,7 @@ def decline_of(
         interrupted_by_node = (
             is_interruption(error)
             and connection.interrupted < connection.used
-            and not (view.writable and view.term == connection.term)
+            and (not (view.writable and view.term == connection.term) or (may_alter and view.alters_wait))
         )
         return Decline.DEMOTED if is_of_demoted(error) or interrupted_by_node else None
     if error.errno == Errno.MUST_CHANGE_PASSWORD:

@@ -285,6 +285,15 @@ def holds_no_lock(facts: RoutingFacts, locks: Effect = _ON_TABLES | Effect.USER_
     return (state is IDLE or isinstance(state, Begun)) and not facts.effects & locks
 
 
+def waits_for_switchover(statement: Statement, facts: RoutingFacts, view: View) -> bool:
+    """Return whether an ALTER is kept from a leader that would interrupt it; none waits with locks."""
+    return (
+        view.alters_wait
+        and Trait.ALTERS in statement.traits
+        and not (facts.transaction.state.is_pinned or facts.effects & Effect.TABLE_LOCKS)
+    )
+
+
 def heeds_write_locks(
     read: Statement, facts: RoutingFacts, consistency: SessionConsistency, view: View
 ) -> bool:

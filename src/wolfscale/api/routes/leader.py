@@ -25,12 +25,15 @@ class LeaderRequest(BaseModel):
     Attributes:
         to: the member's name or id; by default the best-placed member.
         accept_damage: whether that member may lead although its data is worse than the leader's.
+        wait_seconds: how long to wait for schema changes and other long work, before the request fails with
+            `busy`; by default such work is interrupted.
     """
 
     model_config = ConfigDict(extra="forbid")
 
     to: Annotated[str | None, Field(min_length=1, max_length=255)] = None
     accept_damage: bool = False
+    wait_seconds: Annotated[float | None, Field(ge=0, le=600, strict=True)] = None
 
 
 def router(services: Services) -> APIRouter:
@@ -43,7 +46,9 @@ def router(services: Services) -> APIRouter:
         if services.leader is None:
             raise Problem(503, "starting", "this node is starting, ask again")
         try:
-            return await services.leader.switch_over(body.to, accept_damage=body.accept_damage)
+            return await services.leader.switch_over(
+                body.to, accept_damage=body.accept_damage, wait_seconds=body.wait_seconds
+            )
         except SwitchOverFailed as error:
             raise change_problem(error, "to") from error
 

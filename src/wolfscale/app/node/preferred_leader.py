@@ -25,6 +25,8 @@ async def keep_preferred_leader(
 ) -> None:
     """While this member leads, start a switchover whenever a better member is able to lead.
 
+    Only a damaged leader ends long work for that, since each of its writes may spread wrong values.
+
     Args:
         node: the Raft node, which knows the other members.
         lifecycle: the lifecycle of this node's MariaDB.
@@ -33,7 +35,7 @@ async def keep_preferred_leader(
     """
     cluster = NodeCluster(node)
     waiting: str | None = ""  # None stands for any member with sounder data
-    since = 0.0
+    since, told = 0.0, ""
     while True:
         await sleep_aligned(POLL_SECONDS)
         best = successor(cluster.peers()) if lifecycle.writable else None
@@ -46,12 +48,12 @@ async def keep_preferred_leader(
         delay = ATTENDED_SECONDS * lifecycle.is_attended if is_urgent else SETTLED_SECONDS
         if better is None or trio.current_time() < since + delay:
             continue
-        outcome = await switch_overs.hand_over(found)
+        outcome = await switch_overs.hand_over(found, when_idle=not is_urgent)
         if outcome.word and is_urgent:
             log.warning("a member with sound data does not lead yet", reason=outcome.message)
-        elif outcome.word:
+        elif outcome.word and outcome.message != told:
             log.info("a member of higher priority does not lead yet", to=better.name, reason=outcome.message)
-        since = trio.current_time()
+        since, told = trio.current_time(), outcome.message
 
 
 def _should_lead(notice: MemberNotice, soundness: Soundness, priority: int) -> bool:

@@ -1,12 +1,24 @@
 """Any node accepts a request for a switchover, and the leader's node checks and starts the switchover."""
 
-from collections.abc import Sequence
+from collections.abc import AsyncIterator, Sequence
+from contextlib import asynccontextmanager
+from functools import partial
 
 import msgspec
 import trio
 
 from wolfscale import logs
-from wolfscale.api.switching import NOT_SOUND, SwitchedOver, SwitchOverFailed
+from wolfscale.api.findings.wording import names, printable
+from wolfscale.api.switching import (
+    BUSY,
+    NOT_CAUGHT_UP,
+    NOT_SOUND,
+    PASSING,
+    RETRY_SECONDS,
+    UNDER_WAY,
+    SwitchedOver,
+    SwitchOverFailed,
+)
 from wolfscale.app.node.cluster import NodeCluster
 from wolfscale.app.node.leader_change import ask_leader, is_meant, named_member
 from wolfscale.mariadb_versions import is_newer, series_name
@@ -14,18 +26,27 @@ from wolfscale.node.node import Node
 from wolfscale.proxy.cluster.view import View, Views
 from wolfscale.raft.types import Member, NodeId, Suffrage
 from wolfscale.replication.lifecycle.lifecycle import Lifecycle
+from wolfscale.replication.lifecycle.long_work import Work
+from wolfscale.replication.lifecycle.promotion import ANNOUNCED_SECONDS
 from wolfscale.replication.members.cluster import Peer
 from wolfscale.replication.members.notice import Soundness
-from wolfscale.replication.members.ranking import successor
+from wolfscale.replication.members.ranking import CURRENT_SECONDS, ranked, seconds_to_writable, successor
 from wolfscale.replication.members.steps import DatabaseState
 
 log = logs.logger("wolfscale.app.switch_over")
 
 SWITCH_OVER = "leader.switch"
+WHEN_IDLE = "leader.switch_when_idle"
+"""A switchover that ends no long work has its own RPC, since an older leader would ignore a new field."""
 CATCH_UP_SECONDS = 5.0
 """The chosen member has this long to apply the committed log, before writes are stopped for a switchover."""
-LEADER_SECONDS = 30.0
-"""The switchover RPC times out after this long, more than a drain and a leadership transfer may take."""
+AFTER_WORK_SECONDS = 20.0
+"""It has this long to apply or roll back the long work that has just ended."""
+STOP_SECONDS = 15.0
+"""A leader that is told to stop prepares its switchover for no longer than this."""
+MAX_NAMED = 5
+LEADER_SECONDS = 110.0
+"""The switchover RPC times out after this long, more than all steps of a switchover may take."""
 WRITABLE_SECONDS = 15.0
 
 
@@ -42,6 +63,7 @@ class Outcome(msgspec.Struct, frozen=True, kw_only=True):
     Attributes:
         term: the earliest term in which the new leader leads.
         changed: False if the requested member was already the leader.
+        running: the long work that the switchover has not waited for, in words.
     """
 
     term: int = 0
@@ -49,6 +71,7 @@ class Outcome(msgspec.Struct, frozen=True, kw_only=True):
     word: str = ""
     status: int = 0
     message: str = ""
+    running: list[str] = []
 
 
 class SwitchOvers:
@@ -69,21 +92,20 @@ class SwitchOvers:
         self._cluster = NodeCluster(node)
         self._under_way = False
         node.handle_rpc(SWITCH_OVER, self._on_call)
+        node.handle_rpc(WHEN_IDLE, partial(self._on_call, when_idle=True))
 
     # On any node
 
-    async def switch_over(self, to: str | None, *, accept_damage: bool = False) -> SwitchedOver:
+    async def switch_over(
+        self, to: str | None, *, accept_damage: bool = False, wait_seconds: float | None = None
+    ) -> SwitchedOver:
         """Transfer leadership to a member, and wait until that member accepts writes; see `LeaderSwitch`."""
         started = trio.current_time()
-        response = await ask_leader(
-            self._node,
-            SWITCH_OVER,
-            Call(to=to, accept_damage=accept_damage),
-            timeout=LEADER_SECONDS,
-            failure=SwitchOverFailed,
-            uncertain="whether the leader changes is unknown, look at its state",
-        )
-        outcome = msgspec.msgpack.decode(response, type=Outcome)
+        call = Call(to=to, accept_damage=accept_damage)
+        outcome = await self._ask(SWITCH_OVER if wait_seconds is None else WHEN_IDLE, call)
+        while outcome.word in PASSING and trio.current_time() < started + (wait_seconds or 0):
+            await trio.sleep(RETRY_SECONDS)
+            outcome = await self._ask(WHEN_IDLE, call)
         if outcome.word:
             raise SwitchOverFailed(outcome.word, outcome.status, outcome.message)
         with trio.move_on_after(WRITABLE_SECONDS) as scope:
@@ -105,65 +127,159 @@ class SwitchOvers:
             term=view.term,
             changed=outcome.changed,
             seconds=round(trio.current_time() - started, 3),
+            running=outcome.running,
         )
+
+    async def _ask(self, name: str, call: Call) -> Outcome:
+        response = await ask_leader(
+            self._node,
+            name,
+            call,
+            timeout=LEADER_SECONDS,
+            failure=SwitchOverFailed,
+            uncertain="whether the leader changes is unknown, look at its state",
+        )
+        return msgspec.msgpack.decode(response, type=Outcome)
 
     def _takes_writes(self, view: View, outcome: Outcome) -> bool:
         return view.writable and view.term >= outcome.term
 
     # On the leader's node
 
-    async def _on_call(self, payload: bytes) -> bytes:
+    async def _on_call(self, payload: bytes, *, when_idle: bool = False) -> bytes:
         call = msgspec.msgpack.decode(payload, type=Call)
-        return msgspec.msgpack.encode(await self.hand_over(call.to, accept_damage=call.accept_damage))
+        return msgspec.msgpack.encode(
+            await self.hand_over(call.to, accept_damage=call.accept_damage, when_idle=when_idle)
+        )
 
-    async def hand_over(self, to: str | None, *, accept_damage: bool = False) -> Outcome:
-        """Transfer this node's leadership to the member `to`, or to the best successor if `to` is None."""
+    async def hand_over(
+        self, to: str | None, *, accept_damage: bool = False, when_idle: bool = False
+    ) -> Outcome:
+        """Transfer this node's leadership to the member `to`, or to the best successor if `to` is None.
+
+        With `when_idle`, the outcome is `BUSY` if the switchover would end long work or a backup.
+        """
         if self._under_way:
             return Outcome(
-                word="under_way", status=409, message="another switchover is under way, wait for its end"
+                word=UNDER_WAY, status=409, message="another switchover is under way, wait for its end"
             )
         self._under_way = True
         try:
-            return await self._transfer_leadership(to, accept_damage=accept_damage)
+            return await self._transfer_leadership(to, accept_damage=accept_damage, when_idle=when_idle)
         except SwitchOverFailed as error:
             return Outcome(word=error.word, status=error.status, message=str(error))
         finally:
             self._under_way = False
 
-    async def _transfer_leadership(self, to: str | None, *, accept_damage: bool) -> Outcome:
+    @asynccontextmanager
+    async def prepared_to_stop(self, lifecycle: Lifecycle) -> AsyncIterator[None]:
+        """Prepare the switchover of a leader that must stop, whether or not a successor gets ready."""
+        with lifecycle.long_work.holding_alters():
+            if successor(self._cluster.peers()) is not None and not _is_harmful(lifecycle):
+                with trio.move_on_after(STOP_SECONDS):
+                    await trio.sleep(ANNOUNCED_SECONDS)
+                    goal = 0
+                    if await lifecycle.long_work.find():
+                        await lifecycle.long_work.end_schema_changes()
+                        goal = lifecycle.committed_sequence
+                    await self._node.changes.wait_until(lambda: self._is_quick(None, goal))
+            yield
+
+    async def _transfer_leadership(self, to: str | None, *, accept_damage: bool, when_idle: bool) -> Outcome:
         node, lifecycle = self._node, self._lifecycle
         heir = self._named(to) if to is not None else None
         if heir is not None and heir.id == node.id:
             return Outcome(term=node.term, changed=False)
         term = node.term
-        with trio.move_on_after(CATCH_UP_SECONDS) as catch_up:
-            if lifecycle is None:
-                raise SwitchOverFailed("no_primary", 503, f"{node.name} leads and is a witness: try again")
+        if lifecycle is None:
+            raise SwitchOverFailed("no_primary", 503, f"{node.name} leads and is a witness: try again")
+        with trio.move_on_after(CATCH_UP_SECONDS):
             await lifecycle.changes.wait_until(lambda: lifecycle.writable or node.term != term)
+        if node.term != term:
+            return Outcome(term=node.term)  # this node could not become writable, and stepped down
+        self._check_writable(lifecycle)
+        if when_idle:
+            await self._check_idle(lifecycle, heir)
+        grade = Soundness.DAMAGED if accept_damage else lifecycle.concerns.soundness
+        with lifecycle.long_work.holding_alters():
+            running = await self._prepare(lifecycle, heir, grade, when_idle=when_idle)
             if node.term != term:
-                return Outcome(term=node.term)  # this node could not become writable, and stepped down
-            goal = 0 if lifecycle.is_contradicted else lifecycle.committed_sequence
-            grade = Soundness.DAMAGED if accept_damage else lifecycle.concerns.soundness
-            await node.changes.wait_until(lambda: self._obstacle(heir, goal, grade) is None)
-        if catch_up.cancelled_caught:
-            assert lifecycle is not None
-            if not lifecycle.writable:
-                raise SwitchOverFailed(
-                    "no_primary", 503, f"{node.name} leads, but its MariaDB takes no writes yet: try again"
-                )
-            obstacle = self._obstacle(heir, goal, grade)
-            if obstacle is not None:
-                raise obstacle
-        assert lifecycle is not None
-        log.info("switching over", to=heir.name if heir is not None else None, term=term)
-        lifecycle.step_down(heir.id if heir is not None else None)
-        await lifecycle.changes.wait_until(lambda: not lifecycle.stepping_down)
+                return Outcome(term=node.term)
+            self._check_writable(lifecycle)
+            log.info("switching over", to=heir.name if heir is not None else None, term=term)
+            lifecycle.step_down(heir.id if heir is not None else None)
+            await lifecycle.changes.wait_until(lambda: not lifecycle.stepping_down)
         if node.is_leader and node.term == term:
             who = f"{heir.name} did not take" if heir is not None else "nobody took"
             raise SwitchOverFailed(
                 "nobody_took_over", 503, f"{who} the leadership over: {node.name} goes on leading"
             )
-        return Outcome(term=max(node.term, term + 1))
+        return Outcome(term=max(node.term, term + 1), running=running)
+
+    async def _prepare(
+        self, lifecycle: Lifecycle, heir: Member | None, grade: Soundness, *, when_idle: bool
+    ) -> list[str]:
+        """Do all that takes long while clients still write, and return the work that is not waited for."""
+        if _is_harmful(lifecycle):
+            await self._wait_able(lifecycle, heir, grade)
+            return []
+        long_work, interrupted = lifecycle.long_work, []
+        await trio.sleep(ANNOUNCED_SECONDS)
+        was_busy = bool(await long_work.find())
+        # Nothing is interrupted for a switchover that would be refused.
+        await self._wait_able(lifecycle, heir, grade)
+        if was_busy:
+            if when_idle:
+                await self._check_idle(lifecycle, heir)
+            else:
+                interrupted = await long_work.end_schema_changes()
+            goal = lifecycle.committed_sequence
+            with trio.move_on_after(AFTER_WORK_SECONDS):
+                await self._node.changes.wait_until(lambda: self._is_quick(heir, goal))
+            await self._wait_able(lifecycle, heir, grade)
+        if when_idle:
+            await self._check_idle(lifecycle, heir)
+            return []
+        return self._in_words([*interrupted, *(await long_work.find() or ())], heir)
+
+    def _check_writable(self, lifecycle: Lifecycle) -> None:
+        if not lifecycle.writable:
+            raise SwitchOverFailed(
+                "no_primary", 503, f"{self._node.name} leads, but its MariaDB takes no writes yet: try again"
+            )
+
+    async def _check_idle(self, lifecycle: Lifecycle, heir: Member | None) -> None:
+        found = await lifecycle.long_work.find()
+        if found is None:
+            raise SwitchOverFailed(BUSY, 409, f"the MariaDB of {self._node.name} does not say what it runs")
+        if running := self._in_words(found, heir):
+            raise SwitchOverFailed(BUSY, 409, f"a switchover now would end {names(running)}")
+
+    def _in_words(self, found: Sequence[Work], heir: Member | None) -> list[str]:
+        """Name the primary's long work, and the backup that the successor's promotion would end."""
+        running = sorted({printable(str(work)) for work in found})[:MAX_NAMED]
+        peer = successor(self._cluster.peers(), heir.id if heir is not None else None)
+        if peer is not None and peer.notice.backups.is_running:
+            running.append(f"the backup on {peer.name}")
+        return running
+
+    async def _wait_able(self, lifecycle: Lifecycle, heir: Member | None, grade: Soundness) -> None:
+        """Wait until the successor has applied what is committed now, or raise why it cannot lead."""
+        goal = 0 if lifecycle.is_contradicted else lifecycle.committed_sequence
+        with trio.move_on_after(CATCH_UP_SECONDS):
+            await self._node.changes.wait_until(lambda: self._obstacle(heir, goal, grade) is None)
+        if (obstacle := self._obstacle(heir, goal, grade)) is not None:
+            raise obstacle
+
+    def _is_quick(self, heir: Member | None, goal: int) -> bool:
+        """Return whether further waiting would not shorten the successor's promotion."""
+        able = [peer.notice for peer in ranked(self._cluster.peers()) if heir is None or peer.id == heir.id]
+        if not (able and self._node.is_leader):
+            return True
+        # Any current member may be chosen after the drain, and must first have rolled its own ALTER back.
+        current = [notice for notice in able if seconds_to_writable(notice) <= CURRENT_SECONDS]
+        has_applied = any(notice.applied_sequence >= goal for notice in current)
+        return has_applied and not any(notice.schema_changes for notice in current)
 
     def _named(self, to: str) -> Member:
         member = named_member(self._node, to, SwitchOverFailed)
@@ -219,14 +335,21 @@ class SwitchOvers:
         )
 
 
+def _is_harmful(lifecycle: Lifecycle) -> bool:
+    """Return whether the leader's writes may spread wrong values, so that they must stop at once."""
+    return lifecycle.is_contradicted or lifecycle.concerns.soundness is Soundness.DAMAGED
+
+
 def _lag(peer: Peer, goal: int) -> SwitchOverFailed | None:
+    seconds = peer.notice.catch_up_seconds or 0.0
+    if goal and seconds > CATCH_UP_SECONDS:
+        goal = max(goal, peer.notice.committed_sequence)  # something large has been committed since
     missing = goal - peer.notice.applied_sequence
     if missing <= 0:
         return None
-    seconds = peer.notice.catch_up_seconds or 0.0
     estimate = f", in about {seconds:.0f} s" if seconds >= 1 else ""
     return SwitchOverFailed(
-        "not_caught_up",
+        NOT_CAUGHT_UP,
         409,
         f"{peer.name} is {missing} transactions behind: wait until it has caught up{estimate}",
     )

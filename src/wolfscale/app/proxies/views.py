@@ -217,6 +217,7 @@ class ViewPublisher:
             writable=writable,
             ending=ending,
             pacing=self._pacing(notice),
+            holds_alters=notice.holds_alters or (lifecycle is not None and lifecycle.long_work.holds_alters),
             closed=self._closed(notice) if writable else self.views.current.closed,
             requires_tls=any(map(requires_tls, hardenings)),
             tls_1_3_only=any(map(tls_1_3_only, hardenings)),

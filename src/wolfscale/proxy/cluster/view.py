@@ -26,6 +26,7 @@ class View(msgspec.Struct, frozen=True, kw_only=True):
         writable: the leader has announced that it is a capturing, caught-up primary in `term`.
         ending: the leader is about to step down as planned, so no transaction should begin on it.
         pacing: the sessions that wait for the followers; valid only if `writable`.
+        holds_alters: the leader prepares a switchover, for which it may interrupt ALTER statements.
         is_leader: this node is that leader.
         committed_sequence: the newest GTID sequence that this node knows to be committed; 0 if
             `Views.progress` is shared with the node.
@@ -64,6 +65,7 @@ class View(msgspec.Struct, frozen=True, kw_only=True):
     writable: bool = False
     ending: bool = False
     pacing: Pacing = Pacing()
+    holds_alters: bool = False
     is_leader: bool = False
     committed_sequence: int = 0
     applied_sequence: int = 0
@@ -86,6 +88,11 @@ class View(msgspec.Struct, frozen=True, kw_only=True):
     closed: tuple[str, ...] = ()
     locks_first: bool = False
     locked_until: int = 0
+
+    @property
+    def alters_wait(self) -> bool:
+        """Return whether ALTER statements wait for a switchover, although the leader still takes writes."""
+        return self.holds_alters and self.writable and not self.cut_off
 
 
 class Views:

@@ -265,6 +265,12 @@ class Connections:
         with self.waits.interruptible("Waiting for a leader"), trio.move_on_after(timeout):
             await views.changes.wait_until(lambda: not views.current.ending)
 
+    async def wait_for_switchover(self) -> None:
+        """Wait until the leader has prepared or abandoned its switchover, which it does in bounded time."""
+        views = self.backends.views
+        with self.waits.interruptible("Waiting for a leader"):
+            await views.changes.wait_until(lambda: not views.current.alters_wait)
+
     async def _open_leader(
         self, *, rollback: bool, read: LeaderWait | None, pipelined: bool
     ) -> BackendConnection:

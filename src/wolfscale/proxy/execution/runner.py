@@ -50,7 +50,7 @@ from wolfscale.proxy.execution.statement_meter import StatementMeter
 from wolfscale.proxy.execution.table_checks import NotAlone, TableChecks
 from wolfscale.proxy.execution.user_variable_reads import UserVariableReads
 from wolfscale.proxy.execution.waits import LeaderWait
-from wolfscale.proxy.routing import Route, Target, Wait, route, wait_for_leader
+from wolfscale.proxy.routing import Route, Target, Wait, route, wait_for_leader, waits_for_switchover
 from wolfscale.proxy.rules.closed_databases import closed_database
 from wolfscale.proxy.rules.statement import Effect, Kind, Statement, Trait
 from wolfscale.proxy.state.facts import RoutingFacts
@@ -294,10 +294,11 @@ class Runner:
         if statement is self.answers.misjudged or (read is not None and is_plain is False):
             # The query may write through a function in a view, so it must not run twice.
             statement = replace(statement, may_write=True)
-        retry_until = trio.current_time() + self.limits.leader_seconds
         exchange, transaction = self.exchange, self.facts.transaction
         pipelined = read is None and not exchange.runs_again and may_follow_login(statement, request)
         while True:
+            if waits_for_switchover(statement, self.facts, self.views.current):
+                await self.connections.wait_for_switchover()
             if wait_for_leader(statement, self.facts, self.views.current) is Wait.SUCCESSOR:
                 await self.connections.wait_for_successor()
             term = self.views.current.term
@@ -362,6 +363,8 @@ class Runner:
                         intent_mark=partial(self._intent_mark.around, writer, request),
                     ).around(statement, request, payload)
                 async with locking, steps as command, around:
+                    if alteration is None and waits_for_switchover(statement, self.facts, self.views.current):
+                        continue  # The switchover began while the statement waited for its intent mark.
                     done = await self._send(
                         writer,
                         statement,
@@ -386,8 +389,11 @@ class Runner:
             # The leader is stepping down and executed nothing, so the next leader may run the statement.
             if isinstance(transaction.state, XaPrepared):
                 transaction.on_lost()
+            if statement.intent and self.views.current.alters_wait:
+                await self.connections.wait_for_switchover()
+                continue
             waiting = self.connections.waits.interruptible("Waiting for a leader")
-            with waiting, trio.move_on_at(retry_until) as scope:
+            with waiting, trio.move_on_after(self.limits.leader_seconds) as scope:
                 await self.views.changes.wait_until(
                     lambda seen=term: self.views.current.term != seen or not self.views.current.writable  # type: ignore[misc]
                 )

@@ -98,6 +98,7 @@ class Condition:
         writable_term: the term in which the server accepts writes; 0 if it accepts none.
         ending: whether the server still lets open transactions finish, but accepts no new ones.
         pacing: the sessions that this primary makes wait for the followers.
+        alter_holds: the number of switchovers for which ALTER statements wait.
         tracker: follows the replica's applied position; None until the server first becomes a replica.
         committed: the GTID sequence number of the newest group that this node knows to be committed.
         retiring: whether this member is about to stop.
@@ -117,6 +118,7 @@ class Condition:
         self.writable_term = 0
         self.ending = False
         self.pacing = Pacing()
+        self.alter_holds = 0
         self.tracker: AppliedTracker | None = None
         self.committed = CommittedSequence(context.cluster.log)
         self.retiring = self.replaying = self.repairing = False
@@ -230,6 +232,7 @@ class Condition:
             term=self.writable_term,
             ending=self.ending,
             pacing=self.pacing,
+            holds_alters=self.alter_holds > 0,
             applied_sequence=self.applied_sequence,
             applied_index=cluster.log.find_sequence(self.applied_sequence) or 0,
             committed_sequence=self.committed.value,

@@ -35,6 +35,7 @@ from wolfscale.replication.lifecycle.global_settings import GlobalSettings
 from wolfscale.replication.lifecycle.leader_choice import LeaderChoice
 from wolfscale.replication.lifecycle.leadership_transfer import LeadershipTransfer
 from wolfscale.replication.lifecycle.log_need import LogNeed
+from wolfscale.replication.lifecycle.long_work import LongWork
 from wolfscale.replication.lifecycle.primary_step import PrimaryStep
 from wolfscale.replication.lifecycle.promotion import no_uploads
 from wolfscale.replication.lifecycle.recovery_step import RecoveryStep
@@ -209,6 +210,8 @@ class Lifecycle:
         self.log_need = LogNeed(context, condition)
         """The purge of the log asks here whether this server can do without entries."""
         self._transfer = condition.transfer
+        self.long_work = LongWork(context, condition)
+        """A switchover finds and ends the primary's long work through this object."""
         self._leader_choice = LeaderChoice(context, condition, versions, self._transfer)
         self._failures = FailureHandler(context, condition, versions)
         self._replica = Replica(context, condition, settings)

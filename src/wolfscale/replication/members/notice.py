@@ -309,6 +309,7 @@ class MemberNotice(msgspec.Struct, frozen=True, kw_only=True):
         ending: whether the primary is about to stop accepting writes as planned, so that no transaction
             should begin on it.
         pacing: the sessions that the primary makes wait for the followers.
+        holds_alters: whether the primary prepares a switchover, for which it may interrupt ALTER statements.
         applied_sequence: the GTID sequence number that the server has applied; 0 when it has applied nothing.
         applied_index: the log index of that group.
         committed_sequence: the GTID sequence number of the newest group that the member knows to be
@@ -366,6 +367,7 @@ class MemberNotice(msgspec.Struct, frozen=True, kw_only=True):
     term: int = 0
     ending: bool = False
     pacing: Pacing = Pacing()
+    holds_alters: bool = False
     applied_sequence: int = 0
     applied_index: int = 0
     committed_sequence: int = 0

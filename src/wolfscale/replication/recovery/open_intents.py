@@ -35,6 +35,10 @@ class OpenIntents:
         """Return the number of sessions that are running a non-transactional statement."""
         return len(self._open)
 
+    def is_open(self, connection_id: int) -> bool:
+        """Return whether a session is running a non-transactional statement."""
+        return connection_id in self._open
+
     async def begin(self, connection_id: int, tables: Collection[TableName] | None = None) -> None:
         """Make the intent mark durable before a session's non-transactional statement is sent.
 
