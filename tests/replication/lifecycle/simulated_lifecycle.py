@@ -14,8 +14,9 @@ from dataclasses import dataclass
 from tests.replication.lifecycle.simulated_applier import BrokenRule, SimulatedApplier
 from tests.support.raft.simulator import Cluster
 from wolfscale.raft import NodeId, RaftError, Suffrage
+from wolfscale.replication.log.heavy_groups import HeavyGroup
 from wolfscale.replication.mariadb.applier_state import ApplierState
-from wolfscale.replication.members.backlog import Applied, Backlog
+from wolfscale.replication.members.backlog import Backlog
 from wolfscale.replication.members.cluster import Peer
 from wolfscale.replication.members.notice import LockNotice, MemberNotice
 from wolfscale.replication.members.steps import DatabaseState, Situation, Step, next_step
@@ -65,7 +66,7 @@ class Member:
         self.succession = self.world.succession()
         self.step = Step.WAIT
         self.applier = SimulatedApplier(self.world.applier_random, self.world.applier(), self.world.seen)
-        self.backlog = Backlog(lambda sequence: self.world.groups[sequence - 1].logged_seconds)
+        self.backlog = Backlog()
 
     @property
     def raft(self):
@@ -201,10 +202,13 @@ class Member:
 
     def _publish(self) -> None:
         world, now, raft = self.world, self.world.now, self.raft
-        applied = Applied(self.applied, self.applied) if self.state is DatabaseState.REPLICA else None
+        applied = self.applied if self.state is DatabaseState.REPLICA else None
         told = [peer.notice.committed_sequence for peer in self._peers()]
         self.backlog.note_committed(now, max([self.committed, *told]))
         self.backlog.note_applied(now, applied, locked=now < self.backup_ends)
+        for sequence, group in enumerate(world.groups[self.applied : self.committed], self.applied + 1):
+            if group.logged_seconds:
+                self.backlog.heavy[sequence] = HeavyGroup(sequence=sequence, seconds=group.logged_seconds)
         missing = self.backlog.committed_sequence - self.applied
         self.notice = MemberNotice(
             state=self.state,
@@ -212,8 +216,8 @@ class Member:
             term=self.tenure or 0,
             applied_sequence=self.applied,
             committed_sequence=self.committed,
-            catch_up_seconds=self.backlog.catch_up_seconds(now, applied, missing)
-            if applied and missing > 0
+            catch_up_seconds=self.backlog.estimate(now, applied, missing).seconds
+            if applied is not None and missing > 0
             else 0,
             priority=self.priority,
             lock=LockNotice() if now < self.backup_ends and missing > 0 else None,

@@ -6,6 +6,7 @@ and sql/field.cc of 10.11.
 """
 
 from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
 from functools import partial
 
 import msgspec
@@ -112,6 +113,33 @@ def changed_rows(events: bytes) -> Iterator[ChangedRows]:
                 raise BinlogError(f"row events of type {header.type} are not read")
         except (RemoteProtocolError, KeyError) as error:
             raise BinlogError(f"a row event cannot be read: {error}") from error
+
+
+def rows_per_byte(events: bytes | memoryview, sample_bytes: int = 16 * 1024) -> float:
+    """Estimate a group's rows for each of its bytes from its first slice; return 0 if it shows no row.
+
+    The sample begins with the event in the slice's middle, since small statements often precede a large one.
+    """
+    maps: dict[int, bytes | memoryview] = {}
+    start = first = end = rows = 0
+    with suppress(BinlogError, RemoteProtocolError, KeyError):  # the slice may end in any event
+        while end - first < sample_bytes:
+            header = parse_header(events, start)
+            data = events[start + HEADER_BYTES : start + header.length - CHECKSUM_BYTES]
+            body, body_end = PacketBuffer(data), start + HEADER_BYTES + len(data)
+            start += header.length
+            if header.type == EventType.TABLE_MAP:
+                maps[_table_id(body)] = data[_TABLE_ID_AND_FLAGS:]
+            if start < len(events) // 2:
+                first = start
+            elif header.type in (EventType.WRITE_ROWS, EventType.UPDATE_ROWS, EventType.DELETE_ROWS):
+                table, columns = _table(PacketBuffer(maps[_table_id(body)])), body.lenenc_int()
+                images = [_present(body, columns) for _ in range(1 + (header.type == EventType.UPDATE_ROWS))]
+                while body.remaining and all(images) and end - first < sample_bytes:
+                    for present in images:
+                        _row(table, present, body)
+                    rows, end = rows + 1, body_end - body.remaining
+    return rows / (end - first) if rows else 0.0
 
 
 def row_images(table_map: bytes, event: bytes) -> tuple[bytes, list[bytes], list[list[bytes]]]:

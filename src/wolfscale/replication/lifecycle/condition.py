@@ -1,86 +1,19 @@
 """The node tracks its MariaDB's state, the reason for that state and its lag, and reports them to peers."""
 
-import time
-from collections.abc import Callable
-
-import trio
-
 from wolfscale.changes import Changes
 from wolfscale.pacing import Pacing
 from wolfscale.replication.lifecycle.clone_need import Cloning
 from wolfscale.replication.lifecycle.context import DatabaseContext
 from wolfscale.replication.lifecycle.leadership_transfer import LeadershipTransfer
+from wolfscale.replication.lifecycle.replica_lag import ReplicaLag
 from wolfscale.replication.lifecycle.version_rules import VersionRules
-from wolfscale.replication.log.gtid_position import parse_position
-from wolfscale.replication.log.positions import CommittedSequence, seconds_on_leader
+from wolfscale.replication.log.positions import CommittedSequence
 from wolfscale.replication.mariadb.applied import AppliedTracker
-from wolfscale.replication.members.backlog import Applied, Backlog
 from wolfscale.replication.members.notice import MemberNotice
 from wolfscale.replication.members.steps import SERVING, DatabaseState
 from wolfscale.replication.recovery.decision import CloneNeeded
 
 DEPOSED = "its term is over"
-
-
-class ReplicaLag:
-    """The node measures here how far its MariaDB lags behind the committed log.
-
-    Args:
-        context: the database's shared context.
-        committed: the newest committed group of this node's log.
-        applied_sequence: returns the server's applied GTID sequence number, or None while it is not a
-            replica.
-    """
-
-    def __init__(
-        self,
-        context: DatabaseContext,
-        committed: CommittedSequence,
-        applied_sequence: Callable[[], int | None],
-    ) -> None:
-        self._context = context
-        self._committed = committed
-        self._applied_sequence = applied_sequence
-        self._backlog = Backlog(self._seconds_of_ddl)
-        record = context.records.current
-        if (settled := parse_position(record.settled.gtid)) is not None and record.settled_at:
-            away = max(0.0, time.time() - record.settled_at)
-            self._backlog.note_committed(trio.current_time() - away, settled.sequence)
-
-    def measure(self) -> None:
-        """Sample the committed and applied positions; call this about once a second."""
-        cluster, now = self._context.cluster, trio.current_time()
-        # A member that was down has an outdated log too. A member without peers learns of no commit.
-        reported = [peer.notice.committed_sequence for peer in cluster.peers()]
-        if reported or cluster.is_leader:
-            self._backlog.note_committed(now, max([self._committed.value, *reported]))
-        self._backlog.note_applied(now, self._applied(), locked=self._context.held_up.lasts)
-
-    def seconds(self) -> tuple[float | None, float | None]:
-        """Return the lag and the estimated time to catch up, both None unless the server is a replica."""
-        applied, now = self._applied(), trio.current_time()
-        if applied is None:
-            return None, None
-        groups = max(self._committed.value, self._backlog.committed_sequence) - applied.sequence
-        if groups <= 0:
-            return 0.0, 0.0
-        entries = max(groups, self._context.cluster.log.commit_index - applied.log_index)
-        return (
-            round(self._backlog.lag_seconds(now, applied.sequence), 3),
-            round(self._backlog.catch_up_seconds(now, applied, entries), 3),
-        )
-
-    def _seconds_of_ddl(self, sequence: int) -> float:
-        """Return how long a group's DDL ran on the leader, less the time that it has run beside it here."""
-        alters = self._context.feed.gate.alters
-        head_start = alters.seconds_before(sequence) if alters is not None else 0.0
-        return max(0.0, seconds_on_leader(self._context.cluster.log, sequence) - head_start)
-
-    def _applied(self) -> Applied | None:
-        sequence, log = self._applied_sequence(), self._context.cluster.log
-        if sequence is None:
-            return None
-        return Applied(sequence, log.find_sequence(sequence) or log.first_index)
 
 
 class Condition:
@@ -225,7 +158,7 @@ class Condition:
         # The process may be gone a moment before the role's tasks notice.
         gone = process_id == 0 and self.serving
         worth = self._clone_need.worth
-        lag_seconds, catch_up_seconds = self.lag.seconds()
+        lag_seconds, estimate = self.lag.seconds()
         return MemberNotice(
             state=DatabaseState.STOPPED if gone else self.reported_state,
             writable=self.writable,
@@ -237,7 +170,8 @@ class Condition:
             applied_index=cluster.log.find_sequence(self.applied_sequence) or 0,
             committed_sequence=self.committed.value,
             lag_seconds=lag_seconds,
-            catch_up_seconds=catch_up_seconds,
+            catch_up_seconds=round(estimate.seconds, 3) if estimate else None,
+            slowest_sequence=estimate.slowest_sequence if estimate else 0,
             settled_index=record.settled.index,
             repair_applies_ddl=self.repairing and context.feed.gate.in_use,
             reason=self._explanation(),

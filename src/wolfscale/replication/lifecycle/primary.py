@@ -26,7 +26,7 @@ from wolfscale.replication.lifecycle.first_database import create_missing
 from wolfscale.replication.lifecycle.promotion import become_primary, drain
 from wolfscale.replication.lifecycle.sequence_marks import SequenceMarks
 from wolfscale.replication.log.group_reader import short_group
-from wolfscale.replication.log.positions import seconds_on_leader
+from wolfscale.replication.log.heavy_groups import heavy_groups
 from wolfscale.replication.mariadb.binlog_files import BinlogPosition
 from wolfscale.replication.mariadb.client_sessions import OpenTransaction
 from wolfscale.replication.mariadb.primary_position import EngineCommits
@@ -283,8 +283,8 @@ class PrimaryRole:
                 return
         self._context.definitions.note(group.index, is_ddl=group.is_ddl)
         if group.is_ddl and self._flow_control is not None:
-            seconds = seconds_on_leader(self._context.cluster.log, group.gtid.sequence)
-            self._flow_control.pacer.add_ddl(trio.current_time(), group.gtid.sequence, seconds)
+            for heavy in heavy_groups(self._context.cluster.log, group.index, group.index)[0]:
+                self._flow_control.pacer.add_ddl(trio.current_time(), heavy.sequence, heavy.seconds)
         if group.statement is not None:
             self._sequence_marks.note_definition(group.statement.sql)
 

@@ -16,7 +16,6 @@ from wolfscale.replication.lifecycle.context import DatabaseContext
 from wolfscale.replication.lifecycle.follower import Follower
 from wolfscale.replication.lifecycle.replica_health import watch_responses
 from wolfscale.replication.lifecycle.settings_keeper import SettingsKeeper
-from wolfscale.replication.log.positions import CommittedSequence
 from wolfscale.replication.mariadb.applied import AppliedTracker
 from wolfscale.replication.mariadb.lock_waits import lock_holders
 from wolfscale.replication.mariadb.settings import RESERVED_SERVER_ID
@@ -88,7 +87,7 @@ class Replica:
         """Keep a replica's tasks running inside the context; see `ReplicaRole.running`."""
         context, condition = self._context, self._condition
         assert condition.tracker is not None, "`start` comes first"
-        role = ReplicaRole(context, condition.committed, condition.tracker, self._follower)
+        role = ReplicaRole(context, condition, condition.tracker, self._follower)
         context.barriers.settle_by(role.settler)
         condition.changes.notify()
         try:
@@ -109,7 +108,7 @@ class ReplicaRole:
     def __init__(
         self,
         context: DatabaseContext,
-        committed: CommittedSequence,
+        condition: Condition,
         tracker: AppliedTracker,
         follower: Follower,
     ) -> None:
@@ -120,7 +119,8 @@ class ReplicaRole:
         self._cluster = cluster
         self._records = context.records
         self._database = database
-        self._committed = committed
+        self._committed = condition.committed
+        self._lag = condition.lag
         self._held_up = context.held_up
         self._side_tasks = context.side_tasks
         self._follower = follower
@@ -149,6 +149,9 @@ class ReplicaRole:
             nursery.start_soon(self._forward, applied)
             self._side_tasks.start(
                 nursery, "search for blocking locks", self._watch_locks, raises=(WolfScaleError, OSError)
+            )
+            self._side_tasks.start(
+                nursery, "estimate of the backlog", self._lag.run, raises=(WolfScaleError, OSError)
             )
             nursery.start_soon(watch_responses, self._database)
             nursery.start_soon(alters.watch)

@@ -1,12 +1,8 @@
-"""This module looks up the newest event group in the log, its writer's version, and DDL run times."""
+"""This module looks up the newest event group in the log, and its writer's version."""
 
-from wolfscale.mysql.binlog.events import seconds_of_ddl
 from wolfscale.mysql.binlog.gtid import Gtid
 from wolfscale.replication.log.fragments import decode_fragment, sequence_of
 from wolfscale.replication.log.interface import EVENTS, LogEntry, ReplicatedLog
-
-MAX_DDL_SECONDS = 7 * 24 * 3600
-"""A DDL run time above this limit is ignored: it comes from a session that has set its `timestamp`."""
 
 
 def newest_group(log: ReplicatedLog, index: int) -> tuple[Gtid, int] | None:
@@ -50,18 +46,6 @@ def newest_writer(log: ReplicatedLog) -> str:
         else:
             index -= 1
     return ""
-
-
-def seconds_on_leader(log: ReplicatedLog, sequence: int) -> float:
-    """Return how long the DDL of a committed group ran on the leader; 0 for other groups, and if unknown."""
-    index = log.find_sequence(sequence)
-    if index is None or not log.first_index <= index <= log.commit_index:
-        return 0.0
-    [entry] = log.read(index, index, 1)
-    fragment = decode_fragment(entry.data)
-    # A group of several fragments contains rows, so its cost is estimated from its size.
-    seconds = 0 if fragment.number else seconds_of_ddl(fragment.body)
-    return seconds if seconds <= MAX_DDL_SECONDS else 0.0
 
 
 class CommittedSequence:

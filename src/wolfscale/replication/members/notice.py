@@ -318,6 +318,8 @@ class MemberNotice(msgspec.Struct, frozen=True, kw_only=True):
             the server is not a replica, or an old version does not report it.
         catch_up_seconds: the estimated time to apply everything committed if writes stopped now; None in the
             same cases as `lag_seconds`.
+        slowest_sequence: the GTID sequence number of the large transaction or DDL that has the greatest part
+            in that time; 0 unless such groups account for most of it.
         settled_index: the log index up to which the server's data survives a power cut.
         repair_applies_ddl: whether a repair is applying non-transactional groups, to reach the leader.
         reason: the reason why the server is not serving; empty when it is.
@@ -373,6 +375,7 @@ class MemberNotice(msgspec.Struct, frozen=True, kw_only=True):
     committed_sequence: int = 0
     lag_seconds: float | None = None
     catch_up_seconds: float | None = None
+    slowest_sequence: int = 0
     settled_index: int = 0
     repair_applies_ddl: bool = False
     reason: str = ""
