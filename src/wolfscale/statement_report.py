@@ -83,9 +83,22 @@ class StatementReport:
         return names and f"Statements sent through {names} are missing: no response, or an older release"
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Author:
+    """An author is the user of a commit, with the digest and text of the statement that wrote most of it."""
+
+    user: str
+    digest: str
+    text: str
+
+
 class StatementSource(Protocol):
     """A statement source collects the statistics of the whole cluster."""
 
     async def statements(self, order: StatementOrder, limit: int, user: str | None) -> StatementReport:
         """Return the first rows in this order, of one user's statements or with None of everybody's."""
+        ...
+
+    async def author(self, sequence: int) -> Author | None:
+        """Return the author of the heavy commit with this GTID sequence number, or None if it is unknown."""
         ...

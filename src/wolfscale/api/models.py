@@ -312,11 +312,14 @@ class FailoverStatus(Shown):
         successor: the name of the best-placed of those voters; empty without any.
         seconds: the estimated time that the successor would need to accept writes once it is elected; None if
             there is no successor, or the other members are not a majority.
+        slowest_sequence: the GTID sequence number of the large transaction or DDL that has the greatest part
+            in that time; 0 unless such work accounts for most of it.
     """
 
     spare_leaders: int
     successor: str = ""
     seconds: float | None = None
+    slowest_sequence: int = 0
 
 
 class DifferingStatus(Shown):

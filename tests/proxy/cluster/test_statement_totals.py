@@ -9,7 +9,13 @@ from hypothesis import strategies as st
 
 from wolfscale.node.peers.rpc import MAX_FRAME_BYTES
 from wolfscale.proxy.cluster.statement_rows import statement_rows
-from wolfscale.proxy.cluster.statement_totals import MAX_ENTRIES, Entry, StatementTable, Totals
+from wolfscale.proxy.cluster.statement_totals import (
+    MAX_ENTRIES,
+    MAX_HEAVY_COMMITS,
+    Entry,
+    StatementTable,
+    Totals,
+)
 from wolfscale.proxy.execution.statement_meter import MAX_REASON_CHARACTERS
 from wolfscale.proxy.sql.digest_text import DigestText
 
@@ -64,6 +70,6 @@ def test_full_table_fits_into_one_response():
         schema="表" * 64,
         server="n" * 80,
         reason="r" * MAX_REASON_CHARACTERS,
-        totals=Totals(histogram=dict.fromkeys(range(121), 1 << 30)),
+        totals=Totals(histogram=dict.fromkeys(range(121), 1 << 30), commits=(1 << 40,) * MAX_HEAVY_COMMITS),
     )
     assert len(msgspec.msgpack.encode(entry)) * MAX_ENTRIES < MAX_FRAME_BYTES

@@ -2,11 +2,15 @@
 
 import contextlib
 
+import msgspec
 import pymysql
 import pytest
 
 from tests.support.proxy.pair import PASSWORD, cluster, rows
 from tests.support.proxy.raw_client import raw_client
+from wolfscale.proxy.cluster.consistency import sequence_of
+from wolfscale.proxy.cluster.statement_rows import author_of
+from wolfscale.proxy.cluster.statement_totals import Entry
 
 pytestmark = pytest.mark.mariadb
 
@@ -121,3 +125,38 @@ async def test_anonymous_account_does_not_see_the_sessions_of_its_namesake(serve
             assert await proxy.run(seen, proxy) == []
     finally:
         servers.change("DROP USER IF EXISTS ''@'%'")
+
+
+async def test_heavy_commit_has_its_true_author_or_none(servers):
+    servers.change(
+        "CREATE OR REPLACE TABLE demo.job (PRIMARY KEY (id)) SELECT seq id, 0 n FROM demo.seq_1_to_3000"
+    )
+    large, small = "UPDATE job SET n = n + 7", "UPDATE job SET n = n + 1 WHERE id <= 600"
+    of_large, of_small = "UPDATE job SET n = n + ?", "UPDATE job SET n = n + ? WHERE id <= ?"
+    expected = {
+        (large,): of_large,
+        ("BEGIN", small, "SAVEPOINT a", large, "RELEASE SAVEPOINT a", small, "COMMIT"): of_large,
+        ("BEGIN", large, *[small] * 6, "COMMIT"): of_small,
+        ("SET autocommit = 0", large, "ROLLBACK", small, small, "COMMIT"): of_small,
+        ("BEGIN", small, "SAVEPOINT a", large, "ROLLBACK TO a", "COMMIT"): None,
+        ("BEGIN", large, "ROLLBACK AND CHAIN", small, "COMMIT"): None,
+        ("CREATE TEMPORARY TABLE x (a INT)", "BEGIN", small, "INSERT x SELECT id FROM job", "COMMIT"): None,
+        (
+            "BEGIN",
+            large,
+            "ALTER TABLE job FORCE, ALGORITHM = COPY",
+        ): "ALTER TABLE job FORCE, ALGORITHM = COPY",
+    }
+
+    def commit(statements):
+        with proxy.connect() as client:
+            for sql in statements:
+                rows(client, sql)
+            return client.user.decode(), sequence_of(rows(client, "SELECT @@last_gtid")[0][0])
+
+    async with cluster(servers) as proxy:
+        for statements, text in [*expected.items()] * 2:
+            user, sequence = await proxy.run(commit, statements)
+            entries = msgspec.msgpack.decode(await proxy.listener.answer("statements", {}), type=list[Entry])
+            author = author_of(entries, sequence)
+            assert (author and (author.user, author.text)) == (text and (user, text)), statements

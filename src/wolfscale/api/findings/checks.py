@@ -16,6 +16,7 @@ from wolfscale.api.findings import (
 from wolfscale.api.findings.seen import Seen
 from wolfscale.api.health import cluster_summary
 from wolfscale.api.models import NodeStatus
+from wolfscale.statement_report import Author
 
 CHECKS: tuple[Callable[[Seen], Iterator[Finding]], ...] = (
     cluster.replaced,
@@ -70,9 +71,11 @@ CHECKS: tuple[Callable[[Seen], Iterator[Finding]], ...] = (
 _ORDER = {Severity.ERROR: 0, Severity.WARNING: 1, Severity.INFO: 2}
 
 
-def findings(status: NodeStatus, history: History, events: Sequence[Event]) -> tuple[Finding, ...]:
+def findings(
+    status: NodeStatus, history: History, events: Sequence[Event], author: Author | None = None
+) -> tuple[Finding, ...]:
     """Run all checks and return their findings, worst first."""
-    seen = Seen(status=status, cluster=cluster_summary(status), history=history, events=events)
+    seen = Seen(status=status, cluster=cluster_summary(status), history=history, events=events, author=author)
     # The other findings would advise mending a cluster that must stay out of use.
     checks = (cluster.replaced,) if status.replaced else CHECKS
     found = [finding for check in checks for finding in check(seen)]

@@ -5,8 +5,11 @@ from collections.abc import Iterator
 from wolfscale.api.dashboard_models import Finding
 from wolfscale.api.findings.seen import Seen
 from wolfscale.api.findings.wording import duration, error, warning
+from wolfscale.api.models import NodeStatus
+from wolfscale.statement_report import Author
 
 SLOW_FAILOVER_SECONDS = 10.0
+MAX_TEXT_CHARACTERS = 120
 
 
 def no_successor(seen: Seen) -> Iterator[Finding]:
@@ -32,10 +35,25 @@ def slow_failover(seen: Seen) -> Iterator[Finding]:
     if failover is not None and failover.seconds is not None and failover.seconds > SLOW_FAILOVER_SECONDS:
         yield warning(
             f"a failover would take about {duration(failover.seconds)} now: {failover.successor} is the "
-            "least behind",
+            f"least behind{_cause(seen.author)}",
             "wait if the followers apply a long statement; otherwise look at their disks and load. Do not "
             "stop the leader until then",
         )
+
+
+def delaying_sequence(status: NodeStatus) -> int:
+    """Return the GTID sequence number of the commit whose author `slow_failover` would name, or 0."""
+    failover = status.failover
+    return failover.slowest_sequence if failover and (failover.seconds or 0) > SLOW_FAILOVER_SECONDS else 0
+
+
+def _cause(author: Author | None) -> str:
+    if author is None:
+        return ""
+    text = author.text[:MAX_TEXT_CHARACTERS] + " ..." * (len(author.text) > MAX_TEXT_CHARACTERS)
+    cause = f", and needs longest for a commit of the account {author.user}, digest {author.digest}: {text}"
+    # A quoted name may hold characters that would control the operator's terminal.
+    return "".join(character if character.isprintable() else " " for character in cause)
 
 
 def slowed_commits(seen: Seen) -> Iterator[Finding]:

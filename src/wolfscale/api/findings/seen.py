@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from wolfscale.api.dashboard_models import Event, History
 from wolfscale.api.findings.wording import names
 from wolfscale.api.models import ClusterStatus, MemberStatus, NodeStatus
+from wolfscale.statement_report import Author
 
 RECENT_SECONDS = 600.0
 """The checks count events that are at most this old."""
@@ -19,6 +20,8 @@ class Seen:
     cluster: ClusterStatus
     history: History
     events: Sequence[Event]
+    author: Author | None = None
+    """This is the author of the commit that would delay a failover most, if a proxy knows it."""
 
     @property
     def now(self) -> float:

@@ -1,12 +1,17 @@
 """`GET /dashboard/data` returns everything that the dashboard shows, in one JSON value."""
 
+import trio
 from fastapi import APIRouter
 
 from wolfscale.api.dashboard_models import DashboardData, StatementCounts
 from wolfscale.api.findings.checks import findings
+from wolfscale.api.findings.failover import delaying_sequence
 from wolfscale.api.health import cluster_summary
 from wolfscale.api.models import ProxyStatus
 from wolfscale.api.services import Services
+
+AUTHOR_SECONDS = 3.0
+"""The findings wait this long for the author of a commit; their readers give up after five seconds."""
 
 
 def router(services: Services) -> APIRouter:
@@ -18,13 +23,18 @@ def router(services: Services) -> APIRouter:
         """Return the status of this node and its cluster, the last ten minutes' history, and the findings."""
         status = services.status.status()
         history, events = services.history.history(), services.history.events()
+        author = None
+        # This route needs the same scope as the statistics by digest.
+        if services.statements is not None and (sequence := delaying_sequence(status)):
+            with trio.move_on_after(AUTHOR_SECONDS):
+                author = await services.statements.author(sequence)
         return DashboardData(
             node=status.name,
             status=status,
             cluster=cluster_summary(status),
             history=history,
             events=events,
-            findings=findings(status, history, events),
+            findings=findings(status, history, events, author),
             statements=statement_counts(status.proxy),
         )
 

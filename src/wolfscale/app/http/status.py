@@ -164,7 +164,12 @@ def failover_status(
     if not able:
         return FailoverStatus(spare_leaders=0)
     seconds = seconds_to_writable(able[0].notice) if 2 * len(left) > len(voters) else None
-    return FailoverStatus(spare_leaders=len(able), successor=able[0].name, seconds=_rounded(seconds))
+    return FailoverStatus(
+        spare_leaders=len(able),
+        successor=able[0].name,
+        seconds=_rounded(seconds),
+        slowest_sequence=able[0].notice.slowest_sequence,
+    )
 
 
 def _verification(notices: Iterable[MemberNotice]) -> VerificationStatus | None:

@@ -17,16 +17,18 @@ from wolfscale.app.proxies.member_calls import ask_others
 from wolfscale.node.node import Node
 from wolfscale.proxy.cluster.control_stream import Caller
 from wolfscale.proxy.cluster.node_names import node_name
-from wolfscale.proxy.cluster.statement_rows import statement_rows
+from wolfscale.proxy.cluster.statement_rows import author_of, statement_rows
 from wolfscale.proxy.cluster.statement_totals import Entry, StatementTable
 from wolfscale.proxy.errors import ControlLost
-from wolfscale.statement_report import StatementOrder, StatementReport, StatementRow
+from wolfscale.statement_report import Author, StatementOrder, StatementReport, StatementRow
 
 STATEMENTS = "sessions.statements"
 WORKER_SECONDS = 1.5
 NODE_SECONDS = 2.5
 ENTRIES_PER_SECOND = 1000
 """A collection is reused for one second for each full thousand of its entries."""
+AUTHOR_SECONDS = 10.0
+"""An author that no proxy knew is not searched for again within this time."""
 _STEP = 100
 """Other tasks run after this many entries or rows."""
 
@@ -63,19 +65,33 @@ class StatementCalls:
         self._workers = workers
         self._collection = _Collection([], [], 0.0)
         self._collecting = trio.Lock()
+        self._author: Author | None = None
+        self._author_of, self._author_until = 0, 0.0
         node.handle_rpc(STATEMENTS, self._on_statements)
 
     async def statements(self, order: StatementOrder, limit: int, user: str | None) -> StatementReport:
         """Return the first rows in this order, of one user's statements or with None of everybody's."""
         asked = time.monotonic()
         async with self._collecting:
-            if self._collection.valid_until < asked:
-                self._collection = await self._collect()
-            collection = self._collection
+            collection = await self._valid_at(asked)
             if user not in collection.rows:
                 collection.rows[user] = await _rows(collection.entries, user)
         first = heapq.nlargest(limit, collection.rows[user], key=attrgetter(order.value, "total_seconds"))
         return StatementReport(statements=first, missing=collection.missing)
+
+    async def author(self, sequence: int) -> Author | None:
+        """Return the author of the heavy commit with this GTID sequence number, or None if it is unknown."""
+        asked = time.monotonic()
+        if sequence != self._author_of or (self._author is None and self._author_until < asked):
+            async with self._collecting:
+                self._author = author_of((await self._valid_at(asked)).entries, sequence)
+                self._author_of, self._author_until = sequence, asked + AUTHOR_SECONDS
+        return self._author
+
+    async def _valid_at(self, asked: float) -> _Collection:
+        if self._collection.valid_until < asked:
+            self._collection = await self._collect()
+        return self._collection
 
     async def _collect(self) -> _Collection:
         began = time.monotonic()

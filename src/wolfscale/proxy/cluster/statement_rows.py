@@ -4,7 +4,7 @@ from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator
 
 from wolfscale.proxy.cluster.statement_totals import Entry, Totals
-from wolfscale.statement_report import Share, StatementRow
+from wolfscale.statement_report import Author, Share, StatementRow
 
 MAX_SERVERS = 10
 MAX_REASONS = 5
@@ -18,6 +18,14 @@ def statement_rows(entries: Iterable[Entry], user: str | None, now: float) -> It
             groups[entry.digest, entry.schema].append(entry)
     for group in groups.values():
         yield _row(group, now)
+
+
+def author_of(entries: Iterable[Entry], sequence: int) -> Author | None:
+    """Return the author of the heavy commit with this GTID sequence number, or None if no entry has it."""
+    for entry in entries:
+        if sequence in entry.totals.commits and entry.user is not None:
+            return Author(user=entry.user, digest=entry.digest, text=entry.text)
+    return None
 
 
 def _row(entries: list[Entry], now: float) -> StatementRow:

@@ -8,6 +8,7 @@ import msgspec
 
 MAX_ENTRIES = 3000
 """A table holds this many entries, which fit into one RPC response whatever their texts."""
+MAX_HEAVY_COMMITS = 4
 RECENT_SECONDS = 60.0
 """A call counts less by the factor e in the recent rates after this time, as in a load average."""
 _BOUNDS = tuple(1e-5 * 2 ** (step / 4) for step in range(120))
@@ -23,6 +24,7 @@ class Totals(msgspec.Struct, gc=False):
         recent_calls: the calls, each weighted by its age at `last_seen`.
         recent_seconds: their durations, weighted alike.
         histogram: the number of calls by bucket.
+        commits: the GTID sequence numbers of the newest large or slow commits that the calls wrote.
     """
 
     calls: int = 0
@@ -34,6 +36,7 @@ class Totals(msgspec.Struct, gc=False):
     recent_calls: float = 0.0
     recent_seconds: float = 0.0
     histogram: dict[int, int] = {}
+    commits: tuple[int, ...] = ()
 
     def count(self, seconds: float, rows: int, now: float) -> None:
         """Add one call, which has just ended."""
@@ -63,6 +66,12 @@ class Totals(msgspec.Struct, gc=False):
         self.max_seconds = max(self.max_seconds, other.max_seconds)
         for bucket, calls in other.histogram.items():
             self.histogram[bucket] = self.histogram.get(bucket, 0) + calls
+        if other.commits:
+            self.note_heavy(*other.commits)
+
+    def note_heavy(self, *sequences: int) -> None:
+        """Remember heavy commits by their GTID sequence numbers."""
+        self.commits = tuple(sorted((*self.commits, *sequences))[-MAX_HEAVY_COMMITS:])
 
     def percentile(self, share: float) -> float:
         """Return a duration that this share of the calls did not exceed; it is at most 19 % too long."""

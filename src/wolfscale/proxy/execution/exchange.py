@@ -321,7 +321,8 @@ class Exchange:
         if gtid is not None and gtid != writer.last_gtid:
             writer.last_gtid = gtid
             writer.may_have_logged = False
-            self._consistency.on_written(sequence_of(gtid))
+            self._meter.committed = sequence_of(gtid)
+            self._consistency.on_written(self._meter.committed)
             if statement.one_result:
                 return
         elif response.error is not None and statement.kind not in _UNDONE_BY_ERRORS:

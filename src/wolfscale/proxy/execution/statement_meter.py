@@ -7,14 +7,17 @@ from wolfscale.proxy.backend.connection import BackendConnection
 from wolfscale.proxy.cluster.backends import Backends
 from wolfscale.proxy.cluster.node_names import node_name
 from wolfscale.proxy.cluster.statement_totals import Entry, StatementTable
+from wolfscale.proxy.execution.authorship import Authorship
 from wolfscale.proxy.execution.connections import Connections
 from wolfscale.proxy.routing import FALLBACK, LEADER, LOCAL, NOT_A_PLAIN_READ, Route
-from wolfscale.proxy.rules.statement import UNKNOWN, Statement
+from wolfscale.proxy.rules.statement import UNKNOWN, Effect, Statement
 from wolfscale.proxy.sql.digest_text import INVALID, DigestText
+from wolfscale.proxy.state.facts import RoutingFacts
 
 MAX_REASON_CHARACTERS = 150
 _UNROUTED = Route(LOCAL, "a read-only transaction is open on this node")
 """Only the statements that control such a transaction reach a server without a route."""
+_TEMPORARY_TABLES = int(Effect.TEMPORARY_TABLES)
 _SYNTAX_ERRORS = (Errno.PARSE_ERROR, Errno.SYNTAX_ERROR)
 
 
@@ -23,25 +26,34 @@ class StatementMeter:
 
     Attributes:
         route: the newest route of the current statement.
+        committed: the GTID sequence number of its commit; 0 if it has made none.
     """
 
     __slots__ = (
+        "_authorship",
         "_backends",
         "_began",
         "_connections",
         "_digest",
         "_errno",
+        "_facts",
         "_leader",
         "_node",
         "_rows",
         "_schema",
         "_statement",
         "_table",
+        "committed",
         "route",
     )
 
-    def __init__(self, table: StatementTable, connections: Connections, backends: Backends) -> None:
+    def __init__(
+        self, table: StatementTable, connections: Connections, backends: Backends, facts: RoutingFacts
+    ) -> None:
         self.route = _UNROUTED
+        self.committed = 0
+        self._facts = facts
+        self._authorship = Authorship()
         self._table = table
         self._connections = connections
         self._backends = backends
@@ -58,7 +70,9 @@ class StatementMeter:
         if self._digest is None:
             self._digest, self._schema, self._began = digest, schema, now
             self._node = None
-            self._rows = self._errno = 0
+            self._rows = self._errno = self.committed = 0
+            if self._authorship.is_open and not self._facts.transaction.state.in_trans:
+                self._authorship.forget()
 
     def note_sent(self, statement: Statement, connection: BackendConnection) -> None:
         """Note which server gets the statement."""
@@ -102,6 +116,13 @@ class StatementMeter:
         entry.totals.count(now - self._began, self._rows, time())
         if errno:
             entry.totals.errors += 1
+        if self.committed:
+            self._authorship.note_commit(
+                self._statement, entry, self._rows, now - self._began, self.committed
+            )
+        elif self._leader and self._facts.transaction.state.in_trans and self._node is not None:
+            is_logged = not int(self._facts.effects) & _TEMPORARY_TABLES
+            self._authorship.note_statement(self._statement, entry, self._rows, is_logged=is_logged)
 
     def _server(self) -> str:
         if self._node is None:
