@@ -30,6 +30,10 @@ PROMISES = {
         "cluster/test_switch_over.py::test_switch_overs_under_load",
     ],
     "A long ALTER costs neither failover nor fresh reads": ["faults/test_long_alter.py::test_generated"],
+    "A batch job waits for the followers, and nobody else": [
+        "cluster/test_heavy_sessions.py::test_heavy_sessions_wait_without_locks_and_small_commits_pass[True]"
+    ],
+    "A replaced member serves nobody": ["cluster/test_replaced_members.py"],
     "An import applies each of the source's changes once": [
         "importing/follow/test_follower.py::test_generated"
     ],

@@ -5,6 +5,7 @@ import random
 import shutil
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import asynccontextmanager, suppress
+from dataclasses import replace
 from functools import partial
 
 import pymysql
@@ -154,9 +155,13 @@ class Faults:
                     shutil.rmtree(path) if path.is_dir() else path.unlink()
                 self.emptied.append(number)
                 await _a_while(chance)
-            await cluster.wait_for(
-                lambda found: cluster.plays_its_part(number, found[number]), f"node-{number} to join again"
-            )
+            await self._wait_back(number)
+
+    async def _wait_back(self, number: int) -> None:
+        cluster = self._cluster
+        await cluster.wait_for(
+            lambda found: cluster.plays_its_part(number, found[number]), f"node-{number} to join again"
+        )
 
     async def damage_rows(self, chance: random.Random) -> None:
         async with self._copies:
@@ -216,6 +221,26 @@ class Faults:
             if code := await self._cluster.terminate(number, 2 * PATIENCE):
                 self._stage.timeline.problem(f"node-{number} has stopped with the exit code {code}")
 
+    async def mistype_option(self, chance: random.Random) -> None:
+        """Run a node whose MariaDB cannot start, while the logs outgrow their limit."""
+        cluster = self._cluster
+        # Without its log the member's data must be cloned, so this destroys a copy.
+        async with self._copies:
+            async with self._taking(chance, self._mortal(self._shape.servers)) as number:
+                self._tell(f"start node-{number} with a mistyped option of MariaDB")
+                node = cluster.node(number)
+                cluster.kill(number)
+                cluster.plan.write_node(
+                    replace(node, settings={**node.settings, "database": {"options": ["--mistyped"]}})
+                )
+                cluster.launch(number)
+                await cluster.wait_listening(number)
+                await self.load_in_bulk(chance)
+                await _a_while(chance)
+                cluster.kill(number)
+                cluster.plan.write_node(node)
+            await self._wait_back(number)
+
     async def switch_over(self, chance: random.Random) -> None:
         asked = chance.choice(self._shape.members)
         to = chance.choice([None, *(f"node-{n}" for n in self._shape.servers if n != self._shape.learner)])
@@ -258,5 +283,6 @@ FAULTS = (
     Faults.damage_rows,
     Faults.lose_store,
     Faults.restart,
+    Faults.mistype_option,
     Faults.load_in_bulk,
 )
