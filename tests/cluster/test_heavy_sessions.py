@@ -50,10 +50,6 @@ async def test_heavy_sessions_wait_without_locks_and_small_commits_pass(cluster,
         for number in followers:
             await cluster.query(number, "STOP SLAVE SQL_THREAD")
         await job.query(LARGE)
-        await cluster.wait_for(
-            lambda found: all(found[n] and (found[n].applied.lag_seconds or 0) > 6 for n in followers),
-            "the followers to be overdue, however fast they were before",
-        )
         async with trio.open_nursery() as nursery:
             nursery.start_soon(interrupted, job, SMALL)
             await until_equal(waiting, {job.connection_id: BEFORE_STATEMENT})

@@ -11,6 +11,7 @@ from itertools import pairwise
 
 from wolfscale.replication.capture.flow_control import FlowControl
 from wolfscale.replication.capture.follower_speed import Follower
+from wolfscale.replication.lifecycle.leader_choice import URGENT_SECONDS
 
 LIMIT_SECONDS = 5.0
 STEP_SECONDS = 0.02
@@ -135,8 +136,9 @@ class Model:
         positions.append((self.now, bisect_right(self._apply_seconds, replica.done_seconds) - 1))
         while positions[0][0] < self.now - replica.delay:
             positions.popleft()
-        if self.now >= replica.next_notice:
-            replica.next_notice += 1
+        is_due = self.now >= replica.next_notice
+        if is_due or (self.flow.pacer.pacing.writers and self.now % URGENT_SECONDS < STEP_SECONDS):
+            replica.next_notice += is_due
             replica.notice = Follower(
                 applied_sequence=FIRST_SEQUENCE + positions[0][1],
                 blocked=replica.blocked and replica.tells_lock,

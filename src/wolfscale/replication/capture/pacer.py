@@ -19,10 +19,12 @@ SECONDS_PER_BYTE = 4 / (1 << 20)
 """A writer waits at most this long for each byte of its group, and so not for long behind a larger job."""
 MAX_SECONDS = 600.0
 """No group makes its writer wait longer than this, and no backlog delays ALTER statements for longer."""
-ASSUMED_RATE = float(4 << 20)
-"""A follower is assumed to apply this many bytes a second until it has shown its speed."""
+MAX_RATE = float(4 << 20)
+"""A follower is never expected to apply more bytes a second, since a slow DELETE may follow a fast load."""
+RATE_SECONDS = 3.0
+"""The follower's speed is an average over about this time."""
 NEW_JOB_SECONDS = 10.0
-"""After this time without a large group to apply, the last speed says nothing about the next one."""
+"""After this time without a large group to apply, a low speed says nothing about the next one."""
 REPORT_SECONDS = 2.0
 """A follower that reports a group within this time may have been idle, and so may be faster than it seems."""
 MAX_GROUPS, MAX_NAMED = 1 << 16, 512
@@ -58,7 +60,8 @@ class Pacer:
         self._due: list[_Group] = []
         """These groups of the backlog have not reached their deadline."""
         self._bytes = self._long_ddl = 0
-        self._rate = ASSUMED_RATE
+        self._rate = MAX_RATE
+        self._recent_bytes = self._recent_seconds = 0.0
         self._advanced_at = -math.inf
         self._behind_since = math.inf
 
@@ -68,7 +71,7 @@ class Pacer:
             self._bytes = self._backlog.pop().start
             self._due = [group for group in self._due if group.sequence != sequence]
         elif not self._backlog and now - self._advanced_at > NEW_JOB_SECONDS:
-            self._rate = ASSUMED_RATE
+            self._rate = MAX_RATE
         group = _Group(sequence, self._bytes, self._bytes + size, now)
         self._bytes = group.end
         self._backlog.append(group)
@@ -89,7 +92,10 @@ class Pacer:
             while backlog and backlog[0].sequence <= applied:
                 last = backlog.popleft()
             if (seconds := now - max(first.logged_at, self._advanced_at)) > 0:
-                rate = (last.end - first.start) / seconds
+                kept = math.exp((self._advanced_at - now) / RATE_SECONDS)
+                self._recent_bytes = kept * self._recent_bytes + last.end - first.start
+                self._recent_seconds = kept * self._recent_seconds + seconds
+                rate = min(MAX_RATE, self._recent_bytes / self._recent_seconds)
                 self._rate = rate if now - first.logged_at > REPORT_SECONDS else max(rate, self._rate)
             self._advanced_at = now
         self._due = [group for group in self._due if group.sequence > applied and now < group.deadline]

@@ -22,7 +22,7 @@ log = logs.logger("wolfscale.replication.lifecycle")
 
 PUBLISH_SECONDS = 1.0
 URGENT_SECONDS = 0.1
-"""A member publishes its status this often while no member accepts writes."""
+"""A member publishes its status this often while no member accepts writes, or sessions wait for followers."""
 
 
 class LeaderChoice:
@@ -46,7 +46,7 @@ class LeaderChoice:
         while True:
             outlook = self._publish()
             self._choose(outlook)
-            is_urgent = bool(outlook.peers) and not outlook.takes_writes
+            is_urgent = (bool(outlook.peers) and not outlook.takes_writes) or self._is_awaited()
             if is_urgent:
                 self._context.applied_demand.renew()
             await self._wait(next_aligned(URGENT_SECONDS if is_urgent else PUBLISH_SECONDS))
@@ -58,6 +58,10 @@ class LeaderChoice:
         """
         while not self._choose(self._publish(is_ready=True)):
             await self._wait(next_aligned(URGENT_SECONDS))
+
+    def _is_awaited(self) -> bool:
+        """Return whether the primary makes the writers of large groups wait for a follower's position."""
+        return any(peer.notice.pacing.writers for peer in self._context.cluster.peers())
 
     def _choose(self, outlook: Outlook) -> bool:
         """Execute the leadership decision, and return whether this member may promote its server."""
@@ -100,7 +104,7 @@ class LeaderChoice:
 
         def standing() -> object:
             has_primary = any(peer.notice.writable for peer in cluster.peers())
-            return cluster.term, cluster.is_leader, condition.state, has_primary
+            return cluster.term, cluster.is_leader, condition.state, has_primary, self._is_awaited()
 
         before = standing()
         scope = trio.CancelScope(deadline=deadline)

@@ -42,6 +42,7 @@ from wolfscale.replication.recovery.settler import Settler, primary_position
 BURST_SECONDS = 0.25
 """A burst of non-transactional groups is settled at most this often; groups in between share a round."""
 POLL_SECONDS = 0.25
+PACE_SECONDS = 0.1
 
 
 class EnabledEvents:
@@ -187,7 +188,7 @@ class PrimaryRole:
             while True:
                 if not flow_control.poll(trio.current_time()):
                     await capture.changes.wait()
-                await trio.sleep(POLL_SECONDS)
+                await trio.sleep(PACE_SECONDS)
         finally:
             flow_control.pacer.observe(trio.current_time(), None)
 
