@@ -276,7 +276,11 @@ async def test_fact_26_write_that_comes_after_the_drain_is_noticed_before_the_te
     """A proxy that has not heard of the drain yet may still send one, for an account with all privileges."""
     async with capturing_primary() as (node, primary):
         context = SimpleNamespace(
-            database=node.database, records=node.store, intent_mark=node.intent_mark, intents=None
+            cluster=node,
+            database=node.database,
+            records=node.store,
+            intent_mark=node.intent_mark,
+            intents=None,
         )
         role = PrimaryRole(cast("DatabaseContext", context), term=5, announce=lambda _pacing: None)
         await drained(node, primary)
