@@ -53,7 +53,8 @@ async def test_old_majority_stops_serving_is_backed_up_and_joins_again(tmp_path:
             cluster.launch(number)
         await cluster.wait_writable()
         await run(cluster, 1, ["INSERT INTO demo.orders VALUES ('old')"])
-        async with standalone_proxy(cluster, servers=2) as proxy:
+        # Once a proxy follows the survivor, it dials only those old members that are configured.
+        async with standalone_proxy(cluster, OLD, servers=2) as proxy:
             with await trio.to_thread.run_sync(cluster.clients.connect, 1) as client:
                 cluster.launch(SURVIVOR)
                 await assert_old_members_serve_nobody(cluster)
