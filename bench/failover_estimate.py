@@ -12,7 +12,7 @@ from tests.support.cluster.under_test import ClusterUnderTest
 from tests.support.cluster.witness import WITNESS, two_servers_and_a_witness
 from tests.support.held_alters import on_server
 from wolfscale.api.client import fetch_diagnosis
-from wolfscale.demo.accounts import ACCOUNT, PASSWORD
+from wolfscale.demo.accounts import ACCOUNT
 from wolfscale.mysql.client import Connection
 
 POLL_SECONDS = 0.5
@@ -24,13 +24,6 @@ SCHEMA = [
     "CREATE TABLE shop.other (id SERIAL)",
     "CREATE TABLE shop.t (id INT PRIMARY KEY, pad CHAR(32), note CHAR(100), KEY (pad), KEY (note))",
 ]
-
-
-async def _client(cluster: ClusterUnderTest, number: int) -> Connection:
-    port = cluster.node(number).mysql_port
-    return await Connection.connect(
-        user=ACCOUNT, password=PASSWORD, host="127.0.0.1", port=port, database="shop"
-    )
 
 
 async def _write(client: Connection) -> None:
@@ -111,8 +104,8 @@ async def main(rows: int) -> None:
         leader = await cluster.wait_writable()
         [follower] = set(cluster.followers(leader)) - {WITNESS}
         async with (
-            await _client(cluster, leader) as client,
-            await _client(cluster, leader) as writer,
+            await cluster.clients.open(leader, "shop") as client,
+            await cluster.clients.open(leader, "shop") as writer,
             trio.open_nursery() as nursery,
         ):
             nursery.start_soon(_write, writer)

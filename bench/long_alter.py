@@ -17,9 +17,8 @@ import trio
 from tests.support.cluster.under_test import ClusterUnderTest
 from tests.support.held_alters import SCHEMA, assert_like_plain, on_server
 from tests.support.mariadb import ScratchMariaDB
-from wolfscale.demo.accounts import ACCOUNT, PASSWORD
+from wolfscale.demo.accounts import ACCOUNT
 from wolfscale.demo.cluster import Part
-from wolfscale.mysql.client import Connection
 from wolfscale.mysql.errors import ConnectionLost, ServerError
 
 ROWS = 20_000
@@ -46,13 +45,6 @@ async def _cluster(*, two_phases: bool) -> AsyncIterator[ClusterUnderTest]:
         cluster.remove_files()
 
 
-async def _client(cluster: ClusterUnderTest, number: int) -> Connection:
-    port = cluster.node(number).mysql_port
-    return await Connection.connect(
-        user=ACCOUNT, password=PASSWORD, host="127.0.0.1", port=port, database="shop"
-    )
-
-
 class Writer:
     """A writer repeats each of its idempotent statements until it succeeds."""
 
@@ -67,7 +59,7 @@ class Writer:
         statement = next(self._statements)
         while True:
             with suppress(ServerError, ConnectionLost):
-                async with await _client(cluster, number) as client:
+                async with await cluster.clients.open(number, "shop") as client:
                     while True:
                         await client.query(statement)
                         self.done.append(statement)
@@ -115,7 +107,7 @@ async def _run(cluster: ClusterUnderTest, statements: list[str], kill_after: flo
             await ended.wait()
         cluster.kill(leader, Part.BOTH)
 
-    async with await _client(cluster, node) as client, trio.open_nursery() as nursery:
+    async with await cluster.clients.open(node, "shop") as client, trio.open_nursery() as nursery:
         for writer in (other, same):
             nursery.start_soon(writer.run, cluster, node)
         for number in cluster.followers(leader) if kill_after is None else ():
@@ -157,7 +149,7 @@ async def _short(clusters: list[ClusterUnderTest]) -> float:
     for _ in range(SHORT_ROUNDS):
         seconds = []
         for cluster in clusters:
-            async with await _client(cluster, await cluster.wait_writable()) as client:
+            async with await cluster.clients.open(await cluster.wait_writable(), "shop") as client:
                 began = trio.current_time()
                 for number in range(SHORT_ALTERS):
                     await client.query(f"ALTER TABLE kid ALTER t SET DEFAULT {number}")

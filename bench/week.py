@@ -22,7 +22,6 @@ from tests.support.cluster.commands import config_of
 from tests.support.cluster.under_test import ClusterUnderTest
 from tests.support.held_alters import on_server
 from tests.support.waiting import until
-from wolfscale.demo.accounts import ACCOUNT, DATABASE, PASSWORD
 from wolfscale.demo.cluster import Part
 from wolfscale.demo.conditions import serving
 from wolfscale.mysql.client import Connection
@@ -104,7 +103,7 @@ class Week:
                     times.append(trio.current_time())
                 peaks.append(_node_mib(cluster))
 
-        async with await _client(cluster, self._entrance) as client, trio.open_nursery() as nursery:
+        async with await cluster.clients.open(self._entrance) as client, trio.open_nursery() as nursery:
             nursery.start_soon(tick, client)
             await action(*arguments)
             seconds = trio.current_time() - times[0]
@@ -114,7 +113,7 @@ class Week:
         print(f"{name}: {seconds:.1f} s, no write for {pause:.1f} s, {max(peaks)} MiB", file=sys.stderr)
 
     async def _send(self, *statements: str) -> None:
-        async with await _client(self._cluster, self._entrance) as client:
+        async with await self._cluster.clients.open(self._entrance) as client:
             for statement in statements:
                 await client.query(statement)
 
@@ -149,13 +148,6 @@ class Week:
         self._cluster.kill(self._other, Part.BOTH)
         await trio.to_thread.run_sync(self._cluster.wipe, self._other)
         await self._start(self._other)
-
-
-async def _client(cluster: ClusterUnderTest, number: int) -> Connection:
-    port = cluster.node(number).mysql_port
-    return await Connection.connect(
-        user=ACCOUNT, password=PASSWORD, host="127.0.0.1", port=port, database=DATABASE
-    )
 
 
 async def _totals(cluster: ClusterUnderTest, number: int) -> list[int]:

@@ -8,8 +8,6 @@ import trio
 from tests.support.cluster.commands import run
 from tests.support.cluster.comparing import assert_identical
 from tests.support.waiting import until_equal
-from wolfscale.demo.accounts import ACCOUNT, DATABASE, PASSWORD
-from wolfscale.mysql.client import Connection
 from wolfscale.mysql.errors import ServerError
 from wolfscale.proxy.execution.follower_waits import AFTER_COMMIT, BEFORE_STATEMENT
 
@@ -30,7 +28,7 @@ async def interrupted(client, sql):
 async def test_heavy_sessions_wait_without_locks_and_small_commits_pass(cluster, fails_over):
     leader = await cluster.wait_writable()
     followers = cluster.followers(leader)
-    port = cluster.node(followers[0] if fails_over else leader).mysql_port
+    entrance = followers[0] if fails_over else leader
     await run(cluster, leader, ["CREATE TABLE heavy (id SERIAL, pad LONGBLOB)"])
     await cluster.wait_level()
 
@@ -40,12 +38,7 @@ async def test_heavy_sessions_wait_without_locks_and_small_commits_pass(cluster,
 
     async with AsyncExitStack() as stack:
         job, second_job, migration, other = [
-            await stack.enter_async_context(
-                await Connection.connect(
-                    user=ACCOUNT, password=PASSWORD, host="127.0.0.1", port=port, database=DATABASE
-                )
-            )
-            for _ in range(4)
+            await stack.enter_async_context(await cluster.clients.open(entrance)) for _ in range(4)
         ]
         for number in followers:
             await cluster.query(number, "STOP SLAVE SQL_THREAD")

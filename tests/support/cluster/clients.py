@@ -7,6 +7,7 @@ import pymysql.cursors
 
 from wolfscale.demo.accounts import ACCOUNT, DATABASE, PASSWORD
 from wolfscale.demo.plan import LOOPBACK
+from wolfscale.mysql.client import Connection
 
 if TYPE_CHECKING:
     from tests.support.cluster.under_test import ClusterUnderTest
@@ -22,6 +23,13 @@ class Clients:
 
     def __init__(self, cluster: "ClusterUnderTest") -> None:
         self._cluster = cluster
+
+    async def open(self, number: int, database: str = DATABASE) -> Connection:
+        """Connect to a node's proxy with our own client, whose statements can wait side by side in tasks."""
+        port = self._cluster.node(number).mysql_port
+        return await Connection.connect(
+            user=ACCOUNT, password=PASSWORD, host=LOOPBACK, port=port, database=database
+        )
 
     def connect(
         self,

@@ -1,6 +1,6 @@
 """A session that the leader's flow control names waits here, between its transactions.
 
-The leader bounds each wait, and a view names no session once that leader takes no writes.
+The leader bounds each wait, which also ends once that leader takes no writes.
 """
 
 from collections.abc import Callable

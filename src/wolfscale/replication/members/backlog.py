@@ -17,7 +17,7 @@ USUAL_ENTRIES_PER_SECOND = 2000.0
 """A replica that keeps up is assumed to apply at least this many log entries a second."""
 USUAL_BYTES_PER_SECOND = 10e6
 """A replica is assumed to apply large groups at this speed until it has shown its own."""
-LEAST_SHARE_LEFT = 0.05
+MIN_SHARE_LEFT = 0.05
 """A group needs at least this share of its time so far, so that its member does not seem to be up to date."""
 RATE_SECONDS = 3.0
 """The measured apply rate follows a change within about this time."""
@@ -170,7 +170,7 @@ class Backlog:
             expected = max(0.0, expected - max(0.0, self._head_start(applied + 1) - busy))
         for later in (each for each in needs if self.heavy[each].seconds):
             needs[later] = max(0.0, needs[later] - self._head_start(later))
-        left = max(abs(expected - busy), LEAST_SHARE_LEFT * busy)
+        left = max(abs(expected - busy), MIN_SHARE_LEFT * busy)
         seconds = left + sum(needs.values()) + groups / self._groups.value
         # A replica that is long overdue may have been stopped, which is not the group's fault.
         needs[applied + 1] = min(left, expected)
