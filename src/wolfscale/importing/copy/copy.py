@@ -6,18 +6,16 @@ more when its rows are read.
 
 import time
 from collections.abc import Callable, Sequence
-from functools import partial
 
 import trio
 
 from wolfscale.importing.copy import catalog
 from wolfscale.importing.copy.catalog import Definition, Kind, Name, changed
-from wolfscale.importing.copy.columns import transfer_of
 from wolfscale.importing.copy.definitions import Definer
-from wolfscale.importing.copy.dump import dump
 from wolfscale.importing.copy.exact import made_exact
-from wolfscale.importing.copy.loaders import Insert, forget_loaders, load
+from wolfscale.importing.copy.loaders import Insert, open_loaders
 from wolfscale.importing.copy.locks import Snapshot
+from wolfscale.importing.copy.rows import copy_rows
 from wolfscale.importing.errors import ImportFailed, SourceUnavailable
 from wolfscale.importing.records import Copying
 from wolfscale.importing.source import Position, Source, is_mysql
@@ -88,10 +86,6 @@ class _Progress:
         self.share = 0.0
         self.loaded_bytes = 0
 
-    def count(self, insert: Insert) -> None:
-        self.share += insert.share
-        self.loaded_bytes += len(insert.statement)
-
     async def keep_reporting(self, report: Callable[[Copying], None]) -> None:
         while True:
             share = min(self.share, 0.99)
@@ -136,36 +130,29 @@ class _Copy:
         return position, [await made_exact(self._present, each) for each in definitions]
 
     async def _copy_rows(self, tables: Sequence[Definition], jobs: int) -> None:
-        await forget_loaders(self._target)
         self._progress.began = trio.current_time()
         total_bytes = sum(table.data_bytes for table in tables) or 1
-        inserts, waiting = trio.open_memory_channel[Insert](0)
-        async with trio.open_nursery() as nursery:
-            for index in range(jobs):
-                nursery.start_soon(load, self._target, index, waiting, self._progress.count)
+        async with open_loaders(self._target, jobs) as inserts:
             # A table is safe from DDL once it is read, so the small ones come first.
             for table in sorted(tables, key=lambda each: each.data_bytes):
                 await self._read(table, table.data_bytes / total_bytes, inserts)
-            inserts.close()
             await self._snapshot.close()
-        await forget_loaders(self._target)
 
     async def _read(self, table: Definition, share: float, inserts: trio.abc.SendChannel[Insert]) -> None:
         name, left = table.name, share
 
-        async def take(insert: bytes, rows: bytes) -> None:
+        def count(rows: int, size: int) -> None:
             nonlocal left
-            part = min(left, share * (rows.count(b"\n") + 1) / max(table.rows, 1))
+            part = min(left, share * rows / max(table.rows, 1))
             left -= part
-            await inserts.send(Insert(table=name, statement=insert + rows, share=part))
+            self._progress.share += part
+            self._progress.loaded_bytes += size
 
         try:
-            async with self._snapshot.reading(name) as has_rows:
+            async with self._snapshot.reading(name):
                 if await catalog.read_definition(self._present, name) != table:
                     raise changed(name)
-                if has_rows:
-                    transfer = await transfer_of(self._present, name)
-                    await dump(self._snapshot.session, name, transfer.select, partial(take, transfer.insert))
+                await copy_rows(self._snapshot.session, name.table, inserts, count)
         except ServerError as error:
             if error.errno in _AFTER_DDL:
                 raise changed(name) from error

@@ -4,7 +4,8 @@ A loader stores the statement's number in a row of its own, in the same transact
 that row tells whether the statement was committed, even if the table has no key.
 """
 
-from collections.abc import Callable
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager
 from dataclasses import dataclass
 
 import trio
@@ -29,27 +30,35 @@ class Insert:
     """An insert is one statement with rows of a table.
 
     Attributes:
-        share: the estimated part of the whole copy that it stands for.
+        loaded: is called after its commit.
     """
 
     table: Name
     statement: bytes
-    share: float
+    loaded: Callable[["Insert"], None]
 
 
-async def forget_loaders(target: Target) -> None:
-    """Delete the loaders' rows."""
-    await on_leader(target, lambda leader: leader.query(f"DELETE FROM {TABLE} WHERE name LIKE 'loader-%'"))
-
-
-async def load(
-    target: Target, index: int, inserts: trio.abc.ReceiveChannel[Insert], loaded: Callable[[Insert], None]
-) -> None:
-    """Run statements from a channel until it is closed, and call `loaded` after each commit.
+@asynccontextmanager
+async def open_loaders(target: Target, jobs: int) -> AsyncIterator[trio.abc.SendChannel[Insert]]:
+    """Yield the channel of this many loaders, and in the end wait for their last commits.
 
     Raises:
         ImportFailed: the cluster refuses a statement.
     """
+    await _forget(target)
+    inserts, waiting = trio.open_memory_channel[Insert](0)
+    async with trio.open_nursery() as nursery, inserts:
+        for index in range(jobs):
+            nursery.start_soon(_load, target, index, waiting)
+        yield inserts
+    await _forget(target)
+
+
+async def _forget(target: Target) -> None:
+    await on_leader(target, lambda leader: leader.query(f"DELETE FROM {TABLE} WHERE name LIKE 'loader-%'"))
+
+
+async def _load(target: Target, index: int, inserts: trio.abc.ReceiveChannel[Insert]) -> None:
     number = 0
     current: Insert | None = None
 
@@ -73,7 +82,7 @@ async def load(
             if marked.affected_rows:
                 await connection.query(current.statement)
             await connection.query("COMMIT")
-            loaded(current)
+            current.loaded(current)
             number, current = number + 1, None
 
     try:
