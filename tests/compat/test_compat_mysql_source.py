@@ -3,6 +3,7 @@
 import pytest
 import trio
 
+from tests.support.catalog import assert_catalog
 from tests.support.cluster.comparing import assert_identical
 from tests.support.cluster.moving import SHOP, Shoppers, replace_leader, run_import, shopper, wait_ready
 from tests.support.cluster.under_test import ClusterUnderTest
@@ -101,6 +102,10 @@ async def test_logged_and_shown_definitions_make_the_same_tables_on_mariadb(mysq
     findings = await check(as_source(mysql), ["app"], PlainTarget(mariadb))
     assert [each for each in findings if each.blocks] == []
     assert all(any(words in each.problem for each in findings) for words in ("SRID", "no way back", "0900"))
+
+
+async def test_catalog_with_similar_names_describes_the_right_tables(mysql):
+    await assert_catalog(mysql, as_source(mysql))
 
 
 def test_collations_have_their_ids_and_compare_alike(mysql, mariadb):

@@ -23,7 +23,7 @@ from wolfscale.mysql.client import Connection, TakeRow
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ServerError
 from wolfscale.mysql.literals import identifier, literal
-from wolfscale.replication.comparison.reader import on_each, quoted, rows_by_table, rows_of
+from wolfscale.replication.comparison.reader import catalog_of, on_each, quoted, rows_of
 from wolfscale.replication.comparison.rows import Column, Table, describe_all
 from wolfscale.replication.comparison.small_tables import MAX_BYTES, MAX_OBJECTS, MAX_ROWS
 
@@ -40,10 +40,6 @@ _OUTDATED = frozenset(
         Errno.TABLE_DEF_CHANGED,
         _NO_SUCH_KEY,
     }
-)
-_COLUMNS = (
-    "SELECT table_name, column_name, collation_name FROM information_schema.columns "
-    "WHERE table_schema = {schema} AND table_name IN ({names}) ORDER BY ordinal_position"
 )
 _AS_TEXT = frozenset({"date", "time", "datetime", "timestamp", "year", "uuid", "inet4", "inet6"})
 _OLD_END_OF_TIME = "TIMESTAMP '2038-01-19 03:14:07.999999'"
@@ -128,16 +124,12 @@ class _Side:
             raise
 
     async def tables(self, database: str) -> set[str]:
-        listed = await rows_of(
-            self,
-            "SELECT table_name FROM information_schema.tables "
-            f"WHERE table_schema = {literal(database)} AND table_type NOT IN ('VIEW', 'SEQUENCE')",
-        )
-        return {name or "" for (name,) in listed}
+        stored = f"table_schema = {literal(database)} AND table_type NOT IN ('VIEW', 'SEQUENCE')"
+        return {each.name for each in await catalog_of(self).names(stored)}
 
-    async def columns(self, names: Sequence[TableName]) -> dict[TableName, list[tuple[str | None, str]]]:
-        found = await rows_by_table(self, _COLUMNS, names)
-        return {name: [(row[0], _mapped(row[1] or "")) for row in rows] for name, rows in found.items()}
+    async def columns(self, names: Sequence[TableName]) -> dict[TableName, list[tuple[str, str]]]:
+        found = await catalog_of(self).columns(names)
+        return {name: [(each.name, _mapped(each.collation)) for each in found[name]] for name in names}
 
 
 def _mapped(collation: str) -> str:

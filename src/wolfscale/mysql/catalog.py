@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 from wolfscale.mysql.changed_tables import TableName
-from wolfscale.mysql.client import Result
+from wolfscale.mysql.client import Result, Row
 from wolfscale.mysql.literals import literal
 
 Query = Callable[[str], Awaitable[Result]]
@@ -28,7 +28,10 @@ class TableStatus(NamedTuple):
 
 
 class TableColumn(NamedTuple):
-    """A column has a type such as `char`, a full type such as `char(4)`, and an expression if generated."""
+    """A column has a type such as `char`, a full type such as `char(4)`, and an expression if generated.
+
+    `year(2)` counts as a type of its own, since it shows less than it stores.
+    """
 
     name: str
     type: str
@@ -42,9 +45,9 @@ class TableColumn(NamedTuple):
 
 
 class IndexPart(NamedTuple):
-    """A part is one column of an index; `prefix` is 0 if the index has the whole value."""
+    """A part is one column of the index named `key`; `prefix` is 0 if the index has the whole value."""
 
-    index_name: str
+    key: str
     column: str
     type: str
     prefix: int
@@ -82,9 +85,7 @@ class Catalog:
 
     async def tables(self, of: Sequence[str] | Sequence[TableName]) -> dict[TableName, TableStatus]:
         """Return the status of the tables, views and sequences that exist."""
-        found = await self._select(
-            of, "tables", "table_type, engine, data_length, table_rows, avg_row_length"
-        )
+        found = await self._rows(of, "tables", "table_type, engine, data_length, table_rows, avg_row_length")
         return {
             name: TableStatus(kind, engine, *(int(size or 0) for size in sizes))
             for name, (kind, engine, *sizes) in found
@@ -93,13 +94,11 @@ class Catalog:
     async def columns(self, of: Sequence[TableName]) -> dict[TableName, list[TableColumn]]:
         """Return each table's columns in their order."""
         fields = (
-            "column_name, data_type, column_type, collation_name, extra, generation_expression, "
-            "character_maximum_length, character_octet_length, column_key"
+            "column_name, IF(column_type = 'year(2)', column_type, data_type), column_type, collation_name, "
+            "extra, generation_expression, character_maximum_length, character_octet_length, column_key"
         )
         found: dict[TableName, list[TableColumn]] = {name: [] for name in of}
-        for name, (*texts, length, size, key) in await self._select(
-            of, "columns", fields, "ordinal_position"
-        ):
+        for name, (*texts, length, size, key) in await self._rows(of, "columns", fields, "ordinal_position"):
             found[name].append(TableColumn._make([*texts, int(length or 0), int(size or 0), key == "PRI"]))
         return found
 
@@ -111,15 +110,13 @@ class Catalog:
         )
         order = "index_name <> 'PRIMARY', non_unique, index_name, seq_in_index"
         found: dict[TableName, list[IndexPart]] = {name: [] for name in of}
-        for name, (index, column, kind, prefix, *flags) in await self._select(
-            of, "statistics", fields, order
-        ):
+        for name, (index, column, kind, prefix, *flags) in await self._rows(of, "statistics", fields, order):
             found[name].append(IndexPart(index, column, kind, int(prefix or 0), *(f == "1" for f in flags)))
         return found
 
     async def foreign_keys(self, of: Sequence[str] | Sequence[TableName]) -> set[ForeignKey]:
         """Return the foreign keys of these children, whatever their rules."""
-        found = await self._select(of, "key_column_usage", "referenced_table_schema, referenced_table_name")
+        found = await self._rows(of, "key_column_usage", "referenced_table_schema, referenced_table_name")
         return {ForeignKey(TableName(*parent), child) for child, parent in found if any(parent)}
 
     async def cascades(self, child: TableName | None = None) -> set[ForeignKey]:
@@ -135,15 +132,16 @@ class Catalog:
         )
         return {ForeignKey(TableName(*row[:2]), TableName(*row[2:])) for row in rows}
 
-    async def triggers(self, of: Sequence[TableName]) -> list[tuple[TableName, list[str]]]:
-        """Return the table and the attributes of each trigger, in their order of execution."""
+    async def triggers(self, of: Sequence[TableName]) -> dict[TableName, tuple[Row, ...]]:
+        """Return the name and the attributes of each table's triggers, in their order of execution."""
         fields = (
             "trigger_name, action_timing, event_manipulation, action_statement, sql_mode, definer, "
             "collation_connection"
         )
-        return await self._select(of, "triggers", fields, "event_manipulation, action_timing, action_order")
+        found = await self._rows(of, "triggers", fields, "event_manipulation, action_timing, action_order")
+        return {name: tuple(tuple(row) for table, row in found if table == name) for name in of}
 
-    async def _select(
+    async def _rows(
         self, of: Sequence[str | TableName], view: str, fields: str, order: str = "NULL"
     ) -> list[tuple[TableName, list[str]]]:
         """Return the rows that a view of information_schema has for some tables, each with its table."""

@@ -13,6 +13,7 @@ from wolfscale import logs
 from wolfscale.api.data import idempotency
 from wolfscale.errors import WolfScaleError
 from wolfscale.mysql.auth import double_sha1, sha1_of_password, stored_hash
+from wolfscale.mysql.catalog import is_table
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.errors import ServerError
 from wolfscale.mysql.literals import identifier, literal
@@ -107,8 +108,7 @@ async def _run(connection: Connection, statements: list[str]) -> None:
 async def _is_there(database: Database, account: Account) -> bool:
     schema, _, table = idempotency.TABLE.partition(".")
     comment = await database.value(
-        "SELECT table_comment FROM information_schema.tables "
-        f"WHERE table_schema={literal(schema)} AND table_name={literal(table)}"
+        f"SELECT table_comment FROM information_schema.tables WHERE {is_table((schema, table))}"
     )
     return (
         comment == _VERSION

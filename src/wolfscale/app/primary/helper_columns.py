@@ -10,6 +10,7 @@ from wolfscale import logs
 from wolfscale.api.data.writing import is_retryable
 from wolfscale.app.http.gateway import Gateway
 from wolfscale.errors import WolfScaleError
+from wolfscale.mysql.catalog import is_table
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ServerError
@@ -17,7 +18,6 @@ from wolfscale.mysql.literals import identifier
 from wolfscale.proxy.rules.alterations import IS_HELPER
 from wolfscale.replication.lifecycle.lifecycle import Lifecycle
 from wolfscale.replication.mariadb.database import Database
-from wolfscale.replication.mariadb.local_changes import is_table
 
 log = logs.logger("wolfscale.app.helper_columns")
 

@@ -9,13 +9,13 @@ from collections.abc import Sequence
 import trio
 
 from wolfscale.errors import WolfScaleError
+from wolfscale.mysql.catalog import Query, is_table
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.literals import literal
 from wolfscale.proxy.cluster.plain_names import Plainness
 from wolfscale.proxy.cluster.view import Views
 from wolfscale.proxy.rules.query_tokens import tables_of_plain_view
 from wolfscale.replication.log.recent_changes import Rebindings
-from wolfscale.replication.mariadb.lock_waits import Query
 
 _tables_of = functools.lru_cache(maxsize=256)(tables_of_plain_view)
 _OF_SESSION = "generation_expression REGEXP " + literal('@[@`"]|connection_id[(]')
@@ -23,7 +23,7 @@ _OF_SESSION = "generation_expression REGEXP " + literal('@[@`"]|connection_id[(]
 
 def session_columns(table: TableName) -> str:
     """Return a query for a table's virtual columns that depend on the session or the server."""
-    return f"SELECT 1 FROM information_schema.columns {_where(table)} AND {_OF_SESSION}"
+    return f"SELECT 1 FROM information_schema.columns WHERE {is_table(table)} AND {_OF_SESSION}"
 
 
 class _InDoubt(WolfScaleError):
@@ -73,7 +73,7 @@ class NameLookup:
             if not table.is_valid:
                 continue
             definitions = await self._values(
-                f"SELECT view_definition FROM information_schema.views {_where(table)}"
+                f"SELECT view_definition FROM information_schema.views WHERE {is_table(table)}"
             )
             if not definitions and await self._values(session_columns(table)):
                 return False
@@ -116,7 +116,3 @@ class NameLookup:
 
 def _decoded(data: str, character_set: str) -> str:
     return f"CONVERT(CONVERT({data} USING {character_set}) USING utf8mb4) COLLATE utf8mb4_bin"
-
-
-def _where(table: TableName) -> str:
-    return f"WHERE table_schema = {literal(table.schema)} AND table_name = {literal(table.name)}"

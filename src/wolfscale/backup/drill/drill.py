@@ -150,7 +150,7 @@ class DrillRun:
     async def _check(self, database: Database, result: Result) -> set[str]:
         """Run CHECK TABLE on all tables, and return those that are corrupt."""
         self.observer.step("checking the tables")
-        names, corrupt = [TableName(*each) for each in await database.tables(_WITH_ROWS)], set()
+        names, corrupt = await database.tables(_WITH_ROWS), set()
         for name in names:
             rows = (await database.query(f"CHECK TABLE {quoted(name)}")).rows
             if errors := [text or "" for _, _, kind, text in rows if (kind or "").lower() == "error"]:

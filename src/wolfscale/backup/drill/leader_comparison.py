@@ -16,13 +16,13 @@ from wolfscale.errors import InvariantError, WolfScaleError
 from wolfscale.mysql.binlog.dump import DumpDecoder
 from wolfscale.mysql.binlog.gtid import Gtid
 from wolfscale.mysql.binlog.log_request import LogRequest
+from wolfscale.mysql.catalog import is_table
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.errors import ServerError
 from wolfscale.replication.comparison.comparison import Bookmarks, Comparison, Member
 from wolfscale.replication.comparison.reader import LocalReader, Reader, rows_of
 from wolfscale.replication.comparison.remote import COMPARE_STREAM, Opening, RemoteReader
 from wolfscale.replication.comparison.report import Report
-from wolfscale.replication.mariadb.local_changes import is_table
 from wolfscale.replication.mariadb.schema import MARKER_TABLE, SCHEMA
 from wolfscale.replication.recovery.backup_programs import beside
 from wolfscale.replication.repair.lost_rows import MEMORY_TABLES

@@ -9,13 +9,10 @@ from dataclasses import replace
 from wolfscale.importing.copy.catalog import Definition, Kind, Name
 from wolfscale.importing.errors import ImportFailed
 from wolfscale.importing.source import is_mysql
+from wolfscale.mysql.catalog import Catalog
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.literals import identifier, literal
 
-_COLUMNS = (
-    "SELECT column_name, data_type, column_type FROM information_schema.columns "
-    "WHERE table_schema = {} AND table_name = {} AND (data_type = 'float' OR character_set_name IS NOT NULL)"
-)
 _STRING = r"'(?:[^'\\]|\\.|'')*+'"
 _DEFAULT = rf"(?:[\w ]*? DEFAULT ({_STRING}|-?\d[\d.e+-]*)(?=[ ,\n]))?"
 
@@ -31,10 +28,10 @@ async def made_exact(connection: Connection, definition: Definition) -> Definiti
     table, text = definition.name, definition.statement
     if table.kind is not Kind.TABLE or not ("?" in text or "` float" in text):
         return definition
-    columns = await connection.query(_COLUMNS.format(literal(table.database), literal(table.name)))
-    for name, kind, shown in ([value or "" for value in row] for row in columns.rows):
-        column = identifier(name)
-        if not (found := re.search(f"\n  {re.escape(column)} ({re.escape(shown)}){_DEFAULT}", text)):
+    for listed in (await Catalog(connection.query).columns([table.table]))[table.table]:
+        column, kind, shown = identifier(listed.name), listed.type, listed.full_type
+        found = re.search(f"\n  {re.escape(column)} ({re.escape(shown)}){_DEFAULT}", text)
+        if not (found and (kind == "float" or listed.collation)):
             continue
         if found[2] and (kind == "float" or "?" in found[2]):
             form = "CAST(DEFAULT({}) AS DOUBLE)" if kind == "float" else "CONVERT(DEFAULT({}) USING utf8mb4)"

@@ -12,9 +12,10 @@ from dataclasses import dataclass
 import trio
 
 from wolfscale.mysql.altered_tables import altered_tables
+from wolfscale.mysql.catalog import Query
 from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.net.timers import sleep_aligned
-from wolfscale.replication.mariadb.lock_waits import Query, waits_for_session
+from wolfscale.replication.mariadb.lock_waits import waits_for_session
 from wolfscale.replication.members.notice import SchemaChange, SchemaPhase
 from wolfscale.replication.members.steps import DatabaseState
 

@@ -13,7 +13,7 @@ from wolfscale.mysql.client import Row
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ServerError
 from wolfscale.mysql.literals import literal
-from wolfscale.replication.comparison.reader import Reader, quoted, rows_by_table, rows_of
+from wolfscale.replication.comparison.reader import Reader, catalog_of, quoted, rows_of
 from wolfscale.replication.mariadb.definition_files import DefinitionFiles, file_stems
 from wolfscale.replication.recovery.scope import SYSTEM_SCHEMA
 
@@ -53,12 +53,6 @@ _SEARCH_INDEX = re.compile(r",\n  KEY `wolfscale_row_search` [^\n]*\)(?: USING B
 _INEXACT = re.compile(r"\?|` float\b.* DEFAULT -?\d")
 _DEFAULT_NULL = re.compile(r"(`[^`]*`|'(?:[^'\\]|\\.)*+')| DEFAULT NULL\b")
 """Only replicas show this default for a column that CREATE TABLE ... SELECT took from an outer join."""
-_TRIGGERS = (
-    "SELECT event_object_table, trigger_name, action_timing, event_manipulation, action_statement, sql_mode, "
-    "definer, collation_connection FROM information_schema.triggers "
-    "WHERE event_object_schema = {schema} AND event_object_table IN ({names}) "
-    "ORDER BY event_manipulation, action_timing, action_order"
-)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -133,13 +127,10 @@ async def list_objects(reader: Reader, only: TableName | None = None) -> set[Tab
     )
     schemas = {row[0] or "" for row in listed}
     where = "TRUE" if only is None else f"table_schema = {literal(only.schema)}"
-    tables = await rows_of(
-        reader, f"SELECT table_schema, table_name FROM information_schema.tables WHERE {where}"
-    )
     found = {TableName(schema, "") for schema in schemas} | {
-        TableName(schema or "", name or "")
-        for schema, name in tables
-        if schema in schemas and not (schema == SYSTEM_SCHEMA and _OWN_TABLES.fullmatch(name or ""))
+        each
+        for each in await catalog_of(reader).names(where)
+        if each.schema in schemas and not (each.schema == SYSTEM_SCHEMA and _OWN_TABLES.fullmatch(each.name))
     }
     return {name for name in found if only in (None, name, TableName(name.schema, ""))}
 
@@ -164,9 +155,9 @@ async def read_definitions(reader: Reader, names: Sequence[TableName]) -> list[D
     files = dict(zip(names, await read_files(reader, names), strict=True))
     shown = {name: await _show_create(reader, name) for name in names}
     triggered = [name for name, each in files.items() if shown[name] and (each is None or each.triggers)]
-    triggers = await rows_by_table(reader, _TRIGGERS, triggered)
+    triggers = await catalog_of(reader).triggers(triggered)
     return [
-        definition and replace(definition, triggers=tuple(triggers.get(name, ())), files=files[name])
+        definition and replace(definition, triggers=triggers.get(name, ()), files=files[name])
         for name, definition in shown.items()
     ]
 
@@ -183,22 +174,10 @@ async def _show_create(reader: Reader, name: TableName) -> Definition | None:
     return Definition(statement=shown[1] or "", collation=(shown[3] or "") if len(shown) > 2 else "")
 
 
-async def cascades(reader: Reader) -> set[tuple[TableName, TableName]]:
-    """Return the parent and the child of each foreign key that changes rows, which the log does not show."""
-    rows = await rows_of(
-        reader,
-        "SELECT unique_constraint_schema, referenced_table_name, constraint_schema, table_name "
-        "FROM information_schema.referential_constraints "
-        "WHERE update_rule IN ('CASCADE', 'SET NULL') OR delete_rule IN ('CASCADE', 'SET NULL')",
-    )
-    names = [[part or "" for part in row] for row in rows]
-    return {(TableName(*row[:2]), TableName(*row[2:])) for row in names}
-
-
 def reached_by_cascades(
     tables: Collection[TableName], keys: Collection[tuple[TableName, TableName]]
 ) -> set[TableName]:
-    """Return the tables whose rows a change of these tables may change, given the result of `cascades`."""
+    """Return the tables whose rows a change of these tables may change, given `Catalog.cascades`."""
     found: set[TableName] = set()
     while reached := {child for parent, child in keys if parent in tables or parent in found} - found:
         found |= reached

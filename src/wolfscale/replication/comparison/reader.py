@@ -12,11 +12,12 @@ from typing import Protocol, TypeVar
 import trio
 
 from wolfscale.errors import WolfScaleError
+from wolfscale.mysql.catalog import Catalog
 from wolfscale.mysql.changed_tables import TableName
-from wolfscale.mysql.client import Connection, Row, TakeRow
+from wolfscale.mysql.client import Connection, Result, Row, TakeRow
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ConnectionLost, ServerError
-from wolfscale.mysql.literals import identifier, literal
+from wolfscale.mysql.literals import identifier
 from wolfscale.replication.errors import ReplicationError
 from wolfscale.replication.feed.feed import Feed
 from wolfscale.replication.feed.holds import Hold
@@ -97,24 +98,13 @@ async def rows_of(reader: Scanner, sql: str) -> list[Row]:
     return rows
 
 
-async def rows_by_table(reader: Scanner, sql: str, names: Sequence[TableName]) -> dict[TableName, list[Row]]:
-    """Ask information_schema about tables of one schema, and return each table's rows.
+def catalog_of(reader: Scanner) -> Catalog:
+    """Return the catalog of the server that a reader reads."""
 
-    Args:
-        reader: reads the server.
-        sql: a query with the fields `{schema}` and `{names}`. Its first column is the table's name, which is
-            left out of the rows.
-        names: the tables.
-    """
-    found: dict[TableName, list[Row]] = {name: [] for name in names}
-    if names:
-        schema, listed = names[0].schema, ", ".join(literal(name.name) for name in names)
-        for row in await rows_of(reader, sql.format(schema=literal(schema), names=listed)):
-            # The server ignores case and accents in a list. It looks a single name up as a statement would.
-            name = TableName(schema, row[0] or "") if len(names) > 1 else names[0]
-            if name in found:
-                found[name].append(row[1:])
-    return found
+    async def query(sql: str) -> Result:
+        return Result(rows=await rows_of(reader, sql))
+
+    return Catalog(query)
 
 
 async def on_each(items: Iterable[_Item], work: Callable[[_Item], Awaitable[_Result]]) -> list[_Result]:

@@ -8,12 +8,13 @@ import re
 from collections.abc import AsyncIterator, Sequence
 from dataclasses import dataclass
 
+from wolfscale.mysql.catalog import IndexPart, TableColumn, TableStatus
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.client import Row
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ServerError
 from wolfscale.mysql.literals import identifier, literal
-from wolfscale.replication.comparison.reader import Scanner, quoted, rows_by_table, rows_of
+from wolfscale.replication.comparison.reader import Scanner, catalog_of, quoted, rows_of
 from wolfscale.replication.recovery.scope import SYSTEM_SCHEMA
 
 CHUNK_BYTES = 4 << 20
@@ -28,24 +29,6 @@ _UNORDERED = re.compile(r"nopad|_0900_|^ucs2|^utf16|^utf32")
 _IGNORING = re.compile(r"utf8mb._(?!bin|general)")
 """These collations may ignore characters."""
 _PERIOD = ("ROW START", "ROW END")
-
-_THESE = "WHERE table_schema = {schema} AND table_name IN ({names})"
-_TABLES = (
-    "SELECT table_name, table_type, engine, avg_row_length, data_length "
-    f"FROM information_schema.tables {_THESE}"
-)
-_COLUMNS = (
-    "SELECT table_name, column_name, IF(column_type = 'year(2)', column_type, data_type), extra, "
-    "generation_expression, collation_name, character_octet_length "
-    f"FROM information_schema.columns {_THESE} ORDER BY ordinal_position"
-)
-_INDEXES = (
-    "SELECT table_name, index_name, column_name, collation, "
-    "sub_part IS NULL AND nullable = '' AND index_type = 'BTREE' "
-    f"FROM information_schema.statistics {_THESE} "
-    "AND ignored = 'NO' AND index_name <> 'wolfscale_row_search' "
-    "ORDER BY index_name <> 'PRIMARY', non_unique, index_name, seq_in_index"
-)
 
 _GRANT_LOG = {"Timestamp": "", "Grantor": ""}
 _COMPARED_AS = {
@@ -258,12 +241,13 @@ async def describe(reader: Scanner, name: TableName, node_user: str) -> Table | 
 
 async def describe_all(reader: Scanner, names: Sequence[TableName], node_user: str) -> dict[TableName, Table]:
     """Describe those of some objects of one schema that store rows; see `describe`."""
-    found = {name: rows[0] for name, rows in (await rows_by_table(reader, _TABLES, names)).items() if rows}
-    stored = [name for name, row in found.items() if row[0] != "VIEW" and row[1] not in _WITHOUT_OWN_ROWS]
-    columns = await rows_by_table(reader, _COLUMNS, stored)
-    indexes = await rows_by_table(reader, _INDEXES, stored)
+    catalog = catalog_of(reader)
+    found = await catalog.tables(names)
+    stored = [name for name in names if name in found and found[name].type != "VIEW"]
+    stored = [name for name in stored if found[name].engine not in _WITHOUT_OWN_ROWS]
+    columns, indexes = await catalog.columns(stored), await catalog.indexes(stored)
     for name in stored:
-        if not (found[name][1] and columns[name]):
+        if not (found[name].engine and columns[name]):
             # information_schema hides why a table does not open, and it must not pass for one without rows.
             await rows_of(reader, f"SELECT 1 FROM {quoted(name)} LIMIT 0")
             raise ServerError(Errno.TABLE_DEF_CHANGED, "HY000", "it could not be opened")
@@ -271,53 +255,54 @@ async def describe_all(reader: Scanner, names: Sequence[TableName], node_user: s
 
 
 def _table(
-    name: TableName, status: Row, listed: Sequence[Row], indexed: Sequence[Row], node_user: str
+    name: TableName, status: TableStatus, listed: list[TableColumn], indexed: list[IndexPart], node_user: str
 ) -> Table:
-    kind, engine, row_bytes, data_bytes = (value or "" for value in status)
     columns = [
-        Column(name=column or "", type=type_ or "", collation=collation or "", max_bytes=int(size or 0))
-        for column, type_, extra, _, collation, size in listed
-        if "VIRTUAL" not in (extra or "")
+        Column(name=each.name, type=each.type, collation=each.collation, max_bytes=each.max_bytes)
+        for each in listed
+        if "VIRTUAL" not in each.extra
     ]
-    if kind == "SYSTEM VERSIONED" and not any(row[3] in _PERIOD for row in listed):
+    if status.type == "SYSTEM VERSIONED" and not any(each.expression in _PERIOD for each in listed):
         columns += [Column(name=hidden, type="timestamp") for hidden in ("row_start", "row_end")]
-    avoided = _unreliable(indexed, columns, engine)
+    indexed = [part for part in indexed if not part.is_ignored and part.key != "wolfscale_row_search"]
+    avoided = _unreliable(indexed, columns, status.engine)
     return Table(
         name=name,
-        type=kind,
-        engine=engine,
+        type=status.type,
+        engine=status.engine,
         columns=tuple(columns),
-        key=_key([row for row in indexed if row[0] not in avoided], columns),
+        key=_key([part for part in indexed if part.key not in avoided], columns),
         avoided=avoided,
-        row_bytes=int(row_bytes or 0),
-        data_bytes=int(data_bytes or 0),
+        row_bytes=status.row_bytes,
+        data_bytes=status.data_bytes,
         where=f"User <> {literal(node_user)}" if name == (SYSTEM_SCHEMA, "global_priv") else "TRUE",
     )
 
 
-def _unreliable(indexed: Sequence[Row], columns: Sequence[Column], engine: str) -> tuple[str, ...]:
+def _unreliable(indexed: Sequence[IndexPart], columns: Sequence[Column], engine: str) -> tuple[str, ...]:
     """Return the indexes that are out of order from the start, or anywhere if the engine is not InnoDB.
 
     Aria, for one, can go round in circles in such an index.
     """
     named = {column.name: column for column in columns}
-    parts = {row[0]: row for row in reversed(indexed)}.values() if engine == "InnoDB" else indexed
+    parts = {part.key: part for part in reversed(indexed)}.values() if engine == "InnoDB" else indexed
     return tuple(
-        index or ""
-        for index, name, order, _ in parts
-        if name in named and not named[name].is_ordered(descending=order == "D")
+        part.key
+        for part in parts
+        if part.column in named and not named[part.column].is_ordered(descending=part.is_descending)
     )
 
 
-def _key(indexed: Sequence[Row], columns: Sequence[Column]) -> tuple[Column, ...]:
+def _key(indexed: Sequence[IndexPart], columns: Sequence[Column]) -> tuple[Column, ...]:
     """Return the first columns of the best index, as far as ranges over them are exact and use that index."""
     usable = {column.name: column for column in columns if column.type not in {*_NUMBERED, "year(2)"}}
-    for index in dict.fromkeys(row[0] for row in indexed):
-        parts = [row for row in indexed if row[0] == index]
+    for index in dict.fromkeys(part.key for part in indexed):
+        parts = [part for part in indexed if part.key == index]
         key: list[Column] = []
-        for _, name, order, is_whole in parts:
-            column = usable.get(name or "") if (order, is_whole) == (parts[0][2], "1") else None
-            if column is None or not column.is_ordered(descending=order == "D"):
+        for part in parts:
+            fits = part.type == "BTREE" and not part.prefix and part.is_descending == parts[0].is_descending
+            column = usable.get(part.column) if fits and not part.is_nullable else None
+            if column is None or not column.is_ordered(descending=part.is_descending):
                 break
             key.append(column)
             if column.may_sort_early:

@@ -17,12 +17,14 @@ from typing import Final
 import trio
 
 from wolfscale import logs
+from wolfscale.mysql.catalog import Catalog, TableColumn, is_table
+from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.errors import ServerError
 from wolfscale.mysql.literals import identifier, literal
 from wolfscale.net.timers import sleep_aligned
 from wolfscale.replication.feed.barriers import FeedBarriers
 from wolfscale.replication.mariadb.database import Database
-from wolfscale.replication.mariadb.local_changes import alter_locally, is_table, query_locally
+from wolfscale.replication.mariadb.local_changes import alter_locally, query_locally
 from wolfscale.replication.mariadb.lock_waits import used_tables
 from wolfscale.replication.mariadb.schema import MARKER_TABLE, SCHEMA
 
@@ -54,7 +56,7 @@ _MAX_PREFIX: Final = 40
 """An index has at most this many characters of a string, of up to four bytes each."""
 _WHOLE: Final = frozenset(
     {"tinyint", "smallint", "mediumint", "int", "bigint", "decimal", "float", "double", "bit"}
-    | {"date", "datetime", "timestamp", "time", "year", "enum", "set", "uuid", "inet4", "inet6"}
+    | {"date", "datetime", "timestamp", "time", "year", "year(2)", "enum", "set", "uuid", "inet4", "inet6"}
 )
 _BY_PREFIX: Final = frozenset(
     {"char", "varchar", "tinytext", "text", "mediumtext", "longtext"}
@@ -204,12 +206,8 @@ class RowSearches:
 
     async def _make_index(self, table: tuple[str, str], key_bytes: int) -> None:
         log.info("making an index: the table has no key to find rows by", table=".".join(table))
-        columns = await self._database.query(
-            "SELECT column_name, data_type, character_maximum_length FROM information_schema.columns "
-            f"WHERE {is_table(table)} "
-            "AND is_generated = 'NEVER' AND column_type NOT LIKE '%COMPRESSED%' ORDER BY ordinal_position"
-        )
-        parts = ", ".join(_index_parts(columns.rows, key_bytes))
+        [columns] = (await Catalog(self._database.query).columns([TableName(*table)])).values()
+        parts = ", ".join(_index_parts(columns, key_bytes))
         # A replica does not search a MEMORY table's default kind of index, a hash, unless it is unique.
         in_memory = await self._database.tables(f"{is_table(table)} AND engine = 'MEMORY'")
         kind = " USING BTREE" if in_memory else ""
@@ -237,12 +235,13 @@ class RowSearches:
         self._barriers.release_ddl()
 
 
-def _index_parts(columns: Sequence[Sequence[str | None]], key_bytes: int) -> list[str]:
+def _index_parts(columns: Sequence[TableColumn], key_bytes: int) -> list[str]:
     """Return the parts of an index on the first columns that can be indexed, within a key's length."""
     lengths = [
-        (identifier(name or ""), 0 if kind in _WHOLE else int(length or 0))
-        for name, kind, length in columns
-        if kind in _WHOLE or (kind in _BY_PREFIX and int(length or 0))
+        (identifier(each.name), 0 if each.type in _WHOLE else each.max_characters)
+        for each in columns
+        if each.type in _WHOLE or (each.type in _BY_PREFIX and each.max_characters)
+        if not each.expression and "COMPRESSED" not in each.full_type
     ][:_MAX_COLUMNS]
     strings = sum(length > 0 for _, length in lengths)
     room = key_bytes - _WHOLE_BYTES * (len(lengths) - strings)

@@ -15,6 +15,7 @@ from wolfscale import logs
 from wolfscale.mysql.binlog.gtid import Gtid
 from wolfscale.mysql.binlog.row_estimates import RowEstimates
 from wolfscale.mysql.binlog.selection import Slices, split_events
+from wolfscale.mysql.catalog import is_table
 from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.replication.feed.session import ReplicaGone
 from wolfscale.replication.lifecycle.global_settings import GlobalSettings
@@ -22,7 +23,7 @@ from wolfscale.replication.lifecycle.row_searches import SCANS_FOR_AN_INDEX, Row
 from wolfscale.replication.log.group_reader import LoggedGroup
 from wolfscale.replication.mariadb.applier_limits import is_analyze
 from wolfscale.replication.mariadb.database import Database
-from wolfscale.replication.mariadb.local_changes import alter_locally, is_table, query_locally
+from wolfscale.replication.mariadb.local_changes import alter_locally, query_locally
 
 log = logs.logger("wolfscale.replication.memory_tables")
 

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 
 import trio
 
-from wolfscale.replication.mariadb.lock_waits import Query
+from wolfscale.mysql.catalog import Query
 from wolfscale.replication.mariadb.replica_threads import BESIDE
 
 _TRANSACTION = (

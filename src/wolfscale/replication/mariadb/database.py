@@ -19,6 +19,8 @@ from wolfscale.mariadb_versions import (
     shown,
 )
 from wolfscale.mysql.binlog.gtid import Gtid
+from wolfscale.mysql.catalog import Catalog
+from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.client import Connection, Result
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ConnectionLost, ServerError
@@ -396,14 +398,9 @@ class Database:
         ).rows
         return [{"user": row[0] or "", "host": row[1] or "", "priv": row[2] or ""} for row in rows]
 
-    async def tables(self, condition: str) -> list[tuple[str, str]]:
+    async def tables(self, condition: str) -> list[TableName]:
         """Return the schema and name of each table that meets a condition on information_schema.tables."""
-        rows = (
-            await self.query(
-                f"SELECT table_schema, table_name FROM information_schema.tables WHERE {condition}"
-            )
-        ).rows
-        return [(schema or "", name or "") for schema, name in rows]
+        return await Catalog(self.query).names(condition)
 
     async def drop_leftover(self, schema: str, name: str) -> None:
         """Drop a table or sequence that a crash may have left half created, without logging the DROP."""

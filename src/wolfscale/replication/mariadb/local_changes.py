@@ -8,7 +8,7 @@ import trio
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.client import Result, Row
 from wolfscale.mysql.errors import ConnectionLost, ServerError
-from wolfscale.mysql.literals import identifier, literal
+from wolfscale.mysql.literals import identifier
 from wolfscale.replication.mariadb.applier_limits import lift_limits
 from wolfscale.replication.mariadb.database import Database
 from wolfscale.replication.mariadb.definition_files import file_stems, read_file
@@ -22,11 +22,6 @@ _SESSION: Final = (
     "system_versioning_alter_history=KEEP"
 )
 """A copy of a table keeps all rows under these settings, whatever checks their writer had switched off."""
-
-
-def is_table(table: tuple[str, str]) -> str:
-    """Return the condition with which a query of information_schema looks at this table alone."""
-    return f"table_schema = {literal(table[0])} AND table_name = {literal(table[1])}"
 
 
 async def alter_locally(database: Database, table: tuple[str, str], change: str) -> None:

@@ -9,10 +9,10 @@ node starts its servers; a server without the plugin cannot name the holder.
 """
 
 import re
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
 
-from wolfscale.mysql.client import Result
+from wolfscale.mysql.catalog import Query
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ServerError
 from wolfscale.mysql.literals import literal
@@ -48,8 +48,6 @@ One that must give way shows as `Killed`, and any thread as `Busy` while its dat
 """
 _UNKNOWN_TABLE = Errno.UNKNOWN_TABLE
 """A query of METADATA_LOCK_INFO fails with this error when the plugin is not loaded."""
-
-Query = Callable[[str], Awaitable[Result]]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

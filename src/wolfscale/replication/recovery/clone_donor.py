@@ -13,11 +13,11 @@ import msgspec
 import trio
 
 from wolfscale.errors import InvariantError, WolfScaleError
+from wolfscale.mysql.catalog import is_table
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.errors import ServerError
 from wolfscale.mysql.literals import literal
 from wolfscale.replication.mariadb.database import Database
-from wolfscale.replication.mariadb.local_changes import is_table
 from wolfscale.replication.recovery.backup_programs import RunningServer, send_files
 from wolfscale.replication.recovery.clone_frames import RESUME_SECONDS, End, Frame, Header, Request, Role
 from wolfscale.replication.recovery.clone_outbox import Outbox

@@ -22,11 +22,12 @@ from wolfscale.mysql.binlog.row_changes import (
     binlog_statement,
     whole_events,
 )
+from wolfscale.mysql.catalog import ForeignKey
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.errors import ServerError
-from wolfscale.replication.comparison.definitions import cascades, reached_by_cascades
-from wolfscale.replication.comparison.reader import ROW_SESSION, LocalReader, Reader
+from wolfscale.replication.comparison.definitions import reached_by_cascades
+from wolfscale.replication.comparison.reader import ROW_SESSION, LocalReader, Reader, catalog_of
 from wolfscale.replication.errors import DatabaseUnavailable
 from wolfscale.replication.log.group_reader import GroupReader, LoggedGroup
 from wolfscale.replication.log.group_tables import group_tables
@@ -129,7 +130,7 @@ class _Batch:
         self._reader = reader
         self._groups = groups
         self._saved = saved
-        self._cascades: set[tuple[TableName, TableName]] | None = None
+        self._cascades: set[ForeignKey] | None = None
 
     async def run(self) -> None:
         context, first, last = self._context, self._groups[0], self._groups[-1].gtid
@@ -216,7 +217,7 @@ class _Batch:
 
     async def _children(self, local: Reader, table: TableName) -> set[TableName]:
         if self._cascades is None:
-            self._cascades = await cascades(local)
+            self._cascades = await catalog_of(local).cascades()
         return reached_by_cascades({table}, self._cascades)
 
 

@@ -21,11 +21,11 @@ from wolfscale.replication.comparison.reader import (
     LocalReader,
     Reader,
     ReaderLost,
+    catalog_of,
     quoted,
     rows_of,
 )
 from wolfscale.replication.comparison.rows import describe
-from wolfscale.replication.mariadb.local_changes import is_table
 from wolfscale.replication.members.notice import Cause
 from wolfscale.replication.repair.context import RepairContext
 
@@ -89,7 +89,7 @@ class CorruptionChecks:
         self._rests_until = {table: end for table, end in self._rests_until.items() if end > now}
         if self._hints:
             hint = self._hints.popleft()
-            tables = [TableName(*name) for name in await context.database.tables(_CHECKED)]
+            tables = await context.database.tables(_CHECKED)
             for table in suspects(tables, *hint):
                 if await self._check(table):
                     break
@@ -136,9 +136,6 @@ async def _read_whole(reader: Reader, name: TableName) -> None:
         return
     async for chunk, _ in table.chunks(reader):
         await rows_of(reader, table.checksums(chunk))
-    for (index,) in await rows_of(
-        reader,
-        "SELECT DISTINCT index_name FROM information_schema.statistics "
-        f"WHERE {is_table(name)} AND index_type = 'BTREE' AND ignored = 'NO'",
-    ):
-        await rows_of(reader, f"SELECT COUNT(*) FROM {quoted(name)} FORCE INDEX ({identifier(index or '')})")
+    parts = (await catalog_of(reader).indexes([name]))[name]
+    for index in dict.fromkeys(part.key for part in parts if part.type == "BTREE" and not part.is_ignored):
+        await rows_of(reader, f"SELECT COUNT(*) FROM {quoted(name)} FORCE INDEX ({identifier(index)})")

@@ -10,9 +10,8 @@ from wolfscale.mysql.binlog.row_changes import RowChange
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.literals import identifier
-from wolfscale.replication.comparison.reader import Reader, quoted, rows_of
+from wolfscale.replication.comparison.reader import Reader, catalog_of, quoted
 from wolfscale.replication.comparison.rows import Table, describe
-from wolfscale.replication.mariadb.local_changes import is_table
 from wolfscale.replication.recovery.scope import SYSTEM_SCHEMA
 from wolfscale.replication.repair.saved_rows import SavedRows
 
@@ -61,12 +60,10 @@ class DisplacedRows:
             raise BinlogError(f"{name} has no rows of its own")
         await self._scratch.query(f"CREATE OR REPLACE TABLE {quoted(SCRATCH)} LIKE {quoted(name)}")
         keys = defaultdict(list)
-        for index, column, length in await rows_of(
-            self._reader,
-            "SELECT index_name, column_name, sub_part FROM information_schema.statistics "
-            f"WHERE {is_table(name)} AND NOT non_unique",
-        ):
-            part = f"LEFT({identifier(column or '')}, {length})" if length else identifier(column or "")
-            keys[index].append(f"{part} = (SELECT {part} FROM {quoted(SCRATCH)})")
+        for part in (await catalog_of(self._reader).indexes([name]))[name]:
+            if part.is_unique:
+                column = identifier(part.column)
+                value = f"LEFT({column}, {part.prefix})" if part.prefix else column
+                keys[part.key].append(f"{value} = (SELECT {value} FROM {quoted(SCRATCH)})")
         self._table, self._keys = table, [" AND ".join(parts) for parts in keys.values()]
         return table

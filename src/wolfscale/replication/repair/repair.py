@@ -19,12 +19,11 @@ from wolfscale.replication.comparison.comparison import PASSING_ERRNOS, is_redef
 from wolfscale.replication.comparison.definitions import (
     STATEMENT_TABLES,
     as_shown,
-    cascades,
     comparable,
     list_objects,
     read_definition,
 )
-from wolfscale.replication.comparison.reader import Reader, on_each, rows_of
+from wolfscale.replication.comparison.reader import Reader, catalog_of, on_each, rows_of
 from wolfscale.replication.comparison.rows import Table, describe
 from wolfscale.replication.errors import BeyondRepair
 from wolfscale.replication.recovery.boot import make_durable
@@ -155,7 +154,7 @@ class Repair:
         if doubt.unresolved == NOTHING:
             return
         objects = await self._objects()
-        theirs, ours = await on_each((self._leader, self._local), cascades)
+        theirs, ours = await on_each((self._leader, self._local), lambda each: catalog_of(each).cascades())
         self._cascades = theirs | ours
         scope, doubt.unresolved = doubt.unresolved, NOTHING
         # DDL that was applied before the listing must still meet the doubt under its old names.

@@ -11,12 +11,12 @@ from dataclasses import dataclass
 
 from wolfscale.mysql.binlog.errors import BinlogError
 from wolfscale.mysql.binlog.row_changes import RowChange
+from wolfscale.mysql.catalog import Catalog, is_table
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.error_numbers import Errno, is_corruption
 from wolfscale.mysql.errors import ServerError
 from wolfscale.replication.mariadb.database import Database
-from wolfscale.replication.mariadb.local_changes import is_table
 from wolfscale.replication.mariadb.replica_errors import OF_THE_TABLE, PASSING_ERRNOS, ReplicaBroken
 from wolfscale.replication.members.notice import Cause
 from wolfscale.replication.repair.displaced_rows import DisplacedRows
@@ -148,20 +148,17 @@ class RowApplier:
 
     async def _traits_of(self, table: TableName) -> _Traits:
         if table not in self._traits:
-
-            async def has(view: str, condition: str) -> bool:
-                sql = f"SELECT 1 FROM information_schema.{view} WHERE {is_table(table)} AND {condition}"
-                return bool((await self._database.query(sql)).rows)
-
-            has_key = await has("columns", "column_key = 'PRI'")
+            catalog = Catalog(self._database.query)
+            columns = (await catalog.columns([table]))[table]
+            has_key = any(column.is_primary for column in columns)
             is_awkward = (
-                await has("tables", "engine = 'CSV'")
-                or await has("statistics", "index_type = 'SPATIAL'")
-                or await has("columns", "extra LIKE '%VIRTUAL%'")
+                bool(await catalog.names(f"{is_table(table)} AND engine = 'CSV'"))
+                or any(part.type == "SPATIAL" for part in (await catalog.indexes([table]))[table])
+                or any("VIRTUAL" in column.extra for column in columns)
             )
             self._traits[table] = _Traits(
                 has_key=has_key,
-                has_transactions=await has("tables", "engine = 'InnoDB'"),
+                has_transactions=bool(await catalog.names(f"{is_table(table)} AND engine = 'InnoDB'")),
                 hides_rows=is_awkward and not has_key,
             )
         return self._traits[table]

@@ -10,8 +10,8 @@ import trio
 from wolfscale.app.proxies.name_lookup import session_columns
 from wolfscale.changes import Changes
 from wolfscale.errors import WolfScaleError
+from wolfscale.mysql.catalog import Catalog, Query, is_table
 from wolfscale.mysql.changed_tables import TableName
-from wolfscale.mysql.literals import literal
 from wolfscale.proxy.cluster.acknowledged import Acknowledged
 from wolfscale.proxy.cluster.node_calls import News, Sources
 from wolfscale.proxy.cluster.shared_numbers import SharedNumbers
@@ -25,7 +25,6 @@ from wolfscale.proxy.cluster.view import Views
 from wolfscale.replication.log.interface import ReplicatedLog
 from wolfscale.replication.log.positions import CommittedSequence, newest_group
 from wolfscale.replication.log.recent_changes import MAX_ENTRIES, RecentTables
-from wolfscale.replication.mariadb.lock_waits import Query
 
 LOG_SECONDS, SERVER_SECONDS = 0.05, 0.25
 """A client waits this long for the log, and once for a table's definition; then the leader reads."""
@@ -206,20 +205,11 @@ class TableWatch:
         return sources
 
     async def _read_parents(self, table: TableName) -> list[TableName] | None:
-        schema, name = literal(table.schema), literal(table.name)
-        kind = await self._query(
-            "SELECT engine = 'InnoDB' AND table_type = 'BASE TABLE' FROM information_schema.tables "
-            f"WHERE table_schema = {schema} AND table_name = {name}"
-        )
-        if kind.value != "1" or (await self._query(session_columns(table))).rows:
+        catalog = Catalog(self._query)
+        plain = await catalog.names(f"{is_table(table)} AND engine = 'InnoDB' AND table_type = 'BASE TABLE'")
+        if not plain or (await self._query(session_columns(table))).rows:
             return None
-        keys = await self._query(
-            "SELECT unique_constraint_schema, referenced_table_name "
-            "FROM information_schema.referential_constraints "
-            f"WHERE constraint_schema = {schema} AND table_name = {name} "
-            "AND (update_rule IN ('CASCADE', 'SET NULL') OR delete_rule IN ('CASCADE', 'SET NULL'))"
-        )
-        return [TableName(row[0] or "", row[1] or "") for row in keys.rows]
+        return [key.parent for key in await catalog.cascades(table)]
 
 
 @contextmanager
