@@ -5,16 +5,12 @@ from collections.abc import Iterator, Sequence
 from functools import partial
 
 from wolfscale.importing.check import binary_log
-from wolfscale.importing.check.definitions import (
-    Definition,
-    definition_findings,
-    objects_in,
-    read_definitions,
-)
+from wolfscale.importing.check.definitions import Definition, definition_findings, read_definitions
 from wolfscale.importing.check.differences import mysql_notes, setting_differences, version_findings
 from wolfscale.importing.check.finding import Finding
 from wolfscale.importing.check.privileges import privilege_findings
 from wolfscale.importing.check.servers import Server, read_server, rows_of
+from wolfscale.importing.copy.catalog import objects_in
 from wolfscale.importing.errors import SourceUnavailable
 from wolfscale.importing.source import Source
 from wolfscale.importing.target import Target, on_leader

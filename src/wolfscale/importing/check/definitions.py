@@ -1,29 +1,22 @@
 """This module reads the definitions in the source's databases, and finds those that cannot be imported."""
 
 from collections.abc import Collection, Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import pairwise
 
 from wolfscale.importing.check.finding import Finding
 from wolfscale.importing.check.servers import Server, rows_of
+from wolfscale.importing.copy.catalog import Kind, Name, objects_in, show_create
 from wolfscale.importing.errors import ImportFailed
 from wolfscale.importing.from_mysql import sql_mode_of, translated
 from wolfscale.importing.target import Target, is_passing
+from wolfscale.mysql.catalog import Catalog, TableStatus
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ServerError
 from wolfscale.mysql.lexer import LexerMode, Token, tokenize, version_number, words_of
 from wolfscale.mysql.literals import identifier, literal
 
-_LISTS = (
-    "SELECT table_schema, IF(table_type IN ('VIEW', 'SEQUENCE'), table_type, 'TABLE'), table_name, engine, "
-    "data_length FROM information_schema.tables WHERE table_schema = {}",
-    "SELECT routine_schema, routine_type, routine_name, '', 0 "
-    "FROM information_schema.routines WHERE routine_schema = {}",
-    "SELECT trigger_schema, 'TRIGGER', trigger_name, '', 0 "
-    "FROM information_schema.triggers WHERE event_object_schema = {}",
-    "SELECT event_schema, 'EVENT', event_name, '', 0 FROM information_schema.events WHERE event_schema = {}",
-)
 _BEFORE_NAME = frozenset(["CALL", "FROM", "INTO", "JOIN", "NEXTVAL", "REFERENCES", "STRAIGHT_JOIN", "UPDATE"])
 _NOT_THERE_YET = (Errno.BAD_DB_ERROR, Errno.NO_SUCH_TABLE, Errno.SP_DOES_NOT_EXIST, Errno.UNSUPPORTED_PS)
 _CHANGE_IT = "change or drop them on the source"
@@ -99,45 +92,29 @@ class Definition:
     trouble: Finding | None = None
 
 
-async def objects_in(connection: Connection, database: str) -> list[tuple[str, ...]]:
-    """Return the kind, name, engine and size of each object in a database."""
-    rows = [row for query in _LISTS for row in await rows_of(connection, query.format(literal(database)))]
-    # information_schema may compare names without their case.
-    return [row[1:] for row in rows if row[0] == database]
-
-
 async def read_definitions(connection: Connection, database: str) -> list[Definition]:
     """Read the definitions of a database and of all that the account can see in it."""
-    return [await _read(connection, "DATABASE", identifier(database))] + [
-        await _read(connection, kind, f"{identifier(database)}.{identifier(name)}", engine, size)
-        for kind, name, engine, size in await objects_in(connection, database)
-    ]
+    names = [Name(kind=Kind.DATABASE, database=database), *await objects_in(connection, database)]
+    tables = await Catalog(connection.query).tables([database])
+    return [await _read(connection, name, tables.get(name.table)) for name in names]
 
 
-async def _read(connection: Connection, kind: str, name: str, engine: str = "", size: str = "") -> Definition:
-    is_package = kind.startswith("PACKAGE")
+async def _read(connection: Connection, name: Name, status: TableStatus | None) -> Definition:
+    found = Definition(kind=name.kind.value, name=name.quoted)
     try:
-        if is_package:
-            await connection.query("SET SESSION sql_mode=ORACLE")
-        result = await connection.query(f"SHOW CREATE {kind} {name}")
+        ddl, result = await show_create(connection, name)
     except ServerError as error:
         if error.errno == Errno.NO_SUCH_TABLE:
-            return Definition(kind=kind, name=name)  # it has just been dropped
+            return found  # it has just been dropped
+        problem = f"SHOW CREATE {found.kind} fails on the source with error {error.errno} for"
         remedy = f"grant the account what it lacks, wait for running DDL, or {_CHANGE_IT}"
-        trouble = Finding(f"SHOW CREATE {kind} fails on the source with error {error.errno} for", remedy)
-        return Definition(kind=kind, name=name, trouble=trouble)
-    finally:
-        if is_package:
-            await connection.query("SET SESSION sql_mode=''")
-    warnings = await rows_of(connection, "SHOW WARNINGS") if kind == "VIEW" and result.warnings else []
+        return replace(found, trouble=Finding(problem, remedy))
+    warnings = await rows_of(connection, "SHOW WARNINGS") if found.kind == "VIEW" and result.warnings else []
     if any(int(number) == Errno.VIEW_INVALID for _, number, _ in warnings):
-        return Definition(kind=kind, name=name, trouble=_INVALID_VIEW)
-    [row] = result.mappings()
-    ddl = next(value for column, value in row.items() if column.startswith(("Create ", "SQL Original")))
-    sql_mode = row.get("sql_mode") or ""
-    return Definition(
-        kind=kind, name=name, ddl=ddl or "", sql_mode=sql_mode, engine=engine, size=int(size or 0)
-    )
+        return replace(found, trouble=_INVALID_VIEW)
+    if status and name.kind in (Kind.TABLE, Kind.SEQUENCE):
+        found = replace(found, engine=status.engine, size=status.data_bytes)
+    return replace(found, ddl=ddl, sql_mode=result.mappings()[0].get("sql_mode") or "")
 
 
 async def definition_findings(

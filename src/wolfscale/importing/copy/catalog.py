@@ -10,21 +10,18 @@ from enum import Enum
 
 from wolfscale.importing.errors import ImportFailed
 from wolfscale.mysql.changed_tables import TableName
-from wolfscale.mysql.client import Connection
+from wolfscale.mysql.client import Connection, Result
 from wolfscale.mysql.literals import identifier, literal
 
-_TABLES = (
-    "SELECT IF(table_type = 'BASE TABLE', 'TABLE', table_type), table_name FROM information_schema.tables "
-    "WHERE table_schema = {} ORDER BY 2"
-)
-_ROUTINES = (
+# information_schema compares the databases of routines and events without their case.
+_LISTS = (
+    "SELECT table_type, table_name FROM information_schema.tables WHERE table_schema = {} ORDER BY 2",
     "SELECT routine_type, routine_name FROM information_schema.routines "
-    "WHERE CAST(routine_schema AS BINARY) = {} ORDER BY 1, 2"
-)
-_TRIGGERS = (
+    "WHERE CAST(routine_schema AS BINARY) = {} ORDER BY 1, 2",
     "SELECT 'TRIGGER', trigger_name FROM information_schema.triggers WHERE event_object_schema = {} "
-    "ORDER BY action_order, 2"
+    "ORDER BY action_order, 2",
 )
+_EVENTS = "SELECT 'EVENT', event_name FROM information_schema.events WHERE CAST(event_schema AS BINARY) = {}"
 _STATUS = (
     "SELECT engine, create_time, data_length, table_rows FROM information_schema.tables "
     "WHERE table_schema = {} AND table_name = {}"
@@ -44,6 +41,7 @@ class Kind(Enum):
     PROCEDURE = "PROCEDURE"
     VIEW = "VIEW"
     TRIGGER = "TRIGGER"
+    EVENT = "EVENT"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -95,24 +93,39 @@ class Definition:
     rows: int = field(compare=False)
 
 
+async def objects_in(connection: Connection, database: str, *, events: bool = True) -> dict[Name, str]:
+    """Return the objects that the account sees in a database, each with its type in information_schema."""
+    kinds: dict[str | None, Kind] = {kind.value: kind for kind in Kind}
+    return {
+        Name(kind=kinds.get(kind, Kind.TABLE), database=database, name=name or ""): kind or ""
+        for query in ((*_LISTS, _EVENTS) if events else _LISTS)
+        for kind, name in (await connection.query(query.format(literal(database)))).rows
+    }
+
+
 async def list_objects(connection: Connection, databases: Sequence[str]) -> list[Name]:
     """Return the databases and their objects except events, in the order of their creation.
 
     Raises:
         ImportFailed: a table is of a kind that cannot be copied.
     """
-    kinds = {kind.value: kind for kind in Kind}
     names = [Name(kind=Kind.DATABASE, database=database) for database in databases]
     for database in databases:
-        for query in (_TABLES, _ROUTINES, _TRIGGERS):
-            for kind, name in (await connection.query(query.format(literal(database)))).rows:
-                if kind not in kinds:
-                    raise ImportFailed(
-                        f"the table {database}.{name} is {kind}, which cannot be copied: "
-                        "make it an ordinary table on the source"
-                    )
-                names.append(Name(kind=kinds[kind], database=database, name=name or ""))
+        for name, kind in (await objects_in(connection, database, events=False)).items():
+            if name.kind is Kind.TABLE and kind != "BASE TABLE":
+                raise ImportFailed(
+                    f"the table {name.table} is {kind}, which cannot be copied: "
+                    "make it an ordinary table on the source"
+                )
+            names.append(name)
     return sorted(names, key=lambda each: list(Kind).index(each.kind))
+
+
+async def show_create(connection: Connection, name: Name) -> tuple[str, Result]:
+    """Return the statement that creates an object, or "" if it is hidden, and the whole result."""
+    result = await connection.query(f"SHOW CREATE {name.kind.value} {name.quoted}")
+    [shown] = result.mappings()
+    return next(shown[key] or "" for key in shown if key.startswith(("Create ", "SQL Original"))), result
 
 
 async def read_definition(connection: Connection, name: Name) -> Definition:
@@ -121,8 +134,8 @@ async def read_definition(connection: Connection, name: Name) -> Definition:
     Raises:
         ImportFailed: the account may not see the definition, or no snapshot covers the table.
     """
-    [shown] = (await connection.query(f"SHOW CREATE {name.kind.value} {name.quoted}")).mappings()
-    statement = list(shown.values())[2 if "sql_mode" in shown else 1]
+    statement, result = await show_create(connection, name)
+    [shown] = result.mappings()
     if not statement:
         raise ImportFailed(f"the source hides the definition of {name}: grant SELECT ON *.* to the account")
     created = data_bytes = rows = None
