@@ -22,3 +22,8 @@ def leaves(group: BaseExceptionGroup[BaseException]) -> Iterator[BaseException]:
             yield from leaves(error)
         else:
             yield error
+
+
+def first_leaf(error: BaseException) -> BaseException:
+    """Return the first exception in the nested groups that nurseries raise, or a single one as it is."""
+    return next(leaves(error)) if isinstance(error, BaseExceptionGroup) else error

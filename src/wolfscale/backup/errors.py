@@ -1,6 +1,6 @@
 """These exceptions report failures of backups, binlog archives and restores."""
 
-from wolfscale.errors import WolfScaleError
+from wolfscale.errors import WolfScaleError, first_leaf
 
 
 class BackupError(WolfScaleError):
@@ -38,6 +38,4 @@ def first_error(error: BaseException) -> BaseException:
     """Return an error, or the first of a group, in which a broken pipe is only the consequence of another."""
     if isinstance(error, BaseExceptionGroup):
         error = error.split(BrokenPipeError)[1] or error
-    while isinstance(error, BaseExceptionGroup):
-        error = error.exceptions[0]
-    return error
+    return first_leaf(error)

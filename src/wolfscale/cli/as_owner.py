@@ -9,6 +9,7 @@ from wolfscale.app.commands.leader_sessions import NoLeader
 from wolfscale.cli.configuration import as_command_error, read
 from wolfscale.cli.exits import CommandError, Exit
 from wolfscale.config import Config, ConfigError, find_secret
+from wolfscale.errors import first_leaf
 
 
 def read_with_secret(config: Path | None) -> Config:
@@ -35,5 +36,5 @@ def run_as_owner(work: Callable[[], Awaitable[None]]) -> None:
         trio.run(work)
     except* NoLeader as group:
         raise CommandError(
-            str(group.exceptions[0]), exit_code=Exit.UNREACHABLE, next_step="look with `wolfscale status`"
+            str(first_leaf(group)), exit_code=Exit.UNREACHABLE, next_step="look with `wolfscale status`"
         ) from group

@@ -221,7 +221,7 @@ async def _head(cluster: Connection, name: str, event: _Event) -> str:
     head += f"ON COMPLETION {'' if event.is_preserved else 'NOT '}PRESERVE "
     head += "ENABLE" if event.is_enabled else "DISABLE"
     if event.comment:
-        mode = LexerMode(backslash_escapes="NO_BACKSLASH_ESCAPES" not in event.modes)
+        mode = LexerMode.of(",".join(event.modes))
         head += f" COMMENT {quoted_text(event.comment, mode)}"
     converted = await cluster.value(
         f"SELECT CAST(CONVERT({literal(head)} USING {identifier(event.character_set)}) AS BINARY)"

@@ -10,6 +10,7 @@ from enum import Enum
 import msgspec
 import trio
 
+from wolfscale.errors import first_leaf
 from wolfscale.importing.errors import ImportFailed, SourceUnavailable
 from wolfscale.importing.login import log_in
 from wolfscale.mariadb_versions import parse_version
@@ -109,9 +110,7 @@ class Source(msgspec.Struct, frozen=True, kw_only=True):
             raise SourceUnavailable(f"the source {self} did not respond for {LOGIN_SECONDS:g} s") from error
         except (OSError, ProtocolError, ServerError) as error:
             cause = error.__cause__ if isinstance(error, OSError) and error.__cause__ else error
-            while isinstance(cause, BaseExceptionGroup):
-                cause = cause.exceptions[0]
-            raise SourceUnavailable(f"cannot log in to the source {self}: {cause}") from error
+            raise SourceUnavailable(f"cannot log in to the source {self}: {first_leaf(cause)}") from error
         return connection
 
     def _context(self) -> ssl.SSLContext | None:

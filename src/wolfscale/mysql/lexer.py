@@ -154,6 +154,9 @@ _KINDS = {
 }
 
 
+_OLDEST_VERSION = 101100
+
+
 class LexerMode(msgspec.Struct, frozen=True):
     """The lexer mode holds the sql_mode flags and the server version that affect how SQL is tokenized.
 
@@ -166,8 +169,15 @@ class LexerMode(msgspec.Struct, frozen=True):
 
     backslash_escapes: bool = True
     ansi_quotes: bool = False
-    server_version: int = 101100
+    server_version: int = _OLDEST_VERSION
     oracle: bool = False
+
+    @classmethod
+    def of(cls, sql_mode: str, server_version: int = _OLDEST_VERSION) -> "LexerMode":
+        """Return the mode for a value of sql_mode as a server shows it, with its combinations spelled out."""
+        flags = sql_mode.upper().split(",")
+        escapes = "NO_BACKSLASH_ESCAPES" not in flags
+        return cls(escapes, "ANSI_QUOTES" in flags, server_version, "ORACLE" in flags)
 
     def with_other_escapes(self) -> "LexerMode":
         """Return this mode with NO_BACKSLASH_ESCAPES toggled."""

@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from wolfscale.errors import InvariantError, WolfScaleError
+from wolfscale.errors import InvariantError, WolfScaleError, first_leaf
 
 
 class NodeError(WolfScaleError):
@@ -85,10 +85,7 @@ def only_error(group: BaseExceptionGroup[BaseException]) -> Exception | None:
     ours, others = group.split((WolfScaleError, OSError))
     if ours is None or others is not None:
         return None
-    leaves: list[BaseException] = [ours]
-    while isinstance(leaves[0], BaseExceptionGroup):
-        leaves = list(leaves[0].exceptions)
-    error = leaves[0]
+    error = first_leaf(ours)
     if isinstance(error, InvariantError):
         return NodeStopped(f"the node stopped: {error}")
     return error if isinstance(error, Exception) else None

@@ -29,6 +29,7 @@ from hypercorn.typing import AppWrapper, ConnectionState
 from hypercorn.utils import parse_socket_addr
 
 from wolfscale import logs
+from wolfscale.errors import first_leaf
 
 log = logs.logger("wolfscale.api.connection")
 
@@ -136,7 +137,7 @@ class Connection(TCPServer):
         except* _GONE:
             pass  # the client has disconnected, which is not an error
         except* Exception as group:
-            log.error("an HTTP connection failed", error=group.exceptions[0])
+            log.error("an HTTP connection failed", error=first_leaf(group))
         finally:
             with trio.move_on_after(_LINGER_SECONDS, shield=True):
                 await self._close()

@@ -86,7 +86,7 @@ async def forbidden_programs(database: Database, node_account: str) -> dict[str,
         while rows := await _bodies(database, source, offset):
             offset += len(rows)
             for name, sql_mode, body in rows:
-                reason = _why_forbidden(bytes.fromhex(body or ""), (sql_mode or "").split(","), node_account)
+                reason = _why_forbidden(bytes.fromhex(body or ""), sql_mode or "", node_account)
                 if reason is not None:
                     found[name or ""] = reason
                 await trio.lowlevel.checkpoint()
@@ -102,12 +102,8 @@ async def _bodies(database: Database, source: str, offset: int) -> list[tuple[st
     ).rows
 
 
-def _why_forbidden(body: bytes, sql_mode: list[str], node_account: str) -> str | None:
-    mode = LexerMode(
-        backslash_escapes="NO_BACKSLASH_ESCAPES" not in sql_mode,
-        ansi_quotes="ANSI_QUOTES" in sql_mode,
-        server_version=sys.maxsize,
-    )
+def _why_forbidden(body: bytes, sql_mode: str, node_account: str) -> str | None:
+    mode = LexerMode.of(sql_mode, sys.maxsize)
     tokens = tokenize(body.decode("latin-1"), mode).tokens
     refusal = compound_refusal(tokens, node_account)
     if refusal is not None:

@@ -165,12 +165,7 @@ async def _tokens(
     ):
         return ()
     await trio.lowlevel.checkpoint()
-    mode = LexerMode(
-        backslash_escapes="NO_BACKSLASH_ESCAPES" not in modes,
-        ansi_quotes="ANSI_QUOTES" in modes,
-        server_version=sys.maxsize,
-    )
-    read = tokenize(text, mode)
+    read = tokenize(text, LexerMode.of(sql_mode, sys.maxsize))
     if read.complete and not read.executable_comment:
         for end in range(len(after), len(read.tokens)):
             if tuple(token.word for token in read.tokens[end - len(after) : end]) == after:

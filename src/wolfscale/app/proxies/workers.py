@@ -26,6 +26,7 @@ from wolfscale.app.proxies.views import ViewPublisher
 from wolfscale.app.proxies.worker_options import WorkerOptions
 from wolfscale.changes import Changes
 from wolfscale.config import Config, parse_address
+from wolfscale.errors import first_leaf
 from wolfscale.proxy.cluster.control_stream import Caller, serve_control
 from wolfscale.proxy.cluster.declared_calls import Handlers
 from wolfscale.proxy.cluster.limits import DRAIN_SECONDS
@@ -274,7 +275,7 @@ class Workers:
                     pause_seconds=REMOTE_PAUSE_SECONDS if remote else 0.0,
                 )
         except* ControlLost as group:
-            log.debug("the control stream of a worker ended", worker=number, reason=str(group.exceptions[0]))
+            log.debug("the control stream of a worker ended", worker=number, reason=str(first_leaf(group)))
         finally:
             self._places.discard(place)
 

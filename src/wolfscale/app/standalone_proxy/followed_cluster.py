@@ -18,6 +18,7 @@ import trio
 
 from wolfscale import logs
 from wolfscale.app.proxies.leader_links import LeaderLinks
+from wolfscale.errors import first_leaf
 from wolfscale.node.errors import NodeError, StreamRefused
 from wolfscale.node.membership.takeover import TERM_GAP
 from wolfscale.node.peers.dialer import Dialer
@@ -196,9 +197,9 @@ class FollowedCluster:
                 except* StreamRefused as group:
                     # The node is a witness or has its proxy disabled, so no session reads from it.
                     if failures.times(StreamRefused) == 1:
-                        log.info("a node takes no proxies", through=address, reason=_reason(group))
+                        log.info("a node takes no proxies", through=address, reason=str(first_leaf(group)))
                 except* (NodeError, ControlLost, OSError) as group:
-                    reason = _reason(group)
+                    reason = str(first_leaf(group))
                     if (times := failures.times(reason)) and not self._quiet:
                         log.warning("cannot follow a node", through=address, reason=reason, times=times)
                 lasted = trio.current_time() - began > MAX_RETRY_SECONDS
@@ -369,10 +370,3 @@ class FollowedCluster:
         if self._asked is None:
             raise ControlLost("no node of the cluster can be reached")
         return self._asked.control
-
-
-def _reason(error: BaseException) -> str:
-    """Return the message of the first error in the nested exception groups that nurseries raise."""
-    while isinstance(error, BaseExceptionGroup):
-        error = error.exceptions[0]
-    return str(error)

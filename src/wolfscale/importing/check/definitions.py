@@ -142,12 +142,7 @@ async def definition_findings(
     for definition in definitions:
         found = [definition.trouble]
         if definition.ddl:
-            flags = definition.sql_mode.split(",")
-            mode = LexerMode(
-                backslash_escapes="NO_BACKSLASH_ESCAPES" not in flags,
-                ansi_quotes="ANSI_QUOTES" in flags,
-                server_version=version_number(source.version),
-            )
+            mode = LexerMode.of(definition.sql_mode, version_number(source.version))
             # MySQL shows some of a table's attributes in comments that MariaDB skips.
             tokens = tokenize(definition.ddl.replace("/*!8", "/*!0"), mode).tokens
             found += _references(definition, tokens, unchosen)

@@ -169,12 +169,8 @@ class Definer:
     def _statement(self, definition: Definition) -> str:
         if not self._is_mysql:
             return definition.statement
-        flags = (definition.sql_mode or "").split(",")
-        mode = LexerMode(
-            backslash_escapes="NO_BACKSLASH_ESCAPES" not in flags, ansi_quotes="ANSI_QUOTES" in flags
-        )
         try:
-            return translated(definition.statement, mode)
+            return translated(definition.statement, LexerMode.of(definition.sql_mode or ""))
         except ImportFailed as error:
             raise ImportFailed(_refusal(definition.name, str(error))) from error
 

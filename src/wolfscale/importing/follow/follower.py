@@ -6,7 +6,7 @@ import zlib
 import trio
 
 from wolfscale import logs
-from wolfscale.errors import WolfScaleError
+from wolfscale.errors import WolfScaleError, first_leaf
 from wolfscale.importing.errors import ImportFailed, SourceUnavailable
 from wolfscale.importing.follow.applier import Applier, StoppedAt
 from wolfscale.importing.follow.comparer import keep_compared
@@ -39,7 +39,7 @@ async def follow(target: Target, secret: bytes) -> None:
             if not await _attempt(target, secret):
                 return
         except* WolfScaleError as group:
-            reason = str(_first(group))
+            reason = str(first_leaf(group))
             if times := failures.times(reason):
                 log.warning("the import is interrupted", reason=reason, times=times)
         await trio.sleep(RETRY_SECONDS)
@@ -60,7 +60,7 @@ async def _attempt(target: Target, secret: bytes) -> bool:
             await _follow(target, secret, state, state.applied, session)
         except* WolfScaleError as group:
             await session.aclose_forcefully()
-            if (trouble := _trouble(_first(group))) is not None:
+            if (trouble := _trouble(first_leaf(group))) is not None:
                 await _record(records, trouble)
             raise
     return True
@@ -119,9 +119,3 @@ async def _record(records: Connection, trouble: Trouble) -> None:
     if await locked(records, Applied) is not None and await locked(records, Trouble) != trouble:
         await records.query(storing(trouble))
     await records.query("COMMIT")
-
-
-def _first(error: BaseException) -> BaseException:
-    while isinstance(error, BaseExceptionGroup):
-        error = error.exceptions[0]
-    return error

@@ -40,10 +40,5 @@ def dialect(
         foreign_syntax = f"the session's text is {character_set}"
     elif auto_is_null:
         foreign_syntax = "sql_auto_is_null is on: IS NULL asks for the last insert id"
-    mode = LexerMode(
-        backslash_escapes=escapes and "NO_BACKSLASH_ESCAPES" not in modes,
-        ansi_quotes="ANSI_QUOTES" in modes,
-        server_version=server_version,
-        oracle="ORACLE" in modes,
-    )
+    mode = LexerMode.of(",".join(modes if escapes else [*modes, "NO_BACKSLASH_ESCAPES"]), server_version)
     return Dialect(mode, character_set, not set(LOSSY_MODES).isdisjoint(modes), foreign_syntax)

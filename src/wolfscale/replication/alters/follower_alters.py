@@ -16,6 +16,7 @@ import trio
 
 from wolfscale import logs
 from wolfscale.changes import Changes
+from wolfscale.errors import first_leaf
 from wolfscale.mysql.binlog.gtid import Gtid
 from wolfscale.mysql.binlog.two_phase_alter import Execution, Phase, build_phase, build_phase_gtid
 from wolfscale.mysql.errors import ConnectionLost, ServerError
@@ -166,7 +167,7 @@ class FollowerAlters:
                 try:
                     await self._try(start)
                 except* (ServerError, ConnectionLost, OSError) as group:
-                    log.info("an ALTER cannot run beside the leader's", reason=str(group.exceptions[0]))
+                    log.info("an ALTER cannot run beside the leader's", reason=str(first_leaf(group)))
                     await self._close_after_error()
                 self._attempt, self._hangs = None, False
                 self._changes.notify()

@@ -21,7 +21,7 @@ import trio
 
 from wolfscale import logs
 from wolfscale.changes import Changes
-from wolfscale.errors import WolfScaleError
+from wolfscale.errors import WolfScaleError, first_leaf
 from wolfscale.mysql.binlog.errors import BinlogError
 from wolfscale.mysql.binlog.groups import GroupAssembler, GroupEnd, GroupSlice
 from wolfscale.mysql.binlog.gtid import Gtid
@@ -404,9 +404,6 @@ class Capture:
             await hook(self._not_plain.popleft().gtid)
 
 
-def _first_error(group: BaseException) -> BaseException:
+def _first_error(group: BaseExceptionGroup[BaseException]) -> BaseException:
     """Return the first error of an exception group, preferring a `WolfScaleError` to any other."""
-    while isinstance(group, BaseExceptionGroup):
-        ours, _ = group.split(WolfScaleError)
-        group = (ours or group).exceptions[0]
-    return group
+    return first_leaf(group.subgroup(WolfScaleError) or group)

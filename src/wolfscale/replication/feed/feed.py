@@ -17,7 +17,7 @@ import trio
 
 from wolfscale import logs
 from wolfscale.changes import Changes
-from wolfscale.errors import WolfScaleError
+from wolfscale.errors import WolfScaleError, first_leaf
 from wolfscale.mysql.auth import double_sha1, sha1_of_password
 from wolfscale.mysql.binlog.errors import BinlogError
 from wolfscale.mysql.binlog.gtid import Gtid, parse_gtid_position
@@ -168,7 +168,7 @@ class Feed:
             request = await session.wait_dump()
             await self._replace(session, request)
         except* ReplicaGone as gone:
-            log.debug("a connection to the feed ended", reason=str(gone.exceptions[0]))
+            log.debug("a connection to the feed ended", reason=str(first_leaf(gone)))
         finally:
             with trio.CancelScope(shield=True):
                 await trio.aclose_forcefully(stream)
