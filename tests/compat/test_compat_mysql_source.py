@@ -12,7 +12,7 @@ from tests.support.mariadb import ScratchMariaDB
 from tests.support.mysql_server import ScratchMySQL, as_source, needs_mysql
 from wolfscale.importing.check.check import check
 from wolfscale.importing.from_mysql import COLLATIONS, collation_of, translated
-from wolfscale.importing.source import end_of_binlog, open_snapshot
+from wolfscale.importing.source import end_of_binlog, open_snapshots
 
 pytestmark = [pytest.mark.compat, needs_mysql]
 
@@ -72,7 +72,7 @@ async def test_login_with_a_cold_and_a_warm_cache_gives_a_snapshot_at_its_positi
     mysql.execute("CREATE DATABASE seen", "CREATE TABLE seen.t (id INT PRIMARY KEY)", "FLUSH PRIVILEGES")
     for count in range(2):
         async with await source.connect() as connection:
-            position = await open_snapshot(connection)
+            position, _ = await open_snapshots(connection)
             assert position == await end_of_binlog(connection)
             mysql.execute(f"INSERT INTO seen.t VALUES ({count})")
             assert await connection.value("SELECT COUNT(*) FROM seen.t") == str(count)

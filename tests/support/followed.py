@@ -17,15 +17,23 @@ from wolfscale.importing.source import end_of_binlog
 SECRET = b"a secret of sufficient length"
 
 
+def plain_cluster(target):
+    """A `Cluster` that has no proxies."""
+
+    async def nothing(*_):
+        pass
+
+    return Cluster(
+        target=target, owner=target, secret=SECRET, reserved=(), check_closable=nothing, wait_closed=nothing
+    )
+
+
 class Followed:
     """An import of databases that the source has yet to make."""
 
     def __init__(self, server, source, target_server):
         self.server, self.source, self.target_server = server, source, target_server
-        target = PlainTarget(target_server)
-        self.cluster = Cluster(
-            target=target, owner=target, secret=SECRET, reserved=(), check_closable=None, wait_closed=None
-        )
+        self.cluster = plain_cluster(PlainTarget(target_server))
 
     async def on_source(self, *statements):
         return await trio.to_thread.run_sync(self.server.execute, *statements)

@@ -30,6 +30,7 @@ from wolfscale.config import Config, parse_address
 from wolfscale.errors import WolfScaleError
 from wolfscale.importing.commands import controls, way_back
 from wolfscale.importing.commands.cluster import Cluster
+from wolfscale.importing.commands.copying import copy
 from wolfscale.importing.commands.finish import finish
 from wolfscale.importing.commands.start import findings, start
 from wolfscale.importing.records import Copying, Phase, Plan, State
@@ -37,6 +38,13 @@ from wolfscale.importing.source import Source
 
 READY_SECONDS = 5.0
 """An import that lags more than this is not ready, since `finish` would wait for it without writers."""
+
+JOBS = 4
+
+JobsOption = Annotated[
+    int,
+    typer.Option("--jobs", metavar="N", min=1, max=64, help="Read and load with this many sessions each."),
+]
 
 command = typer.Typer(
     help="Move databases in from a running MariaDB, Galera or MySQL; run it on any node's machine.",
@@ -71,38 +79,19 @@ def start_command(
     tls: TlsOption = False,
     authority: AuthorityOption = None,
     unverified: UnverifiedOption = False,
-    jobs: Annotated[
-        int, typer.Option("--jobs", metavar="N", min=1, max=64, help="Load with this many sessions.")
-    ] = 4,
+    jobs: JobsOption = JOBS,
     config: ConfigOption = None,
 ) -> None:
     """Check, and copy the databases; then the cluster follows the source by itself."""
     settings = read_with_secret(config)
     server = source_of(source, password_file, tls=tls, authority=authority, unverified=unverified)
-    names, progress = distinct(databases), Progress("copied")
-
-    def report(copying: Copying) -> None:
-        left = "" if copying.seconds_left is None else f", {duration(copying.seconds_left)} left"
-        progress.tell(copying.loaded_bytes, f": {copying.share:.0%}{left}")
+    names = distinct(databases)
 
     async def work(cluster: Cluster) -> None:
         await _check(cluster, server, names)
-        typer.echo(f"copying {', '.join(names)} from {server}")
-        try:
-            await start(cluster, server, names, jobs=jobs, report=report)
-        except (WolfScaleError, ExceptionGroup) as error:
-            if not (expected := expected_errors(error)):
-                raise
-            raise CommandError(
-                f"the copy has failed: {expected[0]}",
-                next_step="mend the cause, run `wolfscale import cancel`, and start again",
-            ) from error
-        finally:
-            progress.end()
+        await _copy(cluster, await start(cluster, server, names), jobs)
 
     _run(settings, work)
-    typer.echo("copied; the cluster now follows the source, and compares the rows")
-    typer.echo("  next: `wolfscale import status`, until it says that the import is ready")
 
 
 @command.command("status")
@@ -136,21 +125,24 @@ def resume_command(
     same_server: Annotated[
         bool, typer.Option("--same-server", help="The source has a new host name, and the same binary log.")
     ] = False,
+    jobs: JobsOption = JOBS,
     config: ConfigOption = None,
 ) -> None:
-    """Try again after the import has stopped."""
+    """Continue a copy that has ended early, or an import that has stopped."""
     if instead is not None and (skip or not instead.strip()):
         raise CommandError("give --skip, or --instead with a statement", exit_code=Exit.USAGE)
     settings = read_with_secret(config)
     password = None if password_file is None else read_password(password_file)
     replacement = "" if skip else instead
-    _run(
-        settings,
-        lambda cluster: controls.resume(
-            cluster, instead=replacement, password=password, same_server=same_server
-        ),
-    )
-    typer.echo("resumed\n  next: `wolfscale import status`")
+
+    async def work(cluster: Cluster) -> None:
+        plan = await controls.resume(cluster, instead=replacement, password=password, same_server=same_server)
+        if plan.phase is Phase.COPYING:
+            await _copy(cluster, plan, jobs)
+        else:
+            typer.echo("resumed\n  next: `wolfscale import status`")
+
+    _run(settings, work)
 
 
 @command.command("compare")
@@ -203,6 +195,33 @@ def _run(settings: Config, work: Callable[[Cluster], Awaitable[None]]) -> None:
             await work(cluster)
 
     run_as_owner(main)
+
+
+async def _copy(cluster: Cluster, plan: Plan, jobs: int) -> None:
+    progress = Progress("copied")
+
+    def report(copying: Copying) -> None:
+        left = "" if copying.seconds_left is None else f", {duration(copying.seconds_left)} left"
+        progress.tell(copying.loaded_bytes, f": {copying.share:.0%}{left}")
+
+    def say(text: str) -> None:
+        progress.end()
+        typer.echo(printable(text))
+
+    say(f"copying {', '.join(plan.databases)} from {plan.address}")
+    try:
+        await copy(cluster, plan, jobs=jobs, report=report, say=say)
+    except (WolfScaleError, ExceptionGroup) as error:
+        if not (expected := expected_errors(error)):
+            raise
+        raise CommandError(
+            f"the copy has stopped: {expected[0]}",
+            next_step="see `wolfscale import status`; `wolfscale import resume` keeps the copied tables",
+        ) from error
+    finally:
+        progress.end()
+    typer.echo("copied; the cluster now follows the source, and compares the rows")
+    typer.echo("  next: `wolfscale import status`, until it says that the import is ready")
 
 
 async def _check(cluster: Cluster, source: Source, databases: Sequence[str]) -> None:

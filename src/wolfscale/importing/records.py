@@ -10,6 +10,7 @@ from typing import TypeVar
 import msgspec
 
 from wolfscale.importing.source import Position
+from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.client import Connection, Row
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ServerError
@@ -21,7 +22,8 @@ CREATE_TABLE = (
     f"CREATE TABLE IF NOT EXISTS {TABLE} (name VARCHAR(64) CHARACTER SET ascii NOT NULL PRIMARY KEY, "
     "value LONGBLOB NOT NULL) ENGINE=InnoDB"
 )
-SELECT_ALL = f"SELECT name, value FROM {TABLE}"
+SELECT_ALL = f"SELECT name, value FROM {TABLE} WHERE name <> 'pending'"
+"""Only the copy reads the record `Pending`, which grows with the number of tables."""
 
 _Record = TypeVar("_Record", bound=msgspec.Struct)
 
@@ -45,7 +47,7 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True):
     """The plan says what is imported. Only the commands write it.
 
     Attributes:
-        id: tells this import from earlier ones.
+        id: tells this import from earlier ones; a new one ends the commands that work under the old one.
         address: the source's host and port.
         sealed: the `Source`, encrypted with a key from the cluster's secret; empty once it is not needed.
         accounts: the user and host of each account that the import has created; a role has no host.
@@ -75,6 +77,18 @@ class Copying(msgspec.Struct, frozen=True, kw_only=True):
     share: float = 0.0
     loaded_bytes: int = 0
     seconds_left: float | None = None
+
+
+class Pending(msgspec.Struct, frozen=True, kw_only=True):
+    """This record exists from when the copy has created the tables until its end.
+
+    Attributes:
+        tables: those whose rows are not copied yet; the others are at the position of `Applied`.
+        begun: those of them that may have some rows.
+    """
+
+    tables: frozenset[TableName]
+    begun: frozenset[TableName] = frozenset()
 
 
 class Attempt(msgspec.Struct, frozen=True, kw_only=True):

@@ -4,6 +4,7 @@ GTIDs would not serve as positions: MySQL's are of another kind, and Galera's di
 """
 
 import ssl
+from collections import Counter
 from collections.abc import Sequence
 from enum import Enum
 
@@ -18,11 +19,12 @@ from wolfscale.mysql.binlog.errors import BinlogError
 from wolfscale.mysql.client import Connection, Row
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ProtocolError, ServerError
+from wolfscale.replication.comparison.reader import on_each
 from wolfscale.replication.mariadb.primary_position import is_own_position, shown_position
 
 LOGIN_SECONDS = 10.0
-SNAPSHOT_ATTEMPTS = 60
-RETRY_SECONDS = 0.1
+SNAPSHOT_SECONDS = 0.5
+"""Sessions try for this long to begin their snapshots at one position."""
 
 SESSION = (
     "SET SESSION character_set_client=utf8mb4, character_set_results=utf8mb4, "
@@ -166,53 +168,62 @@ async def release_locks_early(connection: Connection) -> bool:
     return True
 
 
-async def begin_snapshot(connection: Connection) -> None:
-    """Begin a transaction that reads all InnoDB tables as they are now; an open one is committed."""
-    await connection.query("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ")
-    await connection.query("START TRANSACTION WITH CONSISTENT SNAPSHOT, READ ONLY")
+async def begin_snapshot(*sessions: Connection) -> None:
+    """Begin a transaction in each session at once, which reads all InnoDB tables as they are now."""
+    for session in sessions:
+        await session.query("ROLLBACK")
+        await session.query("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ")
+    await on_each(sessions, lambda each: each.query("START TRANSACTION WITH CONSISTENT SNAPSHOT, READ ONLY"))
 
 
-async def open_snapshot(connection: Connection) -> Position:
-    """Begin a snapshot on the source, and return its position. Only MySQL needs a short lock for that.
+async def open_snapshots(*sessions: Connection) -> tuple[Position, Sequence[Connection]]:
+    """Begin snapshots on the source, and return a position with the sessions that are there.
+
+    MySQL needs a short lock for that. MariaDB needs none, but commits may come between the snapshots.
 
     Raises:
-        SourceUnavailable: the source has been too busy each time.
+        SourceUnavailable: the source is too busy.
     """
-    for _ in range(SNAPSHOT_ATTEMPTS):
-        await connection.query("ROLLBACK")
-        position = await (_under_lock if is_mysql(connection) else _without_lock)(connection)
-        if position is not None:
-            return position
-        await trio.sleep(RETRY_SECONDS)
-    raise SourceUnavailable("the source is too busy for a snapshot: end its long statements")
+    if is_mysql(sessions[0]):
+        return await _under_lock(sessions), sessions
+    deadline = trio.current_time() + SNAPSHOT_SECONDS
+    while True:
+        await begin_snapshot(*sessions)
+        positions = {session: await _position_of(session) for session in sessions}
+        is_late = trio.current_time() > deadline
+        for position, count in Counter(filter(None, positions.values())).most_common(1):
+            if is_late or count == len(sessions):
+                return position, [session for session in sessions if positions[session] == position]
+        if is_late:
+            raise SourceUnavailable("the source does not show the position of a snapshot")
 
 
-async def _without_lock(connection: Connection) -> Position | None:
+async def _position_of(snapshot: Connection) -> Position | None:
     """Take the snapshot's position from MariaDB, which may show another session's (MARIADB.md, 39)."""
 
     async def run(sql: str) -> Sequence[Row]:
-        return (await connection.query(sql)).rows
+        return (await snapshot.query(sql)).rows
 
-    await begin_snapshot(connection)
     shown = await shown_position(run)
     if not await is_own_position(run, shown):
         return None
     position = Position.at(shown.file, shown.offset)
-    return position if position <= await end_of_binlog(connection) else None
+    return position if position <= await end_of_binlog(snapshot) else None
 
 
-async def _under_lock(connection: Connection) -> Position | None:
+async def _under_lock(sessions: Sequence[Connection]) -> Position:
     # Writers queue behind a lock that waits, so it waits briefly and leaves them time between attempts.
-    await connection.query("SET SESSION lock_wait_timeout=1")
+    await (first := sessions[0]).query("ROLLBACK")
+    await first.query("SET SESSION lock_wait_timeout=1")
     try:
-        await connection.query("FLUSH LOCAL TABLES WITH READ LOCK")
+        await first.query("FLUSH LOCAL TABLES WITH READ LOCK")
     except ServerError as error:
         if error.errno != Errno.LOCK_WAIT_TIMEOUT:
             raise
         await trio.sleep(1)
-        return None
-    await begin_snapshot(connection)
-    position = await end_of_binlog(connection)
-    await connection.query("UNLOCK TABLES")
-    await connection.query("SET SESSION lock_wait_timeout=DEFAULT")
+        raise SourceUnavailable("the source is too busy for a snapshot: end its long statements") from error
+    await begin_snapshot(*sessions)
+    position = await end_of_binlog(first)
+    await first.query("UNLOCK TABLES")
+    await first.query("SET SESSION lock_wait_timeout=DEFAULT")
     return position

@@ -5,15 +5,13 @@ import re
 import struct
 
 import pytest
-import trio
 
-from tests.support.importing import USER, PlainTarget, as_source, source_server
+from tests.importing.copy.rig import Interrupted, copied
+from tests.support.importing import USER, PlainTarget, source_server
 from tests.support.mariadb import ScratchMariaDB
-from wolfscale.importing.copy import copy as copying
-from wolfscale.importing.copy import dump, locks
-from wolfscale.importing.errors import ImportFailed, SourceUnavailable
+from wolfscale.importing.copy import dump
+from wolfscale.importing.errors import ImportFailed
 from wolfscale.importing.records import TABLE
-from wolfscale.importing.source import Position
 from wolfscale.mysql.errors import ConnectionLost
 from wolfscale.mysql.literals import identifier, literal
 
@@ -45,7 +43,7 @@ DEFINITIONS = (
     "CREATE SQL SECURITY INVOKER VIEW a AS SELECT * FROM m",
     "CREATE TRIGGER a_second BEFORE INSERT ON child FOR EACH ROW SET NEW.p = NEW.p + 1 /* a comment */",
     "CREATE TRIGGER b_first BEFORE INSERT ON child FOR EACH ROW PRECEDES a_second SET NEW.p = 0",
-    "CREATE EVENT left_out ON SCHEDULE EVERY 1 DAY DO DO 1",
+    "CREATE EVENT waits ON SCHEDULE EVERY 1 DAY DO DO 1",
     "ALTER DATABASE app COLLATE utf8mb4_bin",
     "SET sql_mode='ANSI_QUOTES,NO_BACKSLASH_ESCAPES'",
     "CREATE PROCEDURE \"p q\"() BEGIN SELECT '😀;;\nDELIMITER ;\n\\'; -- x\nEND",
@@ -146,43 +144,7 @@ def target(servers):
 
 @pytest.fixture
 def hurried(monkeypatch):
-    monkeypatch.setattr(copying, "CLOCK_STEP_SECONDS", 0)
     monkeypatch.setattr(dump, "STATEMENT_BYTES", 20_000)
-
-
-class Interrupted(PlainTarget):
-    """A target that awaits `after` with the connection and the text of each statement that has run."""
-
-    def __init__(self, server, after):
-        super().__init__(server)
-        self.after = after
-
-    async def connect(self):
-        connection = await super().connect()
-        query = connection.query
-
-        async def watched(sql):
-            result = await query(sql)
-            await self.after(connection, sql if isinstance(sql, str) else sql.decode("latin-1"))
-            return result
-
-        connection.query = watched
-        return connection
-
-
-def once(start, action):
-    """Return an `after` that calls `action` after the first statement that starts with these words."""
-    left = [action]
-
-    async def after(_, sql):
-        if left and sql.startswith(start):
-            left.pop()()
-
-    return after
-
-
-async def copied(source, target, databases=("app",), report=lambda _: None):
-    return await copying.copy(as_source(source), databases, target, jobs=3, report=report)
 
 
 async def contents(server, *databases):
@@ -242,32 +204,15 @@ async def test_copy_of_all_types_and_objects_equals_the_source(source, target):
         f"INSERT INTO types VALUES ({'), ('.join(rows)})",
     )
     target.execute("CREATE DATABASE app")
-    reports = []
-    await copied(source, PlainTarget(target), ("app", ODD), reports.append)
+    await copied(source, PlainTarget(target), ("app", ODD))
     for server in (source, target):
         server.execute("INSERT INTO app.constants () VALUES ()", "GRANT SELECT, EXECUTE ON *.* TO author")
     ours, theirs = await contents(target, "app", ODD), await contents(source, "app", ODD)
     for key in {*ours, *theirs}:
         for our_row, their_row in zip(ours[key], theirs[key], strict=True):
             assert our_row == their_row, key
-    assert target.execute("SHOW EVENTS FROM app") == target.execute("SELECT * FROM mysql.procs_priv") == ()
-    shares = [report.share for report in reports]
-    assert (shares[0], shares[-1], shares) == (0, 1, sorted(shares))
-    assert reports[-1].loaded_bytes > 20_000_000
-
-
-@pytest.mark.usefixtures("hurried")
-async def test_copy_under_writers_has_the_rows_of_its_position(source, target):
-    as_source(source)
-    expected = await contents(source, "app")
-    positions = []
-
-    def write():
-        positions.append(Position.at(*source.execute("SHOW MASTER STATUS")[0][:2]))
-        source.execute("DELETE FROM app.a", "UPDATE app.b SET n = 0", "CREATE TABLE app.later (a INT)")
-
-    assert [await copied(source, Interrupted(target, once("CREATE DATABASE", write)))] == positions
-    assert await contents(target, "app") == expected
+    assert target.execute("SELECT name, status FROM mysql.event") == (("waits", "DISABLED"),)
+    assert target.execute("SELECT * FROM mysql.procs_priv") == ()
 
 
 @pytest.mark.usefixtures("hurried")
@@ -296,60 +241,7 @@ async def test_copy_that_loses_responses_and_the_server_runs_each_statement_once
     await copied(source, Interrupted(target, lose))
     assert len(commits) > 10
     assert await contents(target, "app") == await contents(source, "app")
-    assert target.execute(f"SELECT * FROM {TABLE}") == ()
-
-
-@pytest.mark.parametrize(
-    "ddl",
-    [
-        "ALTER TABLE app.b ADD c INT",
-        "TRUNCATE app.b",
-        "DROP TABLE app.b",
-        "RENAME TABLE app.a TO app.c, app.b TO app.a, app.c TO app.b",
-    ],
-)
-async def test_copy_with_ddl_on_a_table_not_yet_read_fails(source, target, ddl, monkeypatch):
-    if not ddl.startswith("RENAME"):
-        monkeypatch.setattr(copying, "CLOCK_STEP_SECONDS", 0)
-    with pytest.raises(ImportFailed, match=r"table `app`.`[ab]` was changed .* run the import again"):
-        await copied(source, Interrupted(target, once("CREATE DATABASE", lambda: source.execute(ddl))))
-
-
-@pytest.mark.usefixtures("hurried")
-async def test_copy_with_binlog_admin_releases_a_table_once_it_is_read(source, target):
-    as_source(source)
-    source.execute(f"GRANT BINLOG ADMIN ON *.* TO {USER}")
-    source.execute("INSERT INTO app.b SELECT seq, seq FROM app.seq_1_to_30000", "ANALYZE TABLE app.a, app.b")
-    expected = await contents(source, "app")
-    drop = once("INSERT INTO `app`.`b`", lambda: source.execute("DROP TABLE app.a WAIT 30"))
-    await copied(source, Interrupted(target, drop))
-    assert await contents(target, "app") == expected
-
-
-@pytest.mark.usefixtures("hurried")
-async def test_copy_that_holds_up_ddl_gives_way(source, target, monkeypatch):
-    monkeypatch.setattr(locks, "PROBE_SECONDS", 0.05)
-    monkeypatch.setattr(locks, "STALL_SECONDS", 0)
-    source.execute("DROP TABLE app.b")
-    async with await source.connect() as migration, trio.open_nursery() as nursery:
-
-        async def stall(_, sql):
-            if sql.startswith("INSERT INTO `app`"):
-                nursery.start_soon(migration.query, "DROP TABLE IF EXISTS app.a")
-                await trio.sleep_forever()
-
-        with pytest.raises(ImportFailed, match="the copy has given way"):
-            await copied(source, Interrupted(target, stall))
-
-
-@pytest.mark.usefixtures("hurried")
-async def test_copy_that_loses_the_source_among_rows_says_so(source, target):
-    source.execute(
-        "DROP TABLE app.b", "INSERT INTO app.a SELECT seq, REPEAT('x', 100) FROM app.seq_1_to_150000"
-    )
-    kill = once("COMMIT", lambda: source.execute(f"KILL USER {USER}"))
-    with pytest.raises(SourceUnavailable, match="cannot read the source"):
-        await copied(source, Interrupted(target, kill))
+    assert target.execute(f"SELECT name FROM {TABLE}") == (("applied",), ("copying",), ("plan",))
 
 
 @pytest.mark.usefixtures("hurried")
@@ -360,7 +252,7 @@ async def test_copy_that_loses_the_source_among_rows_says_so(source, target):
             ["CREATE VIEW app.v AS SELECT n FROM app.b", "DROP TABLE app.b"],
             "view `app`.`v` cannot be created",
         ),
-        (["ALTER TABLE app.b ENGINE=Aria"], "`b` has the engine Aria"),
+        (["ALTER TABLE app.b ENGINE=Aria"], "`b` is not InnoDB"),
         (["ALTER TABLE app.b ADD SYSTEM VERSIONING"], "app.b is SYSTEM VERSIONED"),
     ],
 )

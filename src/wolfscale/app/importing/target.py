@@ -23,7 +23,7 @@ from wolfscale.node.peers.dialer import Dialer
 from wolfscale.replication.mariadb.process import Account
 
 OUTAGE_SECONDS = 1800.0
-"""Work that has begun waits this long for a leader, since a copy that gives up must start from nothing."""
+"""Work that has begun waits this long for a leader, since a copy that stops loses its tables in progress."""
 POLL_SECONDS = 0.02
 MAX_NAME_BYTES = 16 << 10
 """The names of the closed databases travel in the leader's notice, whose length is limited."""

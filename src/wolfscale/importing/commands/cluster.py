@@ -1,18 +1,34 @@
 """The commands change an import's records, and make and drop the account with which it writes."""
 
 from collections.abc import Awaitable, Callable, Collection, Sequence
-from dataclasses import dataclass
+from contextlib import suppress
+from dataclasses import dataclass, replace
+
+import trio
 
 from wolfscale.importing.errors import ImportFailed
 from wolfscale.importing.keys import USER, import_account
-from wolfscale.importing.records import CREATE_TABLE, SELECT_ALL, Phase, State, read_state, state_of
-from wolfscale.importing.target import Target, on_leader
+from wolfscale.importing.records import (
+    CREATE_TABLE,
+    SELECT_ALL,
+    TABLE,
+    Phase,
+    Plan,
+    State,
+    read_state,
+    state_of,
+)
+from wolfscale.importing.target import RETRY_SECONDS, Target, on_leader
 from wolfscale.mysql.client import Connection
-from wolfscale.mysql.literals import literal
+from wolfscale.mysql.errors import ServerError
+from wolfscale.mysql.literals import identifier, literal
 from wolfscale.replication.mariadb.data_directory import password_hash
 from wolfscale.replication.mariadb.password_rules import query_unchecked
 
 _ACCOUNT = f"{USER}@localhost"
+_OTHER_SESSIONS = (
+    f"SELECT id FROM information_schema.processlist WHERE user = '{USER}' AND id <> CONNECTION_ID()"
+)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -58,6 +74,22 @@ class Cluster:
 
         await on_leader(self.target, work)
 
+    async def alone(self, plan: Plan) -> "Cluster":
+        """End the sessions of earlier commands, and return a cluster whose own last as long as the plan.
+
+        An earlier copy may only be suspended, and would otherwise load or empty tables when it wakes.
+        """
+
+        async def end_others(session: Connection) -> None:
+            while others := (await session.query(_OTHER_SESSIONS)).rows:
+                for (number,) in others:
+                    with suppress(ServerError):  # It has just ended.
+                        await session.query(f"KILL {number}")
+                await trio.sleep(RETRY_SECONDS)
+
+        await on_leader(target := _UnderPlan(self.target, plan), end_others)
+        return replace(self, target=target)
+
     async def prepare(self) -> None:
         """Create the table of records and the import's account, unless they exist."""
         native_hash = literal(password_hash(import_account(self.secret)))
@@ -70,9 +102,37 @@ class Cluster:
             f"GRANT ALL PRIVILEGES ON *.* TO {_ACCOUNT} WITH GRANT OPTION",
         )
 
+    async def forget(self) -> None:
+        """Delete the import's records and its account, which opens its databases."""
+        await self.change(lambda _: [f"DELETE FROM {TABLE}"])
+        await self.drop_account()
+        await self.wait_closed(())
+
     async def drop_account(self) -> None:
         """Drop the import's account."""
         await define(self.owner, f"DROP USER IF EXISTS {_ACCOUNT}")
+
+
+class _UnderPlan:
+    """This `Target` opens sessions only while the import has a certain plan."""
+
+    def __init__(self, target: Target, plan: Plan) -> None:
+        self.definition, self.checked, self.has_defined = (
+            target.definition,
+            target.checked,
+            target.has_defined,
+        )
+        self._target = target
+        self._plan = plan
+
+    async def connect(self) -> Connection:
+        session = await self._target.connect()
+        try:
+            same(await read_state(session), self._plan)
+        except BaseException:
+            await session.aclose_forcefully()
+            raise
+        return session
 
 
 async def define(target: Target, *statements: str) -> None:
@@ -86,6 +146,23 @@ async def define(target: Target, *statements: str) -> None:
     await on_leader(target, work)
 
 
+async def drop_databases(target: Target, databases: Sequence[str]) -> None:
+    """Drop the databases of an import that clients have not written to."""
+    drops = (f"DROP DATABASE IF EXISTS {identifier(name)}" for name in databases)
+    await define(target, "SET SESSION foreign_key_checks=0", *drops)
+
+
+def same(state: State | None, plan: Plan) -> State:
+    """Return a state that belongs to a plan's import.
+
+    Raises:
+        ImportFailed: another command has replaced the plan.
+    """
+    if state is None or state.plan.id != plan.id:
+        raise ImportFailed("another command has cancelled or resumed the import")
+    return state
+
+
 def following(state: State | None) -> State:
     """Return the state of an import that follows its source.
 
@@ -97,7 +174,7 @@ def following(state: State | None) -> State:
     if state.plan.phase is Phase.COPYING:
         raise ImportFailed(
             "the import has not copied its data yet: wait for `wolfscale import start`, or if that has "
-            "failed, run `wolfscale import cancel` and start again"
+            "failed, run `wolfscale import resume`"
         )
     if state.plan.phase is Phase.OPENING:
         raise ImportFailed("the import no longer follows its source: run `wolfscale import finish`")

@@ -1,16 +1,17 @@
 """An operator can resume an import that has stopped, have its rows compared again, or cancel it."""
 
 import secrets
+import time
 
+import trio
 from msgspec.structs import replace
 
 from wolfscale.importing.accounts import drop_accounts
-from wolfscale.importing.commands.cluster import Cluster, define, following
-from wolfscale.importing.commands.start import refresh_accounts, same
+from wolfscale.importing.commands.cluster import Cluster, drop_databases, following, same
+from wolfscale.importing.commands.start import refresh_accounts
 from wolfscale.importing.errors import ImportFailed
 from wolfscale.importing.keys import sealed, unsealed
 from wolfscale.importing.records import (
-    TABLE,
     Applied,
     Comparison,
     Decision,
@@ -22,11 +23,14 @@ from wolfscale.importing.records import (
     storing,
 )
 from wolfscale.importing.source import identity_of
-from wolfscale.mysql.literals import identifier
+
+SILENT_SECONDS = 5.0
+
+_CHANGED = "another command has just changed the import: run this one again"
 
 
-async def resume(cluster: Cluster, *, instead: str | None, password: str | None, same_server: bool) -> None:
-    """Let the follower try again.
+async def resume(cluster: Cluster, *, instead: str | None, password: str | None, same_server: bool) -> Plan:
+    """Let the follower try again, or take over a copy; return the plan, which `copy` then needs.
 
     Args:
         cluster: the cluster.
@@ -38,9 +42,14 @@ async def resume(cluster: Cluster, *, instead: str | None, password: str | None,
         ImportFailed: the import has not stopped at a statement that could be replaced.
         SourceUnavailable: the source cannot be reached.
     """
-    state = await cluster.followed()
+    state = await cluster.state()
+    if state is None or state.plan.phase is not Phase.COPYING:
+        state = following(state)
     plan, stop = state.plan, state.trouble
-    if (stop is None or not stop.has_stopped) and password is None and not same_server:
+    if not plan.sealed:
+        raise ImportFailed("the import is partly cancelled: run `wolfscale import cancel` again")
+    has_stopped = stop is not None and stop.has_stopped
+    if not has_stopped and password is None and not same_server and await _is_running(cluster, state):
         raise ImportFailed("the import has not stopped: `wolfscale import status` shows what it does")
     source = unsealed(plan.sealed, cluster.secret)
     source = replace(
@@ -50,7 +59,9 @@ async def resume(cluster: Cluster, *, instead: str | None, password: str | None,
         source = replace(source, identity=await identity_of(connection))
         # A view may have failed for a grant that its definer has got since the copy.
         plan = await refresh_accounts(cluster, plan, connection)
-    records = [storing(replace(plan, sealed=sealed(source, cluster.secret)))]
+    new_id = secrets.token_hex(8) if plan.phase is Phase.COPYING else plan.id
+    resumed = replace(plan, id=new_id, sealed=sealed(source, cluster.secret))
+    records = [storing(resumed)]
     if instead is not None:
         if stop is None or stop.position is None:
             raise ImportFailed(
@@ -59,7 +70,10 @@ async def resume(cluster: Cluster, *, instead: str | None, password: str | None,
         records += [storing(Decision(position=stop.position, instead=instead)), deleting(Comparison)]
 
     def statements(now: State | None) -> list[str]:
-        now = following(same(now, plan))
+        if now is not None and now.plan == resumed:
+            return []
+        if (now := same(now, plan)).plan.phase is not plan.phase:
+            raise ImportFailed(_CHANGED)
         if now.applied is None or now.trouble != stop or stop is None or not stop.has_stopped:
             return records
         # Only at a statement has the operator decided that an earlier attempt does not count.
@@ -67,6 +81,15 @@ async def resume(cluster: Cluster, *, instead: str | None, password: str | None,
         return [deleting(Trouble), storing(applied), *records]
 
     await cluster.change(statements)
+    return resumed
+
+
+async def _is_running(cluster: Cluster, state: State) -> bool:
+    """Return whether something works on an import that has not stopped; a killed copy falls silent."""
+    if state.plan.phase is not Phase.COPYING or state.copying is None:
+        return True
+    await trio.sleep(min(SILENT_SECONDS, max(0, state.copying.at + SILENT_SECONDS - time.time())))
+    return same(await cluster.state(), state.plan).copying != state.copying
 
 
 async def compare_again(cluster: Cluster) -> None:
@@ -90,20 +113,17 @@ async def cancellable(cluster: Cluster) -> Plan:
 async def cancel(cluster: Cluster, plan: Plan) -> None:
     """End an import, and drop the databases and the accounts that it has made."""
     # Under a new id the plan keeps the databases closed, and ends the commands that still work on it.
-    ending = replace(plan, id=secrets.token_hex(8), phase=Phase.COPYING)
+    ending = replace(plan, id=secrets.token_hex(8), phase=Phase.COPYING, sealed=b"")
 
     def stop(state: State | None) -> list[str]:
         if state is not None and state.plan.id == ending.id:
             return []
         if same(state, plan).plan != plan:
-            raise ImportFailed("another command has just changed the import: run this one again")
+            raise ImportFailed(_CHANGED)
         return [deleting(Applied, Trouble, Comparison), storing(ending)]
 
     await cluster.prepare()
     await cluster.change(stop)
-    drops = (f"DROP DATABASE IF EXISTS {identifier(name)}" for name in plan.databases)
-    await define(cluster.target, "SET SESSION foreign_key_checks=0", *drops)
+    await drop_databases((await cluster.alone(ending)).target, plan.databases)
     await drop_accounts(cluster.target, plan.accounts)
-    await cluster.change(lambda _: [f"DELETE FROM {TABLE}"])
-    await cluster.drop_account()
-    await cluster.wait_closed(())
+    await cluster.forget()

@@ -8,8 +8,8 @@ from collections.abc import Callable
 import trio
 from msgspec.structs import replace
 
-from wolfscale.importing.commands.cluster import Cluster, following
-from wolfscale.importing.commands.start import refresh_accounts, same
+from wolfscale.importing.commands.cluster import Cluster, following, same
+from wolfscale.importing.commands.start import refresh_accounts
 from wolfscale.importing.errors import ImportFailed
 from wolfscale.importing.events import copy_events
 from wolfscale.importing.keys import unsealed

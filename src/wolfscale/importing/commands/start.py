@@ -1,28 +1,26 @@
-"""An import begins with a check and a copy, after which the leader follows the source."""
+"""An import begins with a check, and with a plan that closes its databases."""
 
 import secrets
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
+from functools import partial
 
-import trio
 from msgspec.structs import replace
 
 from wolfscale.importing.accounts import account_findings, copy_accounts, new_accounts
 from wolfscale.importing.check.check import check
 from wolfscale.importing.check.finding import Finding
-from wolfscale.importing.commands.cluster import Cluster
-from wolfscale.importing.copy.copy import copy
+from wolfscale.importing.commands.cluster import Cluster, same
+from wolfscale.importing.copy.catalog import objects_in
 from wolfscale.importing.errors import ImportFailed
-from wolfscale.importing.events import copy_events, event_findings
+from wolfscale.importing.events import event_findings
 from wolfscale.importing.keys import sealed
-from wolfscale.importing.records import TABLE, Applied, Copying, Phase, Plan, State, storing
-from wolfscale.importing.source import Position, Source, identity_of, is_mysql
+from wolfscale.importing.records import TABLE, Copying, Phase, Plan, State, storing
+from wolfscale.importing.source import Source, identity_of, is_mysql
 from wolfscale.importing.target import on_leader
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.errors import ServerError
 from wolfscale.mysql.privileges import SHIELDED
-
-REPORT_SECONDS = 2.0
 
 
 async def findings(cluster: Cluster, source: Source, databases: Sequence[str]) -> list[Finding]:
@@ -47,19 +45,8 @@ async def findings(cluster: Cluster, source: Source, databases: Sequence[str]) -
     return found + [Finding(problem=what, remedy=how, blocks=blocks) for what, how, blocks in problems]
 
 
-async def start(
-    cluster: Cluster,
-    source: Source,
-    databases: Sequence[str],
-    *,
-    jobs: int,
-    report: Callable[[Copying], None],
-) -> None:
-    """Close the databases to clients, copy them, and hand the source over to the leader's follower.
-
-    Raises:
-        ImportFailed, SourceUnavailable: the copy has failed, and must be cancelled.
-    """
+async def start(cluster: Cluster, source: Source, databases: Sequence[str]) -> Plan:
+    """Store the plan of an import, which closes the databases to clients, and return it for `copy`."""
     async with await source.connect() as theirs:
         source = replace(source, identity=await identity_of(theirs))
         plan = Plan(
@@ -78,18 +65,13 @@ async def start(
 
         await cluster.prepare()
         await cluster.change(begin)
-        await cluster.wait_closed(databases)
-        # Views and stored programs need their definers.
-        plan = await refresh_accounts(cluster, plan, theirs)
-    began = time.time()
-    position = await _copy(cluster, plan, source, jobs, report)
-    async with await source.connect() as theirs:
-        plan = await refresh_accounts(cluster, plan, theirs)
-        await copy_events(theirs, cluster.target, databases, enable=False)
-    records = replace(plan, phase=Phase.FOLLOWING), Applied(position=position, current_at=began)
-    await cluster.change(
-        lambda state: list(map(storing, records)) if same(state, plan).plan.phase is Phase.COPYING else []
-    )
+    await cluster.wait_closed(databases)
+    # From here on, whatever is in the databases counts as the import's own, and may be dropped.
+    for name in databases:
+        if await on_leader(cluster.target, partial(objects_in, database=name)):
+            await cluster.forget()
+            raise ImportFailed(f"{name} is no longer empty on the cluster: drop it there, or leave it out")
+    return plan
 
 
 async def refresh_accounts(cluster: Cluster, plan: Plan, theirs: Connection) -> Plan:
@@ -108,45 +90,10 @@ async def refresh_accounts(cluster: Cluster, plan: Plan, theirs: Connection) -> 
     return plan
 
 
-def same(state: State | None, plan: Plan) -> State:
-    """Return a state that belongs to a plan's import.
-
-    Raises:
-        ImportFailed: that import has been cancelled.
-    """
-    if state is None or state.plan.id != plan.id:
-        raise ImportFailed("the import has been cancelled by another command")
-    return state
-
-
-async def _copy(
-    cluster: Cluster, plan: Plan, source: Source, jobs: int, report: Callable[[Copying], None]
-) -> Position:
-    newest = Copying(at=time.time())
-
-    def note(progress: Copying) -> None:
-        nonlocal newest
-        report(newest := progress)
-
-    def store(state: State | None) -> list[str]:
-        same(state, plan)
-        return [storing(replace(newest, at=time.time()))]
-
-    async def keep_stored() -> None:
-        while True:
-            await trio.sleep(REPORT_SECONDS)
-            await cluster.change(store)
-
-    async with trio.open_nursery() as nursery:
-        nursery.start_soon(keep_stored)
-        position = await copy(source, plan.databases, cluster.target, jobs=jobs, report=note)
-        nursery.cancel_scope.cancel()
-    return position
-
-
 def _check_none_is_open(state: State | None) -> None:
     if state is not None and (state.plan.phase.is_closed or state.plan.sealed):
+        verb = "resume" if state.plan.phase is Phase.COPYING else "finish"
         raise ImportFailed(
-            f"an import from {state.plan.address} is under way: end it with `wolfscale import finish` or "
+            f"an import from {state.plan.address} is under way: run `wolfscale import {verb}` or "
             "`wolfscale import cancel`"
         )

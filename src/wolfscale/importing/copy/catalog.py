@@ -22,11 +22,7 @@ _LISTS = (
     "ORDER BY action_order, 2",
 )
 _EVENTS = "SELECT 'EVENT', event_name FROM information_schema.events WHERE CAST(event_schema AS BINARY) = {}"
-_STATUS = (
-    "SELECT engine, create_time, data_length, table_rows FROM information_schema.tables "
-    "WHERE table_schema = {} AND table_name = {}"
-)
-_NEXT_ID = re.compile(r"(?m)(?<=^\) ENGINE=InnoDB) AUTO_INCREMENT=\d+")
+_NEXT_ID = re.compile(r"(?m)^(\) ENGINE=\w+) AUTO_INCREMENT=\d+")
 
 
 class Kind(Enum):
@@ -76,9 +72,6 @@ class Definition:
         sql_mode: the mode of a stored program; None for other objects.
         collation: the `collation_connection` of a view or a stored program.
         database_collation: the collation that the database had when a stored program was created.
-        created: when a table was last defined, in whole seconds. It shows DDL that leaves the same text.
-        data_bytes: the estimated size of a table's rows.
-        rows: the estimated number of a table's rows.
     """
 
     name: Name
@@ -88,9 +81,6 @@ class Definition:
     character_set: str
     collation: str
     database_collation: str
-    created: str
-    data_bytes: int = field(compare=False)
-    rows: int = field(compare=False)
 
 
 async def objects_in(connection: Connection, database: str, *, events: bool = True) -> dict[Name, str]:
@@ -132,37 +122,21 @@ async def read_definition(connection: Connection, name: Name) -> Definition:
     """Return an object's present definition, in a session whose `character_set_results` is binary.
 
     Raises:
-        ImportFailed: the account may not see the definition, or no snapshot covers the table.
+        ImportFailed: the account may not see the definition.
     """
     statement, result = await show_create(connection, name)
     [shown] = result.mappings()
     if not statement:
         raise ImportFailed(f"the source hides the definition of {name}: grant SELECT ON *.* to the account")
-    created = data_bytes = rows = None
-    if name.kind is Kind.TABLE:
-        status = await connection.query(_STATUS.format(literal(name.database), literal(name.name)))
-        if not status.rows:
-            raise changed(name)
-        engine, created, data_bytes, rows = status.rows[0]
-        if engine != "InnoDB":
-            raise ImportFailed(f"{name} has the engine {engine}: convert it to InnoDB on the source")
     return Definition(
         name=name,
         statement=statement,
-        shape=_NEXT_ID.sub("", statement),
+        shape=_NEXT_ID.sub(r"\1", statement),
         sql_mode=shown.get("sql_mode"),
         character_set=shown.get("character_set_client") or "utf8mb4",
         collation=shown.get("collation_connection") or "utf8mb4_general_ci",
         database_collation=shown.get("Database Collation") or "",
-        created=created or "",
-        data_bytes=int(data_bytes or 0),
-        rows=int(rows or 0),
     )
-
-
-async def read_definitions(connection: Connection, databases: Sequence[str]) -> list[Definition]:
-    """Return the present definitions of `list_objects`."""
-    return [await read_definition(connection, name) for name in await list_objects(connection, databases)]
 
 
 async def prepare(connection: Connection) -> None:
@@ -170,12 +144,4 @@ async def prepare(connection: Connection) -> None:
 
     await connection.query(
         "SET character_set_results=binary, wait_timeout=2000000, net_write_timeout=2000000"
-    )
-
-
-def changed(subject: Name | str) -> ImportFailed:
-    """Return the error for DDL that keeps the copy from showing the source at one position."""
-    return ImportFailed(
-        f"{subject} was changed by DDL on the source during the copy: "
-        "run the import again, at a time without migrations"
     )

@@ -5,11 +5,12 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 from wolfscale.changes import Changes
+from wolfscale.importing.copy.pending import PendingTables
 from wolfscale.importing.errors import StatementStop
 from wolfscale.importing.follow.definitions import Definitions
 from wolfscale.importing.follow.dump import Dump
 from wolfscale.importing.follow.reader import End, Format, Part, Reader, Step
-from wolfscale.importing.follow.statements import Query, Scope, Verdict, judge
+from wolfscale.importing.follow.statements import Query, Scope, Verdict, is_about_trigger, judge, named_tables
 from wolfscale.importing.follow.transactions import Transactions
 from wolfscale.importing.records import Comparison, Decision, Trouble, deleting, read_state
 from wolfscale.importing.source import Position
@@ -37,6 +38,7 @@ class Applier:
         transactions: the owner of the position.
         definitions: runs DDL.
         scope: the imported databases.
+        pending: the tables whose rows are left out, during the copy.
         decision: what the operator has put in the place of a statement.
         clock_offset: by how many seconds the source's clock is ahead of this one.
 
@@ -51,6 +53,7 @@ class Applier:
         definitions: Definitions,
         *,
         scope: Scope,
+        pending: PendingTables | None,
         decision: Decision | None,
         clock_offset: float,
     ) -> None:
@@ -59,12 +62,18 @@ class Applier:
         self._transactions = transactions
         self._definitions = definitions
         self._scope = scope
+        self._pending = pending
         self._decision = decision
         self._clock_offset = clock_offset
         self._reader = Reader(transactions.reached.position, scope)
         self._limit: Position | None = None
         self._waits_at: Position | None = None
         self._changes = Changes()
+
+    @property
+    def position(self) -> Position:
+        """Return the end of the last transaction that has been taken."""
+        return self._transactions.reached.position
 
     @property
     def lag_seconds(self) -> float:
@@ -78,7 +87,7 @@ class Applier:
             StoppedAt, ImportFailed: the operator must act.
             SourceUnavailable, Superseded, ConnectionLost, ServerError: see the error.
         """
-        await self._find_sequences()
+        await self._find_left_out()
         has_trouble = True
         while True:
             for event in await dump.take():
@@ -120,7 +129,10 @@ class Applier:
             raise StatementStop(verdict)
         if transactions.has_rows:
             raise StatementStop("the source has logged a statement among rows, so it can only be skipped")
-        if instead != "":
+        if self._pending is not None:
+            await self._pending.before_ddl(*named_tables(query, self._scope))
+        # The copy creates the triggers at its end.
+        if instead != "" and not (self._pending is not None and is_about_trigger(query)):
             is_usable = verdict is not Verdict.RUN_WITHOUT_DATABASE and query.database in self._scope
             database = query.database if is_usable else ""
             await self._definitions.run(query, database=database, instead=instead or "")
@@ -128,7 +140,7 @@ class Applier:
         await transactions.commit(
             *await self._outdated(query), position=position, attempt=None, changes=changes
         )
-        await self._find_sequences()
+        await self._find_left_out()
 
     async def _outdated(self, query: Query) -> list[str]:
         """Return what restarts a running comparison after a rename, since it takes the tables by name."""
@@ -136,12 +148,13 @@ class Applier:
         is_running = state is not None and state.comparison is not None and state.comparison.ended_at is None
         return [deleting(Comparison)] if is_running else []
 
-    async def _find_sequences(self) -> None:
+    async def _find_left_out(self) -> None:
         found = await self._session.query(
             "SELECT table_schema, table_name FROM information_schema.tables WHERE table_type = 'SEQUENCE' "
             f"AND table_schema IN ({', '.join(map(literal, self._scope.databases))})"
         )
-        self._reader.sequences = {(schema or "", name or "") for schema, name in found.rows}
+        sequences = {(schema or "", name or "") for schema, name in found.rows}
+        self._reader.left_out = sequences.union(self._pending.names if self._pending else ())
 
     async def _wait_at_limit(self, position: Position) -> None:
         if self._limit is None or position < self._limit:
@@ -155,7 +168,7 @@ class Applier:
     @contextmanager
     def held(self) -> Iterator[None]:
         """Keep the applier from going past the open transaction, except as `advance` allows."""
-        self._limit = self._transactions.reached.position
+        self._limit = self.position
         try:
             yield
         finally:
@@ -163,7 +176,7 @@ class Applier:
             self._changes.notify()
 
     async def advance(self, position: Position) -> bool:
-        """Let a held applier go up to a position, and return whether the cluster's data is exactly there."""
+        """Let the applier go up to a position, and return whether the cluster's data is exactly there."""
         self._limit = position
         self._changes.notify()
         await self._changes.wait_until(lambda: self._waits_at is not None and self._waits_at >= position)
@@ -171,4 +184,4 @@ class Applier:
 
     async def wait_reached(self, position: Position) -> None:
         """Wait until the applier has taken all steps up to a position."""
-        await self._changes.wait_until(lambda: self._transactions.reached.position >= position)
+        await self._changes.wait_until(lambda: self.position >= position)

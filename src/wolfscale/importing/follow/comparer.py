@@ -18,7 +18,7 @@ from wolfscale.importing.source import (
     Source,
     begin_snapshot,
     end_of_binlog,
-    open_snapshot,
+    open_snapshots,
     release_locks_early,
 )
 from wolfscale.importing.target import Target, is_passing
@@ -75,7 +75,8 @@ async def _compare(
     if not _is_due(so_far := await _stored(records), applier):
         return False
     with applier.held():
-        if not await applier.advance(await open_snapshot(theirs)):
+        position, _ = await open_snapshots(theirs)
+        if not await applier.advance(position):
             return False
         await begin_snapshot(ours)
         definitions_run = applier.definitions_run

@@ -63,7 +63,8 @@ class Definitions:
     async def _run_once(self, query: Query, database: str, instead: str) -> None:
         async with await self._target.connect() as session:
             [(term, written)] = (await session.query("SELECT @@server_id, @@gtid_binlog_pos")).rows
-            if await self._is_done(int(term or 0)):
+            is_repeatable = not instead and query.tokens[0].word == "TRUNCATE"
+            if not is_repeatable and await self._is_done(int(term or 0)):
                 return
             after = max((gtid.sequence for gtid in parse_gtid_position(written or "")), default=0)
             attempt = Attempt(term=int(term or 0), connection_id=session.connection_id, after=after)

@@ -2,12 +2,15 @@
 
 import time
 import zlib
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
 
 import trio
 
 from wolfscale import logs
 from wolfscale.errors import WolfScaleError, first_leaf
-from wolfscale.importing.errors import ImportFailed, SourceUnavailable
+from wolfscale.importing.copy.pending import PendingTables
+from wolfscale.importing.errors import ImportFailed, SourceUnavailable, Superseded
 from wolfscale.importing.follow.applier import Applier, StoppedAt
 from wolfscale.importing.follow.comparer import keep_compared
 from wolfscale.importing.follow.definitions import Definitions
@@ -15,9 +18,9 @@ from wolfscale.importing.follow.dump import Dump
 from wolfscale.importing.follow.statements import Scope
 from wolfscale.importing.follow.transactions import Transactions
 from wolfscale.importing.keys import unsealed
-from wolfscale.importing.records import Applied, State, Trouble, locked, read_state, storing
-from wolfscale.importing.source import is_mysql
-from wolfscale.importing.target import Target, is_passing
+from wolfscale.importing.records import Applied, Phase, State, Trouble, locked, read_state, storing
+from wolfscale.importing.source import Position, Source, is_mysql
+from wolfscale.importing.target import Target, is_passing, on_leader
 from wolfscale.mysql.binlog.errors import BinlogError
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.errors import ProtocolError, RemoteProtocolError, ServerError
@@ -54,21 +57,62 @@ async def _attempt(target: Target, secret: bytes) -> bool:
             return True
         while (state := await read_state(records)) and state.trouble and state.trouble.has_stopped:
             await trio.sleep(RETRY_SECONDS)
-        if state is None or state.applied is None:
+        if state is None or state.plan.phase is not Phase.FOLLOWING:
             return False
         try:
-            await _follow(target, secret, state, state.applied, session)
+            source = unsealed(state.plan.sealed, secret)
+            async with (
+                await target.connect() as progress,
+                _applying(source, target, state, session) as applier,
+            ):
+                log.info(
+                    "following the source of the import",
+                    source=state.plan.address,
+                    position=str(applier.position),
+                )
+                await keep_compared(source, target, applier, state.plan.databases, progress)
         except* WolfScaleError as group:
             await session.aclose_forcefully()
-            if (trouble := _trouble(first_leaf(group))) is not None:
+            if (trouble := trouble_of(first_leaf(group))) is not None:
                 await _record(records, trouble)
             raise
     return True
 
 
-async def _follow(target: Target, secret: bytes, state: State, applied: Applied, session: Connection) -> None:
-    source, databases = unsealed(state.plan.sealed, secret), state.plan.databases
-    async with await source.connect() as binlog, await target.connect() as progress:
+async def catch_up(source: Source, target: Target, pending: PendingTables, position: Position) -> None:
+    """Apply the source's binary log for a copy, exactly up to a position, through changes of leader.
+
+    Raises:
+        ImportFailed: the operator must act.
+        SourceUnavailable: the source is lost, or the cluster is past that position.
+    """
+
+    async def attempt(session: Connection) -> bool:
+        # A commit whose response was lost may still hold the record.
+        applied, state = await locked(session, Applied), await read_state(session)
+        if state is None or applied is None or applied.position >= position:
+            return applied is not None and applied.position == position
+        try:
+            async with _applying(source, target, state, session, pending) as applier:
+                return await applier.advance(position)
+        except ExceptionGroup as group:
+            trouble = trouble_of(error := first_leaf(group))
+            if trouble is not None and trouble.has_stopped and not isinstance(error, ImportFailed):
+                raise ImportFailed(trouble.reason) from error
+            raise error from error.__cause__
+
+    if not await on_leader(target, attempt):
+        raise SourceUnavailable(f"the cluster cannot stop at the source's position {position}")
+
+
+@asynccontextmanager
+async def _applying(
+    source: Source, target: Target, state: State, session: Connection, pending: PendingTables | None = None
+) -> AsyncIterator[Applier]:
+    """Run an applier during the block."""
+    if (applied := state.applied) is None:
+        raise Superseded("a command has ended the import")
+    async with await source.connect() as binlog:
         try:
             facts = await binlog.query(
                 "SELECT UNIX_TIMESTAMP(NOW(3)), @@lower_case_table_names, @@system_time_zone"
@@ -81,21 +125,20 @@ async def _follow(target: Target, secret: bytes, state: State, applied: Applied,
             session,
             transactions,
             Definitions(target, transactions, is_mysql=is_mysql(binlog), time_zone=time_zone or ""),
-            scope=Scope(databases, folds != "0"),
+            scope=Scope(state.plan.databases, folds != "0"),
+            pending=pending,
             decision=state.decision,
             clock_offset=float(now or 0) - time.time(),
-        )
-        log.info(
-            "following the source of the import", source=state.plan.address, position=str(applied.position)
         )
         dump, server_id = Dump(), _REPLICA_IDS | zlib.crc32(state.plan.id.encode()) >> 3
         async with trio.open_nursery() as nursery:
             nursery.start_soon(dump.receive, binlog, applied.position, server_id)
-            nursery.start_soon(keep_compared, source, target, applier, databases, progress)
-            await applier.run(dump)
+            nursery.start_soon(applier.run, dump)
+            yield applier
+            nursery.cancel_scope.cancel()
 
 
-def _trouble(error: BaseException) -> Trouble | None:
+def trouble_of(error: BaseException) -> Trouble | None:
     """Return the record for an error, or None if the error is the cluster's own affair."""
     if isinstance(error, StoppedAt):
         return Trouble(

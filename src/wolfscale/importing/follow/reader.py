@@ -84,13 +84,13 @@ class Reader:
     Attributes:
         position: the end of the last event; it is exact at each `End` and `Query`.
         is_open: whether that event lies inside a transaction.
-        sequences: the database and the name of each sequence; to be renewed after DDL.
+        left_out: the database and the name of each table that is not followed; to be renewed after DDL.
     """
 
     def __init__(self, start: Position, scope: Scope) -> None:
         self.position = self._start = start
         self.is_open = False
-        self.sequences: Collection[tuple[str, str]] = ()
+        self.left_out: Collection[tuple[str, str]] = ()
         self._scope = scope
         self._has_checksums = True
         self._has_rows = False
@@ -145,7 +145,7 @@ class Reader:
             yield from self._take_rows(event)
         elif kind == EventType.TABLE_MAP:
             self.is_open = True
-            if (table := mapped_table(event))[0] in self._scope and table not in self.sequences:
+            if (table := mapped_table(event))[0] in self._scope and table not in self.left_out:
                 self._maps[event[TABLE_ID]] = _with_checksum(event)
         elif kind == EventType.GTID:
             self.is_open = not parse_gtid_event(event, header.server_id).flags2 & GroupFlag.STANDALONE

@@ -11,7 +11,12 @@ from wolfscale.mysql.binlog.header import HEADER_BYTES, parse_header
 from wolfscale.mysql.binlog.status_variables import Variable, status_variables
 from wolfscale.mysql.binlog.two_phase_alter import Phase
 from wolfscale.mysql.buffer import PacketBuffer
-from wolfscale.mysql.changed_tables import without_settings
+from wolfscale.mysql.changed_tables import (
+    TableName,
+    referenced_tables,
+    tables_in_definition,
+    without_settings,
+)
 from wolfscale.mysql.character_sets import codec_of_collation
 from wolfscale.mysql.lexer import LexerMode, Token, TokenKind, tokenize
 
@@ -149,6 +154,23 @@ def judge(query: Query, scope: Scope) -> Verdict | str:
     if _OTHER_ENGINE.search(text) or (text and _VERSIONING.search(" ".join([*words, ""]))):
         return "the source has made a table that is not InnoDB, or has system versioning"
     return Verdict.RUN if kind not in _DATABASE and query.database in scope else Verdict.RUN_WITHOUT_DATABASE
+
+
+def named_tables(query: Query, scope: Scope) -> tuple[set[TableName], set[TableName]]:
+    """Return what may be the tables that DDL changes, and the parents that it gives them."""
+    tokens = query.tokens
+
+    def qualified(name: TableName, default: str) -> TableName:
+        parts = name.schema or default, name.name
+        return TableName._make(map(str.lower, parts) if scope.folds else parts)
+
+    changed = {qualified(name, query.database) for name in tables_in_definition(tokens)}
+    return changed, {qualified(name, child.schema) for name in referenced_tables(tokens) for child in changed}
+
+
+def is_about_trigger(query: Query) -> bool:
+    """Return whether DDL creates or drops a trigger."""
+    return _kind([token.word for token in query.tokens])[0] == "TRIGGER"
 
 
 def created_routine(query: Query) -> Name | None:
