@@ -1,5 +1,7 @@
 """`wolfscale import` as the manual has it: under writers, through lost leaders, and with the way back."""
 
+import os
+import signal
 from pathlib import Path
 
 import pymysql
@@ -18,6 +20,7 @@ from tests.support.cluster.moving import (
     wait_ready,
 )
 from tests.support.followed import contents
+from tests.support.forked_nodes import ForkedCommand, wait_ended
 from tests.support.importing import PASSWORD, USER, as_source, source_server
 from tests.support.mariadb import give_to_server_user
 from tests.support.waiting import until
@@ -141,6 +144,29 @@ async def test_cancel_drops_what_the_import_has_made_and_opens_the_names_again(c
     accounts = "SELECT 1 FROM mysql.user WHERE User IN ('shopper', 'wolfscale_import')"
     assert await cluster.on_writable(["SHOW DATABASES LIKE 'shop'", accounts]) == [(), ()]
     assert (await run_import(cluster, 1, "check", *arguments))[0] == 0
+
+
+async def test_resume_takes_over_from_a_suspended_copy_which_then_changes_nothing(cluster, source, tmp_path):
+    server, arguments = source
+    await cluster.on_writable(["DROP DATABASE IF EXISTS shop", "DROP USER IF EXISTS shopper"])
+    server.execute("INSERT INTO shop.notes SELECT seq FROM shop.seq_1_to_1000")
+    with server.pymysql() as blocker:
+        blocker.query("LOCK TABLES shop.notes WRITE")
+        log = tmp_path / "first"
+        first = ForkedCommand(["import", "start", *arguments, *config_of(cluster, 1)], log, None)
+        await until(lambda: log.exists() and "trying again" in log.read_text())
+        assert "has not stopped" in (await run_import(cluster, 2, "resume"))[1]
+        os.kill(first.pid, signal.SIGSTOP)
+    try:
+        code, said = await run_import(cluster, 2, "resume")
+    finally:
+        os.kill(first.pid, signal.SIGCONT)
+    assert code == 0, said
+    await wait_ended(first.pid)
+    assert (first.wait(), "cancelled or resumed" in log.read_text()) == (1, True)
+    await wait_ready(cluster, 2)
+    assert await cluster.on_writable(["SELECT COUNT(*) FROM shop.notes"]) == [((1000,),)]
+    assert (await run_import(cluster, 2, "cancel", "--yes"))[0] == 0
 
 
 async def _has(cluster, number, sql):

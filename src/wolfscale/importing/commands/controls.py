@@ -57,6 +57,8 @@ async def resume(cluster: Cluster, *, instead: str | None, password: str | None,
     )
     async with await source.connect() as connection:
         source = replace(source, identity=await identity_of(connection))
+        if plan.phase is Phase.COPYING:
+            await cluster.alone(plan)  # A suspended copy may hold the records' locks.
         # A view may have failed for a grant that its definer has got since the copy.
         plan = await refresh_accounts(cluster, plan, connection)
     new_id = secrets.token_hex(8) if plan.phase is Phase.COPYING else plan.id
@@ -123,6 +125,8 @@ async def cancel(cluster: Cluster, plan: Plan) -> None:
         return [deleting(Applied, Trouble, Comparison), storing(ending)]
 
     await cluster.prepare()
+    if plan.phase is Phase.COPYING:
+        await cluster.alone(plan)
     await cluster.change(stop)
     await drop_databases((await cluster.alone(ending)).target, plan.databases)
     await drop_accounts(cluster.target, plan.accounts)
