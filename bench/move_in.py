@@ -1,5 +1,9 @@
-"""This benchmark moves 1 GB from three Galera nodes under writers, kills two leaders, and goes back."""
+"""This benchmark moves 1 GB from three Galera nodes under writers, and goes back.
 
+Halfway through the copy, its command is killed and the source restarts. Two leaders are killed too.
+"""
+
+import itertools
 import subprocess
 import time
 from pathlib import Path
@@ -21,12 +25,14 @@ from tests.support.importing import PRIVILEGES
 from tests.support.paths import ROOT
 from wolfscale.demo.plan import free_ports
 
-ROWS, ROWS_A_PART = 1_000_000, 20_000
+TABLES = ("orders", *(f"orders_{year}" for year in range(2018, 2027)))
+ROWS, ROWS_A_PART = 100_000, 20_000
 SECONDS = 1800
 _SUMS = [
     f"SELECT COUNT(*), SUM(CRC32(CONCAT_WS(',', {columns}))) FROM shop.{table}"
     for table, columns in (
         ("orders", "id, CAST(price AS DOUBLE), n, UNIX_TIMESTAMP(at), pad, remark"),
+        *((table, "id, pad") for table in TABLES[1:]),
         ("items", "id"),
         ("notes", "id"),
     )
@@ -40,9 +46,11 @@ def _start(galera: list[servers.Server]) -> None:
         servers.wait_synced(galera[:count])
     for statement in (*SHOP, f"GRANT {PRIVILEGES} ON *.* TO mover IDENTIFIED BY 'move'"):
         galera[0].query(statement)
-    for first in range(1, ROWS, ROWS_A_PART):
+    for table in TABLES[1:]:
+        galera[0].query(f"CREATE TABLE shop.{table} LIKE shop.orders")
+    for table, first in itertools.product(TABLES, range(1, ROWS, ROWS_A_PART)):
         galera[0].query(
-            "INSERT INTO shop.orders (id, price, at, pad) SELECT seq, RAND(), NOW(6), RANDOM_BYTES(970) "
+            f"INSERT INTO shop.{table} (id, price, at, pad) SELECT seq, RAND(), NOW(6), RANDOM_BYTES(970) "
             f"FROM shop.seq_{first}_to_{first + ROWS_A_PART - 1}"
         )
     servers.wait_synced(galera)
@@ -51,22 +59,29 @@ def _start(galera: list[servers.Server]) -> None:
 async def _move(cluster: ClusterUnderTest, galera: list[servers.Server], password: Path) -> None:
     source = galera[1]
 
-    async def copy() -> None:
-        arguments = f"mover@127.0.0.1:{source.port}", "shop", "--password-file", str(password)
-        code, said = await run_import(cluster, 1, "start", *arguments)
+    async def run(*arguments: str) -> None:
+        code, said = await run_import(cluster, 1, *arguments)
+        print(said, end="")
         assert code == 0, said
 
-    async def wait_copied(rows: int) -> None:
-        estimate = "SELECT table_rows FROM information_schema.tables WHERE table_name = 'orders'"
-        while not (found := await cluster.query(1, estimate)) or int(found[0][0]) < rows:
+    async def wait_copied(share: float) -> None:
+        while not (shown := (await cluster.status_of(1)).importing) or (shown.copied_share or 0) < share:
             await trio.sleep(1)
 
     with Shoppers(*(server.port for server in galera)) as shoppers:
         began = time.monotonic()
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(copy)
-            await wait_copied(ROWS // 3)
+            address = f"mover@127.0.0.1:{source.port}"
+            nursery.start_soon(run, "start", address, "shop", "--password-file", str(password))
+            await wait_copied(0.2)
             await replace_leader(cluster)
+            await wait_copied(0.5)
+            nursery.cancel_scope.cancel()
+        killed = time.monotonic()
+        source.restart()
+        servers.wait_synced(galera)
+        resumed = time.monotonic()
+        await run("resume")
         copied = time.monotonic()
         galera[0].query("ALTER TABLE shop.orders ADD remark VARCHAR(9) DEFAULT 'new'")
         await trio.sleep(5)
@@ -85,8 +100,10 @@ async def _move(cluster: ClusterUnderTest, galera: list[servers.Server], passwor
     for server in galera:
         server.wait_for("SELECT COUNT(*) FROM shop.items WHERE id = 0", 1)
     await _assert_equal(cluster, galera)
-    print("| the copy | catching up and comparing | transactions meanwhile | no writes |\n|--:|--:|--:|--:|")
-    print(f"| {copied - began:.0f} s | {ready - copied:.0f} s | {shoppers.orders:,} | {downtime:.1f} s |")
+    print("| until the kill | the resumed copy | catching up and comparing | transactions | no writes |")
+    print("|--:|--:|--:|--:|--:|")
+    steps = (f"{seconds:.0f} s" for seconds in (killed - began, copied - resumed, ready - copied))
+    print(f"| {' | '.join(steps)} | {shoppers.orders:,} | {downtime:.1f} s |")
 
 
 async def _assert_equal(cluster: ClusterUnderTest, galera: list[servers.Server]) -> None:

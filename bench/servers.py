@@ -38,6 +38,16 @@ class Server:
         install = ["mariadb-install-db", "--no-defaults", "--user=mysql", f"--datadir={self.directory}"]
         options = ["--auth-root-authentication-method=normal", "--skip-test-db"]
         subprocess.run([*install, *options], check=True, stdout=subprocess.DEVNULL)
+        self._launch()
+
+    def restart(self) -> None:
+        """Shut the server down, and start it again."""
+        if self.process is not None:
+            self.process.terminate()
+            self.process.wait()
+        self._launch()
+
+    def _launch(self) -> None:
         self.process = subprocess.Popen(
             [
                 "mariadbd",

@@ -12,6 +12,7 @@ from tests.soak import damage, node_logs, resources
 from tests.soak.cluster import soak_cluster
 from tests.soak.copies import differences_from
 from tests.soak.faults import Faults
+from tests.soak.move import Move
 from tests.soak.outside import OutsideReplica, Sample
 from tests.soak.restores import Restores
 from tests.soak.shape import Shape
@@ -90,6 +91,10 @@ class Run:
         async with AsyncExitStack() as running:
             for workload in workloads.values():
                 await running.enter_async_context(workload.running())
+            # An open import keeps the relay from passing writes on, so the other rounds have none.
+            if number % 2 == 0:
+                move = Move(self._stage, random.Random(chance.getrandbits(64)))
+                await running.enter_async_context(move.running())
             if not self._warm:
                 await trio.sleep(WARM_UP_SECONDS)
                 await self._wait_served(workloads)

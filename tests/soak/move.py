@@ -1,0 +1,102 @@
+"""An operator moves a database in while the faults strike, and the source is the oracle."""
+
+import itertools
+import random
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from functools import partial
+
+import trio
+
+from tests.soak.workloads.base import Stage, in_thread, run_on_plain
+from tests.support.cluster.commands import config_of
+from tests.support.cluster.moving import SHOP
+from tests.support.contents import contents, differences
+from tests.support.forked_nodes import run_command
+from tests.support.importing import PASSWORD, SOURCE_ARGUMENTS, USER, as_source
+from tests.support.mariadb import ScratchMariaDB
+from tests.support.network import host_address
+from tests.support.waiting import PATIENCE, until
+
+ATTEMPTS = 12
+_DATA = (
+    "CREATE TABLE shop.cache (n INT)",
+    "INSERT INTO shop.orders (id, price) SELECT seq, RAND() FROM shop.seq_1_to_50000",
+    "INSERT INTO shop.items SELECT seq FROM shop.seq_1_to_5000",
+)
+
+
+class Move(ScratchMariaDB):
+    """The source and the commands run on the host of the member that is never ended."""
+
+    def __init__(self, stage: Stage, chance: random.Random) -> None:
+        super().__init__(arguments=[*SOURCE_ARGUMENTS, "--innodb-use-native-aio=OFF"], tcp=True)
+        self._cluster, self._timeline, self._chance = stage.cluster, stage.timeline, chance
+        self._host = stage.cluster.shape.veteran
+        self._network = stage.cluster.network.namespace(self._host)
+
+    def command(self, *extra: str) -> list[str]:
+        options = f"--bind-address={host_address(self._host)}", "--skip-name-resolve"
+        return ["nsenter", f"--net={self._network}", *super().command(*extra), *options]
+
+    @asynccontextmanager
+    async def running(self) -> AsyncIterator[None]:
+        """Copy and follow during the block, which begins and ends without faults; then finish and compare."""
+        await self._cluster.on_writable(["DROP DATABASE IF EXISTS shop", "DROP USER IF EXISTS shopper"])
+        async with self:
+            as_source(self)
+            await run_on_plain(self, [*SHOP, *_DATA])
+            async with trio.open_nursery() as writer:
+                writer.start_soon(self._write, over := trio.Event())
+                async with trio.open_nursery() as operator:
+                    operator.start_soon(self._copy)
+                    yield
+                over.set()
+            await until(self._is_ready, "the import to be ready", seconds=4 * PATIENCE, every=2)
+            code, said = await self._import("finish")
+            assert code == 0, said
+            leader = await self._cluster.wait_writable()
+            ours = await contents(partial(self._cluster.run_on, leader))
+            theirs = await contents(partial(run_on_plain, self))
+        for label in differences({"cluster": ours, "source": theirs}):
+            if "`shop`." in label:
+                self._timeline.problem(f"the import differs from its source in the {label}")
+
+    async def _write(self, over: trio.Event) -> None:
+        restart = self._chance.randrange(50, 300)
+        for key in itertools.takewhile(lambda _: not over.is_set(), itertools.count(1)):
+            cache = f"INSERT INTO shop.cache VALUES ({key})" if key % 50 else "TRUNCATE shop.cache"
+            await run_on_plain(self, [f"CALL shop.buy({-key})", cache])
+            if key == restart:
+                await in_thread(self.restart)
+            await trio.sleep(0.1)
+
+    async def _copy(self) -> None:
+        """Kill the command, later each time, and resume until the cluster follows the source."""
+        (password := self.directory / "password").write_text(PASSWORD)
+        source = f"{USER}@{host_address(self._host)}:{self.port}", "shop", "--password-file", str(password)
+        for attempt in range(1, ATTEMPTS):
+            with trio.move_on_after(attempt * self._chance.uniform(5, 15)):
+                code, said = await self._import("start", *source)
+                if "under way: run `wolfscale import resume`" in said:
+                    code, said = await self._import("resume")
+                if code == 0 or "under way: run `wolfscale import finish`" in said:
+                    return
+                await trio.sleep(5)
+        self._timeline.problem("the import's copy does not get to its end")
+
+    async def _is_ready(self) -> bool:
+        code, said = await self._import("status")
+        # A full disk stops an import, as does a TRUNCATE that a leader of 0.4.0 has in doubt.
+        if "stopped:" in said:
+            await self._import("resume")
+        return code == 0
+
+    async def _import(self, *arguments: str) -> tuple[int, str]:
+        config = config_of(self._cluster, self._host)
+        self._timeline.note("import", arguments[0])
+        code, output, errors = await run_command("import", *arguments, *config, network=self._network)
+        said = output.decode() + errors
+        self._timeline.tell("import", f"{arguments[0]} exited with {code}: {' '.join(said.split())[-300:]}")
+        assert "Traceback" not in said, said
+        return code, said
