@@ -30,8 +30,7 @@ from wolfscale.mysql.binlog.errors import BinlogError
 from wolfscale.mysql.binlog.events import parse_gtid_event, parse_query
 from wolfscale.mysql.binlog.header import CHECKSUM_BYTES, EventType, parse_header
 from wolfscale.mysql.binlog.log_request import LogRequest
-from wolfscale.mysql.binlog.row_changes import TABLE_ID
-from wolfscale.mysql.binlog.rows import changed_rows
+from wolfscale.mysql.binlog.rows import TABLE_ID, changed_rows
 from wolfscale.mysql.errors import ServerError
 from wolfscale.node.peers.dialer import Dialer
 from wolfscale.replication.mariadb.schema import SCHEMA

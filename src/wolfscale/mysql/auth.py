@@ -32,6 +32,12 @@ def double_sha1(sha1_password: bytes) -> bytes:
     return sha1(sha1_password).digest()
 
 
+def sha2_scramble(password: str, salt: bytes) -> bytes:
+    """Compute the auth response of MySQL's caching_sha2_password."""
+    once = sha256(password.encode()).digest()
+    return _xor(once, sha256(sha256(once).digest() + salt).digest())
+
+
 def scramble(sha1_password: bytes, salt: bytes) -> bytes:
     """Compute the auth response to a challenge from SHA1(password) alone.
 

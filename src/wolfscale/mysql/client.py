@@ -3,6 +3,7 @@
 import contextlib
 import errno as oserrors
 import functools
+import ssl
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
@@ -11,13 +12,14 @@ import trio
 
 from wolfscale.mysql.auth import scramble, sha1_of_password
 from wolfscale.mysql.buffer import PacketBuffer
-from wolfscale.mysql.constants import NATIVE_PASSWORD, Capability, Command, Status
+from wolfscale.mysql.client_login import finish_login
+from wolfscale.mysql.constants import Capability, Command, Status
 from wolfscale.mysql.errors import ConnectionLost, LocalProtocolError, RemoteProtocolError
 from wolfscale.mysql.handshake import (
     Greeting,
     HandshakeResponse,
     build_handshake_response,
-    parse_auth_switch,
+    build_tls_request,
     parse_greeting,
 )
 from wolfscale.mysql.results import (
@@ -150,6 +152,7 @@ class Connection:
         proxy_header: bytes = b"",
         capabilities: int = int(DEFAULT_CAPABILITIES),
         stream: trio.abc.Stream | None = None,
+        tls: ssl.SSLContext | None = None,
     ) -> "Connection":
         """Connect to a server and log in.
 
@@ -164,11 +167,12 @@ class Connection:
             proxy_header: a PROXY protocol header to send before anything else.
             capabilities: the capability flags to request; flags that the server lacks are dropped.
             stream: a connected stream, which this connection closes, even when the login fails.
+            tls: the context for TLS with `host`, which also allows MySQL's caching_sha2_password.
 
         Raises:
             ConnectionLost: the server cannot be reached, or went away.
             ServerError: the server refused the login.
-            LocalProtocolError: the account's plugin is neither mysql_native_password nor unix_socket.
+            LocalProtocolError: the server lacks TLS, or the account's plugin cannot be used.
         """
         packets = PacketStream(stream or await _open_stream(socket_path, host, port))
         try:
@@ -179,6 +183,12 @@ class Connection:
             greeting = parse_greeting(await packets.read())
             wanted = capabilities | (Capability.CONNECT_WITH_DB if database else 0)
             shared = int(wanted & (greeting.capabilities | Capability.MYSQL))
+            if tls is not None:
+                if not greeting.capabilities & Capability.SSL:
+                    raise LocalProtocolError("the server offers no TLS")
+                shared |= int(Capability.SSL)
+                await packets.write(build_tls_request(shared))
+                await packets.start_tls(tls, server_side=False, server_hostname=host)
             if password:
                 sha1_password = sha1_of_password(password)
             await packets.write(
@@ -192,7 +202,7 @@ class Connection:
                     )
                 )
             )
-            await _finish_login(packets, sha1_password, user)
+            await finish_login(packets, user, sha1_password, None if tls is None else password)
         except BaseException:
             await packets.aclose_forcefully()
             raise
@@ -374,21 +384,3 @@ async def _open_stream(socket_path: str | None, host: str | None, port: int | No
         reason = oserrors.errorcode.get(error.errno or 0, "") or str(error)
         raise ConnectionLost(f"cannot connect to MariaDB at {target}: {reason}") from error
     raise LocalProtocolError("connect needs a socket_path, a host or a stream")
-
-
-async def _finish_login(packets: PacketStream, sha1_password: bytes | None, user: str) -> None:
-    while True:
-        payload = await packets.read()
-        header = payload[0] if payload else -1
-        if header == OK_HEADER:
-            return
-        if header == ERROR_HEADER:
-            raise parse_error(payload)
-        if header != EOF_HEADER:
-            raise LocalProtocolError(f"the account {user!r} wants a login dialogue that is not supported")
-        switch = parse_auth_switch(payload)
-        if switch.plugin != NATIVE_PASSWORD:
-            raise LocalProtocolError(
-                f"the account {user!r} logs in by {switch.plugin}; give it {NATIVE_PASSWORD} or unix_socket"
-            )
-        await packets.write(scramble(sha1_password, switch.salt) if sha1_password else b"")

@@ -163,7 +163,7 @@ class BinlogDump:
 
     Attributes:
         position: the offset in the file, at least 4; ignored when the session has `@slave_connect_state`.
-        flags: the dump flags; 1 ends the dump instead of waiting for more events.
+        flags: the dump flags; `NON_BLOCKING` ends the dump instead of waiting for more events.
         server_id: the replica's server id.
         file: the name of the binlog file; empty for the first file.
     """
@@ -173,6 +173,14 @@ class BinlogDump:
     flags: int = 0
     file: bytes = b""
     command: ClassVar[Command] = Command.BINLOG_DUMP
+    NON_BLOCKING: ClassVar[int] = 1
+    SEND_ANNOTATE_ROWS: ClassVar[int] = 2
+
+    @classmethod
+    def parse(cls, payload: bytes) -> "BinlogDump":
+        """Parse the COM_BINLOG_DUMP payload; a truncated one raises `RemoteProtocolError`."""
+        body = PacketBuffer(payload, 1)
+        return cls(position=body.uint32(), flags=body.uint16(), server_id=body.uint32(), file=body.rest())
 
     def build(self) -> bytes:
         """Build the COM_BINLOG_DUMP payload."""
@@ -252,8 +260,7 @@ def parse_command(payload: bytes, capabilities: int) -> AnyCommand:
         case Command.REGISTER_SLAVE:
             return _parse_register_slave(buffer)
         case Command.BINLOG_DUMP:
-            position, flags, server_id = buffer.uint32(), buffer.uint16(), buffer.uint32()
-            return BinlogDump(position=position, flags=flags, server_id=server_id, file=buffer.rest())
+            return BinlogDump.parse(payload)
         case _ if number in _SIMPLE:
             return Simple(Command(number))
         case _:

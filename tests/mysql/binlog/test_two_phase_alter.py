@@ -6,7 +6,7 @@ from hypothesis import strategies as st
 from wolfscale.mysql.binlog.events import parse_query, thread_of_group
 from wolfscale.mysql.binlog.gtid import Gtid
 from wolfscale.mysql.binlog.header import CHECKSUM_BYTES, check_checksum
-from wolfscale.mysql.binlog.row_changes import whole_events
+from wolfscale.mysql.binlog.selection import whole_events
 from wolfscale.mysql.binlog.two_phase_alter import Execution, Phase, build_phase, is_dummy, read_alter
 
 GTID = Gtid(domain=0, server_id=3, sequence=70)

@@ -1,13 +1,11 @@
 """This module asks the source for its binary log, and reads a bounded part of it ahead."""
 
-import struct
-
 from wolfscale.changes import Changes
 from wolfscale.importing.errors import ImportFailed, SourceUnavailable
 from wolfscale.importing.source import Position
 from wolfscale.mysql.binlog.header import HEADER_POSITIONS
 from wolfscale.mysql.client import Connection
-from wolfscale.mysql.constants import Command
+from wolfscale.mysql.commands import BinlogDump
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ProtocolError, ServerError
 from wolfscale.mysql.results import ERROR_HEADER, OK_HEADER, parse_error
@@ -38,7 +36,7 @@ class Dump:
         The request has 32 bits for an offset, so beyond those the events begin with the file.
         """
         offset = start.offset if start.offset < HEADER_POSITIONS else FIRST_POSITION
-        request = struct.pack("<BIHI", Command.BINLOG_DUMP, offset, 0, server_id) + start.file.encode()
+        request = BinlogDump(server_id=server_id, position=offset, file=start.file.encode()).build()
         try:
             await connection.query(_SETTINGS)
             async with connection.exchange():

@@ -29,8 +29,8 @@ from wolfscale.mysql.binlog.header import (
     check_checksum,
     parse_header,
 )
-from wolfscale.mysql.binlog.row_changes import ROWS_EVENTS, TABLE_ID, binlog_statement
-from wolfscale.mysql.binlog.row_estimates import mapped_table
+from wolfscale.mysql.binlog.row_changes import binlog_statement
+from wolfscale.mysql.binlog.rows import ROWS_EVENTS, TABLE_ID, mapped_table
 from wolfscale.mysql.buffer import PacketBuffer
 
 STATEMENT_BYTES = 1 << 18

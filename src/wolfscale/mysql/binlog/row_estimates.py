@@ -5,21 +5,11 @@ from dataclasses import dataclass
 
 from wolfscale.mysql.binlog.errors import BinlogError
 from wolfscale.mysql.binlog.events import GroupFlag, parse_gtid_event, query_text
-from wolfscale.mysql.binlog.header import CHECKSUM_BYTES, HEADER_BYTES, EventType, parse_header
-from wolfscale.mysql.binlog.rows import changed_rows
-from wolfscale.mysql.buffer import PacketBuffer
+from wolfscale.mysql.binlog.header import CHECKSUM_BYTES, EventType, parse_header
+from wolfscale.mysql.binlog.rows import TABLE_ID, changed_rows, mapped_table
 
 _SEARCHING = frozenset({EventType.UPDATE_ROWS, EventType.DELETE_ROWS})
-_TABLE_ID = slice(HEADER_BYTES, HEADER_BYTES + 6)
-_NAMES_AT = HEADER_BYTES + 8
 _MAX_SAMPLE_BYTES = 1 << 16
-
-
-def mapped_table(event: bytes) -> tuple[str, str]:
-    """Return the schema and the name of a Table_map event's table."""
-    names = PacketBuffer(event[_NAMES_AT:])
-    schema, name = (names.take(names.uint8() + 1)[:-1].decode(errors="replace") for _ in range(2))
-    return schema, name
 
 
 @dataclass(slots=True, kw_only=True)
@@ -85,7 +75,7 @@ class RowEstimates:
                 self.statement = query_text(part, len(part) - CHECKSUM_BYTES)
             elif header.type == EventType.TABLE_MAP:
                 self._table_map = part
-            elif header.type in _SEARCHING and (searches := self._by_id.get(part[_TABLE_ID])):
+            elif header.type in _SEARCHING and (searches := self._by_id.get(part[TABLE_ID])):
                 searches.events += 1
                 searches.size_bytes += header.length
                 if len(searches.sample) < len(part) == header.length <= _MAX_SAMPLE_BYTES:
@@ -93,4 +83,4 @@ class RowEstimates:
 
     def _add_table(self) -> None:
         event, self._table_map = self._table_map, b""
-        self._by_id[event[_TABLE_ID]] = self.tables.setdefault(mapped_table(event), Searches(table_map=event))
+        self._by_id[event[TABLE_ID]] = self.tables.setdefault(mapped_table(event), Searches(table_map=event))

@@ -7,16 +7,21 @@ and sql/field.cc of 10.11.
 
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
-from functools import partial
+from functools import lru_cache
 
 import msgspec
 
 from wolfscale.mysql.binlog.errors import BinlogError
 from wolfscale.mysql.binlog.header import CHECKSUM_BYTES, HEADER_BYTES, EventType, parse_header
 from wolfscale.mysql.buffer import PacketBuffer
+from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.errors import RemoteProtocolError
 
-_TABLE_ID_AND_FLAGS = 8
+ROWS_EVENTS = frozenset({EventType.WRITE_ROWS, EventType.UPDATE_ROWS, EventType.DELETE_ROWS})
+TABLE_ID, FLAGS_AT, BODY_AT = slice(HEADER_BYTES, HEADER_BYTES + 6), HEADER_BYTES + 6, HEADER_BYTES + 8
+"""Both Table_map and rows events begin with a table's id and two bytes of flags."""
+STATEMENT_END, NO_FOREIGN_KEY_CHECKS, RELAXED_UNIQUE_CHECKS = 1, 2, 4
+
 _FIXED_BYTES = {1: 1, 2: 2, 3: 4, 4: 4, 5: 8, 8: 8, 9: 3, 10: 3, 13: 1, 14: 3}
 """Integers, FLOAT, DOUBLE, DATE and YEAR have these fixed sizes, keyed by column type."""
 _INTEGERS = frozenset({1, 2, 3, 8, 9})
@@ -88,6 +93,11 @@ class ChangedRows(msgspec.Struct, frozen=True, kw_only=True):
         return int.from_bytes(value, "little", signed=signed) if value is not None else None
 
 
+def mapped_table(event: bytes) -> TableName:
+    """Return the name of a Table_map event's table."""
+    return _mapped_table(event[BODY_AT:-CHECKSUM_BYTES])
+
+
 def changed_rows(events: bytes) -> Iterator[ChangedRows]:
     """Yield a summary of each row event in a group, in order.
 
@@ -97,22 +107,17 @@ def changed_rows(events: bytes) -> Iterator[ChangedRows]:
     Raises:
         BinlogError: the events cannot be parsed with certainty.
     """
-    tables: dict[int, Table] = {}
-    start = 0
-    while start < len(events):
-        header = parse_header(events, start)
-        body = PacketBuffer(events[start + HEADER_BYTES : start + header.length - CHECKSUM_BYTES])
-        start += header.length
-        try:
-            if header.type == EventType.TABLE_MAP:
-                table_id = _table_id(body)
-                tables[table_id] = _table(body)
-            elif header.type in (EventType.WRITE_ROWS, EventType.UPDATE_ROWS, EventType.DELETE_ROWS):
-                yield _changed(header.type, tables[_table_id(body)], body)
-            elif header.type in _OTHER_ROWS:
-                raise BinlogError(f"row events of type {header.type} are not read")
-        except (RemoteProtocolError, KeyError) as error:
-            raise BinlogError(f"a row event cannot be read: {error}") from error
+    try:
+        for kind, table_map, body, _ in _rows_events(events):
+            table = _table(table_map)
+            images = _bitmaps(kind, table, body)
+            count, first = 0, None
+            while body.remaining:
+                values = [_row(table, present, body) for present in images]
+                count, first = count + 1, first or values[0]
+            yield ChangedRows(table=table, type=kind, count=count, first=first or ())
+    except RemoteProtocolError as error:
+        raise BinlogError(f"a row event cannot be read: {error}") from error
 
 
 def rows_per_byte(events: bytes | memoryview, sample_bytes: int = 16 * 1024) -> float:
@@ -120,25 +125,17 @@ def rows_per_byte(events: bytes | memoryview, sample_bytes: int = 16 * 1024) -> 
 
     The sample begins with the event in the slice's middle, since small statements often precede a large one.
     """
-    maps: dict[int, bytes | memoryview] = {}
-    start = first = end = rows = 0
-    with suppress(BinlogError, RemoteProtocolError, KeyError):  # the slice may end in any event
-        while end - first < sample_bytes:
-            header = parse_header(events, start)
-            data = events[start + HEADER_BYTES : start + header.length - CHECKSUM_BYTES]
-            body, body_end = PacketBuffer(data), start + HEADER_BYTES + len(data)
-            start += header.length
-            if header.type == EventType.TABLE_MAP:
-                maps[_table_id(body)] = data[_TABLE_ID_AND_FLAGS:]
-            if start < len(events) // 2:
-                first = start
-            elif header.type in (EventType.WRITE_ROWS, EventType.UPDATE_ROWS, EventType.DELETE_ROWS):
-                table, columns = _table(PacketBuffer(maps[_table_id(body)])), body.lenenc_int()
-                images = [_present(body, columns) for _ in range(1 + (header.type == EventType.UPDATE_ROWS))]
-                while body.remaining and all(images) and end - first < sample_bytes:
-                    for present in images:
-                        _row(table, present, body)
-                    rows, end = rows + 1, body_end - body.remaining
+    first = end = rows = 0
+    with suppress(BinlogError, RemoteProtocolError):  # the slice may end in any event
+        for kind, table_map, body, start in _rows_events(events, len(events) // 2):
+            table, first = _table(table_map), first or start
+            images = _bitmaps(kind, table, body)
+            while body.remaining:
+                for present in images:
+                    _row(table, present, body)
+                rows, end = rows + 1, start + BODY_AT + body.position
+                if end - first >= sample_bytes:
+                    return rows / (end - first)
     return rows / (end - first) if rows else 0.0
 
 
@@ -150,49 +147,62 @@ def row_images(table_map: bytes, event: bytes) -> tuple[bytes, list[bytes], list
     Raises:
         BinlogError: the events cannot be parsed with certainty.
     """
-    start, sides = HEADER_BYTES + _TABLE_ID_AND_FLAGS, 1 + (parse_header(event).type == EventType.UPDATE_ROWS)
-    data = event[start:-CHECKSUM_BYTES]
+    data = event[BODY_AT:-CHECKSUM_BYTES]
     body = PacketBuffer(data)
 
-    def taken_by(read: Callable[[], object]) -> bytes:
-        before = len(data) - body.remaining
-        read()
-        return data[before : len(data) - body.remaining]
+    def image(present: Sequence[int]) -> bytes:
+        start = body.position
+        _row(table, present, body)
+        return data[start : body.position]
 
     try:
-        table = _table(PacketBuffer(table_map[start:-CHECKSUM_BYTES]))
-        count, width = len(table.types), taken_by(body.lenenc_int)
-        bitmaps = [taken_by(lambda: _present(body, count)) for _ in range(sides)]
-        present = [_present(PacketBuffer(bitmap), count) for bitmap in bitmaps]
-        if not all(present) or count != PacketBuffer(width).lenenc_int():
-            raise BinlogError("a rows event does not have the columns of its table")
+        table = _table(table_map[BODY_AT:-CHECKSUM_BYTES])
+        images, size = _bitmaps(event[4], table, body), (len(table.types) + 7) // 8
+        starts = range(body.position - size * len(images), body.position, size)
         rows = []
         while body.remaining:
-            rows.append([taken_by(partial(_row, table, columns, body)) for columns in present])
+            rows.append([image(present) for present in images])
     except RemoteProtocolError as error:
         raise BinlogError(f"a row event cannot be read: {error}") from error
-    return width, bitmaps, rows
+    return data[: starts[0]], [data[start : start + size] for start in starts], rows
 
 
 _OTHER_ROWS = frozenset({20, 21, 22, 30, 31, 32, 166, 167, 168, 169, 170, 171, 172})
 """These row event types are not parsed: old formats, other servers' formats, compressed and partial rows."""
 
 
-def _table_id(body: PacketBuffer) -> int:
-    return int.from_bytes(body.take(_TABLE_ID_AND_FLAGS)[:6], "little")
+def _rows_events(events: bytes | memoryview, skip: int = 0) -> Iterator[tuple[int, bytes, PacketBuffer, int]]:
+    """Yield the type, the Table_map's body, the body and the offset of each rows event from `skip` on."""
+    maps: dict[bytes, bytes] = {}
+    end = 0
+    while (start := end) < len(events):
+        header = parse_header(events, start)
+        end += header.length
+        event = bytes(events[start : end - CHECKSUM_BYTES])
+        if header.type == EventType.TABLE_MAP:
+            maps[event[TABLE_ID]] = event[BODY_AT:]
+        elif header.type in ROWS_EVENTS and end >= skip:
+            yield header.type, maps.get(event[TABLE_ID], b""), PacketBuffer(event[BODY_AT:]), start
+        elif header.type in _OTHER_ROWS:
+            raise BinlogError(f"row events of type {header.type} are not read")
 
 
-def _table(body: PacketBuffer) -> Table:
-    schema = body.take(body.uint8() + 1)[:-1]
-    name = body.take(body.uint8() + 1)[:-1]
-    types = body.take(body.lenenc_int())
-    metadata = PacketBuffer(body.lenenc_bytes())
-    return Table(
-        schema=schema.decode(errors="replace"),
-        name=name.decode(errors="replace"),
-        types=types,
-        lengths=tuple(_length(kind, metadata.take(_METADATA_BYTES.get(kind, 0))) for kind in types),
-    )
+@lru_cache(maxsize=1024)
+def _mapped_table(table_map: bytes) -> TableName:
+    return _name(PacketBuffer(table_map))
+
+
+def _name(body: PacketBuffer) -> TableName:
+    return TableName(*(body.take(body.uint8() + 1)[:-1].decode(errors="replace") for _ in range(2)))
+
+
+@lru_cache(maxsize=16)
+def _table(table_map: bytes) -> Table:
+    body = PacketBuffer(table_map)
+    schema, name = _name(body)
+    types, metadata = body.lenenc_bytes(), PacketBuffer(body.lenenc_bytes())
+    lengths = tuple(_length(kind, metadata.take(_METADATA_BYTES.get(kind, 0))) for kind in types)
+    return Table(schema=schema, name=name, types=types, lengths=lengths)
 
 
 def _length(kind: int, metadata: bytes) -> Length:
@@ -229,26 +239,14 @@ def _unknown(_: PacketBuffer) -> int:
     raise BinlogError("a column has a type whose length is not known")
 
 
-def _changed(kind: int, table: Table, body: PacketBuffer) -> ChangedRows:
-    columns = body.lenenc_int()
-    if columns != len(table.types):
-        raise BinlogError(f"a row event has {columns} columns, its table {len(table.types)}")
-    images = [_present(body, columns)]
-    if kind == EventType.UPDATE_ROWS:
-        images.append(_present(body, columns))
-    count, first = 0, None
-    while body.remaining:
-        for present in images:
-            values = _row(table, present, body)
-            first = first or values
-        count += 1
-    return ChangedRows(table=table, type=kind, count=count, first=first or ())
-
-
-def _present(body: PacketBuffer, columns: int) -> Sequence[int]:
-    """Read a column bitmap, and return the numbers of the columns that the row images contain."""
-    bits = int.from_bytes(body.take((columns + 7) // 8), "little")
-    return [column for column in range(columns) if bits >> column & 1]
+def _bitmaps(kind: int, table: Table, body: PacketBuffer) -> list[list[int]]:
+    """Read a rows event up to its rows, and return the numbers of the columns in each image of a row."""
+    columns, sides = body.lenenc_int(), 1 + (kind == EventType.UPDATE_ROWS)
+    bitmaps = [int.from_bytes(body.take((columns + 7) // 8), "little") for _ in range(sides)]
+    images = [[column for column in range(columns) if bits >> column & 1] for bits in bitmaps]
+    if columns != len(table.types) or not all(images):
+        raise BinlogError("a rows event does not have the columns of its table")
+    return images
 
 
 def _row(table: Table, present: Sequence[int], body: PacketBuffer) -> tuple[bytes | None, ...]:

@@ -5,7 +5,8 @@ leave gaps between the positions, as they do with MariaDB (sql/sql_repl.cc, send
 """
 
 import struct
-from collections.abc import Iterable, Iterator
+import sys
+from collections.abc import Container, Iterable, Iterator
 
 from wolfscale.mysql.binlog.errors import BinlogError
 from wolfscale.mysql.binlog.events import GroupFlag, parse_gtid_event
@@ -49,6 +50,26 @@ def split_events(slices: Slices) -> Iterator[list[tuple[bool, bytes]]]:
         yield parts
     if rest or missing:
         raise BinlogError("a group ends in the middle of an event")
+
+
+def whole_events(
+    slices: Slices, kinds: Container[int] = range(256), enough_bytes: int = sys.maxsize
+) -> Iterator[bytes]:
+    """Yield a group's events of some types; one that is longer than `enough_bytes` may lack its end.
+
+    Raises:
+        BinlogError: the slices do not hold valid events.
+    """
+    event = bytearray()
+    for parts in split_events(slices):
+        for begins, part in parts:
+            if begins and event:
+                yield bytes(event)
+                event.clear()
+            if part[4] in kinds if begins else 0 < len(event) < enough_bytes:
+                event += part
+    if event:
+        yield bytes(event)
 
 
 def select_events(slices: Slices, *, annotations: bool, gtids: bool, skip: int = 0) -> Iterator[bytes]:

@@ -21,8 +21,7 @@ from wolfscale.mysql.binlog.header import (
     parse_header,
     with_body,
 )
-from wolfscale.mysql.binlog.row_changes import whole_events
-from wolfscale.mysql.binlog.selection import Slices
+from wolfscale.mysql.binlog.selection import Slices, whole_events
 from wolfscale.mysql.binlog.status_variables import Variable, status_variables
 from wolfscale.mysql.buffer import PacketBuffer
 from wolfscale.mysql.errors import RemoteProtocolError

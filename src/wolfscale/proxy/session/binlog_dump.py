@@ -11,7 +11,7 @@ from contextlib import suppress
 import trio
 
 from wolfscale.mysql.binlog.log_request import LogRequest, Until
-from wolfscale.mysql.buffer import PacketBuffer
+from wolfscale.mysql.commands import BinlogDump as DumpCommand
 from wolfscale.mysql.commands import RegisterSlave
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ConnectionLost
@@ -22,7 +22,6 @@ from wolfscale.proxy.cluster.backends import Backends
 from wolfscale.proxy.errors import ProxyError
 from wolfscale.proxy.execution.runner import Runner
 
-_NON_BLOCKING, _SEND_ANNOTATE_ROWS = 1, 2
 _WITH_GTIDS = 4
 """A replica understands GTIDs if its `@mariadb_slave_capability` is at least this value."""
 _MAX_NAME = 255
@@ -76,12 +75,11 @@ class BinlogDump:
             ProxyError: the log cannot serve the client's request.
             ClientGone: the dump has ended; this function never returns.
         """
-        buffer = PacketBuffer(payload, 1)
-        position, flags, server_id = buffer.uint32(), buffer.uint16(), buffer.uint32()
+        command = DumpCommand.parse(payload)
         # Some libraries terminate the name with a NUL byte, and MariaDB accepts that.
-        file, _, _ = buffer.rest().partition(b"\0")
-        await self.register(RegisterSlave(server_id=server_id).build())
-        request = await self._request(server_id, file, position, flags)
+        file, _, _ = command.file.partition(b"\0")
+        await self.register(RegisterSlave(server_id=command.server_id).build())
+        request = await self._request(command.server_id, file, command.position, command.flags)
         try:
             stream = await self._backends.open_log(request)
         except OSError as error:
@@ -122,13 +120,13 @@ class BinlogDump:
             server_id=server_id,
             position=position,
             heartbeat_seconds=_heartbeat_seconds(heartbeat, is_tool=is_tool),
-            non_blocking=bool(flags & _NON_BLOCKING) or server_id == 0,
+            non_blocking=bool(flags & DumpCommand.NON_BLOCKING) or server_id == 0,
             sequence=self._client.next_sequence,
             oldest=oldest,
             tool_file=file if is_tool else None,
             file_position=file_position,
             leader_position=leader_position or "",
-            annotations=bool(flags & _SEND_ANNOTATE_ROWS),
+            annotations=bool(flags & DumpCommand.SEND_ANNOTATE_ROWS),
             gtids=knows_gtids,
             dummy_events=not is_tool,
             until=until,

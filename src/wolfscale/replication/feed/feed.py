@@ -21,10 +21,10 @@ from wolfscale.errors import WolfScaleError, first_leaf
 from wolfscale.mysql.auth import double_sha1, sha1_of_password
 from wolfscale.mysql.binlog.errors import BinlogError
 from wolfscale.mysql.binlog.gtid import Gtid, parse_gtid_position
+from wolfscale.mysql.commands import BinlogDump
 from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.mysql.transport import PacketStream
 from wolfscale.net.streams import NonblockingStream
-from wolfscale.replication.capture.dump_commands import NON_BLOCKING, DumpRequest
 from wolfscale.replication.feed.dump import FeedDump, FeedStatistics, Gate, NotPlainHook
 from wolfscale.replication.feed.joining import JOINED_BYTES, PARALLEL_JOINED_BYTES
 from wolfscale.replication.feed.session import FeedSession, ReplicaGone
@@ -173,7 +173,7 @@ class Feed:
             with trio.CancelScope(shield=True):
                 await trio.aclose_forcefully(stream)
 
-    async def _replace(self, session: FeedSession, request: DumpRequest) -> None:
+    async def _replace(self, session: FeedSession, request: BinlogDump) -> None:
         """Cancel the previous connection's dump, and serve this connection instead."""
         scope = trio.CancelScope()
         earlier, self._scope = self._scope, scope
@@ -189,7 +189,7 @@ class Feed:
                     self._connected = False
                     self.changes.notify()
 
-    async def _serve(self, session: FeedSession, request: DumpRequest) -> None:
+    async def _serve(self, session: FeedSession, request: BinlogDump) -> None:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(_watch, session.packets, nursery.cancel_scope)
             queries = session.questions
@@ -222,7 +222,7 @@ class Feed:
                 on_served=self._on_served,
                 may_serve=self._may_serve,
                 heartbeat_seconds=queries.heartbeat_seconds,
-                non_blocking=bool(request.flags & NON_BLOCKING),
+                non_blocking=bool(request.flags & request.NON_BLOCKING),
                 joined_bytes=self._joined_bytes,
             )
             try:

@@ -15,6 +15,7 @@ import trio
 from wolfscale.errors import WolfScaleError
 from wolfscale.mysql.auth import new_salt, proof_from_answer
 from wolfscale.mysql.buffer import lenenc_bytes, lenenc_int
+from wolfscale.mysql.commands import BinlogDump
 from wolfscale.mysql.constants import NATIVE_PASSWORD, UTF8MB3_GENERAL_CI, Capability, ColumnType, Command
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ConnectionLost, RemoteProtocolError, ServerError
@@ -26,7 +27,6 @@ from wolfscale.mysql.handshake import (
 )
 from wolfscale.mysql.results import Eof, Ok, build_eof, build_error, build_ok
 from wolfscale.mysql.transport import PacketStream
-from wolfscale.replication.capture.dump_commands import DumpRequest, parse_dump_request
 
 FEED_SERVER_ID = 0x7FFFFFFF
 """The feed uses this server id, which no MariaDB of the cluster ever has."""
@@ -161,7 +161,7 @@ class FeedSession:
         self._double_hash = double_hash
         self._capabilities = int(_CAPABILITIES)
 
-    async def wait_dump(self) -> DumpRequest:
+    async def wait_dump(self) -> BinlogDump:
         """Authenticate the replica, respond to its queries, and return its COM_BINLOG_DUMP request.
 
         Raises:
@@ -218,13 +218,13 @@ class FeedSession:
             raise ReplicaGone("it could not prove its password")
         await packets.write(build_ok(Ok(), self._capabilities))
 
-    async def _respond_until_dump(self) -> DumpRequest:
+    async def _respond_until_dump(self) -> BinlogDump:
         packets = self.packets
         while True:
             payload = await packets.read()
             command = payload[0] if payload else -1
             if command == Command.BINLOG_DUMP:
-                return parse_dump_request(payload)
+                return BinlogDump.parse(payload)
             if command == Command.QUIT:
                 raise ReplicaGone("it said good-bye")
             if command == Command.QUERY:

@@ -1,7 +1,7 @@
 """This module reads from the log which tables each event group changes."""
 
 import re
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 
 import trio
@@ -15,8 +15,8 @@ from wolfscale.mysql.binlog.events import (
 )
 from wolfscale.mysql.binlog.gtid import Gtid
 from wolfscale.mysql.binlog.header import CHECKSUM_BYTES, EventType, parse_header
-from wolfscale.mysql.binlog.row_estimates import mapped_table
-from wolfscale.mysql.binlog.selection import split_events
+from wolfscale.mysql.binlog.rows import mapped_table
+from wolfscale.mysql.binlog.selection import whole_events
 from wolfscale.mysql.binlog.two_phase_alter import is_dummy
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.replication.errors import ReplicationError
@@ -92,12 +92,12 @@ def group_tables(gtid: Gtid, slices: Iterable[bytes | memoryview]) -> GroupTable
     """
     tables: set[TableName] = set()
     flags, known, created = 0, True, None
-    for event in _naming_events(slices):
+    for event in whole_events(slices, _NAMING, 2 * MAX_STATEMENT_BYTES):
         header = parse_header(event)
         if header.type == EventType.GTID:
             flags = parse_gtid_event(event, header.server_id).flags2
         elif header.type == EventType.TABLE_MAP:
-            tables.add(TableName(*mapped_table(event)))
+            tables.add(mapped_table(event))
         else:
             statement = _statement(event)
             if is_dummy(statement.sql.encode()):
@@ -119,25 +119,10 @@ def group_tables(gtid: Gtid, slices: Iterable[bytes | memoryview]) -> GroupTable
 def group_statements(slices: Iterable[bytes | memoryview]) -> list[Statement]:
     """Return the statements among a group's events. It raises as `group_tables` does."""
     kinds = (EventType.QUERY, EventType.QUERY_COMPRESSED)
-    return [_statement(event) for event in _naming_events(slices) if parse_header(event).type in kinds]
+    return [_statement(event) for event in whole_events(slices, kinds, 2 * MAX_STATEMENT_BYTES)]
 
 
 def _statement(event: bytes) -> Statement:
     header = parse_header(event)
     end = min(len(event), header.length - CHECKSUM_BYTES)
     return parse_query(event, end=end, compressed=header.type == EventType.QUERY_COMPRESSED)
-
-
-def _naming_events(slices: Iterable[bytes | memoryview]) -> Iterator[bytes]:
-    """Yield the events that are not rows, long ones without their end."""
-    event = b""
-    for parts in split_events(slices):
-        for begins, part in parts:
-            if begins:
-                if event:
-                    yield event
-                event = part if part[4] in _NAMING else b""
-            elif 0 < len(event) < 2 * MAX_STATEMENT_BYTES:
-                event += part
-    if event:
-        yield event

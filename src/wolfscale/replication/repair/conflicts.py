@@ -15,13 +15,9 @@ from wolfscale import logs
 from wolfscale.mysql.binlog.events import query_text
 from wolfscale.mysql.binlog.format import build_format_description
 from wolfscale.mysql.binlog.header import CHECKSUM_BYTES, EventType
-from wolfscale.mysql.binlog.row_changes import (
-    ROWS_EVENTS,
-    TABLE_ID,
-    RowChange,
-    binlog_statement,
-    whole_events,
-)
+from wolfscale.mysql.binlog.row_changes import RowChange, binlog_statement
+from wolfscale.mysql.binlog.rows import ROWS_EVENTS, TABLE_ID
+from wolfscale.mysql.binlog.selection import whole_events
 from wolfscale.mysql.catalog import ForeignKey
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.client import Connection
