@@ -15,6 +15,7 @@ from tests.support.mariadb import ScratchMariaDB
 from tests.support.seeds import chance_from
 from wolfscale.importing.commands.controls import compare_again, resume
 from wolfscale.importing.errors import ImportFailed
+from wolfscale.importing.follow import transactions
 from wolfscale.importing.records import Attempt, Trouble, storing
 
 pytestmark = pytest.mark.mariadb
@@ -44,6 +45,18 @@ STEPS = (
     "INSERT INTO other.t VALUES ({n})",
     "SET foreign_key_checks = {n} % 4 > 0",
     "SET GLOBAL binlog_checksum = IF({n} % 2, 'NONE', 'CRC32')",
+)
+NAMES = ("a", "A", "s{m}", "`ä``{m}`", "`Ä``{m}`")
+NESTED = (
+    *(f"{verb} {name}" for verb in ("SAVEPOINT", "SAVEPOINT", "ROLLBACK TO") for name in NAMES),
+    *["INSERT INTO p (id, b) VALUES (NEXTVAL(s), REPEAT('x', {n} * {n}))"] * 6,
+    *["INSERT INTO other.isam VALUES ({n})"] * 2,  # After this the source logs each ROLLBACK TO.
+    "UPDATE p SET n = IFNULL(n, 0) + 1 WHERE id % 60 = {n}",
+    "DELETE FROM keyless WHERE n = {m} LIMIT 1",
+    "RELEASE SAVEPOINT s{m}",
+    "SET sql_mode = IF({n} % 2, 'ANSI_QUOTES', ''), sql_quote_show_create = {m} % 2",
+    "SET unique_checks = {n} % 2",
+    "IF {m} THEN COMMIT AND CHAIN; ELSE ROLLBACK AND CHAIN; END IF",
 )
 SETTINGS = (
     "SET sql_mode = DEFAULT",
@@ -144,6 +157,27 @@ async def test_generated_transactions_count_once_through_lost_sessions_and_resta
 
 
 @with_follower
+async def test_generated_savepoints_undo_what_they_undid_on_the_source_and_never_reach_the_target(scene):
+    def logged(server):
+        return [
+            event[-1]
+            for event in server.execute(
+                f"SHOW BINLOG EVENTS IN '{server.execute('SHOW MASTER STATUS')[0][0]}'"
+            )
+        ]
+
+    chance = chance_from(3)
+    for batch_bytes in (1, 4000, transactions.BATCH_BYTES):
+        with pytest.MonkeyPatch.context() as patch:
+            patch.setattr(transactions, "BATCH_BYTES", batch_bytes)
+            await trio.to_thread.run_sync(run_generated, scene.server, NESTED, chance, 1000)
+            assert await scene.stop_or_end() is None
+        assert_equal(scene)
+    assert sum(sql.startswith("ROLLBACK TO") for sql in logged(scene.server)) > 30
+    assert not any(sql.startswith("SAVEPOINT") for sql in logged(scene.target_server))
+
+
+@with_follower
 async def test_generated_ddl_makes_what_it_made_on_the_source(scene):
     chance = chance_from(2)
     for _ in range(3):
@@ -158,10 +192,12 @@ async def test_generated_ddl_makes_what_it_made_on_the_source(scene):
 @with_follower
 async def test_large_transaction_takes_little_memory(scene):
     assert await scene.stop_or_end() is None
+    insert = "INSERT INTO shop.p (id, b) SELECT seq, REPEAT('x', 100000) FROM shop.seq_"
     tracemalloc.start()
     try:
         await scene.on_source(
-            "INSERT INTO shop.p (id, b) SELECT seq, REPEAT('x', 100000) FROM shop.seq_1_to_400"
+            *("BEGIN", insert + "1_to_200", "SAVEPOINT a", insert + "201_to_400", "SAVEPOINT a"),
+            *("INSERT INTO other.isam VALUES (1)", insert + "401_to_450", "ROLLBACK TO a", "COMMIT"),
         )
         assert await scene.stop_or_end() is None
         _, peak = tracemalloc.get_traced_memory()

@@ -141,6 +141,7 @@ class ImportDuty:
             secret=self._secret,
             certificates=certificate_files(self._config),
             addresses=tuple(member.address for member in self._node.membership.members),
+            temporary_directory=str(self._config.node.data_dir),
         )
         async with child_process("wolfscale.app.importing.process") as (child, to_child, _):
             with suppress(trio.BrokenResourceError):

@@ -8,6 +8,8 @@ class ImportOptions(ChildOptions, frozen=True, kw_only=True):
 
     Attributes:
         addresses: the peer addresses of the members.
+        temporary_directory: a directory on disk, since /tmp may be in memory.
     """
 
     addresses: tuple[str, ...]
+    temporary_directory: str | None = None

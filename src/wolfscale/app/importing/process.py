@@ -5,6 +5,7 @@ time from the node's Raft loop.
 """
 
 import os
+import tempfile
 from collections.abc import AsyncIterator
 from contextlib import aclosing
 
@@ -31,6 +32,7 @@ async def _run() -> None:
             return
         options = decoded(line, ImportOptions)
         dialer, account = set_up_child(options), import_account(options.secret)
+        tempfile.tempdir = options.temporary_directory
         logs.hide(account.password)
         async with open_target(dialer, options.addresses, account) as target, trio.open_nursery() as nursery:
             nursery.start_soon(_cancel_at_end, lines, nursery.cancel_scope)

@@ -2,14 +2,14 @@
 
 import time
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 
 from wolfscale.changes import Changes
 from wolfscale.importing.copy.pending import PendingTables
 from wolfscale.importing.errors import StatementStop
 from wolfscale.importing.follow.definitions import Definitions
 from wolfscale.importing.follow.dump import Dump
-from wolfscale.importing.follow.reader import End, Format, Part, Reader, Step
+from wolfscale.importing.follow.reader import End, Format, Reader, Savepoint, Step
 from wolfscale.importing.follow.statements import Query, Scope, Verdict, is_about_trigger, judge, named_tables
 from wolfscale.importing.follow.transactions import Transactions
 from wolfscale.importing.records import Comparison, Decision, Trouble, deleting, read_state
@@ -89,19 +89,20 @@ class Applier:
         """
         await self._find_left_out()
         has_trouble = True
-        while True:
-            for event in await dump.take():
-                for step in self._reader.read(event):
-                    await self._take(step)
-                    if has_trouble and isinstance(step, End):
-                        await self._transactions.commit(deleting(Trouble))
-                        has_trouble = False
-            await self._transactions.commit_if_due()
-            self._changes.notify()
+        with closing(self._transactions):
+            while True:
+                for event in await dump.take():
+                    for step in self._reader.read(event):
+                        await self._take(step)
+                        if has_trouble and isinstance(step, End):
+                            await self._transactions.commit(deleting(Trouble))
+                            has_trouble = False
+                await self._transactions.commit_if_due()
+                self._changes.notify()
 
     async def _take(self, step: Step) -> None:
         transactions, position = self._transactions, self._reader.position
-        if isinstance(step, Part):
+        if isinstance(step, (bytes, Savepoint)):
             await transactions.add(step)
         elif isinstance(step, End):
             at = time.time() if step.timestamp is None else step.timestamp - self._clock_offset

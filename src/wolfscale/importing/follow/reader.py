@@ -3,15 +3,18 @@
 The rows of other databases are left out, and so are those of sequences, which no transaction can undo.
 """
 
-import hashlib
+import re
 import zlib
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Sequence
 from dataclasses import dataclass
+
+import msgspec
 
 from wolfscale.importing.errors import ImportFailed
 from wolfscale.importing.follow.statements import Query, Scope, parse_query
 from wolfscale.importing.source import Position
-from wolfscale.mysql.binlog.events import GroupFlag, parse_gtid_event, parse_rotate
+from wolfscale.mysql.binlog.errors import BinlogError
+from wolfscale.mysql.binlog.events import GroupFlag, parse_gtid_event, parse_rotate, query_text
 from wolfscale.mysql.binlog.format import (
     ChecksumAlgorithm,
     build_format_description,
@@ -20,29 +23,41 @@ from wolfscale.mysql.binlog.format import (
 from wolfscale.mysql.binlog.header import (
     CHECKSUM_BYTES,
     CRC32_RESIDUE,
+    HEADER,
     HEADER_BYTES,
     HEADER_POSITIONS,
     EventFlag,
-    EventHeader,
     EventType,
-    build_event,
     check_checksum,
     parse_header,
 )
-from wolfscale.mysql.binlog.row_changes import binlog_statement
-from wolfscale.mysql.binlog.rows import ROWS_EVENTS, TABLE_ID, mapped_table
-from wolfscale.mysql.buffer import PacketBuffer
+from wolfscale.mysql.binlog.row_changes import binlog_statement, rebuilt
+from wolfscale.mysql.binlog.rows import (
+    BODY_AT,
+    FLAGS_AT,
+    RELAXED_UNIQUE_CHECKS,
+    ROWS_EVENTS,
+    STATEMENT_END,
+    TABLE_ID,
+    mapped_table,
+)
 
 STATEMENT_BYTES = 1 << 18
 """A part ends with the first event that makes it longer than this."""
 
 _ROWS = ROWS_EVENTS | {30, 31, 32}
 """MySQL's rows events have the second set of types."""
-_COUNTED = _ROWS | {EventType.QUERY, EventType.TABLE_MAP}
+_PASSED_ON = _ROWS | {EventType.TABLE_MAP}
+_COUNTED = _PASSED_ON | {EventType.QUERY}
 _WITHOUT_CHANGES = frozenset({3, 5, 9, 11, 13, 14, 17, 28, 29, 33, 34, 35, 42, 160, 161, 163, 164})
 """These events carry GTIDs, comments and marks, or the context of a statement, which is judged by itself."""
-_FLAGS_AT = TABLE_ID.stop
-_STATEMENT_END, _RELAXED_UNIQUE_CHECKS = 1, 4
+_ABOUT_THE_DUMP = frozenset({EventType.HEARTBEAT, EventType.ROTATE, EventType.FORMAT_DESCRIPTION})
+# An enum's member takes as long to look up as a header to unpack.
+_TABLE_MAP, _GTID, _XID, _QUERY = map(
+    int, (EventType.TABLE_MAP, EventType.GTID, EventType.XID, EventType.QUERY)
+)
+_ARTIFICIAL, _STANDALONE = int(EventFlag.ARTIFICIAL), int(GroupFlag.STANDALONE)
+_SAVEPOINT = re.compile(rb'(SAVEPOINT|ROLLBACK TO) ([`"]?)(.*)\2', re.DOTALL)
 _LOAD_QUERY_BYTES = 13
 """An Execute_load_query event has this many bytes more than a Query event before its status variables."""
 
@@ -54,16 +69,14 @@ class Format:
     sql: bytes
 
 
-@dataclass(frozen=True, slots=True)
-class Part:
-    """A part of the open transaction is the events of one statement, or else the SQL for a savepoint."""
+class Savepoint(msgspec.Struct, frozen=True):
+    """The open transaction sets a savepoint, or rolls back to one."""
 
-    data: bytes
-    has_rows: bool = True
+    name: str
+    rolls_back: bool
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class End:
+class End(msgspec.Struct, frozen=True, kw_only=True):
     """No transaction is open here.
 
     Attributes:
@@ -75,7 +88,8 @@ class End:
     commits: bool = True
 
 
-Step = Format | Part | End | Query
+Step = Format | bytes | Savepoint | End | Query
+"""Bytes are a part of the open transaction: the events of one statement, ready for BINLOG."""
 
 
 class Reader:
@@ -98,122 +112,128 @@ class Reader:
         self._rows: list[bytes] = []
         self._row_bytes = 0
 
-    def read(self, event: bytes) -> Iterator[Step]:
-        """Yield the steps that an event completes.
+    def read(self, event: bytes) -> Sequence[Step]:
+        """Return the steps that an event completes.
 
         Raises:
             ImportFailed: the event cannot be followed.
             BinlogError, RemoteProtocolError: the event is damaged.
         """
+        if len(event) < HEADER_BYTES:
+            raise BinlogError(f"an event of {len(event)} bytes has no room for a header")
+        timestamp, kind, server_id, length, end, flags = HEADER.unpack_from(event)
+        if kind in _ABOUT_THE_DUMP:
+            return self._take_news(event)
+        if self._has_checksums:
+            check_checksum(event)
+        if not self._advance(kind, length, end, flags):
+            return ()
+        # The leader expects checksums, and must not act on a header's flags or on a false length.
+        if not self._has_checksums or length != len(event) or (flags and kind in _PASSED_ON):
+            event = rebuilt(
+                event, kind, event[HEADER_BYTES : -CHECKSUM_BYTES if self._has_checksums else None]
+            )
+        if kind in _ROWS:
+            return self._take_rows(event)
+        if kind == _TABLE_MAP:
+            self.is_open = True
+            if (table := mapped_table(event))[0] in self._scope and table not in self.left_out:
+                self._maps[event[TABLE_ID]] = event
+        elif kind == _GTID:
+            self.is_open = not parse_gtid_event(event, server_id).flags2 & _STANDALONE
+        else:
+            return self._take_other(kind, timestamp, flags, event[:-CHECKSUM_BYTES])
+        return ()
+
+    def _take_news(self, event: bytes) -> Sequence[Step]:
+        """Take an event that tells of the dump, which counts even before the start."""
         header = parse_header(event)
         if header.type == EventType.HEARTBEAT:
-            if not self.is_open and self.position >= self._start:
-                yield End(timestamp=None)
-            return
+            return [End(timestamp=None)] if not self.is_open and self.position >= self._start else []
         if header.type == EventType.ROTATE:
             # A dump's first event comes before any Format Description event has told of checksums.
             file = parse_rotate(event, checksum=zlib.crc32(event) == CRC32_RESIDUE)
             self.position = Position.at(
                 file, int.from_bytes(event[HEADER_BYTES : HEADER_BYTES + 8], "little")
             )
-            if self.is_open:  # The source has crashed while it wrote this transaction.
-                yield self._end(header, commits=False)
-            return
-        if header.type == EventType.FORMAT_DESCRIPTION:
-            layout, algorithm = parse_format_description(event)
-            self._has_checksums = algorithm is ChecksumAlgorithm.CRC32
-            yield Format(binlog_statement(build_format_description(layout, server_id=header.server_id)))
-        elif self._has_checksums:
-            check_checksum(event)
-            event = event[:-CHECKSUM_BYTES]
-        self._advance(header)
-        if self.position > self._start:
-            yield from self._steps(header, event)
+            # If a transaction is open, the source has crashed while it wrote that.
+            return [self._end(header.timestamp, commits=False)] if self.is_open else []
+        layout, algorithm = parse_format_description(event)
+        self._has_checksums = algorithm is ChecksumAlgorithm.CRC32
+        step = Format(binlog_statement(build_format_description(layout, server_id=header.server_id)))
+        is_new = self._advance(header.type, header.length, header.end_position, header.flags)
+        return [step, End(timestamp=0)] if is_new and not self.is_open else [step]
 
-    def _advance(self, header: EventHeader) -> None:
-        """Follow the position beyond 32 bits, and through the events that MariaDB 11.4 gives none."""
+    def _advance(self, kind: int, length: int, end: int, flags: int) -> bool:
+        """Move the position past an event, and return whether that lies after the start.
+
+        A header's position has only 32 bits, and MariaDB 11.4 gives some events none.
+        """
         offset = self.position.offset
-        if header.end_position and not header.flags & EventFlag.ARTIFICIAL:
-            offset += (header.end_position - offset) % HEADER_POSITIONS
-        elif header.type in _COUNTED:
-            offset += header.length
+        if end and not flags & _ARTIFICIAL:
+            offset += (end - offset) % HEADER_POSITIONS
+        elif kind in _COUNTED:
+            offset += length
         self.position = Position(self.position.number, offset, self.position.file)
+        return self.position > self._start
 
-    def _steps(self, header: EventHeader, event: bytes) -> Iterator[Step]:
-        kind = header.type
-        if kind in _ROWS:
-            yield from self._take_rows(event)
-        elif kind == EventType.TABLE_MAP:
-            self.is_open = True
-            if (table := mapped_table(event))[0] in self._scope and table not in self.left_out:
-                self._maps[event[TABLE_ID]] = _with_checksum(event)
-        elif kind == EventType.GTID:
-            self.is_open = not parse_gtid_event(event, header.server_id).flags2 & GroupFlag.STANDALONE
-        elif kind == EventType.QUERY:
-            yield from self._take_query(header, parse_query(event))
-        elif kind == EventType.EXECUTE_LOAD_QUERY:
+    def _take_other(self, kind: int, timestamp: int, flags: int, event: bytes) -> Sequence[Step]:
+        if kind == _XID:
+            return [self._end(timestamp)]
+        if kind == _QUERY:
+            return self._take_query(timestamp, event)
+        if kind == EventType.EXECUTE_LOAD_QUERY:
             end = HEADER_BYTES + _LOAD_QUERY_BYTES
-            yield parse_query(event[:end] + event[end + _LOAD_QUERY_BYTES :])
-        elif kind in (EventType.XID, EventType.XA_PREPARE):
-            is_one_phase = kind == EventType.XID or event[HEADER_BYTES:][:1] != b"\0"
+            return [parse_query(event[:end] + event[end + _LOAD_QUERY_BYTES :])]
+        if kind == EventType.XA_PREPARE:
+            is_one_phase = event[HEADER_BYTES:][:1] != b"\0"
             if self._has_rows and not is_one_phase:
                 raise ImportFailed("the source has prepared an XA transaction, which no import can follow")
-            yield self._end(header)
-        elif kind in _WITHOUT_CHANGES | {EventType.FORMAT_DESCRIPTION} or header.flags & EventFlag.IGNORABLE:
-            if not self.is_open:
-                yield End(timestamp=0)
-        else:
-            raise ImportFailed(
-                f"the source has logged an event of type {kind}, which no import can follow: it compresses "
-                "its binary log, or has lost events"
-            )
+            return [self._end(timestamp)]
+        if kind in _WITHOUT_CHANGES or flags & EventFlag.IGNORABLE:
+            return [] if self.is_open else [End(timestamp=0)]
+        raise ImportFailed(
+            f"the source has logged an event of type {kind}, which no import can follow: it compresses "
+            "its binary log, or has lost events"
+        )
 
-    def _take_query(self, header: EventHeader, query: Query) -> Iterator[Step]:
-        if query.sql == b"BEGIN" or query.sql.startswith(b"XA START "):
+    def _take_query(self, timestamp: int, event: bytes) -> Sequence[Step]:
+        sql = query_text(event, len(event))
+        if sql == b"BEGIN" or sql.startswith(b"XA START "):
             self.is_open = True
-        elif query.sql in (b"COMMIT", b"ROLLBACK"):
-            yield self._end(header, commits=query.sql == b"COMMIT")
-        elif query.sql.startswith((b"SAVEPOINT ", b"ROLLBACK TO ")):
-            # The source's text is not passed on, and savepoints' names ignore case.
-            verb, _, name = query.sql.replace(b"ROLLBACK TO", b"ROLLBACK", 1).partition(b" ")
-            mark = hashlib.sha256(name.strip(b'`"').lower()).hexdigest()[:16].encode()
-            yield Part(b"%bSAVEPOINT s%b" % (b"ROLLBACK TO " * (verb == b"ROLLBACK"), mark), has_rows=False)
-        else:
-            yield query
-            if not self.is_open:
-                yield self._end(header)
+            return []
+        if sql in (b"COMMIT", b"ROLLBACK"):
+            return [self._end(timestamp, commits=sql == b"COMMIT")]
+        if found := _SAVEPOINT.fullmatch(sql):
+            verb, quote, name = found.groups()
+            return [Savepoint(name.replace(quote * 2, quote).decode(errors="replace"), verb != b"SAVEPOINT")]
+        return [parse_query(event)] if self.is_open else [parse_query(event), self._end(timestamp)]
 
-    def _take_rows(self, event: bytes) -> Iterator[Step]:
-        is_last = PacketBuffer(event, _FLAGS_AT).uint8() & _STATEMENT_END
+    def _take_rows(self, event: bytes) -> Sequence[Step]:
+        if len(event) < BODY_AT + CHECKSUM_BYTES:
+            raise BinlogError(f"a rows event of {len(event)} bytes is too short")
+        is_last, rows, parts = event[FLAGS_AT] & STATEMENT_END, self._rows, []
         if event[TABLE_ID] in self._maps:
-            self._rows.append(event)
+            rows.append(_flagged(event, 0) if event[FLAGS_AT] & RELAXED_UNIQUE_CHECKS else event)
             self._row_bytes += len(event)
-        if self._rows and (is_last or self._row_bytes > STATEMENT_BYTES):
-            *rows, last = self._rows
+        if rows and (is_last or self._row_bytes > STATEMENT_BYTES):
+            if not rows[-1][FLAGS_AT] & STATEMENT_END:
+                rows[-1] = _flagged(rows[-1], STATEMENT_END)
+            parts.append(b"".join([*self._maps.values(), *rows]))
             self._rows, self._row_bytes, self._has_rows = [], 0, True
-            events = [
-                *self._maps.values(),
-                *(_flagged(each, 0) for each in rows),
-                _flagged(last, _STATEMENT_END),
-            ]
-            yield Part(b"".join(events))
         if is_last:
             self._maps.clear()
+        return parts
 
-    def _end(self, header: EventHeader, *, commits: bool = True) -> End:
+    def _end(self, timestamp: int, *, commits: bool = True) -> End:
         self.is_open = self._has_rows = False
         self._maps, self._rows, self._row_bytes = {}, [], 0
-        return End(timestamp=header.timestamp, commits=commits)
+        return End(timestamp=timestamp, commits=commits)
 
 
 def _flagged(event: bytes, ending: int) -> bytes:
     """Return a rows event that keeps unique checks on (MARIADB.md, 31.25), and may end its statement."""
-    flags = event[_FLAGS_AT] & ~(_STATEMENT_END | _RELAXED_UNIQUE_CHECKS) | ending
-    return _with_checksum(b"%b%c%b" % (event[:_FLAGS_AT], flags, event[_FLAGS_AT + 1 :]))
-
-
-def _with_checksum(event: bytes) -> bytes:
-    header = parse_header(event)
-    return build_event(
-        header.type, event[HEADER_BYTES:], server_id=header.server_id, timestamp=header.timestamp
+    flags = event[FLAGS_AT] & ~RELAXED_UNIQUE_CHECKS | ending
+    return rebuilt(
+        event, event[4], b"%b%c%b" % (event[TABLE_ID], flags, event[FLAGS_AT + 1 : -CHECKSUM_BYTES])
     )

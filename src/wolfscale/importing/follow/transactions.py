@@ -1,17 +1,17 @@
 """The source's transactions are committed on the leader together with their position, so each counts once.
 
-Small transactions wait in memory and share a commit. A large one is passed on as it arrives, alone.
+Small transactions wait in memory and share a commit. A large one is passed on alone, as it arrives or,
+from its first savepoint on, at its end.
 """
 
-import itertools
 import time
-from collections.abc import Sequence
 
 import trio
 from msgspec.structs import replace
 
-from wolfscale.importing.errors import Superseded
-from wolfscale.importing.follow.reader import Part
+from wolfscale.importing.errors import ImportFailed, Superseded
+from wolfscale.importing.follow.reader import Savepoint
+from wolfscale.importing.follow.unsent import Unsent
 from wolfscale.importing.records import Applied, locked, storing
 from wolfscale.importing.source import Position
 from wolfscale.mysql.binlog.row_changes import binlog_statement
@@ -34,10 +34,8 @@ class Transactions:
         self._session = session
         self._stored = self._reached = applied
         self._stored_at = float("-inf")
-        self._whole: list[Part] = []
-        self._whole_bytes = 0
-        self._parts: list[Part] = []
-        self._parts_bytes = 0
+        self._whole = bytearray()
+        self._unsent = Unsent()
         self._has_rows = self._has_begun = False
 
     @property
@@ -50,35 +48,53 @@ class Transactions:
         """Return whether the open transaction of the source has changed imported rows."""
         return self._has_rows
 
-    async def add(self, part: Part) -> None:
-        """Add a part to the open transaction."""
-        self._parts.append(part)
-        self._parts_bytes += len(part.data)
-        self._has_rows |= part.has_rows
-        if self._parts_bytes > BATCH_BYTES:
-            if not self._has_begun:
-                await self.commit()
-                await self._begin()
-            await self._send(self._parts)
-            self._parts, self._parts_bytes = [], 0
+    async def add(self, step: bytes | Savepoint) -> None:
+        """Add a statement's events or a savepoint to the open transaction, or roll back to a savepoint.
+
+        Raises:
+            ImportFailed: the savepoint is unknown, or the temporary directory is full.
+        """
+        unsent = self._unsent
+        if isinstance(step, bytes):
+            unsent.push(step)
+            self._has_rows = True
+        elif not step.rolls_back:
+            unsent.push(step.name)
+        elif not unsent.roll_back(step.name) and self._has_rows:
+            raise ImportFailed(
+                f"the source has rolled back to the savepoint {step.name!r}, which its binary log lacks or "
+                "spells in several ways: run `wolfscale import cancel`, and start again"
+            )
+        while unsent.memory_bytes > BATCH_BYTES:
+            if unsent.has_savepoint:
+                unsent.spill()
+            else:
+                await self._send_alone(unsent.clear())
+
+    def close(self) -> None:
+        """Delete the open transaction's temporary file; the object must not be used again."""
+        self._unsent.clear()
 
     async def end(self, position: Position, current_at: float, *, commits: bool) -> None:
         """End the open transaction, if there is one, at a position."""
         counts = commits and self._has_rows
         if counts:
-            self._whole += self._parts
-            self._whole_bytes += self._parts_bytes
-        elif self._has_begun:
-            await self._session.query("ROLLBACK")
-            self._has_begun = False
-        self._parts, self._parts_bytes, self._has_rows = [], 0, False
+            for events in self._unsent.spilled():
+                await self._send_alone(events)
+            self._whole += self._unsent.clear()
+        else:
+            self._unsent.clear()
+            if self._has_begun:
+                await self._session.query("ROLLBACK")
+                self._has_begun = False
+        self._has_rows = False
         reached = self._reached
         current_at = max(reached.current_at, min(current_at, time.time()))
         attempt = reached.attempt if position == reached.position else None
         self._reached = Applied(
             position=position, current_at=current_at, changes=reached.changes + counts, attempt=attempt
         )
-        if self._has_begun or self._whole_bytes > BATCH_BYTES:
+        if self._has_begun or len(self._whole) > BATCH_BYTES:
             await self.commit()
 
     async def commit_if_due(self) -> None:
@@ -98,19 +114,23 @@ class Transactions:
             return
         if not self._has_begun:
             await self._begin()
-        await self._send(self._whole)
+        await self._send(bytes(self._whole))
         # A rows event leaves its own time in the session.
         for statement in ("SET timestamp=DEFAULT", *others, storing(reached), "COMMIT"):
             await self._session.query(statement)
-        self._whole, self._whole_bytes, self._has_begun = [], 0, False
+        self._whole, self._has_begun = bytearray(), False
         self._stored, self._stored_at = reached, trio.current_time()
 
-    async def _send(self, parts: Sequence[Part]) -> None:
-        """Apply adjacent events by one statement; a query cannot hold two, as BINLOG ends its response."""
-        for has_rows, adjacent in itertools.groupby(parts, key=lambda part: part.has_rows):
-            data = [part.data for part in adjacent]
-            for statement in [binlog_statement(b"".join(data))] if has_rows else data:
-                await self._session.query(statement)
+    async def _send_alone(self, events: bytes) -> None:
+        """Apply events of the open transaction, after a commit of those that have ended."""
+        if not self._has_begun:
+            await self.commit()
+            await self._begin()
+        await self._send(events)
+
+    async def _send(self, events: bytes) -> None:
+        if events:
+            await self._session.query(binlog_statement(events))
 
     async def _begin(self) -> None:
         await self._session.query("BEGIN")
