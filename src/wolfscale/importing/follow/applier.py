@@ -88,6 +88,8 @@ class Applier:
             SourceUnavailable, Superseded, ConnectionLost, ServerError: see the error.
         """
         await self._find_left_out()
+        # Otherwise the leader would log a whole batch again for each statement in it (MARIADB.md, 40.1).
+        await self._session.query("SET SESSION binlog_annotate_row_events=OFF")
         has_trouble = True
         with closing(self._transactions):
             while True:
