@@ -9,17 +9,19 @@ import hashlib
 import itertools
 import time
 from collections.abc import Sequence
+from functools import partial
 
 import msgspec
 import trio
 
 from wolfscale.errors import WolfScaleError
 from wolfscale.importing.from_mysql import COLLATIONS
+from wolfscale.importing.generated import COLUMN_FACTS, settings_used
 from wolfscale.importing.records import Comparison
 from wolfscale.importing.source import is_mysql
 from wolfscale.mariadb_versions import series_of
 from wolfscale.mysql.changed_tables import TableName
-from wolfscale.mysql.client import Connection, TakeRow
+from wolfscale.mysql.client import Connection, Row, TakeRow
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ServerError
 from wolfscale.mysql.literals import identifier, literal
@@ -42,6 +44,9 @@ _OUTDATED = frozenset(
     }
 )
 _AS_TEXT = frozenset({"date", "time", "datetime", "timestamp", "year", "uuid", "inet4", "inet6"})
+_OF_TABLES = "SELECT table_name, %s WHERE table_schema = {schema} AND table_name IN ({names})"
+_GENERATED = _OF_TABLES % f"{COLUMN_FACTS}, extra FROM information_schema.columns"
+_INDEXED = _OF_TABLES % "index_name, column_name FROM information_schema.statistics" + " AND ignored = 'NO'"
 _OLD_END_OF_TIME = "TIMESTAMP '2038-01-19 03:14:07.999999'"
 
 
@@ -123,6 +128,19 @@ class _Side:
                 raise Outdated(f"a table has changed since the snapshot: {error}") from error
             raise
 
+    async def index_sums(self, sql: str) -> Sequence[Row]:
+        """Read an index, if it exists, in the global time zone: InnoDB skips what it computes otherwise."""
+        await self.connection.query("SET time_zone=DEFAULT")
+        try:
+            return await rows_of(self, sql)
+        except Outdated as error:
+            if isinstance(error.__cause__, ServerError) and error.__cause__.errno == _NO_SUCH_KEY:
+                return []
+            raise
+        finally:
+            if not self.connection.closed:
+                await self.connection.query("SET time_zone='+00:00'")
+
     async def tables(self, database: str) -> set[str]:
         stored = f"table_schema = {literal(database)} AND table_type NOT IN ('VIEW', 'SEQUENCE')"
         return {each.name for each in await catalog_of(self).names(stored)}
@@ -189,11 +207,15 @@ class _Turn:
             raise Outdated("a table has changed while it was described") from error
         tables = {name: self._portable(table) for name, table in described.items()}
         equal = await self._equal_among([each for each in tables.values() if each.data_bytes <= MAX_BYTES])
+        columns = await rows_by_table(self._cluster, _GENERATED, list(tables))
+        computed = {name: rows for name, rows in columns.items() if settings_used(rows)}
         for name in names:
-            if name in equal:
+            if name in equal and name not in computed:
                 self._pass(name, size=tables[name].data_bytes)
             elif self._is_over:
                 return
+            elif name in computed and (index := await self._differing_index(name, computed[name])):
+                self._pass(name, f"its index {index} has other values of a generated column")
             elif name in tables:
                 await self._rows(tables[name])
             else:
@@ -209,6 +231,21 @@ class _Turn:
                     self._pass(name, "the names, order or collations of its columns differ")
             if self.progress.rest != "TRUE" or self._deadline == 0:
                 return
+
+    async def _differing_index(self, name: TableName, columns: Sequence[Row]) -> str:
+        """Return an index whose virtual columns differ, unless the table's comparison has begun earlier."""
+        if self.progress.table == name and self.progress.rest != "TRUE":
+            return ""
+        virtual = {column: kind for column, kind, _, extra in columns if "VIRTUAL" in (extra or "")}
+        for index, column in (await rows_by_table(self._cluster, _INDEXED, [name]))[name]:
+            if column in virtual:
+                value = _PortableColumn(name=column or "", type=virtual[column] or "").digest()
+                key = identifier(index or "")
+                sql = f"SELECT COUNT(*), SUM(CRC32({value})) FROM {quoted(name)} FORCE INDEX ({key})"
+                theirs, ours = await on_each(self._sides, partial(_Side.index_sums, sql=sql))
+                if theirs and theirs != ours:
+                    return key
+        return ""
 
     def _portable(self, table: Table) -> Table:
         series = {series_of(side.connection.server_version) for side in self._sides}

@@ -8,6 +8,7 @@ from wolfscale.importing.check import binary_log
 from wolfscale.importing.check.definitions import Definition, definition_findings, read_definitions
 from wolfscale.importing.check.differences import mysql_notes, setting_differences, version_findings
 from wolfscale.importing.check.finding import Finding
+from wolfscale.importing.check.generated import generated_findings
 from wolfscale.importing.check.privileges import privilege_findings
 from wolfscale.importing.check.servers import Server, read_server, rows_of
 from wolfscale.importing.copy.catalog import objects_in
@@ -35,6 +36,7 @@ async def check(source: Source, databases: Sequence[str], target: Target) -> lis
             server = await read_server(connection)
             present = [name for name in databases if name in server.databases and name not in _SYSTEM]
             findings, definitions = await _on_source(connection, server, databases, present)
+            findings += await generated_findings(connection, present, target)
         except (ProtocolError, ServerError) as error:
             raise SourceUnavailable(f"cannot read the source {source}: {error}") from error
     findings += _of_names(server, databases)

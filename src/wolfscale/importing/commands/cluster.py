@@ -7,6 +7,7 @@ from dataclasses import dataclass, replace
 import trio
 
 from wolfscale.importing.errors import ImportFailed
+from wolfscale.importing.generated import RESTORE_ZONE
 from wolfscale.importing.keys import USER, import_account
 from wolfscale.importing.records import (
     CREATE_TABLE,
@@ -70,6 +71,7 @@ class Cluster:
             await session.query("BEGIN")
             for statement in statements(state_of((await session.query(f"{SELECT_ALL} FOR UPDATE")).rows)):
                 await session.query(statement)
+            await session.query(RESTORE_ZONE)
             await session.query("COMMIT")
 
         await on_leader(self.target, work)

@@ -11,6 +11,7 @@ from dataclasses import dataclass
 import trio
 
 from wolfscale.importing.copy.catalog import Name
+from wolfscale.importing.copy.columns import Transfer
 from wolfscale.importing.copy.definitions import LENIENT_MODE
 from wolfscale.importing.errors import ImportFailed
 from wolfscale.importing.records import TABLE
@@ -21,7 +22,7 @@ from wolfscale.mysql.errors import ServerError
 # With unique_checks off as well, InnoDB could lose rows (MARIADB.md, 31.25).
 _SESSION = (
     f"SET NAMES binary, sql_mode='{LENIENT_MODE}', foreign_key_checks=0, check_constraint_checks=0, "
-    "unique_checks=1"
+    "unique_checks=1, innodb_strict_mode=0"
 )
 
 
@@ -34,6 +35,7 @@ class Insert:
     """
 
     table: Name
+    transfer: Transfer
     statement: bytes
     loaded: Callable[["Insert"], None]
 
@@ -73,6 +75,8 @@ async def _load(target: Target, index: int, inserts: trio.abc.ReceiveChannel[Ins
                     f"a row of {current.table} takes {len(current.statement)} bytes as SQL, which is more "
                     "than the cluster's max_allowed_packet: shorten it on the source"
                 )
+            if current.transfer.before:
+                await connection.query(current.transfer.before)
             await connection.query("BEGIN")
             # This waits for an earlier attempt that is still committing.
             marked = await connection.query(
@@ -81,6 +85,8 @@ async def _load(target: Target, index: int, inserts: trio.abc.ReceiveChannel[Ins
             )
             if marked.affected_rows:
                 await connection.query(current.statement)
+                if current.transfer.after:
+                    await connection.query(current.transfer.after)
             await connection.query("COMMIT")
             current.loaded(current)
             number, current = number + 1, None
@@ -90,5 +96,5 @@ async def _load(target: Target, index: int, inserts: trio.abc.ReceiveChannel[Ins
     except ServerError as error:
         subject = f"rows of {current.table}" if current else "a session for the copy"
         raise ImportFailed(
-            f"the cluster has refused {subject} with error {error}: remove the cause, and import again"
+            f"the cluster has refused {subject} with error {error}: remove the cause"
         ) from error

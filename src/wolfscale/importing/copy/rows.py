@@ -45,7 +45,9 @@ async def copy_rows(
     async def take(rows: bytes) -> None:
         nonlocal uncommitted
         uncommitted += 1
-        await loaders.send(Insert(table=name, statement=transfer.insert + rows, loaded=loaded))
+        await loaders.send(
+            Insert(table=name, transfer=transfer, statement=transfer.insert + rows, loaded=loaded)
+        )
 
     await dump(session, name, transfer.select, take)
     await changes.wait_until(lambda: not uncommitted)

@@ -1,5 +1,6 @@
 """The applier takes the steps of one binlog dump, and can wait at a position for a comparison."""
 
+import re
 import time
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
@@ -113,6 +114,7 @@ class Applier:
         elif isinstance(step, Format):
             await transactions.commit()
             await self._session.query(step.sql)
+            await self._session.query("SET time_zone=DEFAULT")  # for generated columns (MARIADB.md, 40.3)
         elif (verdict := judge(step, self._scope)) is not Verdict.IGNORE:
             try:
                 await self._define(step, verdict, position)
@@ -146,7 +148,12 @@ class Applier:
         await self._find_left_out()
 
     async def _outdated(self, query: Query) -> list[str]:
-        """Return what restarts a running comparison after a rename, since it takes the tables by name."""
+        """Return what restarts a running comparison after a rename, since it takes the tables by name.
+
+        Any comparison restarts after DDL with a generated column, which the check has not seen.
+        """
+        if re.search(r"\bTABLE .* AS \(", " ".join(token.word for token in query.tokens)):
+            return [deleting(Comparison)]
         state = await read_state(self._session) if "RENAME" in words_of(query.tokens) else None
         is_running = state is not None and state.comparison is not None and state.comparison.ended_at is None
         return [deleting(Comparison)] if is_running else []

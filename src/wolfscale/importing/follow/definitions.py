@@ -105,8 +105,14 @@ class Definitions:
         settings = self._settings(query) | await _default_collations(session, query)
         if self._is_mysql:
             settings["sql_mode"] = literal(await _mode_for_mysql(session, query.number(Variable.SQL_MODE)))
+        own = await session.value("SELECT @@system_time_zone")
+        if settings["time_zone"] == "'SYSTEM'" and own != self._time_zone:
+            if not instead:
+                raise ImportFailed(f"it uses the system's time zone, {self._time_zone} there and {own} here")
+            settings["time_zone"] = "DEFAULT"
         if not instead:
-            await self._check_portable(session, query, is_system_zone=settings.get("time_zone") == "'SYSTEM'")
+            if query.codec in _AMBIGUOUS and not query.sql.isascii():
+                raise ImportFailed(f"it is in the character set {query.codec}")
             # The event names the client's character set by a collation, which that variable may not take.
             await session.query(f"SET SESSION collation_connection={self._collation(query, 0)}")
             settings["character_set_client"] = await session.value("SELECT @@character_set_connection")
@@ -114,12 +120,6 @@ class Definitions:
         sql = query.sql.decode(errors="surrogateescape")
         sql = instead or (from_mysql.translated(sql, query.mode) if self._is_mysql else sql)
         return await self._target.checked(session, sql)
-
-    async def _check_portable(self, session: Connection, query: Query, *, is_system_zone: bool) -> None:
-        if query.codec in _AMBIGUOUS and not query.sql.isascii():
-            raise ImportFailed(f"it is in the character set {query.codec}")
-        if is_system_zone and (own := await session.value("SELECT @@system_time_zone")) != self._time_zone:
-            raise ImportFailed(f"it uses the system's time zone, {self._time_zone} there and {own} here")
 
     def _collation(self, query: Query, place: int) -> int | str:
         """Return the collation of the client (0), the connection (1) or the server (2)."""
@@ -137,6 +137,7 @@ class Definitions:
             "auto_increment_offset": number(Variable.AUTO_INCREMENT, 2, 4) or 1,
             "lc_time_names": number(Variable.LOCALE),
             "innodb_strict_mode": False,
+            "time_zone": "DEFAULT",
         }
         if self._is_mysql:
             explicit = (query.variables or {}).get(Variable.MYSQL_EXPLICIT_DEFAULTS) != b"\0"

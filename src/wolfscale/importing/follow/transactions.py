@@ -12,6 +12,7 @@ from msgspec.structs import replace
 from wolfscale.importing.errors import ImportFailed, Superseded
 from wolfscale.importing.follow.reader import Savepoint
 from wolfscale.importing.follow.unsent import Unsent
+from wolfscale.importing.generated import RESTORE_ZONE
 from wolfscale.importing.records import Applied, locked, storing
 from wolfscale.importing.source import Position
 from wolfscale.mysql.binlog.row_changes import binlog_statement
@@ -115,8 +116,9 @@ class Transactions:
         if not self._has_begun:
             await self._begin()
         await self._send(bytes(self._whole))
+        after_ddl = [RESTORE_ZONE] if self._stored.attempt else []
         # A rows event leaves its own time in the session.
-        for statement in ("SET timestamp=DEFAULT", *others, storing(reached), "COMMIT"):
+        for statement in ("SET timestamp=DEFAULT", *others, storing(reached), *after_ddl, "COMMIT"):
             await self._session.query(statement)
         self._whole, self._has_begun = bytearray(), False
         self._stored, self._stored_at = reached, trio.current_time()

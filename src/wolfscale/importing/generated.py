@@ -1,0 +1,35 @@
+"""Each server computes generated columns with the settings of the session that writes (MARIADB.md, 40.3).
+
+The source's writers are taken to have its global settings, so an import computes with the cluster's.
+"""
+
+import re
+from collections.abc import Sequence
+
+from wolfscale.mysql.client import Row
+from wolfscale.mysql.literals import identifier
+
+RESTORE_ZONE = "SET STATEMENT time_zone=IF(FROM_UNIXTIME(1), @@GLOBAL.time_zone, '') FOR SAVEPOINT time_zone"
+"""After a write, this statement brings replicas back from the time zone of DDL (MARIADB.md, 40.4)."""
+COLUMN_FACTS = "column_name, data_type, generation_expression"
+
+_USES = {
+    "time_zone": r"\b(convert_tz|from_unixtime|unix_timestamp)\(",
+    "div_precision_increment": " / ",
+    "lc_time_names": r"\b(date_format|dayname|from_unixtime|monthname|str_to_date)\(",
+    "default_week_format": r"\bweek[( ]",
+    "default_regex_flags": r"\bregexp",
+}
+
+
+def settings_used(columns: Sequence[Row]) -> list[str]:
+    """Return the variables on which a table's generated columns may depend.
+
+    Args:
+        columns: the table's rows in information_schema.columns, which begin with `COLUMN_FACTS`.
+    """
+    text = " ".join(f"{identifier(row[0] or '')} {row[2]}" for row in columns if row[2]).lower()
+    used = {name for name, pattern in _USES.items() if re.search(pattern, text)}
+    if any(row[1] == "timestamp" and identifier(row[0] or "").lower() in text for row in columns):
+        used.add("time_zone")
+    return sorted(used)
