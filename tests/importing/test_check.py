@@ -99,7 +99,7 @@ async def test_check_names_each_obstacle_in_the_databases_once(server, cluster):
     assert findings == []
 
 
-async def test_check_gives_statements_that_remedy_the_settings_and_privileges(cluster, monkeypatch):
+async def test_check_gives_statements_that_remedy_the_settings_and_privileges(cluster):
     arguments = (
         "--binlog-format=MIXED",
         "--binlog-row-image=MINIMAL",
@@ -127,9 +127,7 @@ async def test_check_gives_statements_that_remedy_the_settings_and_privileges(cl
             "XA PREPARE 'x'",
             "XA COMMIT 'x'",
         )
-        with monkeypatch.context() as patch:
-            patch.setenv("PATH", "")
-            findings = await check(source, ["app"], target)
+        findings = await check(source, ["app"], target)
         remedies = [one(findings, name).remedy for name in ("binlog_format", "row_image", "log_bin_compress")]
         server.execute(*(remedy.partition(",")[0] for remedy in remedies))
         grant = one(findings, "GRANT REPLICATION SLAVE, SHOW VIEW, TRIGGER ON")
@@ -139,7 +137,6 @@ async def test_check_gives_statements_that_remedy_the_settings_and_privileges(cl
         statements = one(findings, "may notice", blocks=False).remedy.partition(": ")[2].split("; ")
         names = [statement.split()[2] for statement in statements]
         assert names == ["sql_mode", "time_zone", "tx_isolation"]
-        one(findings, "mariadb-dump")
         try:
             cluster.execute(*statements)
             assert await check(source, ["app"], target) == findings

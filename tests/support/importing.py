@@ -9,6 +9,8 @@ from tests.support.mariadb import ScratchMariaDB
 from wolfscale.app.importing.target import checked_for_import
 from wolfscale.importing.records import CREATE_TABLE
 from wolfscale.importing.source import SESSION, Source
+from wolfscale.mysql.prepared_client import BULK_CAPABILITIES
+from wolfscale.mysql.transport import PacketStream
 
 UNPACKED = os.environ.get("WOLFSCALE_TEST_SOURCE", "")
 """Sources are of the release whose packages are unpacked here, such as /opt/older-mariadb."""
@@ -53,6 +55,26 @@ def as_source(server):
     return Source(host="127.0.0.1", port=server.port, user=USER, password=PASSWORD)
 
 
+def watched(connection, after):
+    """Make a connection await `after` with itself and the text of each statement that has run."""
+    exchange, sent = connection.exchange, []
+
+    class Packets(PacketStream):
+        async def command(self, payload):
+            sent.append(payload[1:])
+            await super().command(payload)
+
+    @asynccontextmanager
+    async def watched_exchange():
+        async with exchange() as current:
+            sent.clear()
+            yield current
+        await after(connection, sent[0].decode(errors="surrogateescape"))
+
+    connection.packets, connection.exchange = Packets(connection.packets.stream), watched_exchange
+    return connection
+
+
 class PlainTarget:
     """A `Target` for the tests that need no cluster."""
 
@@ -61,7 +83,7 @@ class PlainTarget:
         server.execute("CREATE DATABASE IF NOT EXISTS wolfscale", CREATE_TABLE)
 
     async def connect(self):
-        connection = await self.server.connect()
+        connection = await self.server.connect(capabilities=BULK_CAPABILITIES)
         await connection.query(SESSION)
         return connection
 

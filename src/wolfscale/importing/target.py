@@ -30,7 +30,7 @@ class Target(Protocol):
     """A target gives sessions with all privileges on the leader's MariaDB, which end with its term."""
 
     async def connect(self) -> Connection:
-        """Wait for a leader, and open a session there with the settings of `source.SESSION`.
+        """Wait for a leader, and open a session there with `source.SESSION` and `BULK_CAPABILITIES`.
 
         Raises:
             ConnectionLost: the leader has just changed.

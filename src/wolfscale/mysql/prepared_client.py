@@ -9,12 +9,25 @@ from dataclasses import dataclass
 
 import trio
 
-from wolfscale.mysql.binary import Parameter, Value, build_parameters, parse_binary_row, parse_prepared
+from wolfscale.mysql.binary import (
+    Parameter,
+    Prepared,
+    Value,
+    build_parameters,
+    parse_binary_row,
+    parse_prepared,
+)
 from wolfscale.mysql.buffer import PacketBuffer
-from wolfscale.mysql.client import Connection, read_past_progress
-from wolfscale.mysql.constants import Capability, Status
+from wolfscale.mysql.client import DEFAULT_CAPABILITIES, Connection, Exchange, read_past_progress
+from wolfscale.mysql.constants import Capability, ColumnType, Status
 from wolfscale.mysql.errors import LocalProtocolError, RemoteProtocolError
-from wolfscale.mysql.prepared_commands import StatementClose, StatementExecute, StatementPrepare
+from wolfscale.mysql.prepared_commands import (
+    BULK_SEND_TYPES,
+    StatementBulkExecute,
+    StatementClose,
+    StatementExecute,
+    StatementPrepare,
+)
 from wolfscale.mysql.results import (
     EOF_HEADER,
     ERROR_HEADER,
@@ -25,6 +38,10 @@ from wolfscale.mysql.results import (
     parse_error,
     parse_ok,
     parse_result_end,
+)
+
+BULK_CAPABILITIES = int(DEFAULT_CAPABILITIES | Capability.MARIADB_STMT_BULK_OPERATIONS) & ~int(
+    Capability.MYSQL
 )
 
 _MAX_EOF = 8
@@ -99,14 +116,7 @@ async def execute(
     bound = build_parameters(parameters)
     packets = connection.packets
     async with connection.exchange() as exchange:
-        await packets.command(StatementPrepare(sql.encode(errors="surrogateescape")).build())
-        payload = await packets.read()
-        if payload[:1] == bytes((ERROR_HEADER,)):
-            exchange.over = True
-            raise parse_error(payload)
-        prepared = parse_prepared(payload)
-        await _skip_definitions(connection, prepared.parameters)
-        await _skip_definitions(connection, prepared.columns)
+        prepared = await _prepare(connection, exchange, sql)
         # COM_STMT_CLOSE has no response, so it is sent together with the next command.
         close = StatementClose(prepared.statement_id).build()
         if prepared.parameters != len(parameters):
@@ -123,6 +133,43 @@ async def execute(
             packets.queue(close, sequence=0)
             exchange.over = True
         return outcome
+
+
+async def execute_bulk(connection: Connection, sql: str, rows: bytes) -> None:
+    """Run one INSERT for many rows of binary strings, on a connection with `BULK_CAPABILITIES`.
+
+    Args:
+        connection: the connection; the statement waits until it is free.
+        sql: the statement.
+        rows: a zero byte and a length-encoded string for each `?` of each row.
+
+    Raises:
+        ServerError, ConnectionLost: as for `execute`.
+    """
+    packets = connection.packets
+    async with connection.exchange() as exchange:
+        prepared = await _prepare(connection, exchange, sql)
+        types = bytes((ColumnType.BLOB, 0)) * prepared.parameters
+        await packets.command(
+            StatementBulkExecute(prepared.statement_id, BULK_SEND_TYPES, types + rows).build()
+        )
+        outcome = await connection.read_result()
+        packets.queue(StatementClose(prepared.statement_id).build(), sequence=0)
+        exchange.over = True
+        if isinstance(outcome, bytes):
+            raise parse_error(outcome)
+
+
+async def _prepare(connection: Connection, exchange: Exchange, sql: str) -> Prepared:
+    await connection.packets.command(StatementPrepare(sql.encode(errors="surrogateescape")).build())
+    payload = await connection.packets.read()
+    if payload[:1] == bytes((ERROR_HEADER,)):
+        exchange.over = True
+        raise parse_error(payload)
+    prepared = parse_prepared(payload)
+    await _skip_definitions(connection, prepared.parameters)
+    await _skip_definitions(connection, prepared.columns)
+    return prepared
 
 
 async def _skip_definitions(connection: Connection, count: int) -> None:

@@ -5,7 +5,7 @@ import time
 import trio
 
 from tests.support.followed import SECRET, Followed, plain_cluster
-from tests.support.importing import PlainTarget, as_source
+from tests.support.importing import PlainTarget, as_source, watched
 from wolfscale.importing.commands.controls import resume
 from wolfscale.importing.commands.copying import copy
 from wolfscale.importing.follow.follower import follow
@@ -21,16 +21,7 @@ class Interrupted(PlainTarget):
         self.after = after
 
     async def connect(self):
-        connection = await super().connect()
-        query = connection.query
-
-        async def watched(sql):
-            result = await query(sql)
-            await self.after(connection, sql if isinstance(sql, str) else sql.decode("latin-1"))
-            return result
-
-        connection.query = watched
-        return connection
+        return watched(await super().connect(), self.after)
 
 
 def once(start, action):

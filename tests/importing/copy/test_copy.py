@@ -9,7 +9,6 @@ import pytest
 from tests.importing.copy.rig import Interrupted, copied
 from tests.support.importing import USER, PlainTarget, source_server
 from tests.support.mariadb import ScratchMariaDB
-from wolfscale.importing.copy import dump
 from wolfscale.importing.errors import ImportFailed
 from wolfscale.importing.records import TABLE
 from wolfscale.mysql.errors import ConnectionLost
@@ -35,6 +34,11 @@ DEFINITIONS = (
     "CREATE TABLE constants (f FLOAT NOT NULL DEFAULT 1.2345678, v CHAR(3) DEFAULT '😀''?', "
     "e ENUM('?', 'it''s', '😀') DEFAULT '😀', s SET('a', '😀') DEFAULT 'a,😀') CHARSET utf8mb4",
     "INSERT INTO constants () VALUES ()",
+    "CREATE TABLE computed (a INT AS (1))",
+    "INSERT INTO computed VALUES (), ()",
+    "CREATE TABLE zoned (id INT AUTO_INCREMENT KEY, at TIMESTAMP NULL INVISIBLE, y INT AS (YEAR(at)) STORED, "
+    "n BIGINT DEFAULT NEXTVAL(numbers) CHECK (n < y), d INT DEFAULT (id2 + 1), id2 INT)",
+    "INSERT INTO zoned (id, at) VALUES (0, '2020-06-01'), (5, NULL)",
     "CREATE TABLE large (b LONGBLOB)",
     r"INSERT INTO large VALUES (REPEAT('a\0\'\n', 5000000)), ('')",
     "CREATE DEFINER=author FUNCTION twice(a INT) RETURNS INT DETERMINISTIC RETURN 2 * a",
@@ -144,7 +148,7 @@ def target(servers):
 
 @pytest.fixture
 def hurried(monkeypatch):
-    monkeypatch.setattr(dump, "STATEMENT_BYTES", 20_000)
+    monkeypatch.setattr("wolfscale.importing.copy.rows.STATEMENT_BYTES", 20_000)
 
 
 async def contents(server, *databases):
@@ -191,6 +195,7 @@ async def contents(server, *databases):
 async def test_copy_of_all_types_and_objects_equals_the_source(source, target):
     chance = random.Random(1)
     columns = ", ".join(f"c{index} {kind}" for index, kind in enumerate(TYPES))
+    required = re.sub("( NOT)?( NULL)?, c", " NOT NULL, c", columns.replace("GEOMETRY", "BLOB"))
     rows = [
         ", ".join(chance.choice([make(chance)] * 9 + ["NULL"]) for make in TYPES.values()) for _ in range(300)
     ]
@@ -202,6 +207,10 @@ async def test_copy_of_all_types_and_objects_equals_the_source(source, target):
         "SET NAMES utf8mb4, sql_mode=ALLOW_INVALID_DATES",
         f"CREATE TABLE types ({columns})",
         f"INSERT INTO types VALUES ({'), ('.join(rows)})",
+        f"CREATE TABLE required ({required})",
+        "INSERT INTO required SELECT * FROM types",
+        f"CREATE TABLE staged ({columns}, zoned DATETIME AS (FROM_UNIXTIME(NULL)) INVISIBLE)",
+        "INSERT INTO staged SELECT * FROM types",
     )
     target.execute("CREATE DATABASE app")
     await copied(source, PlainTarget(target), ("app", ODD))

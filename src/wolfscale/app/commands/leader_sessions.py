@@ -17,6 +17,7 @@ from wolfscale.importing.source import SESSION
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.errors import ConnectionLost, ServerError
+from wolfscale.mysql.prepared_client import BULK_CAPABILITIES
 from wolfscale.mysql.proxy_protocol import build_local
 from wolfscale.node.peers.dialer import Dialer
 from wolfscale.replication.mariadb.process import Account
@@ -70,7 +71,9 @@ class LeaderSessions:
         with cluster.views.while_term_lasts(), trio.move_on_after(CALL_SECONDS):
             with as_lost():
                 stream = await cluster.dialer.open_stream(address, "session", build_local())
-            connection = await Connection.connect(user=account.user, password=account.password, stream=stream)
+            connection = await Connection.connect(
+                user=account.user, password=account.password, stream=stream, capabilities=BULK_CAPABILITIES
+            )
             try:
                 await connection.query(_SESSION)
                 # A switchover ends only those sessions that it finds after it has turned read_only on.

@@ -1,6 +1,5 @@
 """The check reads the source, and then holds what it has read against the cluster."""
 
-import shutil
 from collections.abc import Iterator, Sequence
 from functools import partial
 
@@ -41,8 +40,6 @@ async def check(source: Source, databases: Sequence[str], target: Target) -> lis
             raise SourceUnavailable(f"cannot read the source {source}: {error}") from error
     findings += _of_names(server, databases)
     findings += await on_leader(target, partial(_on_cluster, target, server, present, definitions))
-    if shutil.which("mariadb-dump") is None:
-        findings.append(Finding("this machine lacks mariadb-dump", "install the package mariadb-client"))
     findings += mysql_notes(server)
     return sorted(findings, key=lambda finding: not finding.blocks)
 

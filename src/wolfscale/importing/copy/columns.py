@@ -1,4 +1,9 @@
-"""This module reads a table's values in forms from which the cluster stores the same bytes."""
+"""This module reads a table's values in forms from which the cluster stores the same bytes.
+
+A row of a result has the form of the parameters of COM_STMT_BULK_EXECUTE, but for a zero byte before each
+value, which an empty string supplies, and for NULL, which travels as a flag. So the source's rows are bound
+to a prepared INSERT as they arrive: nothing parses or quotes them, and none can be read as SQL.
+"""
 
 from dataclasses import dataclass
 
@@ -8,55 +13,63 @@ from wolfscale.mysql.client import Connection
 from wolfscale.mysql.literals import identifier, literal
 
 _COLUMNS = (
-    "SELECT column_name, IF(column_type = 'year(2)', column_type, data_type), generation_expression "
-    "FROM information_schema.columns WHERE table_schema = {} AND table_name = {} ORDER BY ordinal_position"
+    "SELECT column_name, IF(column_type = 'year(2)', column_type, data_type), generation_expression, "
+    "is_nullable FROM information_schema.columns WHERE table_schema = {} AND table_name = {} "
+    "ORDER BY ordinal_position"
 )
 _STAGE = "wolfscale.import_stage"
+_NUMBERED = ("enum", "set", "bit", "year", "year(2)")
+"""These types travel as numbers; the text of an ENUM's invalid value, for one, may equal that of a member."""
 _READ_AS = {
     # A FLOAT is shown with six digits. Its -0 is shown as 0, and only an underflow stores it.
     "float": "IF({0} = 0 AND ATAN2({0}, -1) < 0, -1e-300, CAST({0} AS DOUBLE))",
     "double": "CAST({} AS DOUBLE)",
-    # The text of an ENUM's invalid value may equal that of a member.
-    **dict.fromkeys(("enum", "set", "bit"), "CAST({} AS UNSIGNED)"),
-    # These types take a binary string as their stored bytes.
-    **dict.fromkeys(("inet4", "inet6", "uuid"), "CAST({} AS BINARY)"),
-    "year(2)": "YEAR({})",
+    **dict.fromkeys(_NUMBERED, "CAST({} AS UNSIGNED)"),
+    "year(2)": "IFNULL(YEAR({}), 0)",
 }
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Transfer:
-    """A transfer has the query for a table's rows, and the start of the INSERT that takes them.
+    """A transfer has the query for a table's rows, and the INSERT that takes each as its parameters.
 
     Attributes:
         before, after: the statements, if any, that run before the INSERT's transaction and at its end.
     """
 
     select: str
-    insert: bytes
+    insert: str
     before: str = ""
     after: str = ""
 
 
 async def transfer_of(connection: Connection, table: Name) -> Transfer:
-    """Return the statements that copy a table. Generated columns get NULL, and are computed again."""
+    """Return the statements that copy a table. Generated columns are computed again."""
     columns = (await connection.query(_COLUMNS.format(literal(table.database), literal(table.name)))).rows
-    names = [identifier(name or "") for name, _, _ in columns]
-    values = [
-        "NULL" if expression else _READ_AS.get(kind or "", "{}").format(name)
-        for name, (_, kind, expression) in zip(names, columns, strict=True)
-    ]
+    names, read, bound = [], [], []
+    # A row needs a parameter, and the value for a generated column is ignored.
+    for column, kind, _, is_nullable in [each for each in columns if not each[2]] or columns:
+        name, kind = identifier(column or ""), kind or ""
+        # CAST would cut a value at max_allowed_packet.
+        usual = "{}" if kind.endswith(("blob", "text")) else "CAST({} AS BINARY)"
+        value = _READ_AS.get(kind, usual).format(name)
+        parameter = "CAST(? AS UNSIGNED)" if kind in _NUMBERED else "?"
+        names.append(name)
+        read.append(
+            f"'', ISNULL({name}), '', IFNULL({value}, '')" if is_nullable == "YES" else f"'', {value}"
+        )
+        bound.append(f"IF(?, NULL, {parameter})" if is_nullable == "YES" else parameter)
     # An index on a virtual column could hide rows from a session in another time zone.
-    select = f"SELECT /*!40001 SQL_NO_CACHE */ {', '.join(values)} FROM {table.quoted} USE INDEX ()"
-    listed = ", ".join(names)
+    select = f"SELECT /*!40001 SQL_NO_CACHE */ {', '.join(read)} FROM {table.quoted} USE INDEX ()"
+    listed, values = ", ".join(names), f"VALUES ({', '.join(bound)})"
     into = f"INSERT INTO {table.quoted} ({listed})"
     if "time_zone" not in settings_used(columns):
-        return Transfer(select=select, insert=f"{into} VALUES ".encode())
+        return Transfer(select=select, insert=f"{into} {values}")
     # Local time has an hour twice, so a TIMESTAMP arrives in UTC. From table to table it stays as it is.
     return Transfer(
         select=select,
         before=f"CREATE OR REPLACE TEMPORARY TABLE {_STAGE} ENGINE=InnoDB "
-        f"SELECT {listed} FROM {table.quoted} LIMIT 0",
-        insert=f"INSERT INTO {_STAGE} ({listed}) VALUES ".encode(),
+        f"SELECT {', '.join(identifier(each[0] or '') for each in columns)} FROM {table.quoted} LIMIT 0",
+        insert=f"INSERT INTO {_STAGE} ({listed}) {values}",
         after=f"SET STATEMENT time_zone=DEFAULT FOR {into} SELECT {listed} FROM {_STAGE}",
     )

@@ -17,7 +17,8 @@ from wolfscale.importing.errors import ImportFailed
 from wolfscale.importing.records import TABLE
 from wolfscale.importing.target import Target, on_leader
 from wolfscale.mysql.client import Connection
-from wolfscale.mysql.errors import ServerError
+from wolfscale.mysql.errors import ProtocolError, ServerError
+from wolfscale.mysql.prepared_client import execute_bulk
 
 # With unique_checks off as well, InnoDB could lose rows (MARIADB.md, 31.25).
 _SESSION = (
@@ -31,13 +32,37 @@ class Insert:
     """An insert is one statement with rows of a table.
 
     Attributes:
+        rows: `count` rows of the transfer's query, as the source has sent them.
         loaded: is called after its commit.
     """
 
     table: Name
     transfer: Transfer
-    statement: bytes
+    rows: bytes
+    count: int
     loaded: Callable[["Insert"], None]
+
+    async def prepare(self, connection: Connection) -> None:
+        """Make a session ready for `run`, outside a transaction.
+
+        Raises:
+            ImportFailed: a row is too long.
+        """
+        # The server would hang up, which looks like a change of leader.
+        limit = int(await connection.value("SELECT @@max_allowed_packet") or 0)
+        if len(self.rows) + len(self.transfer.insert) >= limit:
+            raise ImportFailed(
+                f"a row of {self.table} takes {len(self.rows)} bytes, which is more than the cluster's "
+                "max_allowed_packet: shorten it on the source"
+            )
+        if self.transfer.before:
+            await connection.query(self.transfer.before)
+
+    async def run(self, connection: Connection) -> None:
+        """Insert the rows."""
+        await execute_bulk(connection, self.transfer.insert, self.rows)
+        if self.transfer.after:
+            await connection.query(self.transfer.after)
 
 
 @asynccontextmanager
@@ -67,16 +92,8 @@ async def _load(target: Target, index: int, inserts: trio.abc.ReceiveChannel[Ins
     async def work(connection: Connection) -> None:
         nonlocal number, current
         await connection.query(_SESSION)
-        limit = int(await connection.value("SELECT @@max_allowed_packet") or 0)
         while current := current or await anext(inserts, None):
-            # The server would hang up, which looks like a change of leader.
-            if len(current.statement) + 1 >= limit:
-                raise ImportFailed(
-                    f"a row of {current.table} takes {len(current.statement)} bytes as SQL, which is more "
-                    "than the cluster's max_allowed_packet: shorten it on the source"
-                )
-            if current.transfer.before:
-                await connection.query(current.transfer.before)
+            await current.prepare(connection)
             await connection.query("BEGIN")
             # This waits for an earlier attempt that is still committing.
             marked = await connection.query(
@@ -84,16 +101,14 @@ async def _load(target: Target, index: int, inserts: trio.abc.ReceiveChannel[Ins
                 "ON DUPLICATE KEY UPDATE value = VALUES(value)"
             )
             if marked.affected_rows:
-                await connection.query(current.statement)
-                if current.transfer.after:
-                    await connection.query(current.transfer.after)
+                await current.run(connection)
             await connection.query("COMMIT")
             current.loaded(current)
             number, current = number + 1, None
 
     try:
         await on_leader(target, work)
-    except ServerError as error:
+    except (ProtocolError, ServerError) as error:
         subject = f"rows of {current.table}" if current else "a session for the copy"
         raise ImportFailed(
             f"the cluster has refused {subject} with error {error}: remove the cause"

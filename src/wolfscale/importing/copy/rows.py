@@ -1,16 +1,20 @@
 """This module moves the rows of a table from a session on the source into the cluster's empty table."""
 
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 
 import trio
 
 from wolfscale.changes import Changes
 from wolfscale.importing.copy.catalog import Kind, Name
 from wolfscale.importing.copy.columns import transfer_of
-from wolfscale.importing.copy.dump import dump
 from wolfscale.importing.copy.loaders import Insert
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.client import Connection
+from wolfscale.mysql.constants import Capability, Command
+from wolfscale.mysql.errors import RemoteProtocolError
+from wolfscale.mysql.results import EOF_HEADER, ERROR_HEADER, parse_error
+
+STATEMENT_BYTES = 1 << 20
 
 
 async def copy_rows(
@@ -28,8 +32,7 @@ async def copy_rows(
         count: is told the rows and the bytes of each statement that is committed.
 
     Raises:
-        ImportFailed: mariadb-dump is missing or has failed.
-        ConnectionLost, ServerError: the source cannot be read.
+        ProtocolError, ServerError: the source cannot be read.
     """
     name = Name(kind=Kind.TABLE, database=table.schema, name=table.name)
     if await session.value(f"SELECT 1 FROM {name.quoted} LIMIT 1") is None:
@@ -39,15 +42,42 @@ async def copy_rows(
     def loaded(insert: Insert) -> None:
         nonlocal uncommitted
         uncommitted -= 1
-        count(insert.statement.count(b"\n") + 1, len(insert.statement))
+        count(insert.count, len(insert.rows))
         changes.notify()
 
-    async def take(rows: bytes) -> None:
+    async def take(rows: list[bytes]) -> None:
         nonlocal uncommitted
         uncommitted += 1
         await loaders.send(
-            Insert(table=name, transfer=transfer, statement=transfer.insert + rows, loaded=loaded)
+            Insert(table=name, transfer=transfer, rows=b"".join(rows), count=len(rows), loaded=loaded)
         )
 
-    await dump(session, name, transfer.select, take)
+    await _read(session, transfer.select, take)
     await changes.wait_until(lambda: not uncommitted)
+
+
+async def _read(session: Connection, select: str, take: Callable[[list[bytes]], Awaitable[None]]) -> None:
+    """Pass a transfer's rows to `take` as they were sent, about `STATEMENT_BYTES` at a time."""
+    packets, rows, size = session.packets, list[bytes](), 0
+    ends = 1 if session.capabilities & Capability.DEPRECATE_EOF else 2
+    async with session.exchange() as exchange:
+        await packets.command(bytes((Command.QUERY,)) + select.encode(errors="surrogateescape"))
+        while ends:
+            for payload in await packets.read_batch():
+                if not payload:
+                    raise RemoteProtocolError("a result has an empty packet")
+                # Only rows begin with an empty string; the columns' definitions are not needed.
+                if payload[0] == 0:
+                    if rows and size + len(payload) > STATEMENT_BYTES:
+                        await take(rows)
+                        rows, size = [], 0
+                    rows.append(payload)
+                    size += len(payload)
+                elif payload[0] == EOF_HEADER:
+                    ends -= 1
+                elif payload[0] == ERROR_HEADER:
+                    exchange.over = True
+                    raise parse_error(payload)
+        exchange.over = True
+    if rows:
+        await take(rows)
