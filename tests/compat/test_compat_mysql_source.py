@@ -11,8 +11,11 @@ from tests.support.importing import PASSWORD, USER, PlainTarget
 from tests.support.mariadb import ScratchMariaDB
 from tests.support.mysql_server import ScratchMySQL, as_source, needs_mysql
 from wolfscale.importing.check.check import check
+from wolfscale.importing.copy.loaders import open_loaders
+from wolfscale.importing.copy.rows import copy_rows
 from wolfscale.importing.from_mysql import COLLATIONS, collation_of, translated
 from wolfscale.importing.source import end_of_binlog, open_snapshots
+from wolfscale.mysql.changed_tables import TableName
 
 pytestmark = [pytest.mark.compat, needs_mysql]
 
@@ -65,6 +68,15 @@ def shape(server, database):
     )
     results = (server.execute(f"{query} table_schema = '{database}'") for query in queries)
     return [sorted([COLLATIONS.get(value, value) for value in row] for row in rows) for rows in results]
+
+
+async def test_copy_of_doubles_keeps_their_last_digit(mysql, mariadb):
+    for server in (mysql, mariadb):
+        server.execute("CREATE DATABASE digits", "CREATE TABLE digits.t (a DOUBLE, b DOUBLE NOT NULL)")
+    mysql.execute("INSERT INTO digits.t VALUES (-1.2332916211076914e254, a), (NULL, 0)")
+    async with await as_source(mysql).connect() as session, open_loaders(PlainTarget(mariadb), 1) as loaders:
+        await copy_rows(session, TableName("digits", "t"), loaders, lambda *_: None)
+    assert mariadb.execute("SELECT * FROM digits.t") == mysql.execute("SELECT * FROM digits.t")
 
 
 async def test_login_with_a_cold_and_a_warm_cache_gives_a_snapshot_at_its_position(mysql):

@@ -55,9 +55,8 @@ async def transfer_of(connection: Connection, table: Name) -> Transfer:
         value = _READ_AS.get(kind, usual).format(name)
         parameter = "CAST(? AS UNSIGNED)" if kind in _NUMBERED else "?"
         names.append(name)
-        read.append(
-            f"'', ISNULL({name}), '', IFNULL({value}, '')" if is_nullable == "YES" else f"'', {value}"
-        )
+        # With a string in place of the 0, MySQL would shorten a DOUBLE.
+        read.append(f"'', ISNULL({name}), '', IFNULL({value}, 0)" if is_nullable == "YES" else f"'', {value}")
         bound.append(f"IF(?, NULL, {parameter})" if is_nullable == "YES" else parameter)
     # An index on a virtual column could hide rows from a session in another time zone.
     select = f"SELECT /*!40001 SQL_NO_CACHE */ {', '.join(read)} FROM {table.quoted} USE INDEX ()"
