@@ -26,6 +26,7 @@ nav:
       - first-cluster.md
       - existing-server.md
       - import.md
+      - import-mending.md
       - containers.md
       - kubernetes.md
       - guarantees.md

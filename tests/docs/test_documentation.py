@@ -296,7 +296,7 @@ def test_sql_of_examples_runs() -> None:
         statement
         for page in PAGES
         for statement in re.findall(
-            r"^((?:CREATE|INSERT|SELECT|SET|ALTER TABLE)\b[^;]*);", code_of(page), re.M
+            r"^((?:CREATE|INSERT|SELECT|SET|ALTER TABLE)\b(?:';'|[^;])*);", code_of(page), re.M
         )
     ]
     assert len(statements) > 5

@@ -1,11 +1,21 @@
 """Accounts come along with their privileges in the imported databases, and with no others."""
 
+import itertools
+import re
+
 import pymysql
 import pytest
+from msgspec.structs import replace
 
 from tests.importing.pair import running_pair
 from wolfscale.importing.accounts import account_findings, copy_accounts, drop_accounts, new_accounts
+from wolfscale.importing.commands.account_history import name_restrictions, read_history
+from wolfscale.importing.commands.cluster import Cluster
+from wolfscale.importing.commands.start import refresh_accounts
 from wolfscale.importing.errors import ImportFailed
+from wolfscale.importing.grant_patterns import deciding
+from wolfscale.importing.grant_tables import named
+from wolfscale.importing.records import TABLE, Phase, Plan, storing
 
 pytestmark = pytest.mark.mariadb
 
@@ -18,6 +28,71 @@ def pair():
     with running_pair() as running:
         running.on_both("CREATE DATABASE other", "CREATE TABLE other.t (a INT)")
         yield running
+
+
+@pytest.fixture(autouse=True)
+def _without_earlier_accounts(pair):
+    before = pair.on_both(ACCOUNTS)
+    yield
+    for server, kept in zip((pair.old, pair.new), before, strict=True):
+        for user, host in set(server.execute(ACCOUNTS)) - set(kept):
+            server.execute(f"DROP {'USER' if host else 'ROLE'} {named((user, host))}")
+
+
+class Import:
+    """The steps of the commands that concern accounts."""
+
+    def __init__(self, pair, *databases):
+        self.pair = pair
+        self.cluster = Cluster(
+            target=pair.target,
+            owner=pair.target,
+            secret=b"s" * 32,
+            reserved=RESERVED,
+            check_closable=None,
+            wait_closed=None,
+        )
+        self.plan = Plan(id="1", phase=Phase.COPYING, address="", databases=databases, sealed=b"")
+
+    async def start(self):
+        self.pair.new.execute(f"DELETE FROM {TABLE}", storing(self.plan))
+        assert await self.refresh() == ""
+        self.plan = replace(self.plan, phase=Phase.FOLLOWING)
+        self.pair.new.execute(storing(self.plan))
+        return self
+
+    async def refresh(self):
+        """Return what a finish would say afterwards."""
+        async with await self.pair.source.connect() as source:
+            self.plan = await refresh_accounts(self.cluster, self.plan, source)
+        said = []
+        await name_restrictions(self.cluster, self.plan, said.append)
+        return "\n".join(said)
+
+    async def cancel(self):
+        await drop_accounts(self.pair.target, self.plan.accounts, await read_history(self.cluster))
+
+
+def make_databases(pair, *names):
+    for name in names:
+        pair.on_both(f"CREATE DATABASE {name}", f"CREATE TABLE {name}.t (a INT)")
+
+
+def run_printed(server, text):
+    server.execute(*(each for line in re.findall(r"(?m)^    (.*);$", text) for each in line.split("; ")))
+
+
+def listed(notes, words):
+    [problem] = [problem for problem, *_ in notes if words in problem.splitlines()[0]]
+    return [line.strip() for line in problem.splitlines()[1:]]
+
+
+def users_in(notes, words):
+    return set(re.findall(r"`(\w*)`@", " ".join(listed(notes, words))))
+
+
+def everything(server):
+    return {name: shown(server, named(name)) for name in server.execute(ACCOUNTS) if name[0] != "root"}
 
 
 async def findings(pair, database):
@@ -78,9 +153,13 @@ async def test_owned_accounts_become_and_stay_what_they_are_on_the_source(pair):
     )
     pair.new.execute("GRANT ALL ON *.* TO owner IDENTIFIED BY 'p' WITH GRANT OPTION")
     before, owned = pair.new.execute(ACCOUNTS), set()
-    [(problem, _, blocks)] = await findings(pair, "app")
-    assert "the definer `root`@`localhost`" in problem
-    assert not blocks
+    notes = await findings(pair, "app")
+    assert listed(notes, "the definer `root`@`localhost`") == []
+    assert listed(notes, "certificate") == [f"{odd}: REQUIRE ISSUER '/CN=b' AND SUBJECT '/CN=a'"]
+    assert users_in(notes, "roles will not be imported") >= {"stranger", "root"}
+    assert users_in(notes, "locked") >= {"web", "author"}
+    assert "author" in users_in(notes, "not in every way")
+    assert not any(blocks for *_, blocks in notes)
     await copy(pair, "app", owned)
     assert {user for user, _ in owned} == {"reads_app", "staff", "web", "clerk", "leaver", "o'`x", "author"}
     pair.new.execute(*objects)
@@ -130,7 +209,12 @@ async def test_wide_grants_hold_in_the_imported_database_alone(pair):
     )
     notes = await findings(pair, "my_shop")
     assert not any(blocks for *_, blocks in notes)
-    assert {problem.split("`")[1] for problem, *_ in notes} == {*users[:3], "local", "root", "node", ""}
+    assert users_in(notes, "rewritten") == {"everywhere", "tenant", "plain", "local"}
+    assert "new: GRANT INSERT ON `my\\_shop`.* TO `plain`@`%`" in listed(notes, "rewritten")
+    assert "GRANT ALL PRIVILEGES ON *.* TO `everywhere`@`%` WITH GRANT OPTION" in listed(notes, "rewritten")
+    assert "GRANT ALL PRIVILEGES ON `other`.* TO `two`@`%`" in listed(notes, "grants will not")
+    assert users_in(notes, "no usable password") == {"local", "root"}
+    assert users_in(notes, "grants will not") >= {"node", ""}
     owned = set()
     await copy(pair, "my_shop", owned)
     assert {user for user, _ in owned} == {*users, "local", "root"}
@@ -158,6 +242,7 @@ async def test_accounts_that_the_cluster_has_are_not_changed_and_block_unless_th
     pair.new.execute(
         "CREATE USER dangling, namesake, differs IDENTIFIED BY 'q'",
         "GRANT INSERT ON `c%`.* TO same",
+        "GRANT team TO dangling",
     )
     pair.old.execute(
         "ALTER USER same ACCOUNT LOCK",
@@ -176,3 +261,153 @@ async def test_accounts_that_the_cluster_has_are_not_changed_and_block_unless_th
     pair.old.execute("DROP USER differs, namesake@'127.%'", "DROP ROLE team")
     await copy(pair, "crm", set())
     assert allowed(pair.new, "same", "INSERT INTO crm.t SELECT * FROM crm.t")
+
+
+def test_deciding_pattern_is_the_one_that_the_server_takes(pair):
+    make_databases(pair, "ab_cd")
+    patterns = [
+        "ab_cd",
+        r"ab\_cd",
+        r"ab\_cd%",
+        r"a_\_cd",
+        "ab___",
+        "ab%",
+        "%cd",
+        "ab_%",
+        "a%c%",
+        r"ab\_%",
+        "%",
+    ]
+    for reads, other in itertools.combinations(patterns, 2):
+        pair.old.execute(
+            "CREATE OR REPLACE USER ranked IDENTIFIED BY 'p'",
+            f"GRANT SELECT ON `{reads}`.* TO ranked",
+            f"GRANT INSERT ON `{other}`.* TO ranked",
+        )
+        taken = reads if allowed(pair.old, "ranked", "SELECT * FROM ab_cd.t") else other
+        assert deciding([reads, other], "ab_cd") == taken, (reads, other)
+
+
+async def test_later_grants_and_revokes_have_the_effect_that_they_have_on_the_source(pair):
+    make_databases(pair, "web_one", "web_two")
+    patterns = ["web_one", r"web\_one", r"web\_%", "web%"]
+    users = {f"u{number}": each for number, each in enumerate(itertools.product(patterns, repeat=2))}
+    for user, (first, _) in users.items():
+        pair.old.execute(f"GRANT SELECT ON `{first}`.* TO {user} IDENTIFIED BY 'p'")
+    await Import(pair, "web_one", "web_two").start()
+    for user, (first, later) in users.items():
+        for change in (f"GRANT INSERT ON `{later}`.* TO {user}", f"REVOKE ALL ON `{first}`.* FROM {user}"):
+            pair.on_both(change)
+            for use in (
+                "SELECT * FROM web_one.t",
+                "INSERT INTO web_one.t VALUES (1)",
+                "SELECT * FROM web_two.t",
+            ):
+                assert allowed(pair.new, user, use) == allowed(pair.old, user, use), (change, use)
+
+
+async def test_grant_that_an_older_release_has_escaped_is_respelled_without_a_word(pair):
+    make_databases(pair, "half_way")
+    pair.old.execute("GRANT SELECT ON half_way.* TO web IDENTIFIED BY 'p'")
+    begun = await Import(pair, "half_way").start()
+    pair.new.execute(
+        "REVOKE ALL ON half_way.* FROM web",
+        r"GRANT SELECT ON `half\_way`.* TO web",
+        f"DELETE FROM {TABLE} WHERE name = 'accounts'",
+    )
+    assert await begun.refresh() == ""
+    assert shown(pair.new, "web") == shown(pair.old, "web")
+
+
+async def test_second_import_extends_the_accounts_of_the_first_and_its_cancel_restores_them(pair):
+    make_databases(pair, "first", "second")
+    pair.old.execute(
+        "CREATE ROLE readers, writers",
+        *(f"CREATE USER {user} IDENTIFIED BY 'p'" for user in ("web", "clerk", "rotated")),
+        "GRANT ALL ON *.* TO mysql@'10.0.0.1' IDENTIFIED BY 'p'",
+        "GRANT SELECT ON first.* TO web, readers, rotated",
+        "GRANT SELECT ON second.t TO web, readers, rotated",
+        "GRANT INSERT ON second.* TO writers",
+        "GRANT readers TO clerk",
+        "SET DEFAULT ROLE readers FOR clerk",
+        "GRANT writers TO web",
+        "SET DEFAULT ROLE writers FOR web",
+    )
+    for name in ("first", "second"):
+        pair.on_both(f"CREATE DEFINER = mysql@'10.0.0.1' VIEW {name}.v AS SELECT * FROM {name}.t")
+    await Import(pair, "first").start()
+    pair.old.execute("GRANT readers TO late IDENTIFIED BY 'p'", "SET DEFAULT ROLE readers FOR late")
+    pair.new.execute("ALTER USER rotated IDENTIFIED BY 'q'", "GRANT SELECT ON other.* TO readers")
+    late, rotated = [each for each in await findings(pair, "second") if each[2]]
+    assert "`late`@`%` would get the cluster's role" in late[0]
+    pair.new.execute("REVOKE SELECT ON other.* FROM readers")
+    with pytest.raises(ImportFailed, match="another password hash"):
+        await Import(pair, "second").start()
+    run_printed(pair.new, rotated[1])
+    notes = await findings(pair, "second")
+    assert not any(blocks for *_, blocks in notes)
+    assert users_in(notes, "already has") == {"web", "clerk", "rotated", "mysql"}
+    before = everything(pair.new)
+
+    second = await Import(pair, "second").start()
+    assert pair.new.execute("SELECT * FROM first.v, second.v") == ()
+    assert all(
+        allowed(pair.new, user, "SELECT * FROM first.t, second.t") for user in ("web", "clerk", "late")
+    )
+    assert allowed(pair.new, "web", "INSERT INTO second.t VALUES (1)")
+    pair.old.execute("DROP USER web")
+    said = await second.refresh()
+    assert not allowed(pair.new, "web", "SELECT * FROM second.t")
+    assert allowed(pair.new, "web", "SELECT * FROM first.t")
+    run_printed(pair.new, said)
+    assert allowed(pair.new, "web", "INSERT INTO second.t SELECT * FROM second.t")
+    await second.cancel()
+    assert everything(pair.new) == before
+
+
+async def test_restrictions_after_the_copy_are_taken_over_and_named_with_what_undoes_them(pair):
+    make_databases(pair, "till_db")
+    pair.on_both("SET sql_mode = ORACLE", "CREATE PACKAGE till_db.k AS PROCEDURE b; END")
+    fences = [
+        "ALTER USER {} ACCOUNT LOCK",
+        "ALTER USER {} PASSWORD EXPIRE",
+        "ALTER USER {} PASSWORD EXPIRE INTERVAL 1 DAY",
+        "ALTER USER {} IDENTIFIED BY 'q'",
+        "ALTER USER {} IDENTIFIED VIA unix_socket",
+        "ALTER USER {} REQUIRE X509",
+        "ALTER USER {} WITH MAX_USER_CONNECTIONS -1",
+        "REVOKE INSERT ON till_db.* FROM {}",
+        "REVOKE ALL, GRANT OPTION FROM {}",
+        "REVOKE cashier FROM {}",
+        "SET DEFAULT ROLE NONE FOR {}",
+        "DROP USER {}",
+    ]
+    users = [f"u{number}" for number in range(len(fences))]
+    pair.old.execute("CREATE ROLE cashier", "GRANT DELETE ON till_db.* TO cashier")
+    for user in (*users, "released"):
+        pair.old.execute(
+            f"GRANT SELECT, INSERT ON till_db.* TO {user} IDENTIFIED BY 'p'",
+            f"GRANT UPDATE (a) ON till_db.t TO {user}",
+            f"GRANT cashier TO {user}",
+            f"SET DEFAULT ROLE cashier FOR {user}",
+            "SET sql_mode = ORACLE",
+            f"GRANT EXECUTE ON PACKAGE till_db.k TO {user}",
+        )
+    pair.old.execute("CREATE USER retired ACCOUNT LOCK", "GRANT SELECT ON till_db.* TO retired")
+    begun = await Import(pair, "till_db").start()
+    before = everything(pair.new)
+    pair.old.execute(
+        *map(str.format, fences, users),
+        "GRANT SELECT ON till_db.* TO late IDENTIFIED BY 'p'",
+        "ALTER USER late, released ACCOUNT LOCK",
+    )
+    assert "`released`@`%` is locked" in await begun.refresh()
+    pair.old.execute("ALTER USER released ACCOUNT UNLOCK")
+    said = await begun.refresh()
+    assert set(re.findall(r"-- `(\w+)`", said)) == {*users, "late"}
+    after = everything(pair.new)
+    assert {name[0] for name in before if after.get(name) != before[name]} == set(users)
+    run_printed(pair.new, said)
+    assert allowed(pair.new, "late", "SELECT * FROM till_db.t")
+    pair.new.execute("DROP USER late")
+    assert everything(pair.new) == before

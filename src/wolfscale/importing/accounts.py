@@ -1,37 +1,61 @@
 """An import brings the accounts of its databases along, with their privileges in these databases alone.
 
-A global grant or a pattern would reach the cluster's other databases, its system schemas, and whatever is
-created later. So it becomes a grant on each imported database that it covers, and a note says so.
+An account that the import has created is owned, and becomes what it is on the source. One that the cluster
+had before only gets grants, and only these are ever taken from it.
 """
 
-from collections.abc import Collection, Iterable, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Collection, Iterator, Sequence
+from dataclasses import dataclass, field, replace
 
-from wolfscale.importing.account_survey import Survey, is_servers_own, survey_source, with_cluster
+from wolfscale.importing.account_notes import account_notes
+from wolfscale.importing.account_survey import (
+    NO_PASSWORD_FITS,
+    Survey,
+    is_servers_own,
+    survey_source,
+    with_cluster,
+)
 from wolfscale.importing.errors import ImportFailed
 from wolfscale.importing.grant_tables import (
+    LOCKED,
+    UNLOCKED,
     Account,
-    Level,
+    Grants,
     Name,
-    Privilege,
+    grantable,
     named,
+    read_accounts,
+    without,
 )
 from wolfscale.importing.target import Target, on_leader
 from wolfscale.mysql.client import Connection
-from wolfscale.mysql.constants import NATIVE_PASSWORD
 from wolfscale.mysql.literals import literal
 from wolfscale.replication.mariadb.password_rules import query_unchecked
 
-_NO_PASSWORD_FITS = ((NATIVE_PASSWORD, "*" + "0" * 40),)
-
 Finding = tuple[str, str, bool]
 """A finding consists of a problem, its remedy, and whether it blocks the import."""
+
+
+@dataclass(slots=True, kw_only=True)
+class History:
+    """The history holds what neither server shows about an import's accounts.
+
+    Attributes:
+        added: the grants, roles and default role that the import has given to accounts that it does not own.
+        passwords: the IDENTIFIED clauses that the import has copied, unlike those that the operator has set.
+        earlier: the states that each account has had on the cluster since the copy, the oldest first.
+    """
+
+    added: dict[Name, Account] = field(default_factory=dict)
+    passwords: set[str] = field(default_factory=set)
+    earlier: dict[Name, list[Account]] = field(default_factory=dict)
 
 
 async def account_findings(
     source: Connection, cluster: Connection, databases: Sequence[str], *, reserved: Collection[str]
 ) -> list[Finding]:
     """Return what keeps accounts from coming along, or from being what they are on the source."""
-    survey = await with_cluster(await survey_source(source, databases, reserved), cluster, databases)
+    survey = await with_cluster(await survey_source(source, databases, reserved), cluster)
     names = survey.belonging()
     findings = [(*conflict, True) for name in names if (conflict := survey.conflict(name))]
     for name in sorted(survey.definers - set(names)):
@@ -44,54 +68,14 @@ async def account_findings(
         elif name in survey.ours:
             blocks = not is_servers_own(name)
             findings.append((f"{problem} of the cluster's account of that name", remedy, blocks))
-    return findings + [(problem, remedy, False) for problem, remedy in _notes(survey, names)]
-
-
-def _notes(survey: Survey, names: Sequence[Name]) -> Iterator[tuple[str, str]]:
-    for name in names:
-        account = survey.theirs[name]
-        if name[1] and name not in survey.ours and not survey.credentials(name):
-            plugins = " or ".join(plugin for plugin, _ in account.credentials)
-            reason = "it is only a definer" if is_servers_own(name) else f"the cluster cannot use {plugins}"
-            yield (
-                f"{named(name)} will have no usable password, since {reason}",
-                f"to set one, run this after `import start`: ALTER USER {named(name)} IDENTIFIED BY '...'",
-            )
-        if account.wider:
-            yield (
-                f"the grants of {named(name)} on {', '.join(sorted(account.wider))} will hold only in the "
-                "imported databases, and without administrative privileges",
-                "if it needs more, grant that on the cluster after `import start`",
-            )
-        if survey.needs_roles_merged(name):
-            yield (
-                f"{named(name)} will get the privileges of its default roles as its own, since MariaDB "
-                "activates only one role, and none for a definer",
-                "to take them away later, revoke the privileges as well as the role",
-            )
-    for name in sorted(survey.privileged - set(names)):
-        held = {each.name for privileges in survey.grants(name).values() for each in privileges}
-        # The servers' own local accounts, and one that was made for the import, are not worth a note.
-        is_local = is_servers_own(name) and "%" not in name[1]
-        if not is_local and (name != survey.login or "INSERT" in held):
-            yield (
-                f"{named(name)} has privileges in the databases, and will not be imported",
-                "if applications depend on it, grant what they need to an account of their own",
-            )
-    for name, account in sorted(survey.ours.items()):
-        is_expected = account.is_administrator or name[0] in survey.reserved or is_servers_own(name)
-        if account.privileges() and not is_expected and name not in names:
-            yield (
-                f"the cluster's {named(name)} has grants that will hold in the imported databases",
-                "revoke them if it must not reach that data",
-            )
+    return findings + [(problem, remedy, False) for problem, remedy in await account_notes(survey, source)]
 
 
 async def new_accounts(
     source: Connection, cluster: Connection, databases: Sequence[str], *, reserved: Collection[str]
 ) -> list[Name]:
     """Return the accounts and roles that belong to the databases, and that the cluster lacks."""
-    survey = await with_cluster(await survey_source(source, databases, reserved), cluster, databases)
+    survey = await with_cluster(await survey_source(source, databases, reserved), cluster)
     return [name for name in survey.belonging() if name not in survey.ours]
 
 
@@ -102,34 +86,83 @@ async def copy_accounts(
     *,
     owned: Collection[Name],
     reserved: Collection[str],
+    history: History | None = None,
+    store: Callable[[History], Awaitable[None]] | None = None,
 ) -> None:
     """Make the owned accounts what they are on the source, and add grants to those that both sides had.
 
     Grants outside the databases stay as they are, and those on objects that the cluster lacks are left out.
+    The history is brought up to date, and passed to `store` before any account changes.
 
     Raises:
         ImportFailed: an account would be mixed up with another one of the cluster.
     """
     of_source = await survey_source(source, databases, reserved, owned)
+    known = history or History()
 
     async def copy(cluster: Connection) -> None:
-        survey = await with_cluster(of_source, cluster, databases)
+        survey = replace(await with_cluster(of_source, cluster), added=known.added)
         names = [name for name in survey.belonging() if name in owned or name in survey.ours]
         gone = [name for name in owned if name in survey.ours and name not in survey.theirs]
-        statements = [_dropping(name) for name in gone]
+        left = sorted(known.added.keys() & survey.ours.keys() - {*names, *gone})
+        statements, of_roles = list[str](), list(_administering(survey, names))
+        for name in (*names, *left, *gone):
+            _remember(survey, name, known)
+        for name in left:
+            statements += _taking_back(name, survey.ours[name], known.added[name])
         for name in names:
-            changes = [*_defining(survey, name), *await _granting(cluster, survey, name)]
-            if changes and (conflict := survey.conflict(name)):
+            changes = [*_defining(survey, name, known), *await _granting(cluster, survey, name, known)]
+            roles = list(_assigning_roles(survey, name, names, known))
+            gives = any(each.startswith(("CREATE", "GRANT")) for each in changes + roles)
+            if gives and (conflict := survey.conflict(name)):
                 raise ImportFailed(": ".join(conflict))
             statements += changes
-        await _run(target, cluster, [*statements, *_assigning_roles(survey, names)])
+            of_roles += roles
+        if store:
+            await store(known)
+        await _run(target, cluster, [*statements, *of_roles, *map(_dropping, gone)])
 
     await on_leader(target, copy)
 
 
-async def drop_accounts(target: Target, owned: Collection[Name]) -> None:
-    """Drop the accounts and roles that an import has created."""
-    await on_leader(target, lambda cluster: _run(target, cluster, [_dropping(name) for name in owned]))
+async def drop_accounts(target: Target, owned: Collection[Name], history: History | None = None) -> None:
+    """Drop the accounts and roles that an import has created, and revoke what it has granted to others."""
+    added = history.added if history else {}
+
+    async def drop(cluster: Connection) -> None:
+        ours = await read_accounts(cluster, ())
+        undoing = (
+            each for name in added if name in ours for each in _taking_back(name, ours[name], added[name])
+        )
+        await _run(target, cluster, [*undoing, *map(_dropping, owned)])
+
+    await on_leader(target, drop)
+
+
+def identified(name: Name, credentials: Sequence[tuple[str, str]]) -> str:
+    """Return an account's name with its IDENTIFIED clause."""
+    ways = (f"{plugin} USING {literal(secret)}" for plugin, secret in credentials)
+    return f"{named(name)} IDENTIFIED VIA {' OR '.join(ways)}"
+
+
+def changing(verb: str, name: Name, grants: Grants) -> Iterator[str]:
+    """Yield the statements that GRANT or REVOKE some privileges."""
+    for level, held in sorted(grants.items()):
+        listed = ", ".join(map(str, sorted(held)))
+        statement = f"{verb} {listed} ON {level} {'TO' if verb == 'GRANT' else 'FROM'} {named(name)}"
+        # Only in this mode does GRANT know packages.
+        is_package = level.kind.startswith("PACKAGE")
+        yield from ("SET sql_mode = ORACLE", statement, "SET sql_mode = ''") if is_package else (statement,)
+
+
+def granting_role(role: Name, name: Name, *, is_admin: bool) -> str:
+    """Return the statement that grants a role."""
+    return f"GRANT {named(role)} TO {named(name)}{' WITH ADMIN OPTION' if is_admin else ''}"
+
+
+def setting_default(name: Name, roles: Sequence[Name]) -> str:
+    """Return the statement that makes the first of some roles an account's default, or none."""
+    return f"SET DEFAULT ROLE {named(roles[0]) if roles else 'NONE'} FOR {named(name)}"
 
 
 async def _run(target: Target, cluster: Connection, statements: Sequence[str]) -> None:
@@ -147,7 +180,23 @@ def _dropping(name: Name) -> str:
     return f"DROP {'USER' if name[1] else 'ROLE'} IF EXISTS {named(name)}"
 
 
-def _defining(survey: Survey, name: Name) -> Iterator[str]:
+def _remember(survey: Survey, name: Name, history: History) -> None:
+    """Add to the history what the import may change of an account."""
+    states = history.earlier.setdefault(name, [])
+    if name not in survey.ours:
+        # An account that is new since the copy may have been locked with the others.
+        options = tuple(UNLOCKED if each == LOCKED else each for each in survey.theirs[name].options)
+        state = Account(credentials=survey.credentials(name) or NO_PASSWORD_FITS, options=options)
+    elif name in survey.owned:
+        state = replace(survey.ours[name], grants=survey.revocable(name))
+    else:
+        added = history.added.get(name, Account())
+        state = replace(added, grants=survey.revocable(name), roles=dict(added.roles))
+    if state not in states:
+        states.append(state)
+
+
+def _defining(survey: Survey, name: Name, history: History) -> Iterator[str]:
     """Yield the statements that give an owned account the source's password and attributes."""
     wanted, present = survey.theirs[name], survey.ours.get(name)
     if name not in survey.owned:
@@ -156,91 +205,76 @@ def _defining(survey: Survey, name: Name) -> Iterator[str]:
         if present is None:
             yield f"CREATE ROLE {named(name)}"
         return
-    # Without usable credentials, the password and its expiry are the operator's.
-    usable = survey.credentials(name)
-    ways = (f"{plugin} USING {literal(secret)}" for plugin, secret in usable or _NO_PASSWORD_FITS)
-    identified = f"{named(name)} IDENTIFIED VIA {' OR '.join(ways)}"
+    # Without usable credentials, a password that was not copied is the operator's, and so is its expiry.
+    if usable := survey.credentials(name):
+        history.passwords.add(identified(name, usable))
+    elif present and identified(name, present.credentials) in history.passwords:
+        usable = NO_PASSWORD_FITS
+    options = " ".join(wanted.options)
     is_expired = present is not None and present.is_expired
     if present is None:
-        yield f"CREATE USER {identified} {wanted.options}"
+        yield f"CREATE USER {identified(name, usable or NO_PASSWORD_FITS)} {options}"
     elif usable and (usable != present.credentials or is_expired > wanted.is_expired):
         is_expired = False
-        yield f"ALTER USER {identified} {wanted.options}"
+        yield f"ALTER USER {identified(name, usable)} {options}"
     elif wanted.options != present.options:
-        yield f"ALTER USER {named(name)} {wanted.options}"
+        yield f"ALTER USER {named(name)} {options}"
     if usable and wanted.is_expired and not is_expired:
         yield f"ALTER USER {named(name)} PASSWORD EXPIRE"
 
 
-async def _granting(cluster: Connection, survey: Survey, name: Name) -> list[str]:
+async def _granting(cluster: Connection, survey: Survey, name: Name, history: History) -> list[str]:
     """Return the statements that bring an account's privileges in the databases up to date."""
-    wanted, present = survey.grants(name), survey.ours.get(name, Account())
-    statements = []
-    for level in sorted(wanted.keys() | present.grants.keys()):
-        needed, held = wanted.get(level, set()), present.grants.get(level, set())
-        if name not in survey.owned:
-            # A grant on the database overrides the account's patterns, which must lose nothing by it.
-            inherited = present.inherited.get(level, set())
-            needed = set() if needed <= held | inherited else needed | inherited
-        elif held - needed:
-            statements.append(f"REVOKE {_listed(held - needed)} ON {level} FROM {named(name)}")
-            held = set()  # revoking a privilege on a table revokes it on the columns too
-        if missing := await _grantable(cluster, level, needed - held):
-            statements.append(f"GRANT {_listed(missing)} ON {level} TO {named(name)}")
-    return statements
+    wanted, held = survey.grants(name), survey.ours.get(name, Account()).grants
+    surplus = without(survey.revocable(name), wanted)
+    # Revoking a privilege on a table revokes it on the columns too.
+    columns = {level: {each for each in held[level] if each.column} for level in surplus}
+    missing = await grantable(cluster, without(wanted, without(held, columns)))
+    if name not in survey.owned:
+        for level, new in without(missing, held).items():
+            history.added.setdefault(name, Account()).grants.setdefault(level, set()).update(new)
+    return [*changing("REVOKE", name, surplus), *changing("GRANT", name, missing)]
 
 
-async def _grantable(cluster: Connection, level: Level, privileges: set[Privilege]) -> set[Privilege]:
-    """Return those of some privileges whose table, column or routine exists on the cluster."""
-    if not (privileges and level.kind):
-        return privileges
-    database, name = literal(level.database), literal(level.name)
-    if level.kind == "TABLE":
-        where = f"WHERE table_schema = {database} AND table_name = {name}"
-        query = (
-            f"SELECT '' FROM information_schema.tables {where} "
-            f"UNION ALL SELECT column_name FROM information_schema.columns {where}"
+def _administering(survey: Survey, names: Sequence[Name]) -> Iterator[str]:
+    """Yield the statements that let administrators grant the owned roles after the import."""
+    for name in survey.administrators():
+        for role in names:
+            if not role[1] and role in survey.owned and not survey.ours[name].roles.get(role):
+                yield granting_role(role, name, is_admin=True)
+
+
+def _assigning_roles(survey: Survey, name: Name, names: Sequence[Name], history: History) -> Iterator[str]:
+    """Yield the statements that bring an account's imported roles and its default role up to date."""
+    present, is_owned = survey.ours.get(name, Account()), name in survey.owned
+    wanted = {role: is_admin for role, is_admin in survey.roles(name).items() if role in names}
+    added = Account() if is_owned else history.added.setdefault(name, Account())
+    for role in sorted(wanted.keys() | present.roles.keys()):
+        if present.is_administrator and role in survey.owned and not is_owned:
+            continue
+        needed, held = wanted.get(role), present.roles.get(role)
+        is_imported = role in names if is_owned else role in added.roles
+        if needed is not None and (held is None or (is_imported and needed > held)):
+            added.roles[role] = needed
+            yield granting_role(role, name, is_admin=needed)
+        elif is_imported and needed != held:
+            yield f"REVOKE {'' if needed is None else 'ADMIN OPTION FOR '}{named(role)} FROM {named(name)}"
+    default = [each for each in survey.theirs[name].default_roles if each in wanted][:1]
+    if is_owned:
+        is_free = bool(default) or any(
+            each in names or each in survey.owned for each in present.default_roles
         )
     else:
-        where = f"WHERE db = {database} AND name = {name} AND type = {literal(level.kind)}"
-        query = f"SELECT '' FROM mysql.proc {where}"
-    found = {(row[0] or "").lower() for row in (await cluster.query(query)).rows}
-    return {each for each in privileges if each.column in found}
+        is_free = present.default_roles in ([], added.default_roles)
+    if name[1] and is_free and default != present.default_roles:
+        added.default_roles = default or added.default_roles
+        yield setting_default(name, default)
 
 
-def _listed(privileges: Iterable[Privilege]) -> str:
-    return ", ".join(map(str, sorted(privileges)))
-
-
-def _assigning_roles(survey: Survey, names: Sequence[Name]) -> Iterator[str]:
-    """Yield the statements that grant and revoke the owned roles, and that set default roles."""
-    roles = [name for name in names if not name[1] and name in survey.owned]
-    # Only who has a role with the admin option can grant it, and the import's own account will go.
-    administrators = [
-        name
-        for name, account in survey.ours.items()
-        if account.is_administrator and name[1] and not survey.is_ignored(name)
-        if name[0] not in survey.reserved and name not in survey.owned
-    ]
-    for name in dict.fromkeys([*names, *administrators]):
-        present = survey.ours.get(name, Account())
-        is_owned = name in survey.owned
-        if name in administrators:
-            wanted = dict.fromkeys(roles, True)
-        else:
-            wanted = survey.theirs[name].roles if is_owned or not survey.conflict(name) else {}
-        for role in roles:
-            needed, held = wanted.get(role), present.roles.get(role)
-            if is_owned and held is not None and needed is None:
-                yield f"REVOKE {named(role)} FROM {named(name)}"
-            elif is_owned and held and not needed:
-                yield f"REVOKE ADMIN OPTION FOR {named(role)} FROM {named(name)}"
-            elif needed is not None and (held is None or needed > held):
-                yield f"GRANT {named(role)} TO {named(name)}{' WITH ADMIN OPTION' if needed else ''}"
-        if is_owned and name[1]:
-            default = [
-                each for each in survey.theirs[name].default_roles if each in roles and each in wanted
-            ][:1]
-            is_operators = not default and not any(each in survey.owned for each in present.default_roles)
-            if default != present.default_roles and not is_operators:
-                yield f"SET DEFAULT ROLE {named(default[0]) if default else 'NONE'} FOR {named(name)}"
+def _taking_back(name: Name, present: Account, added: Account) -> Iterator[str]:
+    """Yield the statements that take from an account of the cluster what the import has added."""
+    yield from changing("REVOKE", name, without(present.grants, without(present.grants, added.grants)))
+    if added.default_roles and added.default_roles == present.default_roles:
+        yield setting_default(name, [])
+    for role in sorted(added.roles.keys() & present.roles.keys()):
+        yield f"REVOKE {named(role)} FROM {named(name)}"

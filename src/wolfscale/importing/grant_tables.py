@@ -1,17 +1,12 @@
-"""This module reads the accounts of MariaDB or MySQL, with the privileges that they have in some databases.
+"""This module reads the accounts of MariaDB or MySQL, with their grants as these are spelled there."""
 
-A global privilege, or one on a pattern, is read as a privilege on each of those databases that it covers.
-"""
-
-import fnmatch
-import glob
 import json
-import re
 from collections import defaultdict
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
+from wolfscale.importing.grant_patterns import deciding, matches, usual_pattern
 from wolfscale.importing.source import is_mysql
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.constants import NATIVE_PASSWORD
@@ -22,6 +17,7 @@ Name = tuple[str, str]
 """An account is named by its user and its host; a role has no host."""
 
 GRANT_OPTION = "GRANT OPTION"
+LOCKED, UNLOCKED = "ACCOUNT LOCK", "ACCOUNT UNLOCK"
 LIMITS = {
     "max_questions": "MAX_QUERIES_PER_HOUR",
     "max_updates": "MAX_UPDATES_PER_HOUR",
@@ -34,33 +30,58 @@ _SPELLINGS = {
     "GRANT": GRANT_OPTION,
     "CREATE TMP TABLE": "CREATE TEMPORARY TABLES",
     "DELETE VERSIONING ROWS": "DELETE HISTORY",
+    "SHOW DB": "SHOW DATABASES",
+    "REPL SLAVE": "REPLICATION SLAVE",
+    "REPL CLIENT": "REPLICATION CLIENT",
+    "BINLOG MONITOR": "REPLICATION CLIENT",
 }
-_IN_DATABASES = frozenset(
+_ALL = frozenset(
     {"SELECT", "INSERT", "UPDATE", "DELETE", "CREATE", "DROP", "REFERENCES", "INDEX", "ALTER", "EXECUTE"}
     | {"LOCK TABLES", "CREATE VIEW", "SHOW VIEW", "CREATE ROUTINE", "ALTER ROUTINE", "EVENT", "TRIGGER"}
-    | {"SHOW CREATE ROUTINE", *_SPELLINGS.values()}
+    | {"CREATE TEMPORARY TABLES", "DELETE HISTORY"}
+)
+_IN_DATABASES = _ALL | {"SHOW CREATE ROUTINE", GRANT_OPTION}
+_FROM_BIT_30 = (
+    *("SET USER", "FEDERATED ADMIN", "CONNECTION ADMIN", "READ_ONLY ADMIN", "REPLICATION SLAVE ADMIN"),
+    *("REPLICATION MASTER ADMIN", "BINLOG ADMIN", "BINLOG REPLAY", "SLAVE MONITOR"),
+)
+"""MariaDB shows these privileges of a role only as bits of `access` in mysql.global_priv."""
+_ALL_GLOBAL = _ALL.union(
+    _FROM_BIT_30,
+    ("RELOAD", "SHUTDOWN", "PROCESS", "FILE", "SHOW DATABASES", "SUPER", "CREATE USER", "CREATE TABLESPACE"),
+    ("REPLICATION SLAVE", "REPLICATION CLIENT"),
 )
 _ON_OBJECTS = (
     "SELECT User, Host, Db, 'TABLE', Table_name, '', Table_priv FROM mysql.tables_priv",
     "SELECT User, Host, Db, 'TABLE', Table_name, Column_name, Column_priv FROM mysql.columns_priv",
     "SELECT User, Host, Db, Routine_type, LOWER(Routine_name), '', Proc_priv FROM mysql.procs_priv",
+    "SELECT User, Host, '', 'PROXY', CONCAT(QUOTE(Proxied_user), '@', QUOTE(Proxied_host)), '', 'PROXY' "
+    "FROM mysql.proxies_priv",
 )
 _TLS_TYPES = {"": "NONE", "ANY": "SSL", "X509": "X509"}
 _TLS_PARTS = {"x509_issuer": "ISSUER", "x509_subject": "SUBJECT", "ssl_cipher": "CIPHER"}
-_WILDCARDS = {"%": "*", "_": "?"}
 
 
 class Level(NamedTuple):
-    """Privileges are granted on a database, or on a TABLE or a kind of routine in it."""
+    """Privileges are granted globally, on a pattern of databases, or on a TABLE, routine or PROXY user."""
 
     database: str
     kind: str = ""
     name: str = ""
 
     def __str__(self) -> str:
+        if not self.database:
+            return self.name or "*.*"
         if self.kind:
             return f"{self.kind} {identifier(self.database)}.{identifier(self.name)}"
-        return f"{identifier(_escaped(self.database))}.*"
+        return f"{identifier(self.database)}.*"
+
+    def reaches(self, databases: Collection[str]) -> bool:
+        """Return whether this level, unless it is global, covers anything in some databases."""
+        return self.database in databases if self.kind else matches(self.database, databases)
+
+
+GLOBAL = Level("")
 
 
 class Privilege(NamedTuple):
@@ -73,6 +94,9 @@ class Privilege(NamedTuple):
         return f"{self.name} ({identifier(self.column)})" if self.column else self.name
 
 
+Grants = dict[Level, set[Privilege]]
+
+
 @dataclass(slots=True, kw_only=True)
 class Account:
     """This record holds an account or a role.
@@ -80,28 +104,63 @@ class Account:
     Attributes:
         credentials: the plugin and the authentication string of each way to log in.
         options: the clauses of CREATE USER for TLS, limits, the lock and the password's lifetime.
-        grants: what is granted on exactly the databases, and on their objects.
-        inherited: the privileges that hold in each database by a global grant or a pattern.
-        wider: the levels of the grants that reach beyond the databases.
+        revoked: the global privileges that MySQL withholds in each database.
         roles: the roles that are granted, each with whether it has the admin option.
         default_roles: the roles that are active after a login; MariaDB has at most one.
     """
 
     credentials: tuple[tuple[str, str], ...] = ()
-    options: str = ""
+    options: tuple[str, ...] = ()
     is_expired: bool = False
     is_administrator: bool = False
-    grants: dict[Level, set[Privilege]] = field(default_factory=lambda: defaultdict(set))
-    inherited: dict[Level, set[Privilege]] = field(default_factory=lambda: defaultdict(set))
-    wider: set[str] = field(default_factory=set)
+    is_mysql: bool = False
+    grants: Grants = field(default_factory=dict)
+    revoked: dict[str, list[str]] = field(default_factory=dict)
     roles: dict[Name, bool] = field(default_factory=dict)
     default_roles: list[Name] = field(default_factory=list)
 
-    def privileges(self) -> dict[Level, set[Privilege]]:
-        """Return all that the account may do in the databases without a role."""
-        levels = self.grants.keys() | self.inherited.keys()
-        found = {each: self.grants.get(each, set()) | self.inherited.get(each, set()) for each in levels}
-        return {level: held for level, held in found.items() if held - {Privilege(GRANT_OPTION)}}
+    def level_for(self, database: str) -> Level | None:
+        """Return the one of the account's patterns that holds in a database, if any matches."""
+        patterns = (each.database for each in self.grants if not each.kind)
+        pattern = deciding(patterns, database, is_mysql=self.is_mysql)
+        return Level(pattern) if pattern else None
+
+    def privileges(self, database: str) -> set[Privilege]:
+        """Return what the account may do in all of a database without a role."""
+        withheld, level = self.revoked.get(database, ()), self.level_for(database)
+        held = (each for each in self.grants.get(GLOBAL, ()) if each.name in _IN_DATABASES)
+        return {each for each in held if each.name not in withheld}.union(self.grants[level] if level else ())
+
+    def has_access(self, databases: Collection[str]) -> bool:
+        """Return whether the account may do anything in some databases without a role."""
+        levels = self.reaching(databases)
+        return bool(levels) and (any(each.kind for each in levels) or any(map(self.privileges, databases)))
+
+    def reaching(self, databases: Collection[str]) -> Grants:
+        """Return the grants that give the account anything in some databases."""
+        usable = _IN_DATABASES - {GRANT_OPTION}
+        return {
+            level: held
+            for level, held in self.grants.items()
+            if (level == GLOBAL or level.reaches(databases)) and any(each.name in usable for each in held)
+        }
+
+
+def without(grants: Grants, others: Grants) -> Grants:
+    """Return those of some grants that are not among others."""
+    return {level: rest for level, held in grants.items() if (rest := held - others.get(level, set()))}
+
+
+def shown_grants(name: Name, grants: Grants) -> list[str]:
+    """Return the GRANT statements that show some grants to the operator."""
+    lines = []
+    for level, held in sorted(grants.items()):
+        words = [str(each) for each in sorted(held) if each.name != GRANT_OPTION]
+        option = " WITH GRANT OPTION" if len(words) < len(held) else ""
+        if (_ALL_GLOBAL if level == GLOBAL else _ALL).issubset(words):
+            words = ["ALL PRIVILEGES"]
+        lines.append(f"GRANT {', '.join(words) or 'USAGE'} ON {level} TO {named(name)}{option}")
+    return lines
 
 
 def named(name: Name) -> str:
@@ -122,23 +181,27 @@ async def read_accounts(connection: Connection, databases: Collection[str]) -> d
     if not from_mysql:
         for user, host, text in await _rows(connection, "SELECT User, Host, Priv FROM mysql.global_priv"):
             details[user, host] = json.loads(text, strict=False)
+    # The newer global privileges have no column in mysql.user.
+    newer = defaultdict(set)
+    query = "SELECT grantee, privilege_type FROM information_schema.user_privileges"
+    for grantee, privilege in await _rows(connection, f"{query} WHERE privilege_type <> 'USAGE'"):
+        newer[grantee].add(Privilege(_spelled(privilege)))
     accounts = {}
     for row in await _mappings(connection, "SELECT * FROM mysql.user"):
         name = row["user"], row["host"]
-        accounts[name] = _account(
-            row, _mysql_details(row) if from_mysql else details.get(name, {}), databases
-        )
+        held = _held(row) | newer["'{}'@'{}'".format(*name)]
+        accounts[name] = _account(row, _mysql_details(row) if from_mysql else details.get(name, {}), held)
+        accounts[name].is_mysql = from_mysql
     has_patterns = not from_mysql or await connection.value("SELECT @@partial_revokes") == "0"
-    patterns: dict[Name, dict[str, set[Privilege]]] = defaultdict(dict)
     for row in await _mappings(connection, "SELECT * FROM mysql.db"):
-        patterns[row["user"], row["host"]][row["db"] if has_patterns else _escaped(row["db"])] = _held(row)
-    for name in patterns.keys() & accounts.keys():
-        _add_patterns(accounts[name], patterns[name], databases, from_mysql=from_mysql)
+        if row["db"] and (account := accounts.get((row["user"], row["host"]))):
+            pattern = row["db"] if has_patterns else usual_pattern(row["db"], databases)
+            account.grants[Level(pattern)] = _held(row)
     for query in _ON_OBJECTS:
         for user, host, database, kind, item, column, listed in await _rows(connection, query):
-            if database in databases and listed and (user, host) in accounts:
+            if listed and (user, host) in accounts:
                 held = {Privilege(_spelled(each), column.lower()) for each in listed.split(",")}
-                accounts[user, host].grants[Level(database, kind, item)] |= held
+                accounts[user, host].grants.setdefault(Level(database, kind, item), set()).update(held)
     if from_mysql:
         return await _with_mysql_roles(connection, accounts)
     query = "SELECT User, Host, Role, Admin_option FROM mysql.roles_mapping"
@@ -148,7 +211,28 @@ async def read_accounts(connection: Connection, databases: Collection[str]) -> d
     return accounts
 
 
-def _account(row: Mapping[str, str], details: Mapping[str, Any], databases: Collection[str]) -> Account:
+async def grantable(connection: Connection, grants: Grants) -> Grants:
+    """Return some grants without those on a table, column or routine that a server lacks."""
+    absent = {}
+    for level in (each for each in grants if each.kind):
+        database, name = literal(level.database), literal(level.name)
+        if level.kind == "TABLE":
+            where = f"WHERE table_schema = {database} AND table_name = {name}"
+            query = (
+                f"SELECT '' FROM information_schema.tables {where} "
+                f"UNION ALL SELECT column_name FROM information_schema.columns {where}"
+            )
+        else:
+            query = (
+                f"SELECT '' FROM information_schema.routines WHERE routine_schema = {database} "
+                f"AND routine_name = {name} AND routine_type = {literal(level.kind)}"
+            )
+        found = {column.lower() for (column,) in await _rows(connection, query)}
+        absent[level] = {each for each in grants[level] if each.column not in found}
+    return without(grants, absent)
+
+
+def _account(row: Mapping[str, str], details: Mapping[str, Any], held: set[Privilege]) -> Account:
     """Make an account from its row of mysql.user, and the JSON that MariaDB has in mysql.global_priv."""
     # An empty alternative stands for the plugin that the account itself names.
     ways = [each or details for each in details.get("auth_or") or [{}]]
@@ -160,22 +244,20 @@ def _account(row: Mapping[str, str], details: Mapping[str, Any], databases: Coll
     )
     days = int(details.get("password_lifetime", -1))
     lifetime = {-1: "DEFAULT", 0: "NEVER"}.get(days, f"INTERVAL {days} DAY")
-    lock = "LOCK" if details.get("account_locked") else "UNLOCK"
-    held = _held(row)
-    account = Account(
+    lock = LOCKED if details.get("account_locked") else UNLOCKED
+    access = details.get("access", 0)
+    held = held | {Privilege(each) for bit, each in enumerate(_FROM_BIT_30, 30) if access >> bit & 1}
+    return Account(
         credentials=tuple(
             (each.get("plugin") or NATIVE_PASSWORD, each.get("authentication_string", "")) for each in ways
         ),
-        options=f"REQUIRE {tls or 'SSL'} WITH {limits} ACCOUNT {lock} PASSWORD EXPIRE {lifetime}",
+        options=(f"REQUIRE {tls or 'SSL'}", f"WITH {limits}", lock, f"PASSWORD EXPIRE {lifetime}"),
         is_expired=details.get("password_last_changed") == 0,
         is_administrator=held >= set(map(Privilege, (*ADMINISTRATOR_PRIVILEGES, GRANT_OPTION))),
-        wider={"*.*"} if held else set(),
+        grants={GLOBAL: held} if held else {},
+        revoked=details.get("revoked", {}),
         default_roles=[(details["default_role"], "")] if details.get("default_role") else [],
     )
-    for database in databases:
-        allowed = _IN_DATABASES - set(details.get("revoked", {}).get(database, ()))
-        account.inherited[Level(database)] = {each for each in held if each.name in allowed}
-    return account
 
 
 def _mysql_details(row: Mapping[str, str]) -> dict[str, Any]:
@@ -198,34 +280,6 @@ def _mysql_details(row: Mapping[str, str]) -> dict[str, Any]:
     }
 
 
-def _add_patterns(
-    account: Account, patterns: Mapping[str, set[Privilege]], databases: Collection[str], *, from_mysql: bool
-) -> None:
-    """Add an account's rows of mysql.db, of which only the most specific one holds for a database."""
-    parts = {pattern: re.findall(r"\\?.", pattern, re.DOTALL) for pattern in patterns}
-
-    def rank(pattern: str) -> tuple[bool, int, int, int]:
-        wild = [place for place, part in enumerate(parts[pattern]) if part in _WILDCARDS]
-        first = wild[0] if wild else 0
-        return not wild, first if from_mysql else 0, len(parts[pattern]) - len(wild), first
-
-    ranked = sorted(patterns, key=rank, reverse=True)
-    # Unlike a plain regular expression, fnmatch does not backtrack over a row of wildcards.
-    globs = {
-        each: "".join(_WILDCARDS.get(part) or glob.escape(part[-1]) for part in parts[each])
-        for each in ranked
-    }
-    for database in databases:
-        matching = [each for each in ranked if fnmatch.fnmatchcase(database, globs[each])]
-        if matching:
-            held = account.grants if matching[0] == _escaped(database) else account.inherited
-            held[Level(database)] |= patterns[matching[0]]
-        # A grant on my_app is a pattern too, but hardly meant as one.
-        account.wider |= {
-            f"{identifier(each)}.*" for each in matching if each not in (database, _escaped(database))
-        }
-
-
 async def _with_mysql_roles(connection: Connection, accounts: dict[Name, Account]) -> dict[Name, Account]:
     """Make roles of the accounts that are granted to others, or that look like what CREATE ROLE makes."""
 
@@ -246,7 +300,7 @@ async def _with_mysql_roles(connection: Connection, accounts: dict[Name, Account
         account.default_roles = [
             each for each in account.roles if takes_all or (user, host, each) in defaults
         ]
-        is_role = account.is_expired and "ACCOUNT LOCK" in account.options and not account.credentials[0][1]
+        is_role = account.is_expired and LOCKED in account.options and not account.credentials[0][1]
         if is_role or (user, host) in granted:
             found[role(user, host)] = account
         if not is_role:
@@ -261,10 +315,6 @@ def _held(row: Mapping[str, str]) -> set[Privilege]:
 
 def _spelled(privilege: str) -> str:
     return _SPELLINGS.get(privilege.upper(), privilege.upper())
-
-
-def _escaped(database: str) -> str:
-    return re.sub(r"[\\%_]", r"\\\g<0>", database)
 
 
 async def _rows(connection: Connection, query: str) -> list[Sequence[str]]:

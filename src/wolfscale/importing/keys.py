@@ -24,8 +24,7 @@ def import_account(secret: bytes) -> Account:
 
 def sealed(source: Source, secret: bytes) -> bytes:
     """Encrypt the source's settings for a table that administrators can read."""
-    nonce = os.urandom(_NONCE_BYTES)
-    return nonce + _cipher(secret).encrypt(nonce, msgspec.json.encode(source), None)
+    return encrypted(msgspec.json.encode(source), secret)
 
 
 def unsealed(data: bytes, secret: bytes) -> Source:
@@ -34,13 +33,25 @@ def unsealed(data: bytes, secret: bytes) -> Source:
     Raises:
         ImportFailed: they were encrypted under another secret.
     """
-    try:
-        text = _cipher(secret).decrypt(data[:_NONCE_BYTES], data[_NONCE_BYTES:], None)
-    except InvalidTag as error:
+    if (text := decrypted(data, secret)) is None:
         raise ImportFailed(
             "the import began under another secret of the cluster: run `wolfscale import cancel`"
-        ) from error
+        )
     return msgspec.json.decode(text, type=Source)
+
+
+def encrypted(text: bytes, secret: bytes) -> bytes:
+    """Encrypt part of a record under the cluster's secret."""
+    nonce = os.urandom(_NONCE_BYTES)
+    return nonce + _cipher(secret).encrypt(nonce, text, None)
+
+
+def decrypted(data: bytes, secret: bytes) -> bytes | None:
+    """Decrypt part of a record, or return None if it was encrypted under another secret."""
+    try:
+        return _cipher(secret).decrypt(data[:_NONCE_BYTES], data[_NONCE_BYTES:], None)
+    except InvalidTag:
+        return None
 
 
 def _cipher(secret: bytes) -> AESGCM:

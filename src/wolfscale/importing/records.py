@@ -156,10 +156,17 @@ class Comparison(msgspec.Struct, frozen=True, kw_only=True):
     ended_at: float | None = None
 
 
+class Accounts(msgspec.Struct, frozen=True, kw_only=True):
+    """This record holds the `History` of the accounts, which is encrypted since it has password hashes."""
+
+    sealed: bytes
+
+
 class State(msgspec.Struct, frozen=True, kw_only=True):
     """The state holds the records of an import as they were at one moment."""
 
     plan: Plan
+    accounts: Accounts | None = None
     copying: Copying | None = None
     applied: Applied | None = None
     trouble: Trouble | None = None

@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-SHOWN_NAMES = 5
+NAMES_IN_LINE = 3
 
 
 @dataclass(frozen=True, slots=True)
@@ -21,6 +21,6 @@ class Finding:
     blocks: bool = True
 
     def about(self, names: Sequence[str]) -> "Finding":
-        """Return this finding with the first of the names that it concerns, and the number of the others."""
-        more = f" and {len(names) - SHOWN_NAMES:,} more" if len(names) > SHOWN_NAMES else ""
-        return Finding(f"{self.problem}: {', '.join(names[:SHOWN_NAMES])}{more}", self.remedy, self.blocks)
+        """Return this finding with all names that it concerns; in a long list each has its own line."""
+        space = " " if len(names) <= NAMES_IN_LINE else "\n    "
+        return Finding(f"{self.problem}:{','.join(space + name for name in names)}", self.remedy, self.blocks)

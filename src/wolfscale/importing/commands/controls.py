@@ -7,8 +7,9 @@ import trio
 from msgspec.structs import replace
 
 from wolfscale.importing.accounts import drop_accounts
+from wolfscale.importing.commands.account_history import read_history
 from wolfscale.importing.commands.cluster import Cluster, drop_databases, following, same
-from wolfscale.importing.commands.start import refresh_accounts
+from wolfscale.importing.commands.start import refresh_accounts, same
 from wolfscale.importing.errors import ImportFailed
 from wolfscale.importing.keys import sealed, unsealed
 from wolfscale.importing.records import (
@@ -129,5 +130,5 @@ async def cancel(cluster: Cluster, plan: Plan) -> None:
         await cluster.alone(plan)
     await cluster.change(stop)
     await drop_databases((await cluster.alone(ending)).target, plan.databases)
-    await drop_accounts(cluster.target, plan.accounts)
+    await drop_accounts(cluster.target, plan.accounts, await read_history(cluster))
     await cluster.forget()

@@ -8,8 +8,9 @@ from collections.abc import Callable
 import trio
 from msgspec.structs import replace
 
+from wolfscale.importing.commands.account_history import name_restrictions
 from wolfscale.importing.commands.cluster import Cluster, following, same
-from wolfscale.importing.commands.start import refresh_accounts
+from wolfscale.importing.commands.start import refresh_accounts, same
 from wolfscale.importing.errors import ImportFailed
 from wolfscale.importing.events import copy_events
 from wolfscale.importing.keys import unsealed
@@ -48,6 +49,7 @@ async def finish(cluster: Cluster, *, ignore_comparison: bool, say: Callable[[st
             await cluster.wait_closed(())
             say(f"clients can write to {', '.join(plan.databases)}")
             await copy_events(source, cluster.target, plan.databases, enable=True)
+        await name_restrictions(cluster, plan, say)
         plan = replace(plan, sealed=b"")
         await cluster.change(lambda now: [storing(replace(same(now, plan).plan, sealed=b""))])
     await cluster.drop_account()

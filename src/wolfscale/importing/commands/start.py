@@ -7,9 +7,10 @@ from functools import partial
 
 from msgspec.structs import replace
 
-from wolfscale.importing.accounts import account_findings, copy_accounts, new_accounts
+from wolfscale.importing.accounts import History, account_findings, copy_accounts, new_accounts
 from wolfscale.importing.check.check import check
 from wolfscale.importing.check.finding import Finding
+from wolfscale.importing.commands.account_history import read_history, storing_history
 from wolfscale.importing.commands.cluster import Cluster, same
 from wolfscale.importing.copy.catalog import objects_in
 from wolfscale.importing.errors import ImportFailed
@@ -84,8 +85,18 @@ async def refresh_accounts(cluster: Cluster, plan: Plan, theirs: Connection) -> 
         accounts = (*plan.accounts, *sorted(new))
         await cluster.change(lambda state: [storing(replace(same(state, plan).plan, accounts=accounts))])
         plan = replace(plan, accounts=accounts)
+
+    async def store(history: History) -> None:
+        await cluster.change(lambda state: [storing_history(cluster, same(state, plan).plan, history)])
+
     await copy_accounts(
-        theirs, cluster.target, plan.databases, owned=plan.accounts, reserved=cluster.reserved
+        theirs,
+        cluster.target,
+        plan.databases,
+        owned=plan.accounts,
+        reserved=cluster.reserved,
+        history=await read_history(cluster),
+        store=store,
     )
     return plan
 
