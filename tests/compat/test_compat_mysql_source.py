@@ -10,6 +10,7 @@ from tests.support.cluster.under_test import ClusterUnderTest
 from tests.support.importing import PASSWORD, USER, PlainTarget
 from tests.support.mariadb import ScratchMariaDB
 from tests.support.mysql_server import ScratchMySQL, as_source, needs_mysql
+from wolfscale.importing.accounts import account_findings, copy_accounts, new_accounts
 from wolfscale.importing.check.check import check
 from wolfscale.importing.copy.loaders import open_loaders
 from wolfscale.importing.copy.rows import copy_rows
@@ -131,6 +132,29 @@ def test_collations_have_their_ids_and_compare_alike(mysql, mariadb):
             f"STRCMP('{left}' COLLATE {theirs}, '{right}')" for left, right in pairs
         )
         assert mariadb.execute(translated(query)) == mysql.execute(query)
+
+
+async def test_accounts_get_the_grants_of_their_roles_and_the_rest_is_named(mysql, mariadb):
+    for server in (mysql, mariadb):
+        server.execute("CREATE DATABASE my_app", "CREATE PROCEDURE my_app.Run() DO 1")
+    mysql.execute(
+        "CREATE ROLE reading, calling",
+        "GRANT SELECT ON my_app.* TO reading",
+        "GRANT EXECUTE ON PROCEDURE my_app.Run TO calling",
+        "CREATE USER web IDENTIFIED BY 'p' DEFAULT ROLE reading, calling",
+        "GRANT INSERT, BACKUP_ADMIN ON *.* TO web",
+    )
+    target = PlainTarget(mariadb)
+    async with await as_source(mysql).connect() as source, await target.connect() as cluster:
+        said = str(await account_findings(source, cluster, ["my_app"], reserved=()))
+        owned = await new_accounts(source, cluster, ["my_app"], reserved=())
+        await copy_accounts(source, target, ["my_app"], owned=owned, reserved=())
+    assert "GRANT BACKUP_ADMIN, INSERT ON *.* TO `web`@`%`" in said
+    assert "`web`@`%`: its login by caching_sha2_password" in said
+    assert {line for (line,) in mariadb.execute("SHOW GRANTS FOR web")} >= {
+        "GRANT SELECT, INSERT ON `my_app`.* TO `web`@`%`",
+        "GRANT EXECUTE ON PROCEDURE `my_app`.`run` TO `web`@`%`",
+    }
 
 
 async def test_check_names_what_mariadb_cannot_take(mysql, mariadb):

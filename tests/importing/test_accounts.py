@@ -158,7 +158,7 @@ async def test_owned_accounts_become_and_stay_what_they_are_on_the_source(pair):
     assert listed(notes, "certificate") == [f"{odd}: REQUIRE ISSUER '/CN=b' AND SUBJECT '/CN=a'"]
     assert users_in(notes, "roles will not be imported") >= {"stranger", "root"}
     assert users_in(notes, "locked") >= {"web", "author"}
-    assert "author" in users_in(notes, "not in every way")
+    assert "author" in users_in(notes, "have conditions")
     assert not any(blocks for *_, blocks in notes)
     await copy(pair, "app", owned)
     assert {user for user, _ in owned} == {"reads_app", "staff", "web", "clerk", "leaver", "o'`x", "author"}

@@ -41,7 +41,7 @@ _CLOSED = (
     "if applications need them, change that with ALTER USER on the source",
 )
 _LIMITED = (
-    "these accounts can log in, but not in every way as on the source",
+    "the logins of these accounts will have conditions that the source does not have",
     "try their clients before the finish, and change the accounts on the source if they fail",
 )
 _SHARED = (
@@ -153,7 +153,11 @@ def _of_grants(survey: Survey, name: Name, wanted: Grants) -> _Cases:
     changed = [each for each in survey.databases if any(level.reaches([each]) for level in new)]
     old = {level: held for level, held in theirs.reaching(changed).items() if changed and not level.kind}
     yield _REWRITTEN, [*shown_grants(name, old), *(f"  new: {line}" for line in shown_grants(name, new))]
-    yield _DROPPED, shown_grants(name, without(lost, old))
+    # An earlier import may have brought a grant along in another spelling.
+    brought = {
+        each: present.privileges(each.database) for each in lost if each.database in survey.other_databases
+    }
+    yield _DROPPED, shown_grants(name, without(without(lost, old), brought))
     roles = sorted(theirs.roles.keys() - survey.roles(name).keys() - present.roles.keys())
     yield _DROPPED, [f"GRANT {named(role)} TO {named(name)}" for role in roles]
     joined = sorted(survey.roles(name).keys() & survey.ours.keys() - present.roles.keys())
