@@ -42,8 +42,15 @@ WARNING_ROWS: list[Row] = [
         "failed 15 minutes ago",
         "/drills",
     ),
-    ("lost source", importing(problem="x"), WARNING, "cannot follow old:3306: x", "keeps trying"),
-    ("silent copy", importing(copy_silent_seconds=61.0), WARNING, "reported for 61 s", "import cancel"),
+    (
+        "lost source",
+        importing(phase="following", problem="x"),
+        WARNING,
+        "cannot follow old:3306: x",
+        "keeps trying",
+    ),
+    ("silent copy", importing(copy_silent_seconds=61.0), WARNING, "reported for 61 s", "import resume"),
+    ("failed copy", importing(phase="copying", problem="x"), WARNING, "interrupted: x", "import resume"),
     ("two targets", backed_up(targets={"a": "/b", "b": ""}), WARNING, "a /b, b none", "[backup]"),
     (
         "another member is cut off from the leader",

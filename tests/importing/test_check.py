@@ -143,6 +143,7 @@ async def test_check_gives_statements_that_remedy_the_settings_and_privileges(cl
         finally:
             cluster.execute(*(f"SET GLOBAL {name} = DEFAULT" for name in names))
     one(findings, "log_slave_updates")
+    one(findings, "GRANT SLAVE MONITOR", blocks=False)
     one(findings, "leaves out these databases: app")
     one(findings, "XA PREPARE", blocks=False)
     one(findings, "wolfscale time-zones", blocks=False)

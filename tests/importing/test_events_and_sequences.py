@@ -3,8 +3,10 @@
 import pytest
 
 from tests.importing.pair import running_pair
+from wolfscale.importing import sequences
 from wolfscale.importing.errors import ImportFailed
-from wolfscale.importing.events import copy_events, event_findings
+from wolfscale.importing.events import copy_events, event_findings, event_notes
+from wolfscale.importing.records import Events, locked
 from wolfscale.importing.sequences import advance_sequences
 
 pytestmark = pytest.mark.mariadb
@@ -87,3 +89,72 @@ async def test_sequences_go_on_where_the_source_would_after_a_restart(pair):
     assert pair.new.execute("SELECT NEXTVAL(s.ahead)") == ((101,),)
     with pytest.raises(Exception, match="has run out"):
         pair.new.execute("SELECT NEXTVAL(s.spent)")
+
+
+async def test_events_left_off_are_named_with_statements_that_change_only_their_status(pair):
+    pair.on_both("DROP DATABASE IF EXISTS e", "CREATE DATABASE e")
+    pair.new.execute("DELETE FROM wolfscale.import_state")
+    daily = "ON SCHEDULE EVERY 1 DAY STARTS '2036-01-01'"
+    pair.old.execute(
+        "SET NAMES latin1, time_zone = '+05:30', sql_mode = 'ANSI_QUOTES'",
+        f"CREATE DEFINER = app EVENT e.fenced {daily} DO DO 1",
+        f"CREATE DEFINER = app EVENT e.replicated {daily} DISABLE ON SLAVE DO DO 1",
+        f"CREATE DEFINER = app EVENT e.running {daily} DO DO 1",
+        f"CREATE DEFINER = app EVENT e.ä {daily} DISABLE DO DO 'ü'".encode("latin1"),
+        "SET timestamp = 1000000000",
+        "CREATE EVENT e.ended ON SCHEDULE EVERY 1 DAY ENDS NOW() + INTERVAL 2 DAY DO DO 1",
+        "CREATE EVENT e.missed ON SCHEDULE AT NOW() + INTERVAL 1 DAY DO DO 1",
+    )
+    async with await pair.source.connect() as source, await pair.target.connect() as cluster:
+        await copy_events(source, pair.target, ["e"], enable=False)
+        pair.old.execute("ALTER DEFINER = app EVENT e.fenced DISABLE")
+        await copy_events(source, pair.target, ["e"], enable=True)
+        scheduler, *lines = await event_notes(cluster, ["e"], await locked(cluster, Events))
+        assert "not known" in (await event_notes(cluster, ["e"], None))[0]
+    assert scheduler.endswith("runs `e`.`running`")
+    expected = ("has passed", "during the import", "has passed", "another server", "disabled on the source)")
+    for line, words in zip(lines[::3], expected, strict=True):
+        assert words in line
+    pair.new.execute("SET GLOBAL event_scheduler = OFF", *(line for line in lines if line.endswith(";")))
+    assert len(pair.new.execute(ENABLED)) == 6
+    pair.on_both("DROP EVENT e.ended", "DROP EVENT e.missed")
+    theirs, ours = pair.on_both(DEFINITIONS)
+    assert ours == theirs
+
+
+async def test_counters_that_are_behind_reach_those_of_the_source_without_a_rebuild(pair, monkeypatch):
+    kinds = {
+        "ahead": ")",
+        "plain": ")",
+        "parts": ") PARTITION BY HASH (id) PARTITIONS 2",
+        "words": ", t TEXT, u TEXT, FULLTEXT (t), FULLTEXT (u))",
+        "hashed": ", t TEXT, UNIQUE (t))",
+        "derived": ", n INT, v INT AS (n + 1), s INT AS (n + 2) STORED, KEY (v), CHECK (n > 0))",
+        "dated": ", at TIMESTAMP NULL, d DATE AS (DATE(at)), KEY (d))",
+        "packed": ") ROW_FORMAT=COMPRESSED",
+    }
+    tables = [f"CREATE TABLE c.{name} (id INT AUTO_INCREMENT KEY{rest}" for name, rest in kinds.items()]
+    pair.on_both("CREATE DATABASE c", *tables)
+    pair.old.execute("BEGIN", *(f"INSERT INTO c.{name} (id) VALUES (41)" for name in kinds), "ROLLBACK")
+    pair.old.execute("CREATE TABLE c.newer (id SERIAL) AUTO_INCREMENT=5")
+    pair.new.execute("ALTER TABLE c.ahead AUTO_INCREMENT=100")
+    files = "SELECT name, table_id, space FROM information_schema.innodb_sys_tables ORDER BY 1"
+    before = pair.new.execute(files)
+    async with await pair.source.connect() as source, await pair.target.connect() as reader:
+        await reader.query("BEGIN")
+        await reader.query("SELECT * FROM c.plain")
+        with monkeypatch.context() as patch:
+            patch.setattr(sequences, "LOCK_WAIT_SECONDS", 0)
+            with pytest.raises(ImportFailed, match="end that transaction"):
+                await advance_sequences(source, pair.target, ["c"])
+        await reader.query("ROLLBACK")
+        [note] = await advance_sequences(source, pair.target, ["c"])
+        logged = pair.logged()
+        await advance_sequences(source, pair.target, ["c"])
+    assert (pair.logged(), pair.new.execute(files)) == (logged, before)
+    assert note.startswith("`c`.`hashed`")
+    pair.new.execute(note.partition(": ")[2])
+    issued = {
+        name: pair.new.execute(f"INSERT INTO c.{name} () VALUES () RETURNING id")[0][0] for name in kinds
+    }
+    assert issued == dict.fromkeys(kinds, 42) | {"ahead": 100}

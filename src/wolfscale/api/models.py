@@ -458,7 +458,7 @@ class ImportStatus(Shown):
         compared_share: the estimated part that is compared with the source.
         compared_seconds_ago: the time since the comparison ended; None until then.
         differing: the first tables that differ from the source's.
-        problem: the reason why the source is not followed; empty if it is.
+        problem: the reason why the source is not copied or followed; empty if it is.
         stopped: whether the import waits for the operator; otherwise it keeps trying.
     """
 

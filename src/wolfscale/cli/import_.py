@@ -1,16 +1,13 @@
 """`wolfscale import` moves databases in from a running server; it runs on any node's machine."""
 
 import sys
-import time
 from collections.abc import Awaitable, Callable, Sequence
 from pathlib import Path
 from typing import Annotated
 
 import typer
 
-from wolfscale.api.findings.imports import import_lines
-from wolfscale.api.findings.wording import duration, printable
-from wolfscale.app.http.imports import import_status
+from wolfscale.api.findings.wording import duration
 from wolfscale.app.importing.commands import open_cluster
 from wolfscale.cli.as_owner import read_with_secret, run_as_owner
 from wolfscale.cli.configuration import ConfigOption
@@ -24,20 +21,19 @@ from wolfscale.cli.import_source import (
     distinct,
     source_of,
 )
+from wolfscale.cli.import_status import show_losses, show_status
 from wolfscale.cli.passwords import PasswordOption, read_password
 from wolfscale.cli.transfer import Progress
-from wolfscale.config import Config, parse_address
+from wolfscale.config import Config
 from wolfscale.errors import WolfScaleError
-from wolfscale.importing.commands import controls, way_back
+from wolfscale.importing.commands import controls
 from wolfscale.importing.commands.cluster import Cluster
 from wolfscale.importing.commands.copying import copy
 from wolfscale.importing.commands.finish import finish
 from wolfscale.importing.commands.start import findings, start
-from wolfscale.importing.records import Copying, Phase, Plan, State
+from wolfscale.importing.commands.without_source import finish_without_source
+from wolfscale.importing.records import Copying, Phase, Plan
 from wolfscale.importing.source import Source
-
-READY_SECONDS = 5.0
-"""An import that lags more than this is not ready, since `finish` would wait for it without writers."""
 
 JOBS = 4
 
@@ -98,17 +94,7 @@ def start_command(
 def status_command(config: ConfigOption = None) -> None:
     """Show the import, and the statement at which it has stopped; exit with 0 if it is ready or finished."""
     settings = read_with_secret(config)
-
-    async def work(cluster: Cluster) -> None:
-        state = await cluster.state()
-        if state is None:
-            raise CommandError("there is no import", next_step="begin one with `wolfscale import start`")
-        if state.plan.phase is Phase.FINISHED:
-            _show_finished(state.plan, settings)
-            return
-        _show_open(state)
-
-    _run(settings, work)
+    _run(settings, lambda cluster: show_status(cluster, settings))
 
 
 @command.command("resume")
@@ -157,14 +143,37 @@ def finish_command(
     ignore_comparison: Annotated[
         bool, typer.Option("--ignore-comparison", help="Also if the rows differ, or are not compared yet.")
     ] = False,
+    ignore_source_lag: Annotated[
+        bool, typer.Option("--ignore-source-lag", help="Also if the source may lack its primary's commits.")
+    ] = False,
+    without_source: Annotated[
+        bool, typer.Option("--without-source", help="The source is lost: show what may be missing, and ask.")
+    ] = False,
+    yes: Annotated[bool, typer.Option("--yes", help="Do not ask.")] = False,
     config: ConfigOption = None,
 ) -> None:
     """Once the source's writers have stopped: catch up, open for writes, and print the way back."""
-    settings = read_with_secret(config)
+    settings, plans = read_with_secret(config), list[Plan]()
+
+    async def find(cluster: Cluster) -> None:
+        plans.append(await show_losses(cluster))
 
     async def work(cluster: Cluster) -> None:
-        _show_finished(await finish(cluster, ignore_comparison=ignore_comparison, say=typer.echo), settings)
+        if without_source:
+            await finish_without_source(cluster, plans[0])
+        else:
+            await finish(
+                cluster,
+                ignore_comparison=ignore_comparison,
+                ignore_source_lag=ignore_source_lag,
+                say=typer.echo,
+            )
+        await show_status(cluster, settings)
 
+    if without_source:
+        _run(settings, find)
+        if plans[0].sealed and not yes and not (sys.stdin.isatty() and typer.confirm("Finish all the same?")):
+            raise CommandError("nothing was changed", exit_code=Exit.USAGE, next_step="add --yes to finish")
     _run(settings, work)
 
 
@@ -230,46 +239,3 @@ async def _check(cluster: Cluster, source: Source, databases: Sequence[str]) -> 
         typer.echo(f"{'in the way' if finding.blocks else 'note'}: {finding.problem}\n  {finding.remedy}")
     if count := sum(finding.blocks for finding in found):
         raise CommandError(f"problems in the way: {count}", next_step="mend them, and run the command again")
-
-
-def _show_open(state: State) -> None:
-    status = import_status(state, time.time())
-    typer.echo("\n".join(import_lines(status)))
-    if state.trouble is not None and state.trouble.statement:
-        lines = state.trouble.statement.splitlines()
-        typer.echo(
-            "\n".join([f"  at {state.trouble.position}:", *(f"    {printable(each)}" for each in lines)])
-        )
-        next_step = "`wolfscale import resume` to try again, with --skip or --instead SQL if that cannot work"
-    elif status.stopped:
-        next_step = "mend the cause and run `wolfscale import resume`, or `wolfscale import cancel`"
-    elif status.differing:
-        next_step = "`wolfscale import compare`; if it stays, `wolfscale import cancel` and start again"
-    elif state.plan.phase is Phase.COPYING:
-        next_step = "wait; if `wolfscale import start` has ended, `wolfscale import cancel` and start again"
-    elif state.plan.phase is Phase.OPENING:
-        next_step = "`wolfscale import finish`"
-    elif status.compared_seconds_ago is None or status.problem or (status.lag_seconds or 0) > READY_SECONDS:
-        next_step = "wait"
-    else:
-        typer.echo(
-            "the import is ready\n  next: stop the source's writers, and run `wolfscale import finish`"
-        )
-        return
-    raise CommandError("the import is not ready", next_step=next_step)
-
-
-def _show_finished(plan: Plan, settings: Config) -> None:
-    typer.echo(f"the import of {', '.join(plan.databases)} from {plan.address} is finished")
-    if plan.sealed:
-        raise CommandError("its events are not enabled yet", next_step="run `wolfscale import finish` again")
-    if plan.is_mysql:
-        typer.echo("there is no way back: MySQL cannot replicate from MariaDB")
-        return
-    address = parse_address(settings.mysql_address() or settings.proxy.bind_address)
-    typer.echo("the way back: to keep the old server current, make an account here,")
-    typer.echo(f"    wolfscale account create {way_back.ACCOUNT} --replica")
-    typer.echo("run this on the old server, with that account's password,")
-    for statement in way_back.statements(plan, address.host, address.port, tls=settings.proxy.tls):
-        typer.echo(f"    {statement}")
-    typer.echo("and put the first five settings into its my.cnf")

@@ -4,6 +4,7 @@ An event is changed only by DROP EVENT IF EXISTS and CREATE EVENT. Unlike ALTER 
 the old server when that replicates from the cluster, and they leave the event SLAVESIDE_DISABLED there.
 """
 
+import time
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 
@@ -12,6 +13,7 @@ import trio
 from wolfscale.importing.errors import ImportFailed
 from wolfscale.importing.from_mysql import COLLATIONS, sql_mode_of, translated
 from wolfscale.importing.grant_tables import account_of, named
+from wolfscale.importing.records import Events, locked, storing
 from wolfscale.importing.source import SESSION, is_mysql
 from wolfscale.importing.target import Target, is_passing, on_leader
 from wolfscale.mysql.changed_tables import TableName
@@ -27,6 +29,8 @@ from wolfscale.replication.mariadb.scheduled_events import ScheduledEvents
 RECORD_SECONDS = 5.0
 POLL_SECONDS = 0.02
 
+_REPLICATED = "SLAVESIDE_DISABLED"
+"""An event with this status was defined on another server, and its status there is unknown."""
 _TIMES = {"AT": "execute_at", "STARTS": "starts", "ENDS": "ends"}
 _IN_UTC = "CONVERT_TZ({}, time_zone, '+00:00')"
 _EVENTS = (
@@ -46,7 +50,7 @@ class _Event:
         times: the keyword and the time in UTC of each further clause, since SYSTEM may be another zone here.
         body: the bytes of the statement, in the event's character set and with `surrogateescape`.
         is_over: whether its last time has passed.
-        is_replicated: whether it was defined on another server, so that its status there is unknown.
+        status: its status as MariaDB names it.
     """
 
     definer: str
@@ -61,7 +65,7 @@ class _Event:
     is_preserved: bool
     is_enabled: bool
     is_over: bool = field(compare=False)
-    is_replicated: bool = field(compare=False)
+    status: str = field(compare=False)
 
 
 async def event_findings(source: Connection, databases: Sequence[str]) -> list[tuple[str, str, bool]]:
@@ -71,8 +75,8 @@ async def event_findings(source: Connection, databases: Sequence[str]) -> list[t
     notes = {
         (
             "these events were defined on another server, and will stay disabled",
-            "after the finish, run ALTER EVENT ... ENABLE for those that are enabled there",
-        ): [name for name, each in events.items() if each.is_replicated],
+            "note which are enabled there; `wolfscale import finish` prints the statements that enable them",
+        ): [name for name, each in events.items() if each.status == _REPLICATED],
         (
             "the time of these events has passed, so they will be kept disabled",
             "if one has yet to run, give it a new time with ALTER EVENT after the finish",
@@ -95,15 +99,26 @@ async def copy_events(source: Connection, target: Target, databases: Sequence[st
     Raises:
         ImportFailed: the cluster cannot have one of the events.
     """
+    found = await _read(source, databases)
+    is_scheduler_on = await source.value("SELECT @@event_scheduler") == "ON"
     wanted = {
         # MariaDB would drop an event that is over at once, though it may not have run.
         name: replace(each, is_enabled=False, is_preserved=True)
         if each.is_over
         else replace(each, is_enabled=each.is_enabled and enable)
-        for name, each in (await _read(source, databases)).items()
+        for name, each in found.items()
     }
 
     async def copy(cluster: Connection) -> None:
+        earlier = await locked(cluster, Events)
+        enabled = frozenset(quoted(name) for name, each in found.items() if each.is_enabled)
+        record = Events(
+            at=time.time(),
+            statuses={quoted(name): each.status for name, each in found.items()},
+            once_enabled=enabled.union(earlier.once_enabled if earlier else ()),
+            is_scheduler_on=is_scheduler_on,
+        )
+        await cluster.query(storing(record))
         present = await _read(cluster, databases)
         for name in sorted(present.keys() | wanted.keys()):
             ours, theirs = present.get(name), wanted.get(name)
@@ -121,6 +136,39 @@ async def copy_events(source: Connection, target: Target, databases: Sequence[st
             await _until_recorded(ScheduledEvents(cluster.query, target.connect))
 
     await on_leader(target, copy)
+
+
+async def event_notes(cluster: Connection, databases: Sequence[str], record: Events | None) -> list[str]:
+    """Return lines that name the events that are off on the cluster, with the statements that enable them."""
+    events, lines = await _read(cluster, databases), []
+    if events and record is not None and not record.is_scheduler_on:
+        running = ", ".join(quoted(name) for name, each in events.items() if each.is_enabled) or "none"
+        lines.append(f"the source's event scheduler was off; the cluster's is always on, and runs {running}")
+    for name, event in sorted(events.items()):
+        if event.is_enabled:
+            continue
+        how = "its time has passed, so give it a new one" if event.is_over else "to enable it"
+        schedule = f"ON SCHEDULE {event.every or 'AT NOW() + INTERVAL 1 MINUTE '}" if event.is_over else ""
+        alter = f"ALTER DEFINER={event.definer} EVENT {quoted(name)} {schedule}ENABLE"
+        if not (alter.isascii() or event.character_set.startswith("utf8")):
+            alter = f"EXECUTE IMMEDIATE _utf8mb4 X'{alter.encode().hex()}'"
+        lines += [
+            f"the event {quoted(name)} is off ({_on_source(quoted(name), record)}); {how}:",
+            # ALTER EVENT stores the session's character set, in which the body is then read.
+            f"    SET character_set_client={event.character_set}, collation_connection={event.collation};",
+            f"    {alter};",
+        ]
+    return lines
+
+
+def _on_source(name: str, record: Events | None) -> str:
+    if record is None or name not in record.statuses:
+        return "its status on the source is not known"
+    if record.statuses[name] == _REPLICATED:
+        return "the source had it from another server, where it may have run"
+    if record.statuses[name] == "ENABLED":
+        return "it was enabled on the source"
+    return "it was disabled on the source" + (" during the import" if name in record.once_enabled else "")
 
 
 async def _until_recorded(events: ScheduledEvents) -> None:
@@ -156,12 +204,12 @@ async def _read(connection: Connection, databases: Sequence[str]) -> dict[TableN
                 collation=COLLATIONS.get(collation, collation),
                 comment=comment,
                 every=shown[first["EVERY"].start : first["STARTS"].start] if is_recurring else "",
-                times=tuple((word, time[:19]) for word, time in zip(_TIMES, times, strict=True) if time),
+                times=tuple((word, at[:19]) for word, at in zip(_TIMES, times, strict=True) if at),
                 body=shown[first["DO"].end :].strip(" "),
                 is_preserved=completion == "PRESERVE",
                 is_enabled=status == "ENABLED",
                 is_over=over == "1",
-                is_replicated=status.endswith("SIDE_DISABLED"),
+                status=_REPLICATED if status.endswith("SIDE_DISABLED") else status,
             )
     return events
 
@@ -204,17 +252,17 @@ async def _change(
         )
         statements += [settings, create, SESSION]
     async with target.definition(cluster, ()):
-        for statement in statements:
-            await cluster.query(statement)
+        # If the source is lost, nothing could bring back an event that is only dropped.
+        with trio.CancelScope(shield=True):
+            for statement in statements:
+                await cluster.query(statement)
 
 
 async def _head(cluster: Connection, name: str, event: _Event) -> str:
     """Return the part of CREATE EVENT before the body, in the event's character set."""
     head = f"CREATE DEFINER={event.definer} EVENT {identifier(name)} ON SCHEDULE {event.every}"
-    for word, time in event.times:
-        local = await cluster.value(
-            f"SELECT CONVERT_TZ({literal(time)}, '+00:00', {literal(event.time_zone)})"
-        )
+    for word, at in event.times:
+        local = await cluster.value(f"SELECT CONVERT_TZ({literal(at)}, '+00:00', {literal(event.time_zone)})")
         if local is None:
             raise ImportFailed(f"the cluster does not know the time zone {event.time_zone}")
         head += f"{word} {literal(local)} "

@@ -51,7 +51,7 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True):
         address: the source's host and port.
         sealed: the `Source`, encrypted with a key from the cluster's secret; empty once it is not needed.
         accounts: the user and host of each account that the import has created; a role has no host.
-        way_back: the cluster's GTID position at which its data equalled the source's.
+        way_back: the cluster's GTID position at which its data equalled the source's; empty if unknown.
         is_mysql: whether the source is MySQL.
     """
 
@@ -162,6 +162,22 @@ class Accounts(msgspec.Struct, frozen=True, kw_only=True):
     sealed: bytes
 
 
+class Events(msgspec.Struct, frozen=True, kw_only=True):
+    """This record outlasts the source, and says which of its scheduled events ran; their names are quoted.
+
+    Attributes:
+        at: when the events were last copied.
+        statuses: each event's status on the source at that time.
+        once_enabled: the events that were enabled at that time or at an earlier copy.
+        is_scheduler_on: whether the source's event scheduler ran at that time.
+    """
+
+    at: float
+    statuses: dict[str, str]
+    once_enabled: frozenset[str]
+    is_scheduler_on: bool
+
+
 class State(msgspec.Struct, frozen=True, kw_only=True):
     """The state holds the records of an import as they were at one moment."""
 
@@ -172,6 +188,7 @@ class State(msgspec.Struct, frozen=True, kw_only=True):
     trouble: Trouble | None = None
     decision: Decision | None = None
     comparison: Comparison | None = None
+    events: Events | None = None
 
 
 def state_of(rows: Sequence[Row]) -> State | None:

@@ -96,6 +96,7 @@ async def replace_leader(cluster):
 
 async def take_way_back(cluster, number, said, password_file, execute):
     """Do what `finish` has printed, with `execute` for the old server."""
+    said = said.partition("the way back:")[2]
     [command] = re.findall(r"(?m)^    wolfscale (.*)$", said)
     options = "--password-file", str(password_file), *config_of(cluster, number)
     code, _, errors = await wolfscale(*command.split(), *options)

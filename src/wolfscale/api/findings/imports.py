@@ -10,13 +10,15 @@ from wolfscale.api.models import ImportStatus
 CURRENT_SECONDS = 2.0
 """The lag is measured about once a second, so a smaller one says no more than this."""
 SILENT_SECONDS = 60.0
+RESUME_COPY = "if its command has ended, run `wolfscale import resume`"
 
 
 def import_lines(status: ImportStatus) -> list[str]:
     """Return the lines of text that show an import: a headline, and then what is known of each step."""
     lines = [f"import of {names(status.databases)} from {status.source}: {status.phase}"]
     if status.copied_share is not None:
-        left = "" if status.copy_seconds_left is None else f", {duration(status.copy_seconds_left)} left"
+        seconds = status.copy_seconds_left
+        left = "" if seconds is None or status.problem else f", {duration(seconds)} left"
         lines.append(f"  {int(100 * status.copied_share)}% copied{left}")
     if (lag := status.lag_seconds) is not None:
         behind = f"less than {CURRENT_SECONDS:.0f} s" if lag < CURRENT_SECONDS else duration(lag)
@@ -27,7 +29,8 @@ def import_lines(status: ImportStatus) -> list[str]:
         lines.append(f"  {int(100 * status.compared_share)}% compared with the source")
     lines += [f"  differs: {each}" for each in status.differing]
     if status.problem:
-        lines.append(f"  {'stopped' if status.stopped else 'trying again'}: {status.problem}")
+        passing = "interrupted" if status.phase == "copying" else "trying again"
+        lines.append(f"  {'stopped' if status.stopped else passing}: {status.problem}")
     return list(map(printable, lines))
 
 
@@ -41,6 +44,10 @@ def troubled_import(seen: Seen) -> Iterator[Finding]:
             f"the import has stopped: {printable(status.problem)}",
             "see `wolfscale import status`, then run `wolfscale import resume` or `wolfscale import cancel`",
         )
+    elif status.problem and status.phase == "copying":
+        yield warning(
+            f"the import's copy is interrupted: {printable(status.problem)}", f"mend the cause; {RESUME_COPY}"
+        )
     elif status.problem:
         yield warning(
             f"the import cannot follow {status.source}: {printable(status.problem)}",
@@ -51,8 +58,5 @@ def troubled_import(seen: Seen) -> Iterator[Finding]:
             f"the imported data differs from the source: {printable(status.differing[0])}",
             "run `wolfscale import compare`; if it stays, `wolfscale import cancel` and start again",
         )
-    if (silent := status.copy_silent_seconds) is not None and silent > SILENT_SECONDS:
-        yield warning(
-            f"the import's copy has not reported for {duration(silent)}",
-            "if its command has ended, run `wolfscale import cancel` and start again",
-        )
+    if (silent := status.copy_silent_seconds or 0) > SILENT_SECONDS and not status.problem:
+        yield warning(f"the import's copy has not reported for {duration(silent)}", RESUME_COPY)

@@ -5,6 +5,7 @@ from collections.abc import Iterator, Sequence
 
 from wolfscale.importing.check.finding import Finding
 from wolfscale.importing.check.servers import Server, rows_if_allowed
+from wolfscale.importing.upstream import Upstream
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.literals import literal
 
@@ -35,12 +36,16 @@ async def binlog_status(connection: Connection) -> tuple[str, ...]:
     return rows[0][:4] if rows else ()
 
 
-async def is_replica(connection: Connection, source: Server) -> bool:
-    """Return whether the source is set up to replicate from another server."""
-    if source.is_mysql:
-        return bool(await _either(connection, "SHOW REPLICA STATUS", "SHOW SLAVE STATUS"))
-    # MariaDB's SHOW SLAVE STATUS would need one more privilege.
-    return any(float(source.status.get(name) or 0) for name in ("slaves_running", "slave_heartbeat_period"))
+def replica_findings(upstream: Upstream) -> Iterator[Finding]:
+    """Yield a note if the source is a replica, with the privilege that its account lacks for that."""
+    if upstream.is_replica:
+        yield Finding(
+            "the source is a replica, so the import is ready only while that is seen to keep up",
+            f"on the source or its primary: {upstream.grant}"
+            if upstream.grant
+            else "keep it replicating without a delay; at the finish, stop the writers on its primary",
+            blocks=False,
+        )
 
 
 async def _either(connection: Connection, query: str, in_other_versions: str) -> list[tuple[str, ...]]:

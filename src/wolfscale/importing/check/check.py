@@ -14,6 +14,7 @@ from wolfscale.importing.copy.catalog import objects_in
 from wolfscale.importing.errors import SourceUnavailable
 from wolfscale.importing.source import Source
 from wolfscale.importing.target import Target, on_leader
+from wolfscale.importing.upstream import read_upstream
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.errors import ProtocolError, ServerError
 from wolfscale.mysql.privileges import SHIELDED
@@ -58,12 +59,14 @@ async def _on_source(
 ) -> tuple[list[Finding], list[Definition]]:
     await connection.query(f"SET SESSION lock_wait_timeout={LOCK_WAIT_SECONDS}")
     status = await binary_log.binlog_status(connection)
+    upstream = await read_upstream(connection)
     grants = [grant for (grant,) in await rows_of(connection, "SHOW GRANTS")]
     account = await connection.value("SELECT CURRENT_USER()") or ""
     definitions = [each for name in present for each in await read_definitions(connection, name)]
     findings = [
         *privilege_findings(grants, account, databases, is_mysql=source.is_mysql),
-        *binary_log.setting_findings(source, replicates=await binary_log.is_replica(connection, source)),
+        *binary_log.setting_findings(source, replicates=upstream.is_replica),
+        *binary_log.replica_findings(upstream),
         *binary_log.filter_findings(status, databases),
         *binary_log.retention_findings(source, sum(each.size for each in definitions)),
     ]
