@@ -1,6 +1,7 @@
 """`wolfscale import` as the manual has it: under writers, through lost leaders, and with the way back."""
 
 import os
+import re
 import signal
 from pathlib import Path
 
@@ -167,6 +168,26 @@ async def test_resume_takes_over_from_a_suspended_copy_which_then_changes_nothin
     await wait_ready(cluster, 2)
     assert await cluster.on_writable(["SELECT COUNT(*) FROM shop.notes"]) == [((1000,),)]
     assert (await run_import(cluster, 2, "cancel", "--yes"))[0] == 0
+
+
+async def test_finish_without_the_source_asks_opens_and_shows_how_to_enable_events(cluster, source):
+    server, arguments = source
+    server.execute("CREATE DEFINER=shopper EVENT shop.daily ON SCHEDULE EVERY 1 DAY DO DO 1")
+    await cluster.on_writable(["DROP DATABASE IF EXISTS shop", "DROP USER IF EXISTS shopper"])
+    code, said = await run_import(cluster, 1, "start", *arguments)
+    assert code == 0, said
+    server.kill9()
+    code, said = await run_import(cluster, 1, "finish", "--without-source")
+    assert (code, "is missing" in said) == (2, True), said
+    with shopper(cluster.node(1).mysql_port) as client, client.cursor() as cursor:
+        with pytest.raises(pymysql.Error, match="import"):
+            cursor.execute("CALL buy(0)")
+        code, said = await run_import(cluster, 1, "finish", "--without-source", "--yes")
+        assert (code, "was enabled on the source" in said, "no way back" in said) == (0, True, True), said
+        for statement in ("CALL buy(0)", *re.findall(r"(?m)^    (.*);$", said)):
+            cursor.execute(statement)
+    status = "SELECT 1 FROM mysql.event WHERE name = 'daily' AND status = 'ENABLED'"
+    assert await _has(cluster, await cluster.wait_writable(), status)
 
 
 async def _has(cluster, number, sql):

@@ -109,8 +109,8 @@ async def test_events_left_off_are_named_with_statements_that_change_only_their_
         await copy_events(source, pair.target, ["e"], enable=False)
         pair.old.execute("ALTER DEFINER = app EVENT e.fenced DISABLE")
         await copy_events(source, pair.target, ["e"], enable=True)
-        scheduler, *lines = await event_notes(cluster, ["e"], await locked(cluster, Events))
-        assert "not known" in (await event_notes(cluster, ["e"], None))[0]
+        scheduler, _, *lines = await event_notes(cluster, ["e"], await locked(cluster, Events))
+        assert "not known" in (await event_notes(cluster, ["e"], None))[1]
     assert scheduler.endswith("runs `e`.`running`")
     expected = ("has passed", "during the import", "has passed", "another server", "disabled on the source)")
     for line, words in zip(lines[::3], expected, strict=True):

@@ -144,16 +144,18 @@ async def event_notes(cluster: Connection, databases: Sequence[str], record: Eve
     if events and record is not None and not record.is_scheduler_on:
         running = ", ".join(quoted(name) for name, each in events.items() if each.is_enabled) or "none"
         lines.append(f"the source's event scheduler was off; the cluster's is always on, and runs {running}")
+    if not all(each.is_enabled for each in events.values()):
+        lines.append("to enable an event, run its two statements as its definer or as a superuser")
     for name, event in sorted(events.items()):
         if event.is_enabled:
             continue
-        how = "its time has passed, so give it a new one" if event.is_over else "to enable it"
+        over = "; its time has passed, so choose a new one" if event.is_over else ""
         schedule = f"ON SCHEDULE {event.every or 'AT NOW() + INTERVAL 1 MINUTE '}" if event.is_over else ""
         alter = f"ALTER DEFINER={event.definer} EVENT {quoted(name)} {schedule}ENABLE"
         if not (alter.isascii() or event.character_set.startswith("utf8")):
             alter = f"EXECUTE IMMEDIATE _utf8mb4 X'{alter.encode().hex()}'"
         lines += [
-            f"the event {quoted(name)} is off ({_on_source(quoted(name), record)}); {how}:",
+            f"the event {quoted(name)} is off ({_on_source(quoted(name), record)}){over}:",
             # ALTER EVENT stores the session's character set, in which the body is then read.
             f"    SET character_set_client={event.character_set}, collation_connection={event.collation};",
             f"    {alter};",

@@ -147,7 +147,7 @@ async def own_lag(source: Source) -> Lag:
 async def _as_replica(connection: Connection, first: Upstream) -> Lag:
     lag = Lag([], [])
     if first.grant and first.is_replica:
-        lag.reasons.append(f"the source is a replica, and shows whether it lags only after {first.grant}")
+        lag.reasons.append(f"the source is or was a replica, and shows its lag only after {first.grant}")
     elif first.grant and not is_mysql(connection) and await connection.value("SELECT @@gtid_slave_pos"):
         lag.notes.append(
             f"the source has been a replica, and shows a stopped named connection only after {first.grant}"
@@ -168,7 +168,7 @@ async def _as_replica(connection: Connection, first: Upstream) -> Lag:
         if is_behind(name):
             delay = f", with a delay of {each.delay_seconds} s" if each.delay_seconds else ""
             lag.reasons.append(f"{replica} that has not applied all up to {each.received}{delay}")
-        else:
+        elif each.applied.file:
             lag.notes.append(f"{replica} at {each.applied}; only that primary knows whether it has more")
     return lag
 
