@@ -164,7 +164,7 @@ async def test_resume_takes_over_from_a_suspended_copy_which_then_changes_nothin
         os.kill(first.pid, signal.SIGCONT)
     assert code == 0, said
     await wait_ended(first.pid)
-    assert (first.wait(), "cancelled or resumed" in log.read_text()) == (1, True)
+    assert (first.wait(), "taken over" in log.read_text()) == (1, True)
     await wait_ready(cluster, 2)
     assert await cluster.on_writable(["SELECT COUNT(*) FROM shop.notes"]) == [((1000,),)]
     assert (await run_import(cluster, 2, "cancel", "--yes"))[0] == 0
@@ -188,6 +188,39 @@ async def test_finish_without_the_source_asks_opens_and_shows_how_to_enable_even
             cursor.execute(statement)
     status = "SELECT 1 FROM mysql.event WHERE name = 'daily' AND status = 'ENABLED'"
     assert await _has(cluster, await cluster.wait_writable(), status)
+
+
+async def test_copy_at_the_finish_through_a_lost_leader_has_each_row_once(cluster, source):
+    server, (address, _, *files) = source
+    server.execute(
+        "CREATE DATABASE mixed",
+        *(
+            f"CREATE TABLE mixed.{engine} ENGINE={engine} SELECT seq FROM mixed.seq_1_to_100"
+            for engine in ("aria", "heap", "myisam")
+        ),
+    )
+    options = "--at-finish=mixed.aria", "--at-finish=mixed.heap", "--at-finish=mixed.myisam"
+    code, said = await run_import(cluster, 1, "start", address, "mixed", *files, *options)
+    assert code == 0, said
+    await wait_ready(cluster, 1)
+
+    async def finish():
+        code, said = await run_import(cluster, 1, "finish")
+        assert code == 0, said
+
+    leader = await cluster.wait_writable()
+    with await cluster.admin(leader) as reader:
+        reader.cursor().execute("LOCK TABLES mixed.myisam READ")
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(finish)
+            waiting = "SELECT 1 FROM information_schema.processlist WHERE info LIKE 'TRUNCATE%myisam%'"
+            await cluster.wait_row_count(leader, waiting, 1)
+            await replace_leader(cluster)
+    await assert_identical(cluster)
+    with await cluster.admin(1) as admin, admin.cursor() as cursor:
+        found = contents(lambda sql: (cursor.execute(sql), cursor.fetchall())[1], "mixed")
+    assert found == contents(server.execute, "mixed")
+    await cluster.on_writable(["DROP DATABASE mixed"])
 
 
 async def _has(cluster, number, sql):

@@ -82,7 +82,7 @@ async def test_check_names_each_obstacle_in_the_databases_once(server, cluster):
     )
     cluster.execute("CREATE DATABASE taken", "CREATE PROCEDURE taken.p() SELECT 1")
     findings = await check(as_source(server), ["bad", "taken", "BAD", "mysql"], PlainTarget(cluster))
-    assert one(findings, "ENGINE=InnoDB").problem.count("\n    ") == 7
+    assert one(findings, "ENGINE=InnoDB").remedy.endswith(" --at-finish bad.m6")
     assert "`keyless`" in one(findings, "primary key", blocks=False).problem
     assert "`versioned`" in one(findings, "DROP SYSTEM VERSIONING").problem
     assert "`elsewhere`" in one(findings, "DATA DIRECTORY").problem

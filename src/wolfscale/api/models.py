@@ -460,6 +460,8 @@ class ImportStatus(Shown):
         differing: the first tables that differ from the source's.
         problem: the reason why the source is not copied or followed; empty if it is.
         stopped: whether the import waits for the operator; otherwise it keeps trying.
+        without_rows: the first tables that stay empty, and are not compared.
+        at_finish: the first tables that are copied only at the finish, and are not compared.
     """
 
     source: str
@@ -474,6 +476,8 @@ class ImportStatus(Shown):
     differing: tuple[str, ...] = ()
     problem: str = ""
     stopped: bool = False
+    without_rows: tuple[str, ...] = ()
+    at_finish: tuple[str, ...] = ()
 
 
 class NodeStatus(Shown):

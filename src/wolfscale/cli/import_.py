@@ -13,11 +13,14 @@ from wolfscale.cli.as_owner import read_with_secret, run_as_owner
 from wolfscale.cli.configuration import ConfigOption
 from wolfscale.cli.exits import CommandError, Exit, expected_errors
 from wolfscale.cli.import_source import (
+    AtFinishOption,
     AuthorityOption,
     DatabasesArgument,
     SourceArgument,
     TlsOption,
     UnverifiedOption,
+    WithoutRowsOption,
+    choices_of,
     distinct,
     source_of,
 )
@@ -32,7 +35,7 @@ from wolfscale.importing.commands.copying import copy
 from wolfscale.importing.commands.finish import finish
 from wolfscale.importing.commands.start import findings, start
 from wolfscale.importing.commands.without_source import finish_without_source
-from wolfscale.importing.records import Copying, Phase, Plan
+from wolfscale.importing.records import Choices, Copying, Phase, Plan
 from wolfscale.importing.source import Source
 
 JOBS = 4
@@ -58,12 +61,15 @@ def check_command(
     tls: TlsOption = False,
     authority: AuthorityOption = None,
     unverified: UnverifiedOption = False,
+    without_rows: WithoutRowsOption = None,
+    at_finish: AtFinishOption = None,
     config: ConfigOption = None,
 ) -> None:
     """Name everything that is in the way of an import, and change nothing."""
     settings = read_with_secret(config)
+    choices = choices_of(databases, without_rows, at_finish)
     server = source_of(source, password_file, tls=tls, authority=authority, unverified=unverified)
-    _run(settings, lambda cluster: _check(cluster, server, distinct(databases)))
+    _run(settings, lambda cluster: _check(cluster, server, distinct(databases), choices))
     typer.echo("nothing is in the way\n  next: `wolfscale import start`, with the same arguments")
 
 
@@ -75,17 +81,20 @@ def start_command(
     tls: TlsOption = False,
     authority: AuthorityOption = None,
     unverified: UnverifiedOption = False,
+    without_rows: WithoutRowsOption = None,
+    at_finish: AtFinishOption = None,
     jobs: JobsOption = JOBS,
     config: ConfigOption = None,
 ) -> None:
     """Check, and copy the databases; then the cluster follows the source by itself."""
     settings = read_with_secret(config)
+    choices = choices_of(databases, without_rows, at_finish)
     server = source_of(source, password_file, tls=tls, authority=authority, unverified=unverified)
     names = distinct(databases)
 
     async def work(cluster: Cluster) -> None:
-        await _check(cluster, server, names)
-        await _copy(cluster, await start(cluster, server, names), jobs)
+        await _check(cluster, server, names, choices)
+        await _copy(cluster, await start(cluster, server, names, choices), jobs)
 
     _run(settings, work)
 
@@ -233,8 +242,8 @@ async def _copy(cluster: Cluster, plan: Plan, jobs: int) -> None:
     typer.echo("  next: `wolfscale import status`, until it says that the import is ready")
 
 
-async def _check(cluster: Cluster, source: Source, databases: Sequence[str]) -> None:
-    found = await findings(cluster, source, databases)
+async def _check(cluster: Cluster, source: Source, databases: Sequence[str], choices: Choices) -> None:
+    found = await findings(cluster, source, databases, choices)
     for finding in sorted(found, key=lambda each: each.blocks):
         typer.echo(f"{'in the way' if finding.blocks else 'note'}: {finding.problem}\n  {finding.remedy}")
     if count := sum(finding.blocks for finding in found):

@@ -12,7 +12,9 @@ from wolfscale.cli.exits import CommandError, Exit
 from wolfscale.cli.passwords import read_password
 from wolfscale.config import parse_address
 from wolfscale.host.text_files import OtherEncoding, read_typed
+from wolfscale.importing.records import Choices
 from wolfscale.importing.source import Source, Tls
+from wolfscale.mysql.changed_tables import TableName
 
 SourceArgument = Annotated[
     str, typer.Argument(metavar="USER@HOST[:PORT]", help="One server, not a load balancer, and its account.")
@@ -23,6 +25,14 @@ AuthorityOption = Annotated[
     Path | None, typer.Option("--tls-ca", metavar="FILE", help="The same, with this CA and not the system's.")
 ]
 UnverifiedOption = Annotated[bool, typer.Option("--tls-unverified", help="Use TLS with any certificate.")]
+WithoutRowsOption = Annotated[
+    list[str] | None,
+    typer.Option("--without-rows", metavar="DB.TABLE", help="Leave this table empty; repeatable."),
+]
+AtFinishOption = Annotated[
+    list[str] | None,
+    typer.Option("--at-finish", metavar="DB.TABLE", help="Copy this table while writers wait; repeatable."),
+]
 
 _FORM = "write it as in mover@db.example.com:3306, and give the password by --password-file"
 _CERTIFICATE = re.compile(r"-----BEGIN CERTIFICATE-----[\sA-Za-z0-9+/=]+-----END CERTIFICATE-----")
@@ -58,9 +68,37 @@ def source_of(
     )
 
 
-def distinct(databases: Sequence[str]) -> list[str]:
-    """Return each database once."""
-    return list(dict.fromkeys(databases))
+def distinct(names: Sequence[str]) -> list[str]:
+    """Return each name once."""
+    return list(dict.fromkeys(names))
+
+
+def choices_of(
+    databases: Sequence[str], without_rows: Sequence[str] | None, at_finish: Sequence[str] | None
+) -> Choices:
+    """Return the tables that a command line names.
+
+    Raises:
+        CommandError: a table is outside the databases, or has both options.
+    """
+
+    def table(text: str) -> TableName:
+        # Both parts may have dots of their own.
+        for database in sorted(databases, key=len, reverse=True):
+            if text.startswith(f"{database}.") and (name := text[len(database) + 1 :]):
+                return TableName(database, name)
+        raise CommandError(
+            f"{text!r} names no table in the databases to import",
+            exit_code=Exit.USAGE,
+            next_step=f"write it as in {databases[0]}.cache, without backticks",
+        )
+
+    empty, late = (tuple(map(table, distinct(texts or ()))) for texts in (without_rows, at_finish))
+    if both := [str(name) for name in empty if name in late]:
+        raise CommandError(
+            f"give either --without-rows or --at-finish for {', '.join(both)}", exit_code=Exit.USAGE
+        )
+    return Choices(without_rows=empty, at_finish=late)
 
 
 def _certificates(file: Path) -> str:

@@ -117,4 +117,6 @@ async def _show_finished(cluster: Cluster, state: State, settings: Config) -> No
     typer.echo(f"    wolfscale account create {way_back.ACCOUNT} --replica")
     typer.echo("run this on the old server, with that account's password,")
     _show(way_back.statements(plan, address.host, address.port, tls=settings.proxy.tls), "    ")
-    typer.echo("and put the first five settings into its my.cnf; note their old values for a return")
+    typer.echo(
+        "and put the settings above gtid_slave_pos into its my.cnf; note their old values for a return"
+    )

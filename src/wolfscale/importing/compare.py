@@ -8,7 +8,7 @@ import dataclasses
 import hashlib
 import itertools
 import time
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from functools import partial
 
 import msgspec
@@ -55,7 +55,13 @@ class Outdated(WolfScaleError):
 
 
 async def compare_some(
-    source: Connection, cluster: Connection, databases: Sequence[str], so_far: Comparison, *, seconds: float
+    source: Connection,
+    cluster: Connection,
+    databases: Sequence[str],
+    so_far: Comparison,
+    *,
+    seconds: float,
+    left_out: Collection[TableName] = (),
 ) -> Comparison:
     """Continue a comparison for about that many seconds, or up to the next difference.
 
@@ -65,12 +71,13 @@ async def compare_some(
         databases: the import's databases.
         so_far: the result of the last call, which may have had earlier snapshots.
         seconds: when to return; at least one chunk is compared.
+        left_out: the tables of which only the columns are compared.
 
     Raises:
         Outdated: the next table cannot be read in these snapshots.
         ServerError, ConnectionLost: a server has returned another error, or is gone.
     """
-    turn = _Turn(source, cluster, so_far, trio.current_time() + seconds)
+    turn = _Turn(source, cluster, so_far, trio.current_time() + seconds, left_out)
     try:
         await turn.run(databases)
     except Outdated:
@@ -158,11 +165,19 @@ def _mapped(collation: str) -> str:
 class _Turn:
     """A turn is one call's part of the comparison; it takes the tables in the order of their names."""
 
-    def __init__(self, source: Connection, cluster: Connection, so_far: Comparison, deadline: float) -> None:
+    def __init__(
+        self,
+        source: Connection,
+        cluster: Connection,
+        so_far: Comparison,
+        deadline: float,
+        left_out: Collection[TableName],
+    ) -> None:
         self.progress = so_far
         self.has_advanced = False
         self._sides = self._source, self._cluster = _Side(source), _Side(cluster)
         self._deadline = deadline
+        self._left_out = left_out
         self._total_bytes = 1
         self._following: dict[TableName, TableName] = {}
 
@@ -200,7 +215,9 @@ class _Turn:
         on_source, on_cluster = await on_each(self._sides, lambda side: side.columns(names))
         alike = [name for name in names if on_source[name] and on_source[name] == on_cluster[name]]
         try:
-            described = await describe_all(self._cluster, alike, "")
+            described = await describe_all(
+                self._cluster, [name for name in alike if name not in self._left_out], ""
+            )
         except ServerError as error:
             if error.errno != Errno.TABLE_DEF_CHANGED:
                 raise
@@ -212,6 +229,8 @@ class _Turn:
         for name in names:
             if name in equal and name not in computed:
                 self._pass(name, size=tables[name].data_bytes)
+            elif name in alike and name in self._left_out:
+                self._pass(name)
             elif self._is_over:
                 return
             elif name in computed and (index := await self._differing_index(name, computed[name])):

@@ -43,7 +43,32 @@ class Phase(Enum):
         return self is not Phase.FINISHED
 
 
-class Plan(msgspec.Struct, frozen=True, kw_only=True):
+class Choices(msgspec.Struct, frozen=True, kw_only=True):
+    """The operator has chosen these names of tables, whose DDL is followed and whose rows are not.
+
+    Attributes:
+        without_rows: the tables that stay empty.
+        at_finish: the tables that are copied at the finish.
+    """
+
+    without_rows: tuple[TableName, ...] = ()
+    at_finish: tuple[TableName, ...] = ()
+
+    @property
+    def unfollowed(self) -> frozenset[TableName]:
+        """Return the tables of both kinds."""
+        return frozenset((*self.without_rows, *self.at_finish))
+
+    def may_refer(self, child: TableName, parent: TableName) -> bool:
+        """Return whether a foreign key holds on the cluster: its child is empty, or comes with its parent."""
+        is_alike = parent not in self.without_rows and (child in self.at_finish) == (parent in self.at_finish)
+        return is_alike or child in self.without_rows
+
+
+NO_CHOICES = Choices()
+
+
+class Plan(Choices, frozen=True, kw_only=True):
     """The plan says what is imported. Only the commands write it.
 
     Attributes:

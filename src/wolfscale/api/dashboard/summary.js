@@ -56,6 +56,7 @@ function importText(status) {
   if (status.differing.length) parts.push("differs");
   else if (status.compared_seconds_ago !== null) parts.push("found equal");
   else if (status.compared_share !== null) parts.push(`${percent(status.compared_share)} compared`);
+  if (status.without_rows?.length || status.at_finish?.length) parts.push("the rows of some tables left out");
   return parts.join(", ");
 }
 

@@ -11,6 +11,7 @@ CURRENT_SECONDS = 2.0
 """The lag is measured about once a second, so a smaller one says no more than this."""
 SILENT_SECONDS = 60.0
 RESUME_COPY = "if its command has ended, run `wolfscale import resume`"
+SHOWN_TABLES = 5
 
 
 def import_lines(status: ImportStatus) -> list[str]:
@@ -27,6 +28,10 @@ def import_lines(status: ImportStatus) -> list[str]:
         lines.append(f"  found equal to the source {duration(status.compared_seconds_ago)} ago")
     elif status.compared_seconds_ago is None and status.compared_share is not None:
         lines.append(f"  {int(100 * status.compared_share)}% compared with the source")
+    for fate, tables in (("left empty", status.without_rows), ("copied at the finish", status.at_finish)):
+        if tables:
+            more = " and more" if len(tables) > SHOWN_TABLES else ""
+            lines.append(f"  not compared, and {fate}: {', '.join(tables[:SHOWN_TABLES])}{more}")
     lines += [f"  differs: {each}" for each in status.differing]
     if status.problem:
         passing = "interrupted" if status.phase == "copying" else "trying again"

@@ -3,6 +3,7 @@
 import msgspec
 from msgspec.structs import replace
 
+from wolfscale.api.findings.imports import SHOWN_TABLES
 from wolfscale.api.models import ImportStatus
 from wolfscale.importing.records import Comparison, Phase, State, Trouble
 from wolfscale.mysql.redaction import shorten
@@ -30,6 +31,8 @@ def import_status(state: State, now: float) -> ImportStatus:
         differing=comparison.differing if comparison else (),
         problem=trouble.reason if trouble else "",
         stopped=trouble is not None and trouble.has_stopped,
+        without_rows=tuple(map(str, plan.without_rows)),
+        at_finish=tuple(map(str, plan.at_finish)),
     )
 
 
@@ -42,6 +45,8 @@ def for_notice(state: State) -> bytes:
         differing = tuple(shorten(each, MAX_CHARACTERS) for each in comparison.differing[:MAX_DIFFERING])
         comparison = Comparison(share=comparison.share, differing=differing, ended_at=comparison.ended_at)
     plan = replace(state.plan, databases=(), sealed=b"", accounts=())
+    kept = SHOWN_TABLES + 1  # The last one shows that there are more.
+    plan = replace(plan, without_rows=plan.without_rows[:kept], at_finish=plan.at_finish[:kept])
     return msgspec.json.encode(
         State(plan=plan, copying=state.copying, applied=state.applied, trouble=trouble, comparison=comparison)
     )

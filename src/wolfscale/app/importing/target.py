@@ -29,6 +29,7 @@ MAX_NAME_BYTES = 16 << 10
 """The names of the closed databases travel in the leader's notice, whose length is limited."""
 
 _WITHOUT_IMPORTS = ("0.0.", "0.1.", "0.2.", "0.3.")
+_WITHOUT_CHOICES = (*_WITHOUT_IMPORTS, "0.4.")
 
 
 class ClusterTarget:
@@ -89,18 +90,26 @@ class ClusterTarget:
             raise ImportFailed(
                 f"{len(databases)} databases are too many for one import; import them in turns"
             )
+        await self._refuse(_WITHOUT_IMPORTS, "would let clients write during an import")
+
+    async def check_choices(self) -> None:
+        """Check that every member, once it leads, would leave out the rows that the operator has chosen.
+
+        Raises:
+            ImportFailed: a member runs an older release.
+            WolfScaleError: no leader has appeared in time.
+        """
+        await self._refuse(_WITHOUT_CHOICES, "knows neither --without-rows nor --at-finish")
+
+    async def _refuse(self, series: tuple[str, ...], reason: str) -> None:
         await leader_address(self._cluster, WAIT_SECONDS)
         advice = "upgrade all members and standalone proxies first"
         try:
             releases = await self._cluster.control.releases()
         except WolfScaleError as error:
             raise ImportFailed(f"the members' releases are not known ({error}); {advice}") from error
-        if older := sorted(
-            name for name, release in releases.items() if release.startswith(_WITHOUT_IMPORTS)
-        ):
-            raise ImportFailed(
-                f"the older release on {', '.join(older)} would let clients write during an import; {advice}"
-            )
+        if older := sorted(name for name, release in releases.items() if release.startswith(series)):
+            raise ImportFailed(f"the older release on {', '.join(older)} {reason}; {advice}")
 
     async def wait_closed(self, databases: Collection[str]) -> None:
         """Wait until exactly these databases are closed on each node that has a writable leader.

@@ -6,12 +6,14 @@ from functools import partial
 from wolfscale.importing.check import binary_log
 from wolfscale.importing.check.definitions import Definition, definition_findings, read_definitions
 from wolfscale.importing.check.differences import mysql_notes, setting_differences, version_findings
+from wolfscale.importing.check.engines import engine_findings, read_tables
 from wolfscale.importing.check.finding import Finding
 from wolfscale.importing.check.generated import generated_findings
 from wolfscale.importing.check.privileges import privilege_findings
 from wolfscale.importing.check.servers import Server, read_server, rows_of
 from wolfscale.importing.copy.catalog import objects_in
 from wolfscale.importing.errors import SourceUnavailable
+from wolfscale.importing.records import NO_CHOICES, Choices
 from wolfscale.importing.source import Source
 from wolfscale.importing.target import Target, on_leader
 from wolfscale.importing.upstream import read_upstream
@@ -24,7 +26,9 @@ LOCK_WAIT_SECONDS = 10
 _SYSTEM = frozenset({*SHIELDED, "information_schema", "performance_schema"})
 
 
-async def check(source: Source, databases: Sequence[str], target: Target) -> list[Finding]:
+async def check(
+    source: Source, databases: Sequence[str], target: Target, choices: Choices = NO_CHOICES
+) -> list[Finding]:
     """Return all that is in the way of importing some databases, and after that the notes.
 
     Raises:
@@ -37,9 +41,11 @@ async def check(source: Source, databases: Sequence[str], target: Target) -> lis
             present = [name for name in databases if name in server.databases and name not in _SYSTEM]
             findings, definitions = await _on_source(connection, server, databases, present)
             findings += await generated_findings(connection, present, target)
+            tables = await read_tables(connection, present)
         except (ProtocolError, ServerError) as error:
             raise SourceUnavailable(f"cannot read the source {source}: {error}") from error
     findings += _of_names(server, databases)
+    findings += engine_findings(tables, choices, folds=server.variables["lower_case_table_names"] != "0")
     findings += await on_leader(target, partial(_on_cluster, target, server, present, definitions))
     findings += mysql_notes(server)
     return sorted(findings, key=lambda finding: not finding.blocks)

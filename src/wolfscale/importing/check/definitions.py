@@ -21,8 +21,8 @@ _BEFORE_NAME = frozenset(["CALL", "FROM", "INTO", "JOIN", "NEXTVAL", "REFERENCES
 _NOT_THERE_YET = (Errno.BAD_DB_ERROR, Errno.NO_SUCH_TABLE, Errno.SP_DOES_NOT_EXIST, Errno.UNSUPPORTED_PS)
 _CHANGE_IT = "change or drop them on the source"
 
-_NOT_INNODB = Finding(
-    "only InnoDB tables can be copied at one position, and these have another engine",
+_LACKS_ENGINE = Finding(
+    "the cluster's MariaDB lacks the engine of",
     "on the source, for each: ALTER TABLE ... ENGINE=InnoDB",
 )
 _KEYLESS = Finding(
@@ -136,6 +136,8 @@ async def definition_findings(
     has_keys = await connection.value(
         "SELECT 1 FROM information_schema.plugins WHERE plugin_type='ENCRYPTION' AND plugin_status='ACTIVE'"
     )
+    usable = "SELECT UPPER(engine) FROM information_schema.engines WHERE support IN ('YES', 'DEFAULT')"
+    engines = {engine or "" for (engine,) in (await connection.query(usable)).rows}
     # SHOW CREATE leaves out the database, and a name without one is not parsed.
     await connection.query("USE mysql")
     groups: dict[str, tuple[Finding, list[str]]] = {}
@@ -147,7 +149,7 @@ async def definition_findings(
             tokens = tokenize(definition.ddl.replace("/*!8", "/*!0"), mode).tokens
             found += _references(definition, tokens, unchosen)
             if definition.kind == "TABLE":
-                found += _of_table(definition, tokens, has_keys=bool(has_keys))
+                found += _of_table(definition, tokens, engines, has_keys=bool(has_keys))
             elif definition.kind == "VIEW" and source.is_mysql and "UTF8MB4" in words_of(tokens):
                 found.append(_CASTS)
             found.append(await _refusal(definition, mode if source.is_mysql else None, target, connection))
@@ -157,12 +159,14 @@ async def definition_findings(
     return [finding.about(names) for finding, names in groups.values()]
 
 
-def _of_table(table: Definition, tokens: Sequence[Token], *, has_keys: bool) -> Iterator[Finding]:
+def _of_table(
+    table: Definition, tokens: Sequence[Token], engines: Collection[str], *, has_keys: bool
+) -> Iterator[Finding]:
     words = " ".join([*(token.word or "'" + token.value.upper().replace(" ", "_") for token in tokens), ""])
     yield from (finding for part, finding in _TABLE_RULES.items() if part in words)
-    if table.engine != "InnoDB":
-        yield _NOT_INNODB
-    if " PRIMARY KEY " not in words:
+    if table.engine.upper() not in engines:
+        yield _LACKS_ENGINE
+    if table.engine == "InnoDB" and " PRIMARY KEY " not in words:
         yield _KEYLESS
     if not has_keys and (" 'ENCRYPTED = YES " in words or " 'ENCRYPTED = 'YES " in words):
         yield _NEEDS_KEYS

@@ -43,6 +43,7 @@ class Cluster:
         reserved: the user names of the cluster's own accounts.
         check_closable: raises `ImportFailed` if a member would let clients write to these databases.
         wait_closed: waits until the proxies keep clients from writing to exactly these databases.
+        check_choices: raises `ImportFailed` if a member would follow the tables of `Choices`.
     """
 
     target: Target
@@ -51,6 +52,7 @@ class Cluster:
     reserved: Collection[str]
     check_closable: Callable[[Collection[str]], Awaitable[None]]
     wait_closed: Callable[[Collection[str]], Awaitable[None]]
+    check_choices: Callable[[], Awaitable[None]] = trio.lowlevel.checkpoint
 
     async def state(self) -> State | None:
         """Return the state of the import, or None if there is none."""
@@ -161,7 +163,7 @@ def same(state: State | None, plan: Plan) -> State:
         ImportFailed: another command has replaced the plan.
     """
     if state is None or state.plan.id != plan.id:
-        raise ImportFailed("another command has cancelled or resumed the import")
+        raise ImportFailed("the import has been cancelled or taken over by another command")
     return state
 
 

@@ -1,4 +1,4 @@
-"""An import is finished while the source's writers are stopped, so no step here depends on the data's size.
+"""An import is finished while the writers are stopped, so only `at_finish` depends on the data's size.
 
 Each step is recorded, and the command can be run again after any interruption.
 """
@@ -10,6 +10,7 @@ import trio
 from msgspec.structs import replace
 
 from wolfscale.importing.commands.account_history import name_restrictions
+from wolfscale.importing.commands.at_finish import copy_at_finish
 from wolfscale.importing.commands.cluster import Cluster, following, same
 from wolfscale.importing.commands.start import refresh_accounts, same
 from wolfscale.importing.errors import ImportFailed, SourceUnavailable
@@ -149,6 +150,9 @@ async def _leave_source(
         await trio.sleep_until(quiet_until)
         notes = await _let_source_catch_up(cluster, plan, ignore_lag=ignore_lag)
         before, changes = changes, await _catch_up(cluster, plan, source)
+        if changes == before and plan.unfollowed:
+            plan = await copy_at_finish(cluster, plan, say)
+            changes = await _catch_up(cluster, plan, source)
         if changes == before:
             break
     opening = replace(plan, phase=Phase.OPENING)

@@ -16,7 +16,16 @@ from wolfscale.importing.copy.catalog import objects_in
 from wolfscale.importing.errors import ImportFailed
 from wolfscale.importing.events import event_findings
 from wolfscale.importing.keys import sealed
-from wolfscale.importing.records import TABLE, Copying, Phase, Plan, State, storing
+from wolfscale.importing.records import (
+    NO_CHOICES,
+    TABLE,
+    Choices,
+    Copying,
+    Phase,
+    Plan,
+    State,
+    storing,
+)
 from wolfscale.importing.source import Source, identity_of, is_mysql
 from wolfscale.importing.target import on_leader
 from wolfscale.mysql.client import Connection
@@ -24,11 +33,15 @@ from wolfscale.mysql.errors import ServerError
 from wolfscale.mysql.privileges import SHIELDED
 
 
-async def findings(cluster: Cluster, source: Source, databases: Sequence[str]) -> list[Finding]:
+async def findings(
+    cluster: Cluster, source: Source, databases: Sequence[str], choices: Choices = NO_CHOICES
+) -> list[Finding]:
     """Return what is in the way of an import, and what its operator should know; nothing is changed."""
     _check_none_is_open(await cluster.state())
     await cluster.check_closable(databases)
-    found = await check(source, databases, cluster.owner)
+    if choices.unfollowed:
+        await cluster.check_choices()
+    found = await check(source, databases, cluster.owner, choices)
     async with await source.connect() as theirs:
 
         async def of_objects(ours: Connection) -> list[tuple[str, str, bool]]:
@@ -46,7 +59,9 @@ async def findings(cluster: Cluster, source: Source, databases: Sequence[str]) -
     return found + [Finding(problem=what, remedy=how, blocks=blocks) for what, how, blocks in problems]
 
 
-async def start(cluster: Cluster, source: Source, databases: Sequence[str]) -> Plan:
+async def start(
+    cluster: Cluster, source: Source, databases: Sequence[str], choices: Choices = NO_CHOICES
+) -> Plan:
     """Store the plan of an import, which closes the databases to clients, and return it for `copy`."""
     async with await source.connect() as theirs:
         source = replace(source, identity=await identity_of(theirs))
@@ -57,6 +72,8 @@ async def start(cluster: Cluster, source: Source, databases: Sequence[str]) -> P
             databases=tuple(databases),
             sealed=sealed(source, cluster.secret),
             is_mysql=is_mysql(theirs),
+            without_rows=choices.without_rows,
+            at_finish=choices.at_finish,
         )
 
         def begin(state: State | None) -> list[str]:

@@ -20,6 +20,8 @@ def settings(plan: Plan) -> dict[str, str | int]:
         "server_id": SERVER_ID,
         "gtid_strict_mode": 0,
         "replicate_wild_do_table": tables,
+        # The old server still has the rows of these tables, which the cluster's changes would not fit.
+        **({"replicate_ignore_table": ",".join(map(str, plan.without_rows))} if plan.without_rows else {}),
     }
 
 

@@ -21,7 +21,7 @@ from wolfscale.mysql.errors import ProtocolError, ServerError
 from wolfscale.mysql.prepared_client import execute_bulk
 
 # With unique_checks off as well, InnoDB could lose rows (MARIADB.md, 31.25).
-_SESSION = (
+SESSION = (
     f"SET NAMES binary, sql_mode='{LENIENT_MODE}', foreign_key_checks=0, check_constraint_checks=0, "
     "unique_checks=1, innodb_strict_mode=0"
 )
@@ -91,7 +91,7 @@ async def _load(target: Target, index: int, inserts: trio.abc.ReceiveChannel[Ins
 
     async def work(connection: Connection) -> None:
         nonlocal number, current
-        await connection.query(_SESSION)
+        await connection.query(SESSION)
         while current := current or await anext(inserts, None):
             await current.prepare(connection)
             await connection.query("BEGIN")

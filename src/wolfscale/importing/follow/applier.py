@@ -109,7 +109,7 @@ class Applier:
             await transactions.add(step)
         elif isinstance(step, End):
             at = time.time() if step.timestamp is None else step.timestamp - self._clock_offset
-            await transactions.end(position, at, commits=step.commits)
+            await transactions.end(position, at, commits=step.commits, has_left_out=step.has_left_out)
             await self._wait_at_limit(position)
         elif isinstance(step, Format):
             await transactions.commit()
@@ -164,7 +164,8 @@ class Applier:
             f"AND table_schema IN ({', '.join(map(literal, self._scope.databases))})"
         )
         sequences = {(schema or "", name or "") for schema, name in found.rows}
-        self._reader.left_out = sequences.union(self._pending.names if self._pending else ())
+        pending = self._pending.names if self._pending else ()
+        self._reader.left_out = sequences.union(self._scope.choices.unfollowed, pending)
 
     async def _wait_at_limit(self, position: Position) -> None:
         if self._limit is None or position < self._limit:

@@ -5,7 +5,6 @@ progress is stored, so a comparison goes on after a failover, and with newer sna
 """
 
 import time
-from collections.abc import Sequence
 
 import trio
 
@@ -13,7 +12,7 @@ from wolfscale import logs
 from wolfscale.importing.compare import Outdated, compare_some
 from wolfscale.importing.errors import SourceUnavailable
 from wolfscale.importing.follow.applier import Applier
-from wolfscale.importing.records import Comparison, locked, read_state, storing
+from wolfscale.importing.records import Comparison, Plan, locked, read_state, storing
 from wolfscale.importing.source import (
     Source,
     begin_snapshot,
@@ -36,7 +35,7 @@ SNAPSHOT_SECONDS = 300.0
 
 
 async def keep_compared(
-    source: Source, target: Target, applier: Applier, databases: Sequence[str], records: Connection
+    source: Source, target: Target, applier: Applier, plan: Plan, records: Connection
 ) -> None:
     """Compare the rows whenever the record `Comparison` has not ended, until cancelled.
 
@@ -52,7 +51,7 @@ async def keep_compared(
             async with await source.connect() as theirs, await target.connect() as ours:
                 await release_locks_early(ours)
                 seconds = SNAPSHOT_SECONDS if await release_locks_early(theirs) else 0
-                while await _compare(theirs, ours, applier, databases, records, seconds=seconds):
+                while await _compare(theirs, ours, applier, plan, records, seconds=seconds):
                     await ours.query("ROLLBACK")
         except (Outdated, SourceUnavailable, ProtocolError, ServerError) as error:
             if times := failures.times(str(error)):
@@ -66,7 +65,7 @@ async def _compare(
     theirs: Connection,
     ours: Connection,
     applier: Applier,
-    databases: Sequence[str],
+    plan: Plan,
     records: Connection,
     *,
     seconds: float,
@@ -83,7 +82,9 @@ async def _compare(
     deadline = trio.current_time() + seconds
     while True:
         before = so_far or Comparison()
-        result = await compare_some(theirs, ours, databases, before, seconds=STEP_SECONDS)
+        result = await compare_some(
+            theirs, ours, plan.databases, before, seconds=STEP_SECONDS, left_out=plan.unfollowed
+        )
         if is_suspect := result.differing != before.differing:
             # Snapshots do not cover definitions, so DDL can make equal tables look different.
             await ours.query("ROLLBACK")

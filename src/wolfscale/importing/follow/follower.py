@@ -70,7 +70,7 @@ async def _attempt(target: Target, secret: bytes) -> bool:
                     source=state.plan.address,
                     position=str(applier.position),
                 )
-                await keep_compared(source, target, applier, state.plan.databases, progress)
+                await keep_compared(source, target, applier, state.plan, progress)
         except* WolfScaleError as group:
             await session.aclose_forcefully()
             if (trouble := trouble_of(first_leaf(group))) is not None:
@@ -125,7 +125,7 @@ async def _applying(
             session,
             transactions,
             Definitions(target, transactions, is_mysql=is_mysql(binlog), time_zone=time_zone or ""),
-            scope=Scope(state.plan.databases, folds != "0"),
+            scope=Scope(state.plan.databases, folds != "0", state.plan),
             pending=pending,
             decision=state.decision,
             clock_offset=float(now or 0) - time.time(),

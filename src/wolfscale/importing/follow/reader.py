@@ -82,10 +82,12 @@ class End(msgspec.Struct, frozen=True, kw_only=True):
     Attributes:
         timestamp: the source's time of the event; None if the source has nothing more to send.
         commits: whether the parts since the last end count.
+        has_left_out: whether they lack rows of unfollowed tables, which show a writer all the same.
     """
 
     timestamp: int | None
     commits: bool = True
+    has_left_out: bool = False
 
 
 Step = Format | bytes | Savepoint | End | Query
@@ -107,6 +109,7 @@ class Reader:
         self.left_out: Collection[tuple[str, str]] = ()
         self._scope = scope
         self._has_checksums = True
+        self._has_left_out = False
         self._has_rows = False
         self._maps: dict[bytes, bytes] = {}
         self._rows: list[bytes] = []
@@ -228,7 +231,8 @@ class Reader:
     def _end(self, timestamp: int, *, commits: bool = True) -> End:
         self.is_open = self._has_rows = False
         self._maps, self._rows, self._row_bytes = {}, [], 0
-        return End(timestamp=timestamp, commits=commits)
+        has_left_out, self._has_left_out = self._has_left_out, False
+        return End(timestamp=header.timestamp, commits=commits, has_left_out=has_left_out)
 
 
 def _flagged(event: bytes, ending: int) -> bytes:

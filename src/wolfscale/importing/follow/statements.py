@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from enum import Enum, auto
 
 from wolfscale.importing.copy.catalog import Kind, Name
+from wolfscale.importing.records import NO_CHOICES, Choices
 from wolfscale.mysql.binlog.events import QUERY_HEADER
 from wolfscale.mysql.binlog.header import HEADER_BYTES, parse_header
 from wolfscale.mysql.binlog.status_variables import Variable, status_variables
@@ -108,9 +109,25 @@ class Scope:
 
     databases: Collection[str]
     folds: bool = False
+    choices: Choices = NO_CHOICES
 
     def __contains__(self, name: str) -> bool:
         return name.lower() in map(str.lower, self.databases) if self.folds else name in self.databases
+
+    def table(self, tokens: Sequence[Token], database: str) -> TableName:
+        """Return the table whose name some tokens begin with, as the source stores that name."""
+        schema = _schema(tokens[:2])
+        name = "".join(token.value for token in tokens[:1])
+        if schema:
+            # The lexer takes the start of a name such as .2024_old for a number.
+            is_joined = (
+                len(tokens) > 2 and tokens[2].kind is TokenKind.WORD and tokens[2].start == tokens[1].end
+            )
+            name = "".join(
+                token.value for token in tokens[1 : 3 if tokens[1].value == "." or is_joined else 2]
+            )[1:]
+        parts = schema or database, name
+        return TableName(*(map(str.lower, parts) if self.folds else parts))
 
 
 class Verdict(Enum):
@@ -130,7 +147,9 @@ def judge(query: Query, scope: Scope) -> Verdict | str:
         return Verdict.IGNORE
     is_ddl = words[0] in {"ALTER", "CREATE", "DROP", "RENAME", "TRUNCATE"}
     kind, place = _kind(words) if is_ddl else ("", 0)
-    if kind in _IGNORED_KINDS:
+    # Some servers log this DELETE for a MEMORY table that their restart has emptied; others a TRUNCATE.
+    is_emptied = words[:2] == ["DELETE", "FROM"] and words[3:-1] == ["."]
+    if kind in _IGNORED_KINDS or (is_emptied and scope.table(tokens[2:], "") in scope.choices.unfollowed):
         return Verdict.IGNORE
     if not kind:
         mentioned = [query.database, *(token.value for token in tokens if token.kind in _NAMES)]
@@ -150,10 +169,27 @@ def judge(query: Query, scope: Scope) -> Verdict | str:
         return "the source has run DDL on objects both inside and outside the imported databases"
     if query.errno or query.variables is None:
         return "the source has logged DDL with an error, or with an unknown setting"
-    text = f" {' '.join(token.value.upper() for token in tokens)} " if kind == "TABLE" else ""
-    if _OTHER_ENGINE.search(text) or (text and _VERSIONING.search(" ".join([*words, ""]))):
-        return "the source has made a table that is not InnoDB, or has system versioning"
+    if kind in {"TABLE", "TABLES"} and words[0] != "DROP":
+        tables = [scope.table(tokens[each : each + 3], query.database) for each in places]
+        if reason := _obstacle(tokens, tables, scope):
+            return reason
     return Verdict.RUN if kind not in _DATABASE and query.database in scope else Verdict.RUN_WITHOUT_DATABASE
+
+
+def _obstacle(tokens: Sequence[Token], tables: Sequence[TableName], scope: Scope) -> str:
+    """Return why the rows could not be followed after DDL on some tables, or "" if they can."""
+    words = [token.word for token in tokens]
+    is_followed, *others = (table not in scope.choices.unfollowed for table in tables)
+    has_other_engine = _OTHER_ENGINE.search(f" {' '.join(token.value.upper() for token in tokens)} ")
+    if (is_followed and has_other_engine) or _VERSIONING.search(" ".join([*words, ""])):
+        return "the source has made a table that is not InnoDB, or has system versioning"
+    # CREATE ... LIKE moves no rows, but it takes over the engine.
+    if (not is_followed) in others and (is_followed or words[0] != "CREATE"):
+        return "the source has run DDL on both a followed table and one of --without-rows or --at-finish"
+    for place in (place + 1 for place, word in enumerate(words) if word == "REFERENCES"):
+        if not scope.choices.may_refer(tables[0], scope.table(tokens[place : place + 3], tables[0].schema)):
+            return "the source has made a foreign key with a table of --without-rows or --at-finish"
+    return ""
 
 
 def named_tables(query: Query, scope: Scope) -> tuple[set[TableName], set[TableName]]:

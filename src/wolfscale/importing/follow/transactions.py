@@ -76,7 +76,9 @@ class Transactions:
         """Delete the open transaction's temporary file; the object must not be used again."""
         self._unsent.clear()
 
-    async def end(self, position: Position, current_at: float, *, commits: bool) -> None:
+    async def end(
+        self, position: Position, current_at: float, *, commits: bool, has_left_out: bool = False
+    ) -> None:
         """End the open transaction, if there is one, at a position."""
         counts = commits and self._has_rows
         if counts:
@@ -93,7 +95,10 @@ class Transactions:
         current_at = max(reached.current_at, min(current_at, time.time()))
         attempt = reached.attempt if position == reached.position else None
         self._reached = Applied(
-            position=position, current_at=current_at, changes=reached.changes + counts, attempt=attempt
+            position=position,
+            current_at=current_at,
+            changes=reached.changes + (counts or has_left_out),
+            attempt=attempt,
         )
         if self._has_begun or len(self._whole) > BATCH_BYTES:
             await self.commit()
