@@ -26,7 +26,8 @@ APP = (
     "CREATE TABLE notes (n INT)",
     "CREATE TABLE aria (n INT) ENGINE=Aria",
     "CREATE TABLE heap (n INT, pad BINARY(200)) ENGINE=MEMORY",
-    "CREATE TABLE `wörds` (id SERIAL, body TEXT, FULLTEXT (body)) ENGINE=MyISAM",
+    "CREATE TABLE `wörds` (id SERIAL, body TEXT, size INT AS (LENGTH(body)) STORED, "
+    "at TIMESTAMP DEFAULT 20200101120000, day DATE AS (DATE(at)) STORED, FULLTEXT (body)) ENGINE=MyISAM",
     "CREATE TABLE visits (id SERIAL, page INT, FOREIGN KEY (page) REFERENCES pages (id))",
     "CREATE TRIGGER indexed AFTER INSERT ON pages FOR EACH ROW INSERT INTO `wörds` (body) VALUES ('wolf')",
     "CREATE TRIGGER b BEFORE INSERT ON `wörds` FOR EACH ROW SET NEW.body = CONCAT(NEW.body, ' ü')",

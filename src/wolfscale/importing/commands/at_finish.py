@@ -67,7 +67,7 @@ async def copy_at_finish(cluster: Cluster, plan: Plan, say: Callable[[str], None
             await catalog.prepare(source)
             await leader.query(loaders.SESSION)
             for table in sorted(plan.unfollowed):
-                same(await read_state(leader), own)
+                following(same(await read_state(leader), own))
                 if has_rows := table in plan.at_finish:
                     say(f"copying {table}")
                 try:
