@@ -184,9 +184,12 @@ async def test_check_names_what_mariadb_cannot_take(mysql, mariadb):
     )
     assert [sum(words in text for text in blocking) for words in expected] == [1] * len(blocking), blocking
     mysql.execute("SET GLOBAL binlog_transaction_compression = OFF, GLOBAL binlog_row_value_options = ''")
-    [note] = [each for each in findings if "may notice" in each.problem]
-    mariadb.execute(*note.remedy.partition(": ")[2].split("; "))
-    assert not any("may notice" in each.problem for each in await check(source, [], PlainTarget(mariadb)))
+    remedies = [each.remedy for each in findings if "on the source and" in each.problem]
+    assert 0 < len(remedies) < 10
+    assert not any("lacks these variables" in each.problem for each in findings)
+    mariadb.execute(*(remedy.partition(": ")[2] for remedy in remedies))
+    findings = await check(source, [], PlainTarget(mariadb))
+    assert not any("on the source and" in each.problem for each in findings)
 
 
 async def test_import_follows_mysql_through_migrations_a_restart_and_a_lost_leader(tmp_path):

@@ -134,9 +134,8 @@ async def test_check_gives_statements_that_remedy_the_settings_and_privileges(cl
         server.execute(
             *(each.remedy.partition(": ")[2] for each in (grant, one(findings, "purges", blocks=False)))
         )
-        statements = one(findings, "may notice", blocks=False).remedy.partition(": ")[2].split("; ")
-        names = [statement.split()[2] for statement in statements]
-        assert names == ["sql_mode", "time_zone", "tx_isolation"]
+        names = ["sql_mode", "time_zone", "tx_isolation"]
+        statements = [one(findings, f"{name} is", blocks=False).remedy.partition(": ")[2] for name in names]
         try:
             cluster.execute(*statements)
             assert await check(source, ["app"], target) == findings

@@ -6,7 +6,7 @@ import ssl
 import trio
 
 from wolfscale.mysql.client import Connection
-from wolfscale.mysql.constants import Capability
+from wolfscale.mysql.constants import UTF8MB4_GENERAL_CI, Capability
 
 CAPABILITIES = int(
     Capability.MYSQL
@@ -23,7 +23,14 @@ CAPABILITIES = int(
 _KEEPALIVE = {socket.TCP_KEEPIDLE: 10, socket.TCP_KEEPINTVL: 5, socket.TCP_KEEPCNT: 4}
 
 
-async def log_in(host: str, port: int, user: str, password: str, tls: ssl.SSLContext | None) -> Connection:
+async def log_in(
+    host: str,
+    port: int,
+    user: str,
+    password: str,
+    tls: ssl.SSLContext | None,
+    collation: int = UTF8MB4_GENERAL_CI,
+) -> Connection:
     """Connect to a MariaDB or MySQL server, and log in.
 
     Raises:
@@ -37,5 +44,11 @@ async def log_in(host: str, port: int, user: str, password: str, tls: ssl.SSLCon
     for option, value in _KEEPALIVE.items():
         stream.setsockopt(socket.IPPROTO_TCP, option, value)
     return await Connection.connect(
-        user=user, password=password, host=host, capabilities=CAPABILITIES, stream=stream, tls=tls
+        user=user,
+        password=password,
+        host=host,
+        capabilities=CAPABILITIES,
+        stream=stream,
+        tls=tls,
+        collation=collation,
     )

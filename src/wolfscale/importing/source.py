@@ -115,6 +115,21 @@ class Source(msgspec.Struct, frozen=True, kw_only=True):
             raise SourceUnavailable(f"cannot log in to the source {self}: {first_leaf(cause)}") from error
         return connection
 
+    async def takes_character_set(self) -> bool:
+        """Return whether a session gets the character set that its login names, which no variable shows.
+
+        Raises:
+            SourceUnavailable: the login has failed.
+        """
+        rare, name = 239, "utf8mb4_roman_ci"
+        try:
+            with trio.fail_after(LOGIN_SECONDS):
+                session = await log_in(self.host, self.port, self.user, self.password, self._context(), rare)
+                async with session:
+                    return await session.value("SELECT @@collation_connection LIMIT 1") == name
+        except (trio.TooSlowError, OSError, ProtocolError, ServerError) as error:
+            raise SourceUnavailable(f"cannot log in to the source {self} again: {error}") from error
+
     def _context(self) -> ssl.SSLContext | None:
         if self.tls is Tls.OFF:
             return None

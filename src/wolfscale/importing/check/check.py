@@ -5,7 +5,12 @@ from functools import partial
 
 from wolfscale.importing.check import binary_log
 from wolfscale.importing.check.definitions import Definition, definition_findings, read_definitions
-from wolfscale.importing.check.differences import mysql_notes, setting_differences, version_findings
+from wolfscale.importing.check.differences import (
+    handshake_notes,
+    mysql_notes,
+    setting_differences,
+    version_findings,
+)
 from wolfscale.importing.check.engines import engine_findings, read_tables
 from wolfscale.importing.check.finding import Finding
 from wolfscale.importing.check.generated import generated_findings
@@ -47,6 +52,7 @@ async def check(
     findings += _of_names(server, databases)
     findings += engine_findings(tables, choices, folds=server.variables["lower_case_table_names"] != "0")
     findings += await on_leader(target, partial(_on_cluster, target, server, present, definitions))
+    findings += handshake_notes(server, takes_character_set=await source.takes_character_set())
     findings += mysql_notes(server)
     return sorted(findings, key=lambda finding: not finding.blocks)
 

@@ -1,6 +1,11 @@
 """These rules compare the source's version and settings with the cluster's (pure)."""
 
+import json
+import re
+import tomllib
 from collections.abc import Iterator
+from fnmatch import fnmatchcase
+from importlib.resources import files
 
 from wolfscale.importing.check.finding import Finding
 from wolfscale.importing.check.servers import Server
@@ -10,16 +15,21 @@ from wolfscale.mysql.literals import literal
 
 MYSQL_MAJOR = 8
 
-_NOTICED = (
-    "sql_mode",
-    "time_zone",
-    "character_set_server",
-    "collation_server",
-    "tx_isolation",
-    "explicit_defaults_for_timestamp",
-    "lc_time_names",
+_RULES = tomllib.loads(files(__package__).joinpath("variables.toml").read_text(encoding="utf-8"))
+_IGNORED = " ".join(_RULES["ignored"].values())
+_RENAMED = {
+    "transaction_isolation": "tx_isolation",
+    "transaction_read_only": "tx_read_only",
+    "cte_max_recursion_depth": "max_recursive_iterations",
+}
+_PLAIN = re.compile(r"-?\d+(\.\d+)?|ON|OFF")
+# Any other SQL may hold a key, as in SET @key = '...'.
+_ONLY_SETTINGS = re.compile(r"(\s*SET\s(?!\s*(PASSWORD|STATEMENT))(@@|[^@(;])*+;?)*+\s*", re.IGNORECASE)
+_AS_SUPERUSER = "on the cluster, as a superuser: "
+_REBUILD = (
+    "Do so before `import start`, since it shapes tables and indexes. Otherwise rebuild them after "
+    "`import finish`, each by ALTER TABLE ... FORCE, ALGORITHM=COPY"
 )
-"""Applications notice if these variables differ."""
 
 
 def version_findings(source: Server, cluster: Server) -> Iterator[Finding]:
@@ -57,42 +67,136 @@ def setting_differences(source: Server, cluster: Server) -> Iterator[Finding]:
             "run `wolfscale time-zones`",
             blocks=False,
         )
-    wanted, current = _noticed(source), _noticed(cluster)
-    if wanted["time_zone"] == "SYSTEM" and theirs["system_time_zone"] != ours["system_time_zone"]:
-        yield Finding(
-            f"the source uses its machine's time zone, {theirs['system_time_zone']}, and the cluster's "
-            f"machines have {ours['system_time_zone']}",
-            "on the cluster: SET GLOBAL time_zone to the name of the source's zone",
-            blocks=False,
+    for problem, remedy in (*_of_additions(source, cluster), *_of_variables(source, cluster)):
+        yield Finding(problem, remedy, blocks=False)
+
+
+def handshake_notes(source: Server, *, takes_character_set: bool) -> Iterator[Finding]:
+    """Yield a note if the source ignores the character set of a login, and init_connect is not the cause."""
+    if not (takes_character_set or re.search("(?i)names|char|collation", source.variables["init_connect"])):
+        values = _comparable(source)
+        option = "--skip-character-set-client-handshake"
+        remedy = _adding(
+            option,
+            f"--character-set-server={values['character_set_client']}",
+            f"--collation-server={values['collation_connection']}",
         )
-        del wanted["time_zone"]
-    if differing := {name: value for name, value in wanted.items() if value != current[name]}:
-        statements = (
-            f"SET GLOBAL {name} = {value if value.isdigit() else literal(value)}"
-            for name, value in differing.items()
+        problem = f"the source ignores the character set that a client names at its login, as with {option}"
+        yield Finding(problem, f"unless you have done so, {remedy}", blocks=False)
+
+
+def _of_additions(source: Server, cluster: Server) -> Iterator[tuple[str, str]]:
+    """Yield the plugins and loadable functions that only the source has, each with its remedy."""
+    foreign = (
+        "MariaDB cannot load MySQL's libraries; see that no application needs it" if source.is_mysql else ""
+    )
+    for library in sorted({file for name, file in source.plugins.items() if name not in cluster.plugins}):
+        remedy = f"if it is needed, install it, {_adding(f'--plugin-load-add={library}')}"
+        yield f"only the source has the plugin {library}", foreign or remedy
+    for name in sorted(source.functions.keys() - cluster.functions.keys()):
+        remedy = f"put its library into every node's plugin_dir; then {_AS_SUPERUSER}{source.functions[name]}"
+        yield f"only the source has the loadable function {name}", foreign or remedy
+
+
+def _of_variables(source: Server, cluster: Server) -> Iterator[tuple[str, str]]:
+    """Yield the variables that differ and may matter, each with its remedy."""
+    theirs, ours = _comparable(source), _comparable(cluster)
+    if source.utc_offsets == cluster.utc_offsets:
+        theirs["time_zone"] = ours["time_zone"]
+    elif theirs["time_zone"] == "SYSTEM":
+        theirs["time_zone"] = ours["time_zone"]
+        yield (
+            f"time_zone is that of its machine, {theirs['system_time_zone']}, on the source, and another "
+            f"on the cluster: {ours['time_zone'].replace('SYSTEM', ours['system_time_zone'])}",
+            "run `wolfscale time-zones`; then, as a superuser, SET GLOBAL time_zone to that zone's name",
         )
-        yield Finding(
-            f"applications may notice that the cluster differs from the source in {', '.join(differing)}",
-            f"on the cluster, as a superuser: {'; '.join(statements)}",
-            blocks=False,
+    if source.is_mysql and "character_set_collations" in ours:
+        collation = theirs.get("default_collation_for_utf8mb4", COLLATIONS["utf8mb4_0900_ai_ci"])
+        theirs["character_set_collations"] = f"utf8mb4={collation}"
+    absent, lacking = {**source.defaults, **cluster.defaults, **_RULES["absent"]}, []
+    for name in sorted(theirs | ours):
+        wanted, current = (values.get(name, absent.get(name, "")) for values in (theirs, ours))
+        if not _matters(name, wanted, current):
+            continue
+        if name in ours:
+            is_translated = source.is_mysql and (name == "sql_mode" or "collation" in name)
+            yield (
+                f"{name} is {_shown(name, wanted)} on the source and {_shown(name, current)} on the cluster"
+                + (" (MySQL's value is translated)" if is_translated else ""),
+                _remedy(name, wanted, cluster),
+            )
+        else:
+            # Nothing tells whether the text of an unknown variable is a secret.
+            is_plain = _PLAIN.fullmatch(wanted) and not _is_secret(name, wanted)
+            lacking.append(f"{name} = {wanted}" if is_plain else name)
+    if lacking:
+        yield (
+            f"the cluster lacks these variables of the source: {', '.join(lacking)}",
+            "load their plugins, if any, and check again; the others cannot be had here",
         )
 
 
-def _noticed(server: Server) -> dict[str, str]:
-    variables = {"tx_isolation": server.variables.get("transaction_isolation", ""), **server.variables}
-    values = {name: variables.get(name, "") for name in _NOTICED}
-    values["wsrep_sync_wait"] = variables.get("wsrep_sync_wait", "0")  # only builds with Galera have it
+def _comparable(server: Server) -> dict[str, str]:
+    """Return a server's variables with the names and values that would do the same on a cluster."""
+    values = {_RENAMED.get(name, name): value for name, value in server.variables.items()}
     if server.is_mysql:
+        values = {name: COLLATIONS.get(value, value) for name, value in values.items()}
         # MySQL 8 never creates an account by GRANT.
         values["sql_mode"] = f"{sql_mode_of(values['sql_mode'])},NO_AUTO_CREATE_USER"
-        values["collation_server"] = COLLATIONS.get(values["collation_server"], values["collation_server"])
+        del values["thread_stack"]  # its frames have other sizes
     values["sql_mode"] = ",".join(sorted(filter(None, values["sql_mode"].split(","))))
-    if values["time_zone"] == "UTC" or (values["time_zone"], variables["system_time_zone"]) == (
-        "SYSTEM",
-        "UTC",
-    ):
-        values["time_zone"] = "+00:00"
+    if values.get("wsrep_on") == values.get("wsrep_auto_increment_control") == "ON":
+        # Galera changes both with its membership, so no application relies on them.
+        values["auto_increment_increment"] = values["auto_increment_offset"] = "1"
+    if len(set(server.utc_offsets)) == 1:
+        minutes = server.utc_offsets[0]
+        values["time_zone"] = f"{'-' if minutes < 0 else '+'}{abs(minutes) // 60:02}:{abs(minutes) % 60:02}"
     return values
+
+
+def _is_among(name: str, patterns: str) -> bool:
+    return any(fnmatchcase(name, pattern) for pattern in patterns.split())
+
+
+def _matters(name: str, wanted: str, current: str) -> bool:
+    if wanted == current or [name, wanted, current] in _RULES["alike"]:
+        return False
+    if _is_among(name, _RULES["limits"]):
+        return int(wanted or 0) > int(current or 0)
+    return _is_among(name, _RULES["compared"]) or not _is_among(name, _IGNORED)
+
+
+def _is_secret(name: str, value: str) -> bool:
+    if name == "init_connect":
+        return not _ONLY_SETTINGS.fullmatch(value)
+    is_harmless = value in {"", "ON", "OFF"} or _is_among(name, _RULES["not_secret"])
+    return _is_among(name, _RULES["secret"]) and not is_harmless
+
+
+def _shown(name: str, value: str) -> str:
+    if _is_secret(name, value):
+        return "<a value that may hold a secret>"
+    return value if _PLAIN.fullmatch(value) else literal(value)
+
+
+def _remedy(name: str, value: str, cluster: Server) -> str:
+    if reason := _RULES["impossible"].get(name):
+        return f"that cannot be had here: {reason}"
+    option = f"--{name.replace('_', '-')}"
+    hidden = "<the source's value>" if _is_secret(name, value) else ""
+    if f"{name}={value}" in _RULES["unset"].split():
+        step = f"remove {option} from [database] options of every node, and restart them in turn"
+    elif name in cluster.read_only or _is_among(name, _RULES["options"]):
+        step = _adding(f"{option}={hidden or value}")
+    else:
+        step = f"{_AS_SUPERUSER}SET GLOBAL {name} = {hidden or _shown(name, value)}"
+    rebuild = _REBUILD if _is_among(name, _RULES["shaping"]) else ""
+    return ". ".join(filter(None, (step, rebuild, _RULES["cautions"].get(name))))
+
+
+def _adding(*options: str) -> str:
+    listed = ", ".join(json.dumps(option, ensure_ascii=False) for option in options)
+    return f"add {listed} to [database] options of every node, and restart them in turn"
 
 
 def mysql_notes(source: Server) -> Iterator[Finding]:

@@ -1,0 +1,91 @@
+"""The check names the settings in which a source differs, with remedies that the cluster accepts."""
+
+import json
+import re
+from dataclasses import replace
+
+import pytest
+import trio
+
+from tests.support.importing import PlainTarget, as_source, source_server
+from tests.support.mariadb import ScratchMariaDB
+from wolfscale.importing.check.check import check
+from wolfscale.importing.check.differences import setting_differences
+from wolfscale.importing.check.servers import read_server
+from wolfscale.mysql.lexer import LexerMode, tokenize
+from wolfscale.proxy.rules.refusals import refusal_of
+from wolfscale.replication.mariadb.settings import ServerOptions, managed_arguments, overruled
+
+pytestmark = pytest.mark.mariadb
+
+
+@pytest.fixture(scope="module")
+def facts():
+    """Return what the check reads from a managed server."""
+
+    async def read(server):
+        async with await server.connect() as connection:
+            return await read_server(connection)
+
+    with ScratchMariaDB(arguments=managed_arguments(ServerOptions())) as server:
+        return trio.run(read, server)
+
+
+def said(facts, **variables):
+    source = replace(facts, variables={**facts.variables, **variables})
+    return "\n".join(f"{each.problem}: {each.remedy}" for each in setting_differences(source, facts))
+
+
+def options_in(text):
+    return [
+        each for found in re.findall(r"add (.*) to \[database", text) for each in json.loads(f"[{found}]")
+    ]
+
+
+def test_no_remedy_of_any_variable_is_refused_or_overruled(facts):
+    text = said(facts, **dict.fromkeys(facts.variables, "999"))
+    statements, options = re.findall(r"SET GLOBAL \w+ = ", text), options_in(text)
+    assert len(statements) > 40
+    assert [each for each in statements if refusal_of(tokenize(each + "9", LexerMode()).tokens)] == []
+    assert [setting.name for _, setting in overruled(options)] == ["secure_timestamp"]
+
+
+def test_unknown_variable_is_named_and_no_secret_is_shown(facts):
+    facts = replace(facts, variables={**facts.variables, "vault_token": "", "novelty": "1"})
+    secrets = dict.fromkeys(("wsrep_sst_auth", "report_password", "vault_token", "other_pwd"), "4711")
+    text = said(facts, **secrets, novelty="2", plugins_text="x4711", init_connect="SET NAMES utf8, @k = 4711")
+    assert "4711" not in text
+    assert "novelty is 2 on the source and 1 on the cluster" in text
+    assert all(name in text for name in ("vault_token", "other_pwd", "plugins_text", "init_connect"))
+
+
+def test_tuning_and_the_defaults_of_galera_are_not_named(facts):
+    galera = {"wsrep_on": "ON", "auto_increment_increment": "3", "innodb_autoinc_lock_mode": "2"}
+    assert said(facts, **galera, innodb_io_capacity="9", max_connections="151") == ""
+    assert "auto_increment_increment" in said(facts, **galera, wsrep_auto_increment_control="OFF")
+
+
+async def test_what_no_variable_shows_is_named_and_a_late_remedy_works(monkeypatch):
+    arguments = ["--skip-character-set-client-handshake", "--plugin-load-add=locales"]
+    arguments += ["--innodb-ft-min-token-size=2", "--innodb-ft-server-stopword-table=d/stop"]
+    with ScratchMariaDB(arguments=managed_arguments(ServerOptions())) as cluster:
+        with monkeypatch.context() as patch:
+            patch.setenv("TZ", "UTC0DST,M3.5.0,M10.5.0")
+            with source_server(*arguments) as source:
+                source.execute("CREATE FUNCTION ed25519_password RETURNS STRING SONAME 'auth_ed25519.so'")
+                findings = await check(as_source(source), [], PlainTarget(cluster))
+        text = "\n".join(f"{each.problem}: {each.remedy}" for each in findings)
+        assert "time_zone is that of its machine" in text
+        assert {arguments[0], "--plugin-load-add=locales.so"} <= set(options_in(text))
+        cluster.execute(
+            *re.findall("CREATE FUNCTION .*", text),
+            "DO ed25519_password('')",
+            "CREATE DATABASE d",
+            "CREATE TABLE d.stop (value VARCHAR(9)) SELECT 'doctor' AS value",
+            "CREATE TABLE d.t (s TEXT, FULLTEXT (s))",
+            "INSERT INTO d.t VALUES ('tv'), ('who'), ('doctor')",
+        )
+        cluster.restart(*options_in(text))
+        rebuild = re.findall(r"ALTER TABLE \.\.\.[^.\n]*", text)[0].replace("...", "d.t")
+        search = "SELECT s FROM d.t WHERE MATCH (s) AGAINST ('tv who doctor' IN BOOLEAN MODE) ORDER BY s"
+        assert cluster.execute(rebuild, search) == (("tv",), ("who",))
