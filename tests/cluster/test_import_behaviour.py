@@ -13,13 +13,13 @@ from pymysql.constants import CLIENT
 
 from tests.support import importing
 from tests.support.cluster.commands import config_of, wolfscale
-from tests.support.cluster.moving import run_import, wait_ready
+from tests.support.cluster.moving import run_import
 from tests.support.cluster.under_test import ClusterUnderTest
 from tests.support.odd_sources.applications import Application
 from tests.support.odd_sources.probes import PASSWORD, SUPERUSER, Probe
 from tests.support.odd_sources.settings import ODDITIES, ZONES
 from tests.support.seeds import chance_from
-from tests.support.waiting import PATIENCE
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.cluster
 
@@ -34,7 +34,7 @@ class Move:
         self.source = importing.source_server("--event-scheduler=ON")
         self._options = []
         self.cluster = ClusterUnderTest(nodes=2, settings={"database": {"options": self._options}})
-        self.notes = ""
+        self.notes = {}
         self._directory = directory
 
     def start_source(self, settings, machine_zone, time_zone):
@@ -97,9 +97,17 @@ class Move:
                 await self.cluster.wait_serving()
 
     async def move_in(self, application):
-        self.notes += await self._command("import", "start", *self._arguments(application))
+        self.notes[application.database] = await self._command(
+            "import", "start", *self._arguments(application)
+        )
         self.source.execute(PLAIN_SESSION, *application.meanwhile())
-        await wait_ready(self.cluster, 1)
+
+        async def is_compared():
+            status = (await self.cluster.status_of(1)).importing
+            assert not (status and (status.stopped or status.differing)), status
+            return status and status.compared_seconds_ago is not None
+
+        await until(is_compared, every=0.1)
         self.source.execute(*(statement for _, statement, _ in application.fence()))
         said = await self._command("import", "finish")
         for name, _, undoing in application.fence():
@@ -113,9 +121,12 @@ class Move:
         leader = await cluster.wait_writable()
         [follower] = set(cluster.numbers) - {leader}
         with await cluster.admin(leader) as leading, await cluster.admin(follower) as following:
+
+            async def is_level():
+                return value(leading, "@@gtid_binlog_pos") == value(following, "@@gtid_slave_pos")
+
             for probe in probes:
-                position = value(leading, "@@gtid_binlog_pos")
-                assert value(following, f"MASTER_GTID_WAIT('{position}', {PATIENCE})") == 0
+                await until(is_level, every=0.01)
                 port = cluster.node(chance.choice([leader, follower])).mysql_port
                 outcomes.append((probe, probe.outcome(self.source.port), probe.outcome(port)))
         return outcomes
@@ -125,6 +136,13 @@ def value(session, expression):
     with session.cursor() as cursor:
         cursor.execute(f"SELECT {expression}")
         return cursor.fetchone()[0]
+
+
+def first_difference(theirs, ours):
+    if isinstance(theirs, list | tuple) and isinstance(ours, list | tuple) and len(theirs) == len(ours):
+        place = next(place for place, each in enumerate(theirs) if each != ours[place])
+        return f"[{place}]{first_difference(theirs[place], ours[place])}"
+    return f" {theirs!r} became {ours!r}"
 
 
 @pytest.fixture
@@ -159,15 +177,15 @@ async def test_generated_source_behaves_as_before(move, seed):
     )
     outcomes = await move.outcomes([probe for each in applications for probe in each.probes()], chance)
 
-    named = set(re.findall(r"\w+", move.notes))
-    compared = [each for each in outcomes if each[0].unless_named not in named]
+    named = {database: set(re.findall(r"\w+", notes)) for database, notes in move.notes.items()}
+    compared = [each for each in outcomes if each[0].unless_named not in named.get(each[0].database, ())]
     differences = [
-        f"{probe}\n   source: {str(theirs)[:900]}\n  cluster: {str(ours)[:900]}"
-        for probe, theirs, ours in compared
-        if theirs != ours
+        f"{probe}\n    {first_difference(theirs, ours)}" for probe, theirs, ours in compared if theirs != ours
     ]
     assert not differences, "\n".join(differences)
-    assert set(re.findall(r"(?m)^note: (\w+) is .* on the source", move.notes)) == declined
+    for each in applications:
+        assert set(re.findall(r"(?m)^note: (\w+) is .* on the source", move.notes[each.database])) == declined
+        assert each.certified in named[each.database]
     assert len(compared) > 0.85 * len(outcomes)
     # Equal errors would prove little.
     assert sum(not isinstance(theirs[-1], int) for _, theirs, _ in compared) > 0.6 * len(compared)

@@ -52,7 +52,7 @@ class Application:
 
     def __init__(self, database, chance):
         self.database, self._chance = database, chance
-        self.owner, self.role, self._inner, self._clerk, self._member, self._wide, self._certified = (
+        self.owner, self.role, self._inner, self._clerk, self._member, self._wide, self.certified = (
             f"{database[:4]}{kind}" for kind in ("owner", "staff", "base", "clerk", "member", "wide", "x509")
         )
         self._wide_grant = "SELECT ON " + chance.choice(["*.*", f"`{database[:3]}%`.*"])
@@ -64,7 +64,7 @@ class Application:
         yield f"CREATE DATABASE {self.database} {collation}"
         yield f"USE {self.database}"
         # All applications share the analyst.
-        for user in (self.owner, self._clerk, self._member, self._wide, self._certified, "analyst"):
+        for user in (self.owner, self._clerk, self._member, self._wide, self.certified, "analyst"):
             yield f"CREATE USER IF NOT EXISTS {user} IDENTIFIED BY '{PASSWORD}'"
         yield f"CREATE ROLE {self.role}, {self._inner}"
         yield f"GRANT {self._inner} TO {self.role}"
@@ -74,7 +74,7 @@ class Application:
         yield f"GRANT ALL ON {self.database}.* TO {self.owner} WITH GRANT OPTION"
         yield f"GRANT SELECT ON {self.database}.* TO {self._clerk}, analyst"
         yield f"GRANT SHOW VIEW ON {self.database}.* TO {self._inner}"
-        yield f"GRANT SELECT ON {self.database}.* TO {self._certified} REQUIRE X509"
+        yield f"GRANT SELECT ON {self.database}.* TO {self.certified} REQUIRE X509"
         yield f"GRANT {self._wide_grant} TO {self._wide}"
         yield from self._tables()
         yield from self._programs()
@@ -175,7 +175,7 @@ class Application:
             "INSERT INTO items (id) VALUES (8)",
         ):
             yield self._probe(self.owner, statement)
-        yield from map(self._work, (self._clerk, self._member, "analyst", self._wide, self._certified))
+        yield from map(self._work, (self._clerk, self._member, "analyst", self._wide, self.certified))
         for _ in range(12):
             statement, user = self._chance.choice([self._grant, self._revoke][: len(self._granted) + 1])()
             yield self._probe(self._chance.choice([SUPERUSER, self.owner]), statement)
