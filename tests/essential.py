@@ -38,7 +38,7 @@ PROMISES = {
         "importing/follow/test_follower.py::test_generated"
     ],
     "After an import, applications behave as before": [
-        "cluster/test_import_behaviour.py::test_generated_source_behaves_as_before[1]"
+        "cluster/test_import_behaviour.py::test_generated_source_behaves_as_before[79]"
     ],
     "The proxy behaves like MariaDB": [
         "proxy/session/test_same_packets.py",

@@ -158,7 +158,7 @@ def move(tmp_path):
         made.cluster.remove_files()
 
 
-@pytest.mark.parametrize("seed", [1, 2, 3, 4])
+@pytest.mark.parametrize("seed", [1, 2, 79, 526])
 async def test_generated_source_behaves_as_before(move, seed):
     chance = chance_from(seed)
     settings = {each: chance.choice(each.values) for each in chance.sample(ODDITIES, 12)}

@@ -46,7 +46,7 @@ def test_no_remedy_of_any_variable_is_refused_or_overruled(facts):
     text = said(facts, **dict.fromkeys(facts.variables, "999"))
     statements, options = re.findall(r"SET GLOBAL \w+ = ", text), options_in(text)
     assert len(statements) > 40
-    assert [each for each in statements if refusal_of(tokenize(each + "9", LexerMode()).tokens)] == []
+    assert [each for each in statements if refusal_of(tokenize(each + "99", LexerMode()).tokens)] == []
     assert [setting.name for _, setting in overruled(options)] == ["secure_timestamp"]
 
 
