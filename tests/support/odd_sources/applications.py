@@ -121,8 +121,9 @@ class Application:
             yield chance.choice(_PROGRAM_SESSIONS)
             yield f"CREATE DEFINER = {chance.choice(['root@localhost', self.owner])} {definition}"
         yield f"CREATE DEFINER = {self._inner} VIEW by_role AS SELECT id FROM sales"
+        # The fence's ALTER EVENT changes the character set in which the body is read, so this one is ASCII.
         schedule = "EVERY 1 DAY STARTS '2037-01-01'"
-        yield f"CREATE DEFINER = {self.owner} EVENT nightly ON SCHEDULE {schedule} DO {noting}"
+        yield f"CREATE DEFINER = {self.owner} EVENT nightly ON SCHEDULE {schedule} DO CALL sell()"
 
     def _grant(self):
         """Return a random GRANT, and the user who may notice it."""
