@@ -33,6 +33,8 @@ _REPLICATED = "SLAVESIDE_DISABLED"
 """An event with this status was defined on another server, and its status there is unknown."""
 _TIMES = {"AT": "execute_at", "STARTS": "starts", "ENDS": "ends"}
 _IN_UTC = "CONVERT_TZ({}, time_zone, '+00:00')"
+_CLOCK = "SELECT CONCAT(CONVERT_TZ('2036-01-15', '+00:00', {0}), CONVERT_TZ('2036-07-15', '+00:00', {0}))"
+"""This query reads a zone's clock in winter and in summer."""
 _EVENTS = (
     "SELECT event_name, definer, time_zone, sql_mode, character_set_client, collation_connection, "
     "event_comment, on_completion, status, "
@@ -101,6 +103,7 @@ async def copy_events(source: Connection, target: Target, databases: Sequence[st
     """
     found = await _read(source, databases)
     is_scheduler_on = await source.value("SELECT @@event_scheduler") == "ON"
+    system_clock = await source.value(_CLOCK.format("'SYSTEM'"))
     wanted = {
         # MariaDB would drop an event that is over at once, though it may not have run.
         name: replace(each, is_enabled=False, is_preserved=True)
@@ -120,8 +123,11 @@ async def copy_events(source: Connection, target: Target, databases: Sequence[st
         )
         await cluster.query(storing(record))
         present = await _read(cluster, databases)
+        system_zone = await _zone_with(cluster, system_clock)
         for name in sorted(present.keys() | wanted.keys()):
             ours, theirs = present.get(name), wanted.get(name)
+            if theirs is not None and theirs.time_zone == "SYSTEM":
+                theirs = replace(theirs, time_zone=system_zone)
             if ours == theirs:
                 continue
             try:
@@ -136,6 +142,14 @@ async def copy_events(source: Connection, target: Target, databases: Sequence[st
             await _until_recorded(ScheduledEvents(cluster.query, target.connect))
 
     await on_leader(target, copy)
+
+
+async def _zone_with(cluster: Connection, clock: str | None) -> str:
+    """Return the cluster's name for the zone of the source's machine; an event runs in its own zone."""
+    for zone in ("SYSTEM", await cluster.value("SELECT @@GLOBAL.time_zone") or "SYSTEM"):
+        if await cluster.value(_CLOCK.format(literal(zone))) == clock:
+            return zone
+    return "SYSTEM"
 
 
 async def event_notes(cluster: Connection, databases: Sequence[str], record: Events | None) -> list[str]:
