@@ -30,7 +30,7 @@ SESSION = (
     "SET SESSION character_set_client=utf8mb4, character_set_results=utf8mb4, "
     "collation_connection=utf8mb4_general_ci, sql_mode='', time_zone='+00:00', autocommit=1, "
     "sql_select_limit=18446744073709551615, sql_big_selects=1, sql_quote_show_create=1, "
-    "wait_timeout=86400, net_write_timeout=86400"
+    "completion_type=0, wait_timeout=86400, net_write_timeout=86400"
 )
 """Sessions on the source and on the cluster begin with these settings, so that both show values alike."""
 _MARIADB = ", max_statement_time=0, idle_transaction_timeout=0, idle_readonly_transaction_timeout=0"
