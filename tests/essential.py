@@ -37,6 +37,9 @@ PROMISES = {
     "An import applies each of the source's changes once": [
         "importing/follow/test_follower.py::test_generated"
     ],
+    "An interrupted copy goes on, and ends with the source's rows": [
+        "importing/copy/test_interruptions.py::test_generated"
+    ],
     "After an import, applications behave as before": [
         "cluster/test_import_behaviour.py::test_generated_source_behaves_as_before[79]"
     ],

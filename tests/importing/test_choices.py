@@ -57,7 +57,7 @@ def test_chosen_names_ignore_case_only_where_the_source_does():
     assert judged("RENAME TABLE Late TO t") is RUN
     assert judged("RENAME TABLE APP.Late TO t", folds=True) is STOP
     for folds in (False, True):
-        [finding] = engine_findings({}, choices_of(["app"], ["app.Soon"], None), folds=folds)
+        [finding] = engine_findings({}, (), choices_of(["app"], ["app.Soon"], None), folds=folds)
         assert finding.blocks == folds
 
 

@@ -140,7 +140,7 @@ async def test_finish_that_loses_its_source_ends_and_can_go_on_without(
             await finish(scene)
         pair.old.kill9()
         plan = await import_status.show_losses(scene.cluster)
-        await finish_without_source(scene.cluster, plan)
+        await finish_without_source(scene.cluster, plan, print)
         state = await scene.cluster.state()
     pair.old.start()
     said = capsys.readouterr().out

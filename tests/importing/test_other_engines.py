@@ -12,6 +12,7 @@ from tests.support.importing import PlainTarget
 from wolfscale.cli.import_source import choices_of
 from wolfscale.importing.check.check import check
 from wolfscale.importing.commands import finish
+from wolfscale.importing.commands.copying import copy
 from wolfscale.importing.commands.start import start
 from wolfscale.importing.errors import ImportFailed
 from wolfscale.importing.follow.follower import follow
@@ -56,12 +57,9 @@ def pair(servers, monkeypatch):
 
 @asynccontextmanager
 async def imported(pair):
-    async def wait_closed(_databases):
-        """A plain server has no proxies to wait for."""
-
     scene = Followed(pair.old, pair.source, pair.new)
-    scene.cluster = replace(scene.cluster, wait_closed=wait_closed)
-    await start(scene.cluster, pair.source, ["app"], jobs=1, report=lambda _: None, choices=CHOICES)
+    plan = await start(scene.cluster, pair.source, ["app"], CHOICES)
+    await copy(scene.cluster, plan, jobs=1, report=lambda _: None, say=print)
     async with trio.open_nursery() as nursery:
         nursery.start_soon(follow, pair.target, SECRET)
         state = await scene.until(lambda state: state.comparison and state.comparison.ended_at)

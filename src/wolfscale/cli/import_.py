@@ -7,7 +7,7 @@ from typing import Annotated
 
 import typer
 
-from wolfscale.api.findings.wording import duration
+from wolfscale.api.findings.wording import duration, printable
 from wolfscale.app.importing.commands import open_cluster
 from wolfscale.cli.as_owner import read_with_secret, run_as_owner
 from wolfscale.cli.configuration import ConfigOption
@@ -169,7 +169,7 @@ def finish_command(
 
     async def work(cluster: Cluster) -> None:
         if without_source:
-            await finish_without_source(cluster, plans[0])
+            await finish_without_source(cluster, plans[0], typer.echo)
         else:
             await finish(
                 cluster,

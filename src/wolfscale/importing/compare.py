@@ -16,10 +16,11 @@ import trio
 
 from wolfscale.errors import WolfScaleError
 from wolfscale.importing.from_mysql import COLLATIONS
-from wolfscale.importing.generated import COLUMN_FACTS, settings_used
+from wolfscale.importing.generated import settings_used
 from wolfscale.importing.records import Comparison
 from wolfscale.importing.source import is_mysql
 from wolfscale.mariadb_versions import series_of
+from wolfscale.mysql.catalog import TableColumn
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.client import Connection, Row, TakeRow
 from wolfscale.mysql.error_numbers import Errno
@@ -44,9 +45,6 @@ _OUTDATED = frozenset(
     }
 )
 _AS_TEXT = frozenset({"date", "time", "datetime", "timestamp", "year", "uuid", "inet4", "inet6"})
-_OF_TABLES = "SELECT table_name, %s WHERE table_schema = {schema} AND table_name IN ({names})"
-_GENERATED = _OF_TABLES % f"{COLUMN_FACTS}, extra FROM information_schema.columns"
-_INDEXED = _OF_TABLES % "index_name, column_name FROM information_schema.statistics" + " AND ignored = 'NO'"
 _OLD_END_OF_TIME = "TIMESTAMP '2038-01-19 03:14:07.999999'"
 
 
@@ -224,7 +222,7 @@ class _Turn:
             raise Outdated("a table has changed while it was described") from error
         tables = {name: self._portable(table) for name, table in described.items()}
         equal = await self._equal_among([each for each in tables.values() if each.data_bytes <= MAX_BYTES])
-        columns = await rows_by_table(self._cluster, _GENERATED, list(tables))
+        columns = await catalog_of(self._cluster).columns(list(tables))
         computed = {name: rows for name, rows in columns.items() if settings_used(rows)}
         for name in names:
             if name in equal and name not in computed:
@@ -251,15 +249,15 @@ class _Turn:
             if self.progress.rest != "TRUE" or self._deadline == 0:
                 return
 
-    async def _differing_index(self, name: TableName, columns: Sequence[Row]) -> str:
+    async def _differing_index(self, name: TableName, columns: Sequence[TableColumn]) -> str:
         """Return an index whose virtual columns differ, unless the table's comparison has begun earlier."""
         if self.progress.table == name and self.progress.rest != "TRUE":
             return ""
-        virtual = {column: kind for column, kind, _, extra in columns if "VIRTUAL" in (extra or "")}
-        for index, column in (await rows_by_table(self._cluster, _INDEXED, [name]))[name]:
-            if column in virtual:
-                value = _PortableColumn(name=column or "", type=virtual[column] or "").digest()
-                key = identifier(index or "")
+        virtual = {each.name: each.type for each in columns if "VIRTUAL" in each.extra}
+        for part in (await catalog_of(self._cluster).indexes([name]))[name]:
+            if part.column in virtual and not part.is_ignored:
+                value = _PortableColumn(name=part.column, type=virtual[part.column]).digest()
+                key = identifier(part.key)
                 sql = f"SELECT COUNT(*), SUM(CRC32({value})) FROM {quoted(name)} FORCE INDEX ({key})"
                 theirs, ours = await on_each(self._sides, partial(_Side.index_sums, sql=sql))
                 if theirs and theirs != ours:

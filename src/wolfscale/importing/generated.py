@@ -6,12 +6,11 @@ The source's writers are taken to have its global settings, so an import compute
 import re
 from collections.abc import Sequence
 
-from wolfscale.mysql.client import Row
+from wolfscale.mysql.catalog import TableColumn
 from wolfscale.mysql.literals import identifier
 
 RESTORE_ZONE = "SET STATEMENT time_zone=IF(FROM_UNIXTIME(1), @@GLOBAL.time_zone, '') FOR SAVEPOINT time_zone"
 """After a write, this statement brings replicas back from the time zone of DDL (MARIADB.md, 40.4)."""
-COLUMN_FACTS = "column_name, data_type, generation_expression"
 
 _USES = {
     "time_zone": r"\b(convert_tz|from_unixtime|unix_timestamp)\(",
@@ -22,14 +21,12 @@ _USES = {
 }
 
 
-def settings_used(columns: Sequence[Row]) -> list[str]:
-    """Return the variables on which a table's generated columns may depend.
-
-    Args:
-        columns: the table's rows in information_schema.columns, which begin with `COLUMN_FACTS`.
-    """
-    text = " ".join(f"{identifier(row[0] or '')} {row[2]}" for row in columns if row[2]).lower()
+def settings_used(columns: Sequence[TableColumn]) -> list[str]:
+    """Return the variables on which the generated ones among a table's columns may depend."""
+    text = " ".join(
+        f"{identifier(each.name)} {each.expression}" for each in columns if each.expression
+    ).lower()
     used = {name for name, pattern in _USES.items() if re.search(pattern, text)}
-    if any(row[1] == "timestamp" and identifier(row[0] or "").lower() in text for row in columns):
+    if any(each.type == "timestamp" and identifier(each.name).lower() in text for each in columns):
         used.add("time_zone")
     return sorted(used)

@@ -18,7 +18,7 @@ CAPABILITIES = int(
     | Capability.PLUGIN_AUTH
     | Capability.CONNECT_ATTRS
 )
-"""Every client program has these capabilities, so one can take the connection over."""
+"""MySQL and MariaDB both have these capabilities, and mean the same by them."""
 
 _KEEPALIVE = {socket.TCP_KEEPIDLE: 10, socket.TCP_KEEPINTVL: 5, socket.TCP_KEEPCNT: 4}
 

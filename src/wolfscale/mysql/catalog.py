@@ -42,6 +42,7 @@ class TableColumn(NamedTuple):
     max_characters: int
     max_bytes: int
     is_primary: bool
+    is_nullable: bool
 
 
 class IndexPart(NamedTuple):
@@ -95,11 +96,13 @@ class Catalog:
         """Return each table's columns in their order."""
         fields = (
             "column_name, IF(column_type = 'year(2)', column_type, data_type), column_type, collation_name, "
-            "extra, generation_expression, character_maximum_length, character_octet_length, column_key"
+            "extra, generation_expression, character_maximum_length, character_octet_length, "
+            "column_key = 'PRI', is_nullable = 'YES'"
         )
         found: dict[TableName, list[TableColumn]] = {name: [] for name in of}
-        for name, (*texts, length, size, key) in await self._rows(of, "columns", fields, "ordinal_position"):
-            found[name].append(TableColumn._make([*texts, int(length or 0), int(size or 0), key == "PRI"]))
+        for name, row in await self._rows(of, "columns", fields, "ordinal_position"):
+            length, size, *flags = (int(each or 0) for each in row[-4:])
+            found[name].append(TableColumn._make([*row[:-4], length, size, *map(bool, flags)]))
         return found
 
     async def indexes(self, of: Sequence[TableName]) -> dict[TableName, list[IndexPart]]:

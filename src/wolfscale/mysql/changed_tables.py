@@ -7,7 +7,7 @@ for any statement that is not recognized.
 
 import re
 import sys
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
 from wolfscale.mysql.lexer import LexerMode, Token, TokenKind, tokenize
@@ -93,11 +93,6 @@ def tables_in_definition(tokens: Sequence[Token]) -> list[TableName]:
     return list(_names(tokens)) if is_ddl else []
 
 
-def referenced_tables(tokens: Sequence[Token]) -> list[TableName]:
-    """Return the parents of a statement's foreign keys; one without a schema is in that of its child."""
-    return list(_names(tokens, after={"REFERENCES"})) if tokens[0].word not in _WITH_LISTS else []
-
-
 def without_settings(tokens: Sequence[Token]) -> Sequence[Token]:
     """Return a statement's tokens without a leading SET STATEMENT ... FOR."""
     words = [token.word for token in tokens]
@@ -119,10 +114,10 @@ def _changes_rows(head: Sequence[str]) -> bool | None:
     return None
 
 
-def _names(tokens: Sequence[Token], after: Collection[str] = _BEFORE_NAME) -> Iterator[TableName]:
+def _names(tokens: Sequence[Token]) -> Iterator[TableName]:
     """Yield whatever stands where a table's name may, with an empty schema if it has none."""
     for place, before in enumerate(tokens[:-1], start=1):
-        if before.word in after or (before.word == "," and tokens[0].word in _WITH_LISTS):
+        if before.word in _BEFORE_NAME or (before.word == "," and tokens[0].word in _WITH_LISTS):
             start = place + (tokens[place].word == "=")  # RENAME = new
             match tokens[start : start + 3]:
                 case [first, Token(word="."), second] if first.kind in _NAMES:

@@ -13,7 +13,7 @@ import trio
 from wolfscale.mysql.auth import scramble, sha1_of_password
 from wolfscale.mysql.buffer import PacketBuffer
 from wolfscale.mysql.client_login import finish_login
-from wolfscale.mysql.constants import Capability, Command, Status
+from wolfscale.mysql.constants import UTF8MB4_GENERAL_CI, Capability, Command, Status
 from wolfscale.mysql.errors import ConnectionLost, LocalProtocolError, RemoteProtocolError
 from wolfscale.mysql.handshake import (
     Greeting,
@@ -153,6 +153,7 @@ class Connection:
         capabilities: int = int(DEFAULT_CAPABILITIES),
         stream: trio.abc.Stream | None = None,
         tls: ssl.SSLContext | None = None,
+        collation: int = UTF8MB4_GENERAL_CI,
     ) -> "Connection":
         """Connect to a server and log in.
 
@@ -168,6 +169,7 @@ class Connection:
             capabilities: the capability flags to request; flags that the server lacks are dropped.
             stream: a connected stream, which this connection closes, even when the login fails.
             tls: the context for TLS with `host`, which also allows MySQL's caching_sha2_password.
+            collation: the number of the collation that the login names.
 
         Raises:
             ConnectionLost: the server cannot be reached, or went away.
@@ -187,7 +189,7 @@ class Connection:
                 if not greeting.capabilities & Capability.SSL:
                     raise LocalProtocolError("the server offers no TLS")
                 shared |= int(Capability.SSL)
-                await packets.write(build_tls_request(shared))
+                await packets.write(build_tls_request(shared, collation=collation))
                 await packets.start_tls(tls, server_side=False, server_hostname=host)
             if password:
                 sha1_password = sha1_of_password(password)
@@ -199,6 +201,7 @@ class Connection:
                         answer=scramble(sha1_password, greeting.salt) if sha1_password else b"",
                         database=(database or "").encode(),
                         attributes=ATTRIBUTES,
+                        collation=collation,
                     )
                 )
             )

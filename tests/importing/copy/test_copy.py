@@ -250,7 +250,7 @@ async def test_copy_that_loses_responses_and_the_server_runs_each_statement_once
     await copied(source, Interrupted(target, lose))
     assert len(commits) > 10
     assert await contents(target, "app") == await contents(source, "app")
-    assert target.execute(f"SELECT name FROM {TABLE}") == (("applied",), ("copying",), ("plan",))
+    assert target.execute(f"SELECT name FROM {TABLE} WHERE name RLIKE 'loader|pending'") == ()
 
 
 @pytest.mark.usefixtures("hurried")

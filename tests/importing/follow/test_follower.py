@@ -174,7 +174,8 @@ async def test_generated_savepoints_undo_what_they_undid_on_the_source_and_never
             assert await scene.stop_or_end() is None
         assert_equal(scene)
     assert sum(sql.startswith("ROLLBACK TO") for sql in logged(scene.server)) > 30
-    assert not any(sql.startswith(("SAVEPOINT", "BINLOG")) for sql in logged(scene.target_server))
+    passed_on = {sql for sql in logged(scene.target_server) if sql.startswith(("SAVEPOINT", "BINLOG"))}
+    assert passed_on <= {"SAVEPOINT `time_zone`"}  # which follows DDL
 
 
 @with_follower

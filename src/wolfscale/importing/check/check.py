@@ -11,7 +11,7 @@ from wolfscale.importing.check.differences import (
     setting_differences,
     version_findings,
 )
-from wolfscale.importing.check.engines import engine_findings, read_tables
+from wolfscale.importing.check.engines import engine_findings
 from wolfscale.importing.check.finding import Finding
 from wolfscale.importing.check.generated import generated_findings
 from wolfscale.importing.check.privileges import privilege_findings
@@ -22,6 +22,7 @@ from wolfscale.importing.records import NO_CHOICES, Choices
 from wolfscale.importing.source import Source
 from wolfscale.importing.target import Target, on_leader
 from wolfscale.importing.upstream import read_upstream
+from wolfscale.mysql.catalog import Catalog
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.errors import ProtocolError, ServerError
 from wolfscale.mysql.privileges import SHIELDED
@@ -46,11 +47,14 @@ async def check(
             present = [name for name in databases if name in server.databases and name not in _SYSTEM]
             findings, definitions = await _on_source(connection, server, databases, present)
             findings += await generated_findings(connection, present, target)
-            tables = await read_tables(connection, present)
+            catalog = Catalog(connection.query)
+            tables, keys = await catalog.tables(present), await catalog.foreign_keys(present)
         except (ProtocolError, ServerError) as error:
             raise SourceUnavailable(f"cannot read the source {source}: {error}") from error
     findings += _of_names(server, databases)
-    findings += engine_findings(tables, choices, folds=server.variables["lower_case_table_names"] != "0")
+    findings += engine_findings(
+        tables, keys, choices, folds=server.variables["lower_case_table_names"] != "0"
+    )
     findings += await on_leader(target, partial(_on_cluster, target, server, present, definitions))
     findings += handshake_notes(server, takes_character_set=await source.takes_character_set())
     findings += mysql_notes(server)

@@ -2,27 +2,16 @@
 
 import difflib
 import shlex
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from collections.abc import Collection, Iterable, Iterator, Mapping
 
 from wolfscale.importing.check.finding import Finding
 from wolfscale.importing.records import Choices
+from wolfscale.mysql.catalog import ForeignKey, TableStatus
 from wolfscale.mysql.changed_tables import TableName
-from wolfscale.mysql.client import Connection
-from wolfscale.mysql.literals import literal
 
 COPIED_ENGINES = frozenset({"Aria", "CSV", "InnoDB", "MEMORY", "MyISAM"})
 """A table of these engines can be truncated and filled, and that changes no other table."""
 TYPO_SIMILARITY = 0.8
-
-_TABLES = (
-    "SELECT table_name, IF(table_type IN ('VIEW', 'SEQUENCE'), '', engine), data_length + index_length "
-    "FROM information_schema.tables WHERE table_schema = {} ORDER BY 1"
-)
-_FOREIGN_KEYS = (
-    "SELECT table_name, referenced_table_schema, referenced_table_name FROM "
-    "information_schema.key_column_usage WHERE table_schema = {} AND referenced_table_name IS NOT NULL"
-)
 
 _MISTYPED = Finding(
     "these names of --without-rows or --at-finish are no tables on the source",
@@ -61,47 +50,25 @@ _MEMORY = Finding(
 )
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Table:
-    """A table on the source has these facts.
-
-    Attributes:
-        engine: empty for a view or a sequence.
-        size: the estimated bytes of its rows and indexes.
-        parents: the tables to which its foreign keys refer.
-    """
-
-    engine: str
-    size: int
-    parents: Collection[TableName]
-
-
-async def read_tables(source: Connection, databases: Sequence[str]) -> dict[TableName, Table]:
-    """Return the tables, views and sequences in some of the source's databases."""
-    tables = {}
-    for database in databases:
-        parents: dict[str | None, set[TableName]] = {}
-        for child, schema, parent in (await source.query(_FOREIGN_KEYS.format(literal(database)))).rows:
-            parents.setdefault(child, set()).add(TableName(schema or "", parent or ""))
-        for name, engine, size in (await source.query(_TABLES.format(literal(database)))).rows:
-            table = Table(engine=engine or "", size=int(size or 0), parents=parents.get(name, ()))
-            tables[TableName(database, name or "")] = table
-    return tables
-
-
-def engine_findings(tables: Mapping[TableName, Table], choices: Choices, *, folds: bool) -> Iterator[Finding]:
+def engine_findings(
+    tables: Mapping[TableName, TableStatus], keys: Collection[ForeignKey], choices: Choices, *, folds: bool
+) -> Iterator[Finding]:
     """Yield the tables that need a choice, the choices that cannot work, and what the others mean.
 
     Args:
-        tables: the result of `read_tables`.
+        tables: the source's tables, views and sequences.
+        keys: their foreign keys.
         choices: the operator's options.
         folds: whether the source has lower_case_table_names.
     """
-    engines, named = {name: each.engine for name, each in tables.items() if each.engine}, choices.unfollowed
+    engines = {
+        name: each.engine for name, each in sorted(tables.items()) if each.engine and each.type != "SEQUENCE"
+    }
+    named = choices.unfollowed
 
     def sized(names: Iterable[TableName]) -> list[str]:
         known = (name for name in names if name in engines)
-        return [f"{name} ({engines[name]}, {tables[name].size / (1 << 20):,.1f} MiB)" for name in known]
+        return [f"{name} ({engines[name]}, {tables[name].data_bytes / (1 << 20):,.1f} MiB)" for name in known]
 
     def is_mistyped(name: TableName) -> bool:
         others = [each.name.lower() for each in engines if each not in named]
@@ -125,10 +92,7 @@ def engine_findings(tables: Mapping[TableName, Table], choices: Choices, *, fold
         _ABSENT: [str(name) for name in unknown if not is_mistyped(name)],
         _NOT_COPIED: sized(name for name in choices.at_finish if engines.get(name) not in COPIED_ENGINES),
         _JOINED: [
-            f"{child} to {parent}"
-            for child, table in tables.items()
-            for parent in sorted(table.parents)
-            if not choices.may_refer(child, parent)
+            f"{child} to {parent}" for parent, child in sorted(keys) if not choices.may_refer(child, parent)
         ],
         _EMPTY: sized(choices.without_rows),
         _AWAITED: sized(choices.at_finish),

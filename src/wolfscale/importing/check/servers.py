@@ -22,11 +22,12 @@ _FUNCTIONS = (
     "SELECT name, IF(type = 'aggregate', 'AGGREGATE FUNCTION', 'FUNCTION'), "
     "ELT(ret + 1, 'STRING', 'REAL', 'INTEGER', '', 'DECIMAL'), dl FROM mysql.func"
 )
-_UTC_OFFSETS = (
+UTC_OFFSETS = (
     "SELECT TIMESTAMPDIFF(MINUTE, t, CONVERT_TZ(t, '+00:00', @@GLOBAL.time_zone)) FROM (SELECT "
     f"TIMESTAMP'1970-01-07 00:00:00' + INTERVAL n WEEK AS t FROM JSON_TABLE('{list(range(3500))}', '$[*]' "
     "COLUMNS (n INT PATH '$')) AS weeks) AS times ORDER BY t"
 )
+"""A time zone has many names, and SYSTEM is none, so this query reads its clock for each week."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -89,5 +90,5 @@ async def read_server(connection: Connection) -> Server:
             name: f"CREATE {kind} {identifier(name)} RETURNS {result} SONAME {literal(library)}"
             for name, kind, result, library in await rows_if_allowed(connection, _FUNCTIONS)
         },
-        utc_offsets=tuple(int(each) for (each,) in await rows_if_allowed(connection, _UTC_OFFSETS)),
+        utc_offsets=tuple(int(each) for (each,) in await rows_if_allowed(connection, UTC_OFFSETS)),
     )

@@ -13,10 +13,9 @@ from contextlib import suppress
 import trio
 from msgspec.structs import replace
 
-from wolfscale.errors import WolfScaleError
+from wolfscale.errors import WolfScaleError, first_leaf
 from wolfscale.importing.check.engines import COPIED_ENGINES
-from wolfscale.importing.commands.cluster import Cluster, following
-from wolfscale.importing.commands.start import same
+from wolfscale.importing.commands.cluster import Cluster, following, same
 from wolfscale.importing.copy import catalog, loaders
 from wolfscale.importing.copy.catalog import Definition, Kind, Name
 from wolfscale.importing.copy.definitions import Definer
@@ -73,7 +72,7 @@ async def copy_at_finish(cluster: Cluster, plan: Plan, say: Callable[[str], None
                 try:
                     await _TableCopy(source, leader, cluster.target, table).run(has_rows=has_rows)
                 except (WolfScaleError, ExceptionGroup) as error:
-                    raise _failure(table, error) from None
+                    raise _failure(table, first_leaf(error)) from None
 
     await cluster.change(take_over)
     await on_leader(cluster.target, attempt)
@@ -81,8 +80,6 @@ async def copy_at_finish(cluster: Cluster, plan: Plan, say: Callable[[str], None
 
 
 def _failure(table: TableName, error: BaseException) -> BaseException:
-    while isinstance(error, BaseExceptionGroup):
-        error = error.exceptions[0]
     if is_passing(error) or not isinstance(error, WolfScaleError):
         return error
     advice = "The source is still followed: mend the cause, and run `wolfscale import finish` again"
@@ -140,20 +137,18 @@ class _TableCopy:
 
     async def _fill(self) -> None:
         inserts, waiting = trio.open_memory_channel[loaders.Insert](0)
-        limit = int(await self._leader.value("SELECT @@max_allowed_packet") or 0)
 
         async def load() -> None:
             async for insert in waiting:
-                # The server would hang up, which looks like a change of leader.
-                if len(insert.statement) + 1 >= limit:
-                    raise ImportFailed("one of its rows is too long for the cluster's max_allowed_packet")
-                await self._write(insert.statement)
+                await insert.prepare(self._leader)
+                async with self._target.definition(self._leader, [self._name.table]):
+                    await insert.run(self._leader)
                 insert.loaded(insert)
 
         async with trio.open_nursery() as nursery, inserts:
             nursery.start_soon(load)
             await copy_rows(self._source, self._name.table, inserts, lambda _rows, _bytes: None)
 
-    async def _write(self, statement: str | bytes) -> None:
+    async def _write(self, statement: str) -> None:
         async with self._target.definition(self._leader, [self._name.table]):
             await self._leader.query(statement)

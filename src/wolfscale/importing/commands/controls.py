@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from wolfscale.importing.accounts import drop_accounts
 from wolfscale.importing.commands.account_history import read_history
 from wolfscale.importing.commands.cluster import Cluster, drop_databases, following, same
-from wolfscale.importing.commands.start import refresh_accounts, same
+from wolfscale.importing.commands.start import refresh_accounts
 from wolfscale.importing.errors import ImportFailed
 from wolfscale.importing.keys import sealed, unsealed
 from wolfscale.importing.records import (

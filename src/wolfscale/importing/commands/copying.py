@@ -122,7 +122,7 @@ class _Copy:
         await self._refresh_accounts()
         await self.change(deleting(Trouble))
         stored = await on_leader(self._target, partial(locked, kind=Pending)) or await self._define()
-        pending = PendingTables(self._target, databases, stored)
+        pending = PendingTables(self._target, self._plan, stored)
         advance = partial(catch_up, self._source, self._target, pending)
         self._rounds = rounds = Rounds(self._plan, self._source, self._target, pending, advance)
         # DDL on one table may end each piece that has it before any other table is complete.
@@ -141,16 +141,16 @@ class _Copy:
         """Create all objects but the triggers, which would fire while rows are loaded."""
         began = time.time()
         position, definitions = await self._definitions(set(Kind) - {Kind.TRIGGER})
-        tables = frozenset(each.name.table for each in definitions if each.name.kind is Kind.TABLE)
-        for each in definitions:
-            if each.name.kind is Kind.TABLE and "\n) ENGINE=InnoDB" not in each.statement:
-                raise ImportFailed(f"{each.name} is not InnoDB: convert it on the source")
+        tables = {each.name.table: each for each in definitions if each.name.kind is Kind.TABLE}
+        pending = Pending(tables=frozenset(tables) - self._plan.unfollowed)
+        for table in map(tables.__getitem__, pending.tables):
+            if "\n) ENGINE=InnoDB" not in table.statement:
+                raise ImportFailed(f"{table.name} is not InnoDB: convert it on the source")
         await drop_databases(self._target, self._plan.databases)
         await self._create(definitions)
-        pending = Pending(tables=tables)
-        await self.change(storing(pending), storing(Applied(position=position, current_at=began)))
         # Grants on tables need their tables.
         await self._refresh_accounts()
+        await self.change(storing(pending), storing(Applied(position=position, current_at=began)))
         return pending
 
     async def _definitions(self, kinds: Collection[Kind]) -> tuple[Position, list[Definition]]:

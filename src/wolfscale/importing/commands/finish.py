@@ -9,10 +9,11 @@ from contextlib import asynccontextmanager, suppress
 import trio
 from msgspec.structs import replace
 
+from wolfscale.errors import first_leaf
 from wolfscale.importing.commands.account_history import name_restrictions
 from wolfscale.importing.commands.at_finish import copy_at_finish
 from wolfscale.importing.commands.cluster import Cluster, following, same
-from wolfscale.importing.commands.start import refresh_accounts, same
+from wolfscale.importing.commands.start import refresh_accounts
 from wolfscale.importing.errors import ImportFailed, SourceUnavailable
 from wolfscale.importing.events import copy_events
 from wolfscale.importing.keys import unsealed
@@ -103,9 +104,7 @@ async def _watched(source: Source) -> AsyncIterator[Connection]:
             yield session
             nursery.cancel_scope.cancel()
     except (ExceptionGroup, SourceUnavailable) as raised:
-        error: Exception = raised
-        while isinstance(error, ExceptionGroup):
-            error = error.exceptions[0]
+        error = first_leaf(raised)
         # A lost session on the leader does not come this far, since `on_leader` opens another.
         if not isinstance(error, ConnectionLost | SourceUnavailable):
             raise error from error.__cause__
@@ -152,6 +151,7 @@ async def _leave_source(
         before, changes = changes, await _catch_up(cluster, plan, source)
         if changes == before and plan.unfollowed:
             plan = await copy_at_finish(cluster, plan, say)
+            notes = await _let_source_catch_up(cluster, plan, ignore_lag=ignore_lag)
             changes = await _catch_up(cluster, plan, source)
         if changes == before:
             break

@@ -6,9 +6,9 @@ from contextlib import suppress
 
 from msgspec.structs import replace
 
-from wolfscale.importing.commands.cluster import Cluster
+from wolfscale.importing.commands.account_history import name_restrictions
+from wolfscale.importing.commands.cluster import Cluster, same
 from wolfscale.importing.commands.finish import finishable
-from wolfscale.importing.commands.start import same
 from wolfscale.importing.errors import ImportFailed, SourceUnavailable
 from wolfscale.importing.keys import unsealed
 from wolfscale.importing.records import Applied, Phase, Plan, State, Trouble, deleting, storing
@@ -35,6 +35,10 @@ async def possible_losses(cluster: Cluster, state: State, duration: Callable[[fl
             lines.append("DDL: the statement after that position was begun, and may have run")
         if state.trouble is not None and state.trouble.has_stopped:
             lines.append(f"stopped: {state.trouble.reason}")
+        lines += [
+            f"{table}: it is empty, or after a failed `finish` may lack rows and INSERT triggers"
+            for table in plan.at_finish
+        ]
         lines.append("accounts: changes since the copy may be missing, such as a new password or a REVOKE")
     if comparison is not None and comparison.differing:
         lines += [f"comparison: differs: {each}" for each in comparison.differing]
@@ -51,7 +55,7 @@ async def possible_losses(cluster: Cluster, state: State, duration: Callable[[fl
     return lines
 
 
-async def finish_without_source(cluster: Cluster, plan: Plan) -> None:
+async def finish_without_source(cluster: Cluster, plan: Plan, say: Callable[[str], None]) -> None:
     """Stop following and open the databases in one commit, so that no `finish` can go on from there.
 
     Raises:
@@ -63,6 +67,7 @@ async def finish_without_source(cluster: Cluster, plan: Plan) -> None:
         return [deleting(Applied, Trouble), storing(replace(stored, phase=Phase.FINISHED, sealed=b""))]
 
     if plan.sealed:
+        await name_restrictions(cluster, plan, say)
         await cluster.change(end)
     await cluster.wait_closed(())
     await cluster.drop_account()

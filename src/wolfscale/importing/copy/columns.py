@@ -9,14 +9,10 @@ from dataclasses import dataclass
 
 from wolfscale.importing.copy.catalog import Name
 from wolfscale.importing.generated import settings_used
+from wolfscale.mysql.catalog import Catalog
 from wolfscale.mysql.client import Connection
-from wolfscale.mysql.literals import identifier, literal
+from wolfscale.mysql.literals import identifier
 
-_COLUMNS = (
-    "SELECT column_name, IF(column_type = 'year(2)', column_type, data_type), generation_expression, "
-    "is_nullable FROM information_schema.columns WHERE table_schema = {} AND table_name = {} "
-    "ORDER BY ordinal_position"
-)
 _STAGE = "wolfscale.import_stage"
 _NUMBERED = ("enum", "set", "bit", "year", "year(2)")
 """These types travel as numbers; the text of an ENUM's invalid value, for one, may equal that of a member."""
@@ -45,19 +41,19 @@ class Transfer:
 
 async def transfer_of(connection: Connection, table: Name) -> Transfer:
     """Return the statements that copy a table. Generated columns are computed again."""
-    columns = (await connection.query(_COLUMNS.format(literal(table.database), literal(table.name)))).rows
+    [columns] = (await Catalog(connection.query).columns([table.table])).values()
     names, read, bound = [], [], []
     # A row needs a parameter, and the value for a generated column is ignored.
-    for column, kind, _, is_nullable in [each for each in columns if not each[2]] or columns:
-        name, kind = identifier(column or ""), kind or ""
+    for column in [each for each in columns if not each.expression] or columns:
+        name, kind = identifier(column.name), column.type
         # CAST would cut a value at max_allowed_packet.
         usual = "{}" if kind.endswith(("blob", "text")) else "CAST({} AS BINARY)"
         value = _READ_AS.get(kind, usual).format(name)
         parameter = "CAST(? AS UNSIGNED)" if kind in _NUMBERED else "?"
         names.append(name)
         # With a string in place of the 0, MySQL would shorten a DOUBLE.
-        read.append(f"'', ISNULL({name}), '', IFNULL({value}, 0)" if is_nullable == "YES" else f"'', {value}")
-        bound.append(f"IF(?, NULL, {parameter})" if is_nullable == "YES" else parameter)
+        read.append(f"'', ISNULL({name}), '', IFNULL({value}, 0)" if column.is_nullable else f"'', {value}")
+        bound.append(f"IF(?, NULL, {parameter})" if column.is_nullable else parameter)
     # An index on a virtual column could hide rows from a session in another time zone.
     select = f"SELECT /*!40001 SQL_NO_CACHE */ {', '.join(read)} FROM {table.quoted} USE INDEX ()"
     listed, values = ", ".join(names), f"VALUES ({', '.join(bound)})"
@@ -68,7 +64,7 @@ async def transfer_of(connection: Connection, table: Name) -> Transfer:
     return Transfer(
         select=select,
         before=f"CREATE OR REPLACE TEMPORARY TABLE {_STAGE} ENGINE=InnoDB "
-        f"SELECT {', '.join(identifier(each[0] or '') for each in columns)} FROM {table.quoted} LIMIT 0",
+        f"SELECT {', '.join(identifier(each.name) for each in columns)} FROM {table.quoted} LIMIT 0",
         insert=f"INSERT INTO {_STAGE} ({listed}) {values}",
         after=f"SET STATEMENT time_zone=DEFAULT FOR {into} SELECT {listed} FROM {_STAGE}",
     )

@@ -3,11 +3,11 @@
 The children of a pending table are pending too, and all of them are empty whenever the position moves.
 """
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection
 from dataclasses import dataclass
 
 from wolfscale.importing.copy.pieces import Links, reachable
-from wolfscale.importing.records import Pending, storing
+from wolfscale.importing.records import Pending, Plan, storing
 from wolfscale.importing.target import Target, on_leader
 from wolfscale.mysql.catalog import Catalog
 from wolfscale.mysql.changed_tables import TableName
@@ -17,7 +17,7 @@ from wolfscale.replication.comparison.reader import quoted
 
 @dataclass(frozen=True, slots=True)
 class Schema:
-    """A schema has the cluster's imported tables, and the links that their foreign keys make."""
+    """A schema has the cluster's tables that are to be followed, and the links of their foreign keys."""
 
     tables: frozenset[TableName]
     parents: Links
@@ -27,9 +27,9 @@ class Schema:
 class PendingTables:
     """This class owns the record `Pending`."""
 
-    def __init__(self, target: Target, databases: Sequence[str], stored: Pending) -> None:
+    def __init__(self, target: Target, plan: Plan, stored: Pending) -> None:
         self._target = target
-        self._databases = databases
+        self._plan = plan
         self._stored = stored
         self._schema: Schema | None = None
 
@@ -61,7 +61,8 @@ class PendingTables:
             return
 
         async def truncate(session: Connection) -> None:
-            await session.query("SET SESSION foreign_key_checks=0")
+            # The followers would keep any other time zone (MARIADB.md, 40.4).
+            await session.query("SET SESSION foreign_key_checks=0, time_zone=DEFAULT")
             async with self._target.definition(session, tables):
                 for table in tables:
                     await session.query(f"TRUNCATE {quoted(table)}")
@@ -85,12 +86,11 @@ class PendingTables:
 
     async def _read_schema(self, session: Connection) -> Schema:
         catalog = Catalog(session.query)
-        found = await catalog.tables(self._databases)
+        found = await catalog.tables(self._plan.databases)
         parents: dict[TableName, set[TableName]] = {}
         children: dict[TableName, set[TableName]] = {}
-        for parent, child in await catalog.foreign_keys(self._databases):
+        for parent, child in await catalog.foreign_keys(self._plan.databases):
             parents.setdefault(child, set()).add(parent)
             children.setdefault(parent, set()).add(child)
-        return Schema(
-            frozenset(name for name in found if found[name].type == "BASE TABLE"), parents, children
-        )
+        tables = frozenset(name for name in found if found[name].type == "BASE TABLE")
+        return Schema(tables - self._plan.unfollowed, parents, children)

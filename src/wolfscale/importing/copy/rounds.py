@@ -88,7 +88,8 @@ class Rounds:
 
     def progress(self) -> Copying | None:
         """Return the progress as the source's statistics let it be estimated, once they are known."""
-        if not (total := sum(each.data_bytes for each in self._statistics.values())):
+        followed = self._statistics.keys() - self._plan.unfollowed
+        if not (total := sum(self._statistics[name].data_bytes for name in followed)):
             return None
         left = sum(
             each.data_bytes * max(0.0, 1 - self._loaded_rows[name] / max(each.rows, 1))

@@ -15,6 +15,7 @@ from wolfscale.importing.follow.statements import Query, Scope, Verdict, is_abou
 from wolfscale.importing.follow.transactions import Transactions
 from wolfscale.importing.records import Comparison, Decision, Trouble, deleting, read_state
 from wolfscale.importing.source import Position
+from wolfscale.mysql.catalog import Catalog
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.lexer import words_of
 from wolfscale.mysql.literals import literal
@@ -135,7 +136,11 @@ class Applier:
         if transactions.has_rows:
             raise StatementStop("the source has logged a statement among rows, so it can only be skipped")
         if self._pending is not None:
-            await self._pending.before_ddl(*named_tables(query, self._scope))
+            tables, parents = named_tables(query, self._scope)
+            # CREATE ... LIKE leaves its model as it is.
+            await self._pending.before_ddl(
+                tables[:1] if query.tokens[0].word == "CREATE" else tables, parents
+            )
         # The copy creates the triggers at its end.
         if instead != "" and not (self._pending is not None and is_about_trigger(query)):
             is_usable = verdict is not Verdict.RUN_WITHOUT_DATABASE and query.database in self._scope
@@ -159,13 +164,12 @@ class Applier:
         return [deleting(Comparison)] if is_running else []
 
     async def _find_left_out(self) -> None:
-        found = await self._session.query(
-            "SELECT table_schema, table_name FROM information_schema.tables WHERE table_type = 'SEQUENCE' "
-            f"AND table_schema IN ({', '.join(map(literal, self._scope.databases))})"
+        databases = ", ".join(map(literal, self._scope.databases))
+        sequences = await Catalog(self._session.query).names(
+            f"table_type = 'SEQUENCE' AND table_schema IN ({databases})"
         )
-        sequences = {(schema or "", name or "") for schema, name in found.rows}
         pending = self._pending.names if self._pending else ()
-        self._reader.left_out = sequences.union(self._scope.choices.unfollowed, pending)
+        self._reader.left_out = self._scope.choices.unfollowed.union(sequences, pending)
 
     async def _wait_at_limit(self, position: Position) -> None:
         if self._limit is None or position < self._limit:

@@ -142,6 +142,8 @@ class Reader:
             self.is_open = True
             if (table := mapped_table(event))[0] in self._scope and table not in self.left_out:
                 self._maps[event[TABLE_ID]] = event
+            elif table in self._scope.choices.unfollowed:
+                self._has_left_out = True
         elif kind == _GTID:
             self.is_open = not parse_gtid_event(event, server_id).flags2 & _STANDALONE
         else:
@@ -232,7 +234,7 @@ class Reader:
         self.is_open = self._has_rows = False
         self._maps, self._rows, self._row_bytes = {}, [], 0
         has_left_out, self._has_left_out = self._has_left_out, False
-        return End(timestamp=header.timestamp, commits=commits, has_left_out=has_left_out)
+        return End(timestamp=timestamp, commits=commits, has_left_out=has_left_out)
 
 
 def _flagged(event: bytes, ending: int) -> bytes:

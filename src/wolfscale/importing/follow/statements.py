@@ -14,8 +14,6 @@ from wolfscale.mysql.binlog.two_phase_alter import Phase
 from wolfscale.mysql.buffer import PacketBuffer
 from wolfscale.mysql.changed_tables import (
     TableName,
-    referenced_tables,
-    tables_in_definition,
     without_settings,
 )
 from wolfscale.mysql.character_sets import codec_of_collation
@@ -30,6 +28,7 @@ _IGNORED_VERBS = frozenset(
 )
 _IGNORED_KINDS = frozenset({"EVENT", "INSTANCE", "ROLE", "SERVER", "TABLESPACE", "TEMPORARY", "USER"})
 """Accounts and events are copied again at the finish; the others are no part of a database."""
+_TABLE = frozenset({"TABLE", "TABLES"})
 _DATABASE = frozenset({"DATABASE", "SCHEMA"})
 _KINDS = _IGNORED_KINDS | _DATABASE | {
     *("FUNCTION", "INDEX", "PACKAGE", "PROCEDURE", "SEQUENCE", "TABLE", "TABLES", "TRIGGER", "VIEW")
@@ -169,15 +168,14 @@ def judge(query: Query, scope: Scope) -> Verdict | str:
         return "the source has run DDL on objects both inside and outside the imported databases"
     if query.errno or query.variables is None:
         return "the source has logged DDL with an error, or with an unknown setting"
-    if kind in {"TABLE", "TABLES"} and words[0] != "DROP":
-        tables = [scope.table(tokens[each : each + 3], query.database) for each in places]
-        if reason := _obstacle(tokens, tables, scope):
-            return reason
+    if kind in _TABLE and words[0] != "DROP" and (reason := _obstacle(query, scope)):
+        return reason
     return Verdict.RUN if kind not in _DATABASE and query.database in scope else Verdict.RUN_WITHOUT_DATABASE
 
 
-def _obstacle(tokens: Sequence[Token], tables: Sequence[TableName], scope: Scope) -> str:
+def _obstacle(query: Query, scope: Scope) -> str:
     """Return why the rows could not be followed after DDL on some tables, or "" if they can."""
+    tokens, (tables, parents) = query.tokens, named_tables(query, scope)
     words = [token.word for token in tokens]
     is_followed, *others = (table not in scope.choices.unfollowed for table in tables)
     has_other_engine = _OTHER_ENGINE.search(f" {' '.join(token.value.upper() for token in tokens)} ")
@@ -186,22 +184,21 @@ def _obstacle(tokens: Sequence[Token], tables: Sequence[TableName], scope: Scope
     # CREATE ... LIKE moves no rows, but it takes over the engine.
     if (not is_followed) in others and (is_followed or words[0] != "CREATE"):
         return "the source has run DDL on both a followed table and one of --without-rows or --at-finish"
-    for place in (place + 1 for place, word in enumerate(words) if word == "REFERENCES"):
-        if not scope.choices.may_refer(tables[0], scope.table(tokens[place : place + 3], tables[0].schema)):
-            return "the source has made a foreign key with a table of --without-rows or --at-finish"
+    if not all(scope.choices.may_refer(tables[0], parent) for parent in parents):
+        return "the source has made a foreign key with a table of --without-rows or --at-finish"
     return ""
 
 
-def named_tables(query: Query, scope: Scope) -> tuple[set[TableName], set[TableName]]:
-    """Return what may be the tables that DDL changes, and the parents that it gives them."""
+def named_tables(query: Query, scope: Scope) -> tuple[list[TableName], list[TableName]]:
+    """Return the tables that DDL changes or takes as a model, and the parents of its foreign keys."""
     tokens = query.tokens
-
-    def qualified(name: TableName, default: str) -> TableName:
-        parts = name.schema or default, name.name
-        return TableName._make(map(str.lower, parts) if scope.folds else parts)
-
-    changed = {qualified(name, query.database) for name in tables_in_definition(tokens)}
-    return changed, {qualified(name, child.schema) for name in referenced_tables(tokens) for child in changed}
+    words = [token.word for token in tokens]
+    kind, first = _kind(words)
+    if kind not in _TABLE:
+        return [], []
+    tables = [scope.table(tokens[each : each + 3], query.database) for each in _places(words, kind, first)]
+    keys = (place + 1 for place, word in enumerate(words) if word == "REFERENCES")
+    return tables, [scope.table(tokens[each : each + 3], tables[0].schema) for each in keys]
 
 
 def is_about_trigger(query: Query) -> bool:
