@@ -26,6 +26,8 @@ nav:
       - first-cluster.md
       - existing-server.md
       - import.md
+      - import-check.md
+      - import-finish.md
       - import-mending.md
       - containers.md
       - kubernetes.md

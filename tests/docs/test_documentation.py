@@ -306,6 +306,7 @@ def test_sql_of_examples_runs() -> None:
             "CREATE FUNCTION shop.wolfscale_id() RETURNS BIGINT RETURN UUID_SHORT()",
             "CREATE TABLE shop.orders (id BIGINT PRIMARY KEY, item TEXT)",
             "CREATE TABLE shop.logs (at INT)",
+            "CREATE TABLE shop.sales (at TIMESTAMP, day DATE AS (DATE(at)), KEY (day))",
             "CREATE TABLE shop.users (id INT)",
         )
         with pymysql.connect(unix_socket=server.socket_path, user="root", database="shop") as connection:
