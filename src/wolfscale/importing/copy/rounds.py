@@ -77,9 +77,10 @@ class Rounds:
         if not (pieces := await self._pieces(shares_pieces=shares_pieces)):
             await self._pending.begin(())  # A later table may get the name of one that was dropped.
             return False
+        # The loaders may wait for a leader, and nothing would watch the source's locks meanwhile.
         async with (
-            snapshots_of(self._source, pieces[:jobs]) as (position, snapshots),
             open_loaders(self._target, jobs) as loaders,
+            snapshots_of(self._source, pieces[:jobs]) as (position, snapshots),
         ):
             failures = await self._load(position, snapshots, loaders)
         if failures:
