@@ -2,6 +2,7 @@
 
 import itertools
 import random
+import re
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from functools import partial
@@ -20,9 +21,10 @@ from tests.support.waiting import PATIENCE, until
 
 ATTEMPTS = 12
 _DATA = (
-    "CREATE TABLE shop.cache (n INT)",
-    "INSERT INTO shop.orders (id, price) SELECT seq, RAND() FROM shop.seq_1_to_50000",
-    "INSERT INTO shop.items SELECT seq FROM shop.seq_1_to_5000",
+    *(re.sub(r"\bshop\b", "moved", each) for each in SHOP),  # The workloads have a shop of their own.
+    "CREATE TABLE moved.cache (n INT)",
+    "INSERT INTO moved.orders (id, price) SELECT seq, RAND() FROM moved.seq_1_to_50000",
+    "INSERT INTO moved.items SELECT seq FROM moved.seq_1_to_5000",
 )
 
 
@@ -42,10 +44,10 @@ class Move(ScratchMariaDB):
     @asynccontextmanager
     async def running(self) -> AsyncIterator[None]:
         """Copy and follow during the block, which begins and ends without faults; then finish and compare."""
-        await self._cluster.on_writable(["DROP DATABASE IF EXISTS shop", "DROP USER IF EXISTS shopper"])
+        await self._cluster.on_writable(["DROP DATABASE IF EXISTS moved", "DROP USER IF EXISTS shopper"])
         async with self:
             as_source(self)
-            await run_on_plain(self, [*SHOP, *_DATA])
+            await run_on_plain(self, _DATA)
             async with trio.open_nursery() as writer:
                 writer.start_soon(self._write, over := trio.Event())
                 async with trio.open_nursery() as operator:
@@ -59,14 +61,14 @@ class Move(ScratchMariaDB):
             ours = await contents(partial(self._cluster.run_on, leader))
             theirs = await contents(partial(run_on_plain, self))
         for label in differences({"cluster": ours, "source": theirs}):
-            if "`shop`." in label:
+            if "`moved`." in label:
                 self._timeline.problem(f"the import differs from its source in the {label}")
 
     async def _write(self, over: trio.Event) -> None:
         restart = self._chance.randrange(50, 300)
         for key in itertools.takewhile(lambda _: not over.is_set(), itertools.count(1)):
-            cache = f"INSERT INTO shop.cache VALUES ({key})" if key % 50 else "TRUNCATE shop.cache"
-            await run_on_plain(self, [f"CALL shop.buy({-key})", cache])
+            cache = f"INSERT INTO moved.cache VALUES ({key})" if key % 50 else "TRUNCATE moved.cache"
+            await run_on_plain(self, [f"CALL moved.buy({-key})", cache])
             if key == restart:
                 await in_thread(self.restart)
             await trio.sleep(0.1)
@@ -74,7 +76,7 @@ class Move(ScratchMariaDB):
     async def _copy(self) -> None:
         """Kill the command, later each time, and resume until the cluster follows the source."""
         (password := self.directory / "password").write_text(PASSWORD)
-        source = f"{USER}@{host_address(self._host)}:{self.port}", "shop", "--password-file", str(password)
+        source = f"{USER}@{host_address(self._host)}:{self.port}", "moved", "--password-file", str(password)
         for attempt in range(1, ATTEMPTS):
             with trio.move_on_after(attempt * self._chance.uniform(5, 15)):
                 code, said = await self._import("start", *source)

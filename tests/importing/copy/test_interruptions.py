@@ -103,7 +103,7 @@ async def test_generated_cascades_ddl_and_faults_leave_the_rows_of_the_source(pa
         t, u = (f"{chance.choice(['', 'app.'])}t{chance.randrange(TABLES + 1)}" for _ in range(2))
         numbers = {"n": chance.randrange(1, 60), "k": chance.randrange(14)}
         words = {"t": table or t, "u": u, "c": chance.choice("ab"), "rule": chance.choice(RULES)}
-        with suppress(pymysql.OperationalError, pymysql.IntegrityError, pymysql.ProgrammingError):
+        with suppress(pymysql.DatabaseError):
             cursor.execute(statement.format(**numbers, **words))
             done["ddl" if statement in DDL else "dml"] += 1
 
