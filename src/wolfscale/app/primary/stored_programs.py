@@ -111,7 +111,7 @@ def _why_forbidden(body: bytes, sql_mode: str, node_account: str) -> str | None:
     tables = logged_tables(tokens)
     if tables is None:
         return None
-    if tables.from_query and not set(LOSSY_MODES).isdisjoint(sql_mode):
+    if tables.from_query and not set(LOSSY_MODES).isdisjoint(sql_mode.split(",")):
         return (
             "CREATE TABLE ... SELECT under its sql_mode: MariaDB logs the table without its options, so the "
             "other servers make another; give the program a sql_mode without ANSI, ORACLE and the like"
