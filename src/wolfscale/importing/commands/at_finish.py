@@ -5,7 +5,6 @@ engines cannot roll back, and nothing shows whether an interrupted INSERT has ru
 of them from nothing, in one session of one leader.
 """
 
-import re
 import secrets
 from collections.abc import Callable
 from contextlib import suppress
@@ -38,7 +37,6 @@ _TRIGGERS = (
     "SELECT trigger_name FROM information_schema.triggers WHERE event_object_schema = {} "
     "AND event_object_table = {} AND event_manipulation = 'INSERT' ORDER BY action_order"
 )
-_NEXT_ID = re.compile(r"(?m)^\) ENGINE=\w+ (AUTO_INCREMENT=\d+)")
 
 
 async def copy_at_finish(cluster: Cluster, plan: Plan, say: Callable[[str], None]) -> Plan:
@@ -109,8 +107,8 @@ class _TableCopy:
             await self._leader.query(f"SET SESSION max_heap_table_size = {limit}")
         if has_rows:
             await self._write(f"TRUNCATE TABLE {name.quoted}")
-        if next_id := _NEXT_ID.search((await catalog.read_definition(source, name)).statement):
-            await self._write(f"ALTER TABLE {name.quoted} {next_id[1]}")
+        if next_id := (await catalog.read_definition(source, name)).next_id:
+            await self._write(f"ALTER TABLE {name.quoted} {next_id}")
         if has_rows:
             await self._fill_without_triggers()
 

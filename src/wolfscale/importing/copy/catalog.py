@@ -22,7 +22,7 @@ _LISTS = (
     "ORDER BY action_order, 2",
 )
 _EVENTS = "SELECT 'EVENT', event_name FROM information_schema.events WHERE CAST(event_schema AS BINARY) = {}"
-_NEXT_ID = re.compile(r"(?m)^(\) ENGINE=\w+) AUTO_INCREMENT=\d+")
+_NEXT_ID = re.compile(r"(?m)^(\) ENGINE=\w+) (AUTO_INCREMENT=\d+)")
 
 
 class Kind(Enum):
@@ -81,6 +81,11 @@ class Definition:
     character_set: str
     collation: str
     database_collation: str
+
+    @property
+    def next_id(self) -> str:
+        """Return a table's AUTO_INCREMENT option, or "" if it shows none."""
+        return found[2] if (found := _NEXT_ID.search(self.statement)) else ""
 
 
 async def objects_in(connection: Connection, database: str, *, events: bool = True) -> dict[Name, str]:
