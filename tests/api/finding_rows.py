@@ -167,7 +167,7 @@ ROWS: list[Row] = [
         "MariaDB on node-2 is recovering: the log is behind",
         "majority",
     ),
-    ("learner", with_member(3, suffrage="learner"), INFO, "node-3 has no vote yet", "level"),
+    ("learner", with_member(3, suffrage="learner"), INFO, "node-3 has no vote yet", "has caught up"),
     (
         "no successor",
         without_successor(*HEALTHY[1:]),

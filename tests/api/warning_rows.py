@@ -174,7 +174,7 @@ WARNING_ROWS: list[Row] = [
         with_member(2, database=DatabaseStatus(state=DatabaseState.REPLICA, lock=LockStatus())),
         WARNING,
         "what node-2 applies waits for a lock of a session on the MariaDB of node-2",
-        "a backup",
+        "the Id in SHOW WOLFSCALE SESSIONS",
     ),
     (
         "lag",

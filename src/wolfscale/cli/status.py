@@ -127,7 +127,7 @@ def _backup(status: NodeStatus) -> str:
     backup = status.backup
     if backup is None:
         return ""
-    line = "not restorable yet"
+    line = "no restorable time is known yet"
     if backup.restorable_from is not None and backup.restorable_to is not None:
         times = f"from {shown_time(backup.restorable_from)} to {shown_time(backup.restorable_to)}"
         line = f"restorable {times}, in {backup.place}"

@@ -91,7 +91,7 @@ def leader_takes_no_writes(seen: Seen) -> Iterator[Finding]:
     elif state is DatabaseState.NONE:
         yield warning(
             f"{leader.name} leads and is a witness: writes wait",
-            "it hands leadership on as soon as a member with a MariaDB is level; start one that is down",
+            "it hands leadership on as soon as a member with a MariaDB has caught up; start one that is down",
         )
     else:
         yield error(

@@ -75,7 +75,7 @@ def _database(member: MemberStatus) -> Finding | None:
             )
         case _ if member.suffrage == "learner" and member.wants_vote:
             return info(
-                f"{name} has no vote yet{because}", "wait; it gets its vote when its MariaDB is level"
+                f"{name} has no vote yet{because}", "wait; it gets its vote when its MariaDB has caught up"
             )
         case _ if database.reason:
             return warning(
@@ -150,10 +150,16 @@ def waiting_for_locks(seen: Seen) -> Iterator[Finding]:
             else "a session"
         )
         waiting = "writes wait" if member.writable else f"what {member.name} applies waits"
+        # A proxy takes MariaDB's own id for the leader's, where a follower's id may be another client's.
+        kill = (
+            "KILL its connection"
+            if member.writable
+            else "KILL its session by the Id in SHOW WOLFSCALE SESSIONS, not by the connection id"
+        )
         yield warning(
             f"{waiting} for a lock of {whose} on the MariaDB of {member.name}, for {duration(lock.seconds)}",
             "a backup or a long statement gives it up at its end, and everything goes on; to end it now, end "
-            "that program, or KILL its connection",
+            f"that program, or {kill}",
         )
 
 
