@@ -25,9 +25,9 @@ def rows_of(title: str) -> list[list[str]]:
 
 
 def findings() -> dict[str, str]:
-    """The severity of each finding, of all tables in their section."""
+    """Return the severity of each finding that has an entry, by the finding's text."""
     section = PAGE.split("\n## Findings\n", 1)[1].split("\n## ", 1)[0]
-    return {row[0].strip("`"): row[1] for row in cells(section.splitlines()) if row[0].startswith("`")}
+    return dict(re.findall(r"^\* \*\*`([^`]+)`\*\*\s+\(([a-z, ]+)\)", section, re.MULTILINE))
 
 
 def cells(lines: list[str]) -> list[list[str]]:
@@ -86,12 +86,12 @@ SHOWN = {
 
 
 @pytest.mark.parametrize(("what", "severity"), sorted(SHOWN))
-def test_finding_has_a_row_with_its_severity(what: str, severity: Severity) -> None:
+def test_finding_has_an_entry_with_its_severity(what: str, severity: Severity) -> None:
     matching = [text for text in FINDINGS if pattern(text).fullmatch(what)]
     assert matching, "describe it in docs/troubleshooting.md"
     assert any(severity.value in FINDINGS[text] for text in matching)
 
 
 @pytest.mark.parametrize("text", FINDINGS)
-def test_row_is_about_a_finding_that_exists(text: str) -> None:
+def test_entry_is_about_a_finding_that_exists(text: str) -> None:
     assert any(pattern(text).fullmatch(what) for what, _ in SHOWN)

@@ -162,13 +162,18 @@ def test_command_and_options_of_an_example_exist(example: str) -> None:
     assert {option for option in used if option.startswith("--")} <= known_options([program, command])
 
 
+# A line that begins with "wolfscale:" is a command's error message.
+_SHELL_LINE = re.compile(
+    r"\$ |sudo|curl|wolfscale(?!:)|mariadb|docker|systemctl|while sleep|TOKEN=|ssh|scp|\./"
+)
+
+
 @ANY_PAGE
 def test_shell_examples_are_the_shells(page: Path) -> None:
     commands = [
-        line
+        line.removeprefix("$ ")
         for line in code_of(page).splitlines()
-        if re.match(r"(sudo|curl|wolfscale|mariadb\S*|docker|systemctl|while sleep|TOKEN=|ssh|scp|\./)", line)
-        and "-d '{" not in line
+        if _SHELL_LINE.match(line) and "-d '{" not in line
     ]
     checked = subprocess.run(
         ["bash", "-n"], input="\n".join(commands), capture_output=True, text=True, check=False
