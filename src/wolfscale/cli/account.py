@@ -26,7 +26,7 @@ def create(
     database: Annotated[
         str | None,
         typer.Option(
-            "--database", metavar="DATABASE", help="Give all rights on this one; created if absent."
+            "--database", metavar="DATABASE", help="Grant all on this database, and create it if needed."
         ),
     ] = None,
     administrator: Annotated[

@@ -66,7 +66,7 @@ command = typer.Typer(
 @command.command("run", short_help="Keep the committed log as files, until stopped.")
 def run(
     directory: Annotated[
-        Path, typer.Argument(metavar="DIR", help="The archive's directory; it is made, or gone on with.")
+        Path, typer.Argument(metavar="DIR", help="The directory of a new or an existing archive.")
     ],
     config: ConfigOption = None,
 ) -> None:

@@ -63,7 +63,7 @@ def create(
     ],
     leader: Annotated[
         bool,
-        typer.Option("--leader", help="Take it here even if this node leads; clients' commits may wait."),
+        typer.Option("--leader", help="Back up even if this node leads; clients' commits may wait."),
     ] = False,
     config: ConfigOption = None,
 ) -> None:

@@ -38,7 +38,7 @@ EndpointOption = Annotated[
         "-e",
         metavar="URL",
         envvar="WOLFSCALE_ENDPOINT",
-        help="A node's HTTP side, as in http://host:8080. Default: [api] bind_address as configured.",
+        help="A node's HTTP API, as in http://host:8080. Default: [api] bind_address as configured.",
     ),
 ]
 TokenFileOption = Annotated[

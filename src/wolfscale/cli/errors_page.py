@@ -53,183 +53,209 @@ class Row:
 PROXY: Final = (
     Row(
         TransactionLost(),
-        "the leader changed, and the open transaction was rolled back and not "
-        "[replayed](transaction-replay.md); or DDL has [passed it](transaction-reads.md#metadata-locks); "
-        "or a deadlock, as in MariaDB",
-        "run the transaction again",
+        "The transaction was rolled back. The leader changed and it was not "
+        "[replayed](transaction-replay.md), or [DDL did not wait for "
+        "it](transaction-reads.md#metadata-locks), or it was in a deadlock.",
+        "Run the transaction again.",
     ),
     Row(
         int(Errno.MASTER_FATAL_ERROR_READING_BINLOG),
-        "a replica outside the cluster asks for what the log cannot give it",
-        "the message says what: [Outside replicas and change data capture](outside-replicas.md)",
+        "A replica outside the cluster asks for a position or a setting that the node cannot serve.",
+        "Follow the message. If [the log no longer has the position](outside-replicas.md#limits), copy the "
+        "data again.",
     ),
     Row(
         OutcomeUnknown(""),
-        "the leader was lost while it committed, and nobody can tell whether it did, or its answer",
-        "check before you repeat it, or make it repeatable: [Connecting applications]"
-        "(connecting.md#what-happens-when-the-leader-dies)",
+        "The leader was lost during a commit. The proxy cannot tell whether the write has committed, or "
+        "what its response was.",
+        "Check the data before you repeat the write, or [make it safe to "
+        "repeat](connecting.md#what-happens-when-the-leader-dies).",
     ),
     Row(
         SessionLost(""),
-        "something that the session needs was lost with the leader, such as a temporary table or a lock; or "
-        "somebody ended it with `KILL`",
-        "connect again: [Sessions](sessions.md#what-survives-a-change-of-leader)",
+        "The session has ended. It lost [state on the old "
+        "leader](sessions.md#what-survives-a-change-of-leader), such as a temporary table or a lock, or "
+        "somebody ended it with `KILL`.",
+        "Connect again.",
     ),
     Row(
         NoLeader(0),
-        "no leader took writes for `write_wait_ms`, or it was not ready; nothing was executed",
-        "try again. If it stays, check with `wolfscale status` whether a majority of the nodes is up",
+        "No leader was ready for writes within `write_wait_ms`. The statement was not executed.",
+        "Try again. If the error stays, check with `wolfscale status` whether a majority of the voters is "
+        "up.",
     ),
     Row(
         DataTooOld(0),
-        "the node's data may be older than `max_staleness_seconds`, and no leader took the read",
-        "connect to another node: [What a read sees](consistency.md#how-old-a-read-can-be)",
+        "The node's data may be [older than `max_staleness_seconds`](consistency.md#how-old-a-read-can-be),"
+        " and no leader could run the read.",
+        "Connect to another node.",
     ),
     Row(
         ClosedDatabase(""),
-        "the statement may change a database that is being imported",
-        "write to the source until `wolfscale import finish`",
+        "The statement may change a database that is being [imported](import.md).",
+        "Write to the source until `wolfscale import finish` has run.",
     ),
     Row(
         ProxyStopping(),
-        "the node is being stopped, and the statement was not run",
-        "connect to another node, and run it again",
+        "The node is being stopped. The statement was not executed.",
+        "Connect to another node, and run the statement again.",
     ),
     Row(
         BackendUnavailable(""),
-        "no MariaDB answers the login or has its account within 10 s, or accounts cannot be read for 5 s. "
-        "Logins also wait while a `CREATE USER` or `GRANT` waits for a majority",
-        "try again. If it stays, see `wolfscale status`",
+        "A login found no MariaDB that responds and has its account within 10 s, or could not read the "
+        "accounts for 5 s. Logins also wait while a `CREATE USER` or `GRANT` waits for a majority.",
+        "Try again. If the error stays, look for a node that lags or is down in `wolfscale status`.",
     ),
     Row(
         Errno.UNKNOWN_ERROR,
-        "no majority confirms what a read must see, or a `SET GLOBAL`; `wolfscale_id()` has no value; "
-        "`KILL` waited 5 s for a commit; the node cannot list sessions; a chosen node is unavailable",
-        "try again; the message says what was not done",
+        "No majority has confirmed a read or a `SET GLOBAL`. Or `wolfscale_id()` has no value, `KILL` has "
+        "waited 5 s for a commit, sessions cannot be listed, or the node in `wolfscale_node` is "
+        "unavailable.",
+        "Try again. The message says what was not done.",
     ),
     Row(
         Errno.SPECIFIC_ACCESS_DENIED_ERROR,
-        "the statement would change one server only, or a stored program did so; or the account lacks a "
-        "privilege",
-        "follow the message: [Refused statements](refused.md)",
+        "The statement is [refused](refused.md) because it would change only one server, or a stored "
+        "program has done so. Or the account lacks a privilege.",
+        "Follow the message, which names the reason or the privilege.",
     ),
     Row(
         Errno.NOT_SUPPORTED_YET,
-        "the statement would have different results on each server, or cannot be sent in this form",
-        "follow the message: [Refused statements](refused.md), [Sizing and limits](sizing.md#long-commands), "
-        "[Ids](ids.md#in-sql)",
+        "The statement is [refused](refused.md) because each server would get another result. Or the proxy "
+        "cannot take this form of a [long command](sizing.md#long-commands) or of "
+        "[`wolfscale_id()`](ids.md#in-sql).",
+        "Rewrite the statement as the message says.",
     ),
     Row(
         Errno.CON_COUNT_ERROR,
-        "too many clients",
-        "raise `max_connections`, or use a pool: [Sizing and limits](sizing.md#limits)",
+        "The node has [too many clients](sizing.md#limits).",
+        "Raise `[proxy] max_connections`, or use a connection pool.",
     ),
     Row(
         LeaderFull(0),
-        "the leader's MariaDB has had no free connection for `write_wait_ms`; the statement was not executed",
-        "try again. If it stays, raise that server's `max_connections`",
+        "The leader's MariaDB has had no free connection for `write_wait_ms`. The statement was not "
+        "executed.",
+        "Try again. If the error stays, raise that server's `max_connections`.",
     ),
     Row(
         Errno.HANDSHAKE_ERROR,
-        "no login within 20 s, or the client asked for TLS and `[proxy] tls` is off",
-        "check the network and `wolfscale status`; connect without TLS",
+        "The login did not finish within 20 s, or the client asked for TLS while `[proxy] tls` is off.",
+        "After a timeout, check the network and `wolfscale status`. Otherwise connect without TLS.",
     ),
     Row(
         Errno.ACCESS_DENIED_ERROR,
-        "wrong password or unknown account; `REQUIRE X509` and the like; the node's own account; a password "
-        "that was changed since the session began",
-        "check the account: [Accounts and TLS](accounts.md)",
+        "The account is unknown, or its password is wrong or has changed since the session began. The "
+        "node's own account, and accounts that require a client certificate, also get this error.",
+        "Check [the account](accounts.md), and connect with its current password.",
     ),
     Row(
         Errno.NOT_SUPPORTED_AUTH_MODE,
-        "the proxy does not support the account's plugin, or only with TLS",
-        "use TLS, or give the account another plugin: [Accounts and TLS](accounts.md#plugins)",
+        "The proxy does not support the account's authentication plugin, or supports it only with TLS.",
+        "Use TLS, or give the account [another plugin](accounts.md#plugins).",
     ),
     Row(
         Errno.ACCESS_DENIED_NO_PASSWORD_ERROR,
-        "the account logs in by `unix_socket`, which works only at MariaDB's own socket",
-        "give it a password as well: [Accounts and TLS](accounts.md#plugins)",
+        "The account logs in by `unix_socket`, which works only at MariaDB's own socket.",
+        "Give the account [a password as well](accounts.md#unix_socket).",
     ),
-    Row(InsecureTransport(), "`require_tls` is set, and the client does not use TLS", "connect with TLS"),
+    Row(
+        InsecureTransport(),
+        "The client does not use TLS, and `require_tls` or `require_secure_transport` is set.",
+        "Connect with TLS.",
+    ),
     Row(
         Errno.MUST_CHANGE_PASSWORD,
-        "the account's password has expired",
-        "`SET PASSWORD`, on any node; nothing else works before",
+        "The account's password has expired.",
+        "Run `SET PASSWORD` on any node. No other statement works until then.",
     ),
     Row(
         EndlessCommand(),
-        "a command is longer than the server's `max_allowed_packet`. An open transaction is lost",
-        "send less at once",
+        "A command is longer than the server's `max_allowed_packet`. An open transaction is lost.",
+        "Send less at once.",
     ),
     Row(
         CommandTooLong(),
-        "a command is too long for the proxy to judge",
-        "send it in parts: [Sizing and limits](sizing.md#long-commands)",
+        "A command is [too long for the proxy to classify](sizing.md#long-commands).",
+        "Split it into shorter commands.",
     ),
     Row(
         LongDataLost(),
-        "the leader was lost after it got a part of a parameter; the statement was not executed",
-        "send the parameters again",
+        "The leader was lost after it had received a part of a parameter. The statement was not executed.",
+        "Send the parameters and execute the statement again.",
     ),
-    Row(QueryInterrupted(), "somebody ended the statement with `KILL QUERY`", "nothing: it was intended"),
+    Row(
+        QueryInterrupted(),
+        "Somebody has ended the statement with `KILL QUERY`.",
+        "Run the statement again only if it is still wanted.",
+    ),
     Row(
         CutInTwo(),
-        "the leader was changed on purpose while a procedure, or a text of several statements, ran for more "
-        "than five seconds. What it had committed stays",
-        "look how far it came; let a procedure that must be whole begin a transaction",
+        "A switchover has interrupted a procedure, or several statements sent together, after more than "
+        "five seconds. What they had committed stays.",
+        "Check how far they came. Use one transaction for work that must be done whole.",
     ),
     Row(
         Errno.NO_SUCH_THREAD,
-        "`KILL` or `SHOW EXPLAIN FOR` names a session that does not exist, or that runs on another node; "
-        "the id of a `KILL` [means two clients](sessions.md#mariadbs-own-ids)",
-        "use the ids of `SHOW PROCESSLIST`: [Sessions](sessions.md#connection_id-and-kill)",
+        "`KILL` or `SHOW EXPLAIN FOR` names no session, or `SHOW EXPLAIN FOR` names one that runs on "
+        "another node. Or the id of a `KILL` [means two clients](sessions.md#mariadbs-own-ids).",
+        "Use [the ids](sessions.md#connection_id-and-kill) of `SHOW PROCESSLIST`.",
     ),
     Row(
         Errno.KILL_DENIED_ERROR,
-        "the session belongs to another user",
-        "use an account with `CONNECTION ADMIN`",
+        "`KILL` names a session of another user.",
+        "Use an account with `CONNECTION ADMIN`.",
     ),
     Row(
         Errno.NO_SUCH_QUERY,
-        "`KILL QUERY ID` names a query that no server runs, or that several run",
-        "use `KILL QUERY` with the session's id",
+        "`KILL QUERY ID` names a query that no server runs, or that several run.",
+        "Use `KILL QUERY` with the session's id.",
     ),
-    Row(Errno.PARSE_ERROR, "a syntax error; for `KILL` the proxy reports it", "correct the statement"),
+    Row(
+        Errno.PARSE_ERROR,
+        "The statement has a syntax error. For `KILL`, the proxy reports that in place of MariaDB.",
+        "Correct the statement.",
+    ),
     Row(
         Errno.UNKNOWN_COM_ERROR,
-        "a command of the protocol that the proxy does not pass on, such as COM_TABLE_DUMP",
-        "see [Differences from one MariaDB server](differences.md#protocol)",
+        "The client has sent a command of the protocol that the proxy does not pass on, such as "
+        "COM_TABLE_DUMP.",
+        "Use an SQL statement instead. [The protocol differs](differences.md#protocol) in a few more points.",
     ),
-    Row(Errno.WRONG_VALUE_FOR_VAR, "no such consistency level", "use one of [these](consistency.md)"),
+    Row(
+        Errno.WRONG_VALUE_FOR_VAR,
+        "A variable or hint cannot have this value, such as an unknown [consistency level](consistency.md),"
+        " or an administrator's `SET GLOBAL` that is out of range.",
+        "Correct the value.",
+    ),
     Row(
         Errno.UNSUPPORTED_PS,
-        "the statement cannot be prepared, or not executed in bulk",
-        "send it as text, or row by row",
+        "The statement cannot be prepared, or cannot be executed in bulk.",
+        "Send it as text, or row by row.",
     ),
     Row(
         Errno.CANT_EXECUTE_IN_READ_ONLY_TRANSACTION,
-        "a change of rows in `START TRANSACTION READ ONLY`",
-        "begin a transaction that may write",
+        "The statement would change rows after `START TRANSACTION READ ONLY`.",
+        "Begin a transaction that may write.",
     ),
     Row(
         Errno.MAX_PREPARED_STMT_COUNT_REACHED,
-        "too many prepared statements in one session",
-        "close some: [Sizing and limits](sizing.md#limits)",
+        "The session has [too many prepared statements](sizing.md#limits).",
+        "Close those that it no longer needs.",
     ),
     Row(
         Errno.UNKNOWN_STMT_HANDLER,
-        "the client executes a prepared statement that it has closed",
-        "an error in the application or its driver",
+        "The client executes a prepared statement that it has closed.",
+        "Correct the application or its driver.",
     ),
     Row(
         Errno.STMT_HAS_NO_OPEN_CURSOR,
-        "the client fetches from a cursor that is not open",
-        "an error in the application or its driver",
+        "The client fetches from a cursor that is not open.",
+        "Correct the application or its driver.",
     ),
     Row(
         Errno.MALFORMED_PACKET,
-        "the client has sent something that is not MySQL's protocol",
-        "an error in the client or its driver",
+        "The client has sent something that is not MySQL's protocol.",
+        "Check that it uses the right port and a MySQL driver.",
     ),
 )
 """The proxy itself sends these errors to clients."""
@@ -237,41 +263,48 @@ PROXY: Final = (
 OTHERS: Final = (
     Row(
         1020,
-        "another transaction has changed the row since this one's first read",
-        "run the transaction again: [Upgrades](upgrades.md#what-changes-for-applications)",
+        "Another transaction has [changed the row](upgrades.md#what-changes-for-applications) since this "
+        "transaction's first read.",
+        "Run the transaction again.",
     ),
-    Row(1044, "the account may not use the database", "`GRANT`, on any node"),
-    Row(1049, "the database does not exist", "create it, on any node"),
+    Row(1044, "The account may not use the database.", "`GRANT` it the privileges, through any node."),
+    Row(1049, "The database does not exist.", "Create it, through any node."),
     Row(
         1129,
-        "MariaDB has blocked the client's address after too many broken logins, such as a load balancer's "
-        "checks",
-        "`FLUSH HOSTS`; let the load balancer [ask `/health`](connecting.md#which-address)",
+        "MariaDB has blocked the client's address after too many interrupted logins, such as a load "
+        "balancer's checks.",
+        "Run `FLUSH HOSTS` from another address, and let the load balancer [ask "
+        "`/health`](connecting.md#which-address).",
     ),
     Row(
         1130,
-        "the account does not exist for the client's address, or a PROXY header is not accepted from there",
-        "create it for that address, or [list the load balancer](security.md#proxy-protocol)",
+        "No account exists for the client's address, or the proxy accepts no PROXY header from there.",
+        "Create the account for that address, or [list the load balancer](security.md#proxy-protocol).",
     ),
-    Row(1203, "the account has too many connections", "use a pool, or raise `max_user_connections`"),
+    Row(
+        1203,
+        "The account has too many connections.",
+        "Use a connection pool, or raise `max_user_connections`.",
+    ),
     Row(
         1226,
-        "a limit of the account is reached; or the session has set too many combinations of variables",
-        "raise the account's limit; reset the session: [Sizing and limits](sizing.md#limits)",
+        "The account has reached one of its limits, or the session has set [too many combinations of "
+        "variables](sizing.md#limits).",
+        "Raise the account's limit, or reset the session.",
     ),
-    Row(4151, "the account is locked", "`ALTER USER ... ACCOUNT UNLOCK`"),
+    Row(4151, "The account is locked.", "Run `ALTER USER ... ACCOUNT UNLOCK`."),
     Row(
         2003,
-        "from the driver: the node is down or unreachable",
-        "connect to another: [Connecting applications](connecting.md#which-address)",
+        "The driver cannot connect, because the node is down or unreachable.",
+        "Connect to [another node](connecting.md#which-address).",
     ),
-    Row(2006, "from the driver: the connection was closed before the statement", "connect again"),
+    Row(2006, "The driver found the connection closed before it sent the statement.", "Connect again."),
     Row(
         2013,
-        "from the driver: the connection was lost during the statement, which may have been executed",
-        f"connect again, then as for {OutcomeUnknown('').errno}",
+        "The driver lost the connection during the statement, which may have been executed.",
+        "Connect again, and check the data before you repeat a write.",
     ),
-    Row(2026, "from the driver: TLS failed", "see [Accounts and TLS](accounts.md#tls)"),
+    Row(2026, "The driver could not set up TLS.", "Check its [options for TLS](accounts.md#tls)."),
 )
 """These errors come from MariaDB or a driver, but have a particular cause or remedy in a cluster."""
 
@@ -287,7 +320,7 @@ in [The HTTP API](http.md#errors).
 Tell errors apart by their numbers. Drivers take a SQLSTATE of class 08 for a lost connection, so
 where the session continues, the proxy's 1040, 1153 and 1158 have another state than MariaDB's.
 
-| error | when | what to do |
+| error (SQLSTATE) | cause | what to do |
 |---|---|---|
 """
 

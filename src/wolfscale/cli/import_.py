@@ -86,7 +86,7 @@ def start_command(
     jobs: JobsOption = JOBS,
     config: ConfigOption = None,
 ) -> None:
-    """Check, and copy the databases; then the cluster follows the source by itself."""
+    """Check the source and copy its databases; then the cluster follows the source by itself."""
     settings = read_with_secret(config)
     choices = choices_of(databases, without_rows, at_finish)
     server = source_of(source, password_file, tls=tls, authority=authority, unverified=unverified)
@@ -108,11 +108,10 @@ def status_command(config: ConfigOption = None) -> None:
 
 @command.command("resume")
 def resume_command(
-    skip: Annotated[
-        bool, typer.Option("--skip", help="Leave out the statement at which it stopped.")
-    ] = False,
+    skip: Annotated[bool, typer.Option("--skip", help="Skip the statement that stopped the import.")] = False,
     instead: Annotated[
-        str | None, typer.Option("--instead", metavar="SQL", help="Run this DDL in its place.")
+        str | None,
+        typer.Option("--instead", metavar="SQL", help="Run this DDL in place of the stopped statement."),
     ] = None,
     password_file: Annotated[
         Path | None, typer.Option("--password-file", metavar="FILE", help="The source's new password.")
@@ -150,10 +149,10 @@ def compare_command(config: ConfigOption = None) -> None:
 @command.command("finish")
 def finish_command(
     ignore_comparison: Annotated[
-        bool, typer.Option("--ignore-comparison", help="Also if the rows differ, or are not compared yet.")
+        bool, typer.Option("--ignore-comparison", help="Finish even if rows differ or are not compared.")
     ] = False,
     ignore_source_lag: Annotated[
-        bool, typer.Option("--ignore-source-lag", help="Also if the source may lack its primary's commits.")
+        bool, typer.Option("--ignore-source-lag", help="Finish even if the source lags behind its primary.")
     ] = False,
     without_source: Annotated[
         bool, typer.Option("--without-source", help="The source is lost: show what may be missing, and ask.")

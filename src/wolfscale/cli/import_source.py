@@ -22,7 +22,7 @@ SourceArgument = Annotated[
 DatabasesArgument = Annotated[list[str], typer.Argument(metavar="DATABASE...", help="What to import.")]
 TlsOption = Annotated[bool, typer.Option("--tls", help="Use TLS, and verify the source's certificate.")]
 AuthorityOption = Annotated[
-    Path | None, typer.Option("--tls-ca", metavar="FILE", help="The same, with this CA and not the system's.")
+    Path | None, typer.Option("--tls-ca", metavar="FILE", help="Use TLS, and verify the source with this CA.")
 ]
 UnverifiedOption = Annotated[bool, typer.Option("--tls-unverified", help="Use TLS with any certificate.")]
 WithoutRowsOption = Annotated[
@@ -31,7 +31,7 @@ WithoutRowsOption = Annotated[
 ]
 AtFinishOption = Annotated[
     list[str] | None,
-    typer.Option("--at-finish", metavar="DB.TABLE", help="Copy this table while writers wait; repeatable."),
+    typer.Option("--at-finish", metavar="DB.TABLE", help="Copy this table only at the finish; repeatable."),
 ]
 
 _FORM = "write it as in mover@db.example.com:3306, and give the password by --password-file"

@@ -61,13 +61,13 @@ def command(
         bool,
         typer.Option(
             "--make-secret",
-            help="Make that file, and that of --password-file, with a new secret when it is missing: on the "
+            help="Generate the files of --secret-file and --password-file if they are missing. Use it on the "
             "cluster's first machine only.",
         ),
     ] = False,
     proxy: Annotated[
         bool,
-        typer.Option("--proxy", help="For `wolfscale proxy`, on a machine without a node: asks for less."),
+        typer.Option("--proxy", help="Configure `wolfscale proxy`, for a machine without a node."),
     ] = False,
     witness: Annotated[bool, typer.Option("--witness", help="A node that votes and has no MariaDB.")] = False,
     external: Annotated[
@@ -80,10 +80,11 @@ def command(
         ),
     ] = None,
     user: Annotated[
-        str | None, typer.Option("--user", metavar="NAME", help="The node's account on the server.")
+        str | None, typer.Option("--user", metavar="NAME", help="The node's own account in MariaDB.")
     ] = None,
     password_file: Annotated[
-        Path | None, typer.Option("--password-file", metavar="FILE", help="The file with its password.")
+        Path | None,
+        typer.Option("--password-file", metavar="FILE", help="The file with the password of --user."),
     ] = None,
     database: Annotated[
         str | None,

@@ -52,7 +52,7 @@ _EXITS: Final = {
 _MORE: Final = """
 ## Environment
 
-| variable | instead of |
+| variable | option that it replaces |
 |---|---|
 | `WOLFSCALE_CONFIG` | `--config` |
 | `WOLFSCALE_ENDPOINT` | `--endpoint` |

@@ -14,7 +14,7 @@ TIMEOUT_SECONDS = 180.0
 
 
 def command(
-    node: Annotated[str, typer.Argument(metavar="NODE", help="The member that is to go.")],
+    node: Annotated[str, typer.Argument(metavar="NODE", help="The member to remove.")],
     endpoint: EndpointOption = None,
     token_file: TokenFileOption = None,
     ca_file: AuthorityOption = None,

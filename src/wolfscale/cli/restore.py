@@ -54,7 +54,7 @@ def command(
     ],
     archive: Annotated[
         Path | None,
-        typer.Option("--archive", metavar="DIR", help="Add what `wolfscale archive` has kept since."),
+        typer.Option("--archive", metavar="DIR", help="Apply this archive's log after the backup."),
     ] = None,
     until: Annotated[
         str | None,
@@ -67,7 +67,8 @@ def command(
     ] = None,
     name: BackupNameOption = None,
     disables_events: Annotated[
-        bool, typer.Option("--disable-events", help="Disable all scheduled events, as a side copy needs it.")
+        bool,
+        typer.Option("--disable-events", help="Disable all scheduled events, so that a test copy runs none."),
     ] = False,
     config: ConfigOption = None,
 ) -> None:

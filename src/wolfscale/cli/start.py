@@ -33,7 +33,7 @@ def command(
     log_format: LogFormatOption = logs.LogFormat.TEXT,
     log_level: LogLevelOption = LogLevel.INFO,
 ) -> None:
-    """Run a node: its log, its MariaDB, its proxy and its HTTP side, until SIGTERM or Ctrl-C."""
+    """Run a node: its log, its MariaDB, its proxy and its HTTP API, until SIGTERM or Ctrl-C."""
     settings = read(config)
     if (misleading := misleading_address(settings)) is not None:
         address, peer = misleading

@@ -30,7 +30,11 @@ def command(
     ca_file: AuthorityOption = None,
     config: ConfigOption = None,
 ) -> None:
-    """Hand leadership to another member, without an error for any client; done when that one takes writes.
+    """Transfer leadership to another member, and return when that member takes writes.
+
+    Most clients notice only a pause. Work that does not end within about five seconds is interrupted: a
+    transaction is replayed or gets error 1213, and a procedure may get error 1317. A session that has a
+    temporary table or a named lock ends with error 1927.
 
     Any node can be asked. Exits with 1 if the member cannot lead; the old leader then continues.
     """
