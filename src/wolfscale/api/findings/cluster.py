@@ -185,7 +185,7 @@ def few_or_even_voters(seen: Seen) -> Iterator[Finding]:
     voters = seen.cluster.voters
     if voters == 1:
         yield info(
-            "one voter holds everything: its machine lost, all is lost",
+            "one voter holds everything: the data is lost if its machine is",
             "start two more nodes with this one in their [cluster] peers; they join and copy the data",
         )
     elif voters and voters % 2 == 0:

@@ -90,7 +90,7 @@ def differing_data(seen: Seen) -> Iterator[Finding]:
     for differing in seen.status.verification.differing if seen.status.verification else ():
         yield error(
             f"{differing.name} differs on {names(differing.members)}",
-            "`wolfscale verify` shows the rows, and `wolfscale verify --repair` makes them equal"
+            "`wolfscale verify DATABASE.TABLE` shows the rows, and with `--repair` it makes them equal"
             if differing.sound
             else "nobody can tell which copy is right, so all are kept: start any member that is down, or "
             "decide with `wolfscale verify --repair --from MEMBER`",
