@@ -74,6 +74,8 @@ def test_names_and_settings_stay_text(api: ControlPlane, text: str) -> None:
     [
         ({"image": ""}, "set image"),
         ({"resources": None}, "set resources.requests.memory"),
+        ({"resources": None, "settings": {"WOLFSCALE_DATABASE_BUFFER_POOL_MB": "AUTO"}}, "requests.memory"),
+        ({"service": {"type": "Balancer"}}, "service.type must be one of ClusterIP, NodePort, LoadBalancer"),
         ({"replicas": 1}, "replicas"),
         ({"replica": 5}, "replica"),
         ({"name": "a.b"}, "cannot name a Service"),
@@ -89,6 +91,14 @@ def test_unusable_value_is_refused(api: ControlPlane, values: Object, message: s
     done = template(api, **values)
     assert done.returncode == 1
     assert message in done.stderr
+
+
+def test_keywords_are_taken_in_any_case(api: ControlPlane) -> None:
+    settings = {"WOLFSCALE_PROXY_TLS": "FALSE"}
+    objects = rendered(api, imagePullPolicy="ALWAYS", service={"type": "nodeport"}, settings=settings)
+    [container] = objects["StatefulSet/db"]["spec"]["template"]["spec"]["containers"]
+    assert (container["imagePullPolicy"], objects["Service/db"]["spec"]["type"]) == ("Always", "NodePort")
+    assert "WOLFSCALE_PROXY_TLS_NAMES" not in {each["name"] for each in container["env"]}
 
 
 def test_node_has_no_probe_that_kills(api: ControlPlane) -> None:

@@ -7,6 +7,16 @@
 {{- $name -}}
 {{- end -}}
 
+{{/* This takes a list of a value's name, the value in any letter case, and the keywords as Kubernetes spells them. */}}
+{{- define "wolfscale.keyword" -}}
+{{- with $typed := index . 1 -}}
+{{- $keywords := slice $ 2 -}}
+{{- $found := "" -}}
+{{- range $keywords }}{{ if eq (lower .) (lower $typed) }}{{ $found = . }}{{ end }}{{ end -}}
+{{- $found | required (printf "%s must be one of %s, not %q" (first $) (join ", " $keywords) $typed) | quote -}}
+{{- end -}}
+{{- end -}}
+
 {{- define "wolfscale.secretName" -}}
 {{- .Values.existingSecret | default (include "wolfscale.name" .) -}}
 {{- end -}}
@@ -59,7 +69,7 @@ securityContext:
 {{/* All containers of the chart have these fields. */}}
 {{- define "wolfscale.container" -}}
 image: {{ required "set image to the one that you built from docker/Dockerfile" .Values.image | quote }}
-imagePullPolicy: {{ .Values.imagePullPolicy | quote }}
+imagePullPolicy: {{ include "wolfscale.keyword" (list "imagePullPolicy" .Values.imagePullPolicy "Always" "IfNotPresent" "Never") }}
 terminationMessagePolicy: FallbackToLogsOnError
 securityContext:
   allowPrivilegeEscalation: false

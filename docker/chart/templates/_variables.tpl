@@ -35,7 +35,7 @@
 {{- end }}
 {{- /* The sidecar of a service mesh makes every request come from loopback. */}}
 {{- $defaults := dict "WOLFSCALE_API_REQUIRE_TOKEN_ON_LOOPBACK" "true" }}
-{{- if not (hasKey $variables "WOLFSCALE_PROXY_TLS_CERT" | or (eq (get $variables "WOLFSCALE_PROXY_TLS") "false")) }}
+{{- if not (hasKey $variables "WOLFSCALE_PROXY_TLS_CERT" | or (eq (get $variables "WOLFSCALE_PROXY_TLS" | trim | lower) "false")) }}
 {{- $_ := set $defaults "WOLFSCALE_PROXY_TLS_NAMES" (printf "%s %s %s.svc %s.svc.%s" $name $service $service $service .Values.clusterDomain) }}
 {{- end }}
 {{- /* A pod without limits sees the whole machine, but only its requests are its own. */}}
@@ -46,7 +46,7 @@
 {{- end }}
 {{- $resources := .Values.resources | default dict }}
 {{- $memory := or (get (default dict $resources.requests) "memory") (get (default dict $resources.limits) "memory") (get $variables "WOLFSCALE_NODE_MEMORY_MB") }}
-{{- if and (eq (get $variables "WOLFSCALE_DATABASE_BUFFER_POOL_MB") "auto") (not $memory) }}
+{{- if and (eq (get $variables "WOLFSCALE_DATABASE_BUFFER_POOL_MB" | trim | lower) "auto") (not $memory) }}
 {{- fail "the buffer pool would take most of the machine: set resources.requests.memory, or WOLFSCALE_DATABASE_BUFFER_POOL_MB in settings" }}
 {{- end }}
 {{- /* Kubernetes would expand $(NAME), and reads $$ as one $. */}}

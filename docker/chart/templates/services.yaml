@@ -5,7 +5,7 @@ metadata:
   labels: {{- include "wolfscale.labels" . | nindent 4 }}
   annotations: {{ toJson .Values.service.annotations }}
 spec:
-  type: {{ quote .Values.service.type }}
+  type: {{ include "wolfscale.keyword" (list "service.type" .Values.service.type "ClusterIP" "NodePort" "LoadBalancer") }}
   selector: {{- include "wolfscale.nodeLabels" . | nindent 4 }}
   ports:
     - { name: mysql, port: {{ int .Values.service.port }}, targetPort: mysql }

@@ -9,6 +9,7 @@ from typing import Final
 
 from wolfscale.cli.exits import CommandError, Exit
 from wolfscale.config import ConfigError, InvalidConfigError, commented_document, parse
+from wolfscale.config.expand import as_scalar, wants_scalar
 from wolfscale.config.shape import SECTIONS, unknown_key, unknown_section
 
 Key = tuple[str, str]
@@ -87,4 +88,5 @@ def parsed_setting(text: str) -> tuple[Key, object]:
     try:
         return (section, key), tomllib.loads(f"value = {value}")["value"]
     except tomllib.TOMLDecodeError:
-        return (section, key), value.strip()
+        is_scalar = wants_scalar(SECTIONS[section].model_fields[key].annotation)
+        return (section, key), as_scalar(value.strip()) if is_scalar else value.strip()

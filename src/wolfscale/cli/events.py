@@ -24,12 +24,18 @@ LogFormatOption = Annotated[
     typer.Option(
         "--log-format",
         envvar="WOLFSCALE_LOG_FORMAT",
+        case_sensitive=False,
         help="How events are written to standard error: text for people, a JSON object a line for programs.",
     ),
 ]
 LogLevelOption = Annotated[
     LogLevel,
-    typer.Option("--log-level", envvar="WOLFSCALE_LOG_LEVEL", help="The least important events written."),
+    typer.Option(
+        "--log-level",
+        envvar="WOLFSCALE_LOG_LEVEL",
+        case_sensitive=False,
+        help="The least important events written.",
+    ),
 ]
 
 

@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Mapping
+from typing import get_args
 
 _REFERENCE = re.compile(r"\$\$\{|\$\{(?P<name>[^}]*)\}?")
 _WHOLE = re.compile(r"\$\{[^}]*\}")
@@ -40,8 +41,13 @@ def is_reference(text: str) -> bool:
     return _WHOLE.fullmatch(text) is not None
 
 
+def wants_scalar(annotation: object) -> bool:
+    """Return whether a key's type is an integer or a boolean, including optional and constrained ones."""
+    return annotation in (int, bool) or any(wants_scalar(part) for part in get_args(annotation))
+
+
 def as_scalar(text: str) -> str | int | bool:
     """Convert an environment variable's value to an integer or a boolean if it has that form."""
     if re.fullmatch(r"[+-]?[0-9]{1,18}", text):
         return int(text)
-    return {"true": True, "false": False}.get(text, text)
+    return {"true": True, "false": False}.get(text.lower(), text)

@@ -10,10 +10,20 @@ from enum import Enum, StrEnum
 from pathlib import Path
 from typing import Annotated, Literal
 
-from pydantic import AfterValidator, BaseModel, BeforeValidator, ConfigDict, Field, SecretStr
+from pydantic import (
+    AfterValidator,
+    BaseModel,
+    BeforeValidator,
+    ConfigDict,
+    Field,
+    SecretStr,
+    ValidationInfo,
+    field_validator,
+)
 from pydantic_core import PydanticKnownError
 
 from wolfscale.config.addresses import Address, advertised_address, parse_address, reachable_address
+from wolfscale.config.keywords import as_keyword
 
 MINIMUM_SECRET_CHARACTERS = 16
 _ORIGIN = re.compile(r"https?://(\[[0-9a-f:.]+\]|[a-z0-9._-]+)(:[0-9]{1,5})?", re.IGNORECASE)
@@ -150,6 +160,12 @@ class Section(BaseModel):
     """Every configuration section is immutable, and rejects unknown keys and wrong types."""
 
     model_config = ConfigDict(frozen=True, extra="forbid", strict=True)
+
+    @field_validator("*", mode="before")
+    @classmethod
+    def _take_keywords_in_any_case(cls, value: object, info: ValidationInfo) -> object:
+        assert info.field_name is not None
+        return as_keyword(value, cls.model_fields[info.field_name].annotation)
 
 
 class NodeConfig(Section):

@@ -11,12 +11,12 @@ import tomllib
 import unicodedata
 from collections.abc import Mapping, Sequence
 from pathlib import Path
-from typing import Any, get_args
+from typing import Any
 
 from pydantic import SecretStr, ValidationError
 
 from wolfscale.config.errors import ConfigError, InvalidConfigError
-from wolfscale.config.expand import as_scalar, expand, is_reference
+from wolfscale.config.expand import as_scalar, expand, is_reference, wants_scalar
 from wolfscale.config.models import MINIMUM_SECRET_CHARACTERS, Config, Section
 from wolfscale.config.relations import Key, conflicts
 from wolfscale.config.shape import SECTIONS, describe, unknown_key, unknown_section
@@ -26,7 +26,7 @@ SYSTEM_CONFIG = Path("/etc/wolfscale/wolfscale.toml")
 CONFIG_VARIABLE = "WOLFSCALE_CONFIG"
 _AT_LINE = re.compile(r"\s*\(at line (\d+), column (\d+)\)")
 _HINTS = (
-    ("Invalid value", 'a text stands in quotes, as in "db1"'),
+    ("Invalid value", 'a text stands in quotes, as in "db1"; TOML has true and false in lower case'),
     ("Unescaped", "write \\\\ for it"),
     ("Cannot overwrite a value", "the key stands twice"),
     ("Cannot declare", "the section stands twice: make it one"),
@@ -194,11 +194,6 @@ def _syntax_error(error: tomllib.TOMLDecodeError, document: str) -> ConfigError:
     return ConfigError("", line, f"is no valid TOML: {reason} (column {column})")
 
 
-def _wants_scalar(annotation: Any) -> bool:
-    """Return whether a key's type is an integer or a boolean, including optional and constrained ones."""
-    return annotation in (int, bool) or any(_wants_scalar(part) for part in get_args(annotation))
-
-
 class _Reading:
     """One validation pass over a document collects all problems instead of stopping at the first."""
 
@@ -260,7 +255,7 @@ class _Reading:
         if not isinstance(value, str):
             return value
         expanded = expand(value, self._environment)
-        if is_reference(value) and _wants_scalar(model.model_fields[key].annotation):
+        if is_reference(value) and wants_scalar(model.model_fields[key].annotation):
             return as_scalar(expanded)
         return expanded
 

@@ -40,6 +40,8 @@ likely intended key.
 
 * `${NAME}` in any value is replaced by the environment variable `NAME`, which must be set. Write
   `$${` for a literal `${`.
+* Keywords such as `"auto"` may have any letter case, and so may `true` and `false` in a variable.
+  Keys are in lower case. Names, paths and passwords count as you type them.
 * Paths are absolute or begin with `~`.
 * Addresses are `host:port`, `[v6-address]:port`, or `:port` for every address of the machine.
 * The file, and the files with passwords that it names, are UTF-8. A byte-order mark and Windows'

@@ -14,7 +14,7 @@ from typing import Any, Final, get_args, get_origin
 from pydantic import SecretStr
 
 from wolfscale.config import ConfigError, toml_value
-from wolfscale.config.expand import as_scalar, variable
+from wolfscale.config.expand import as_scalar, variable, wants_scalar
 from wolfscale.config.relations import Key
 from wolfscale.config.shape import SECTIONS
 from wolfscale.container.errors import ContainerError
@@ -147,7 +147,7 @@ def _value(key: Key, name: str, text: str) -> object:
         return _Reference(name)
     if _mentions(annotation, tuple):
         return [_Literal(item) for item in _items(key, name, text)]
-    if _mentions(annotation, int) or _mentions(annotation, bool):
+    if wants_scalar(annotation):
         return as_scalar(text.strip())
     return _Literal(text)
 
