@@ -1,5 +1,7 @@
 """User variables without a server: names in texts, values as literals, what is kept of them, the counts."""
 
+from types import SimpleNamespace
+
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
@@ -232,14 +234,17 @@ def test_server_that_cannot_list_costs_what_is_known() -> None:
 def test_only_a_new_connection_is_told_variables() -> None:
     journal = SettingsJournal()
     journal.user_variables.keep(_kept("A"))
-    knows = journal.note_user_variables(journal.last_number)
+    writer = SimpleNamespace(applied_settings=0)
+    journal.note_user_variables(writer)
+    knows = writer.applied_settings
     assert knows == journal.last_number == 1
     assert journal.pending(knows, leader=True) == []
     assert journal.pending(0, leader=True) == [b"\x03SET @`A`=1"]
     assert journal.pending(0, leader=False) == []
     # Another value has no number of its own: who has the variables has that too.
     journal.user_variables.keep([UserVariable("A", "2")])
-    assert journal.note_user_variables(knows) == knows == journal.last_number
+    journal.note_user_variables(writer)
+    assert writer.applied_settings == knows == journal.last_number
     journal.add_schema(b"demo")
     assert journal.pending(0, leader=True) == [b"\x02demo", b"\x03SET @`A`=2"]
 

@@ -134,7 +134,7 @@ class LeaderOpening:
             await writer.quit()
             raise ConnectionLost("the leader changed meanwhile")
         if writer.is_pending:
-            writer.applied_settings = self._journal.last_number
+            self._journal.note_applied(writer)
             return writer
         try:
             if self.last_insert_id:

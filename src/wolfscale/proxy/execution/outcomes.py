@@ -154,7 +154,7 @@ class Outcomes:
         self._facts.system_schema = False
         self._journal.clear(was_reset=False)
         await writer.setup()
-        writer.applied_settings = self._journal.last_number
+        self._journal.note_applied(writer)
         self._settings.on_new_session(writer)
 
     async def end_diverging_session(self, writer: BackendConnection, *, sent: bool) -> None:

@@ -41,5 +41,5 @@ async def replay_settings(
             if error.errno != Errno.BAD_DB_ERROR:
                 # For example, the session's role has been revoked.
                 raise SettingsRefused(error) from error
-    connection.applied_settings = journal.last_number
+    journal.note_applied(connection)
     connection.profiles = facts.profiles

@@ -150,10 +150,10 @@ class UserVariableReads:
             found = [variable for variable in read_values(names, columns, row) if variable is not None]
             variables.keep(found)
             if writer is None or writer.closed:
-                self._journal.note_user_variables(0)
+                self._journal.note_user_variables(None)
                 return
             await writer.run(_QUERY + variable.assignment for variable in found)
-            writer.applied_settings = self._journal.note_user_variables(writer.applied_settings)
+            self._journal.note_user_variables(writer)
 
     async def _read(self, *, may_clear_warnings: bool) -> None:
         """Read the unread user variables; those that cannot be read stay unread and are lost on failover."""
@@ -178,7 +178,7 @@ class UserVariableReads:
             return
         finally:
             writer.tracker.status = status
-        writer.applied_settings = self._journal.note_user_variables(writer.applied_settings)
+        self._journal.note_user_variables(writer)
 
     async def _read_from(self, writer: BackendConnection) -> None:
         variables = self._journal.user_variables

@@ -180,7 +180,7 @@ class ReplayedSteps:
         await self._close_prepared()
         if self._inquiry.counts is not None:
             runner.earlier.note_counts(*self._inquiry.counts)
-        writer.applied_settings = runner.journal.last_number
+        runner.journal.note_applied(writer)
         writer.profiles = runner.facts.profiles
         runner.exchange.connection = writer
         for step in self._transaction.steps:

@@ -95,7 +95,7 @@ class Deferral:
         command = b"SET autocommit=%d" % on
         self._journal.add_settings((_AUTOCOMMIT,), command)
         self._facts.autocommit = on
-        writer.applied_settings = self._journal.last_number
+        self._journal.note_applied(writer)
         # If an application toggles autocommit, its server gets only the last value.
         others = [each for each in self._without_ending(writer) if not each.startswith(_SETS_AUTOCOMMIT)]
         writer.deferred = (*others, _QUERY + command)
@@ -123,7 +123,7 @@ class Deferral:
         if len(self._journal.pending(known, leader=False)) == 1 and not self._journal.pending_in_utf8(
             known, leader=False
         ):
-            reader.applied_settings = self._journal.last_number
+            self._journal.note_applied(reader)
 
     def _without_ending(self, writer: BackendConnection) -> list[bytes]:
         """Return the deferred commands without the last COMMIT or ROLLBACK, which a new one replaces."""

@@ -1,9 +1,11 @@
 """The settings journal records a session's settings, and replays them on a new backend connection.
 
 Its entries are commands (COM_INIT_DB, or COM_QUERY with a SET) in their original order. Each connection
-remembers the number of the last entry that it has applied. Temporary tables and locks have no entries: they
-exist only on the leader connection and are lost with it, so this module only tracks whether there are any.
-User variables also live there, and their known values are replayed on a new leader connection.
+remembers the number of the last entry that it has applied, and only the journal changes that number.
+
+Temporary tables and locks have no entries: they exist only on the leader connection and are lost with it, so
+this module only tracks whether there are any. User variables also live there, and their known values are
+replayed on a new leader connection.
 """
 
 import functools
@@ -16,6 +18,7 @@ import msgspec
 from wolfscale.mysql.constants import Command
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.lexer import Token, TokenKind, Tokens, starts_with, words_of
+from wolfscale.proxy.backend.connection import BackendConnection
 from wolfscale.proxy.errors import ProxyError
 from wolfscale.proxy.rules.statement import Effect
 from wolfscale.proxy.sql.set_statement import NAMES_VARIABLES, Assignment, Scope, role_command
@@ -231,22 +234,19 @@ class SettingsJournal:
         if names:
             self._add(names, bytes((Command.QUERY,)) + sql, leader_only=is_leader_only(assignments))
 
-    def note_user_variables(self, connection_knows: int) -> int:
-        """Record that the leader connection has user variables, which may be the session's first.
+    def note_applied(self, connection: BackendConnection) -> None:
+        """Record that a connection has all entries so far, so that none of them is replayed there."""
+        connection.applied_settings = self.last_number
 
-        Args:
-            connection_knows: the number of the last entry that the connection has applied.
-
-        Returns:
-            The entry number that the connection has applied from now on.
-        """
+    def note_user_variables(self, writer: BackendConnection | None) -> None:
+        """Record that the session has user variables, which its leader connection, if any, has already."""
         if self._has_variables_from or not len(self.user_variables):
-            return connection_knows
+            return
         # A connection with a lower number is a new one, on which the variables must be replayed.
-        is_current = connection_knows == self.last_number
+        if writer is not None and writer.applied_settings == self.last_number:
+            writer.applied_settings += 1
         self.last_number += 1
         self._has_variables_from = self.last_number
-        return self.last_number if is_current else connection_knows
 
     def add_command(self, name: str, payload: bytes) -> None:
         """Record a command to replay; a later command with the same name replaces it."""

@@ -204,7 +204,7 @@ class SettingsTracker:
                 variables.assign(statement.user_variables)
             else:
                 variables.keep(literals)
-                connection.applied_settings = self.journal.note_user_variables(connection.applied_settings)
+                self.journal.note_user_variables(connection)
 
     def _note_temporary_tables(self, connection: BackendConnection, statement: Statement, sql: bytes) -> None:
         """Update the list of temporary tables; a session that has dropped all of them survives a failover."""
@@ -263,13 +263,13 @@ class SettingsTracker:
             self.journal.add_settings(statement.assignments, sql)
         elif names_of(statement.assignments):
             await self._note_values(connection, statement.assignments)
-        connection.applied_settings = self.journal.last_number
+        self.journal.note_applied(connection)
         if statement.effects & Effect.TRACKING:
             # The proxy's entry follows the client's SET, so it must run on this connection too.
             keep = bytes((Command.QUERY,)) + KEEP_TRACKING
             self.journal.add_command("TRACKING", keep)
             await connection.run((keep,))
-            connection.applied_settings = self.journal.last_number
+            self.journal.note_applied(connection)
 
     async def _note_values(self, connection: BackendConnection, assignments: tuple[Assignment, ...]) -> None:
         """Query the values of a SET whose text cannot be replayed, and record each by itself."""
@@ -304,7 +304,7 @@ class SettingsTracker:
         for name, value in variables.items():
             if name != b"session_track_system_variables" and name not in WATCHED_VARIABLES:
                 self._add_value(name.decode("ascii", "replace").upper(), value)
-        connection.applied_settings = self.journal.last_number
+        self.journal.note_applied(connection)
         if variables.get(b"unique_checks") == b"OFF":
             # This entry is replayed before the next statement; see `rewrites.fixed_variables`.
             self._add_value("UNIQUE_CHECKS", b"ON")
@@ -318,13 +318,13 @@ class SettingsTracker:
     def on_schema(self, connection: BackendConnection, schema: bytes) -> None:
         """Record a connection's new default schema, in UTF-8; b"" means that there is none."""
         self.journal.add_schema(schema)
-        connection.applied_settings = self.journal.last_number
+        self.journal.note_applied(connection)
         self.facts.system_schema = schema.decode("latin-1").upper() in SYSTEM_SCHEMAS
 
     def on_role(self, connection: BackendConnection, role: bytes | None) -> None:
         """Record a connection's new role, in UTF-8; None means that there is none."""
         self.journal.add_role(role)
-        connection.applied_settings = self.journal.last_number
+        self.journal.note_applied(connection)
 
     def on_new_session(self, connection: BackendConnection) -> None:
         """Adopt the settings of a connection whose session has just started or been reset."""
