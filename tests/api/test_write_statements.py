@@ -16,21 +16,19 @@ from wolfscale.api.data.write_statements import (
     update_statement,
 )
 from wolfscale.api.problems import Problem
-from wolfscale.mysql.binary import Value
+from wolfscale.mysql import catalog
 from wolfscale.mysql.results import Column
 
 
 def row(
-    name: str,
-    kind: str,
-    *,
-    nullable: bool = True,
-    default: str | None = None,
-    extra: str = "",
-    generated: str = "NEVER",
-) -> list[Value]:
-    texts = [name, kind.partition("(")[0], kind, "YES" if nullable else "NO", default, extra, generated]
-    return [None if text is None else text.encode() for text in texts]
+    name: str, kind: str, *, nullable: bool = True, extra: str = "", expression: str = ""
+) -> catalog.TableColumn:
+    texts = (name, kind.partition("(")[0], kind, "", extra, expression)
+    return catalog.TableColumn(*texts, 0, 0, is_primary=False, is_nullable=nullable, has_default=nullable)
+
+
+def part(key: str, column: str, prefix: int = 0, *, is_unique: bool = True) -> catalog.IndexPart:
+    return catalog.IndexPart(key, column, "BTREE", prefix, is_unique, False, False, False)
 
 
 def users(*, extra: str = "", kind: str = "bigint(20)") -> Table:
@@ -45,14 +43,15 @@ def users(*, extra: str = "", kind: str = "bigint(20)") -> Table:
             row("shop", "int(11)"),
             row("number", "int(11)"),
             row("doc", "longtext"),
-            row("upper", "varchar(20)", generated="ALWAYS", extra="VIRTUAL GENERATED"),
+            row("upper", "varchar(20)", expression="ucase(`Name`)", extra="VIRTUAL GENERATED"),
         ],
         [
-            [b"mail", b"mail", None],
-            [b"PRIMARY", b"id", None],
-            [b"pair", b"shop", None],
-            [b"pair", b"number", None],
-            [b"prefix", b"Name", 3],
+            part("mail", "mail"),
+            part("PRIMARY", "id"),
+            part("pair", "shop"),
+            part("pair", "number"),
+            part("prefix", "Name", 3),
+            part("search", "Name", is_unique=False),
         ],
     )
 

@@ -30,7 +30,8 @@ async def assert_catalog(server, source):
         columns = await catalog.columns([child, gone])
         key, text, generated = columns[child]
         assert (key.is_primary, bool(generated.expression), columns[gone]) == (True, True, [])
-        assert text == ("é", "char", "char(9)", "latin1_swedish_ci", "", "", 9, 9, False, True)
+        assert text == ("é", "char", "char(9)", "latin1_swedish_ci", "", "", 9, 9, False, True, True)
+        assert not key.has_default
         assert (await catalog.indexes([child]))[child] == [
             ("PRIMARY", "id", "BTREE", 0, True, False, False, False),
             ("u", "é", "BTREE", 3, True, True, False, False),

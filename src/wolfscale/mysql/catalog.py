@@ -30,7 +30,7 @@ class TableStatus(NamedTuple):
 class TableColumn(NamedTuple):
     """A column has a type such as `char`, a full type such as `char(4)`, and an expression if generated.
 
-    `year(2)` counts as a type of its own, since it shows less than it stores.
+    `year(2)` counts as a type of its own, since it shows less than it stores. NULL counts as a default.
     """
 
     name: str
@@ -43,6 +43,7 @@ class TableColumn(NamedTuple):
     max_bytes: int
     is_primary: bool
     is_nullable: bool
+    has_default: bool
 
 
 class IndexPart(NamedTuple):
@@ -97,12 +98,12 @@ class Catalog:
         fields = (
             "column_name, IF(column_type = 'year(2)', column_type, data_type), column_type, collation_name, "
             "extra, generation_expression, character_maximum_length, character_octet_length, "
-            "column_key = 'PRI', is_nullable = 'YES'"
+            "column_key = 'PRI', is_nullable = 'YES', is_nullable = 'YES' OR column_default IS NOT NULL"
         )
         found: dict[TableName, list[TableColumn]] = {name: [] for name in of}
         for name, row in await self._rows(of, "columns", fields, "ordinal_position"):
-            length, size, *flags = (int(each or 0) for each in row[-4:])
-            found[name].append(TableColumn._make([*row[:-4], length, size, *map(bool, flags)]))
+            length, size, *flags = (int(each or 0) for each in row[-5:])
+            found[name].append(TableColumn._make([*row[:-5], length, size, *map(bool, flags)]))
         return found
 
     async def indexes(self, of: Sequence[TableName]) -> dict[TableName, list[IndexPart]]:

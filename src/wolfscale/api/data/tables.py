@@ -4,20 +4,13 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from enum import Enum, auto
 
-from wolfscale.mysql.binary import Value
+from wolfscale.mysql import catalog
+from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.literals import identifier
 from wolfscale.mysql.prepared_client import execute
 from wolfscale.mysql.results import Column
 
-_COLUMNS = (
-    "SELECT column_name, data_type, column_type, is_nullable, column_default, extra, is_generated "
-    "FROM information_schema.columns WHERE table_schema = ? AND table_name = ? ORDER BY ordinal_position"
-)
-_KEYS = (
-    "SELECT index_name, column_name, sub_part FROM information_schema.statistics "
-    "WHERE table_schema = ? AND table_name = ? AND non_unique = 0 ORDER BY index_name, seq_in_index"
-)
 PRIMARY = "PRIMARY"
 _JSON_FORMAT = b"\x01\x04json"
 """MariaDB's extended metadata marks a JSON column with these bytes: format (1), length and name."""
@@ -70,6 +63,7 @@ _HOLDS = {
     "timestamp": Holds.TIMESTAMP,
     "time": Holds.TIME,
     "year": Holds.YEAR,
+    "year(2)": Holds.YEAR,
 }
 
 
@@ -150,56 +144,41 @@ async def read_table(connection: Connection, database: str, name: str) -> Table:
     """
     quoted = f"{identifier(database)}.{identifier(name)}"
     probe = await execute(connection, f"SELECT * FROM {quoted} LIMIT 0")
-    columns = await execute(connection, _COLUMNS, [database, name])
-    keys = await execute(connection, _KEYS, [database, name])
-    return build_table(database, name, probe.columns, columns.rows, keys.rows)
+    table, server = TableName(database, name), catalog.Catalog(connection.query)
+    columns, indexes = await server.columns([table]), await server.indexes([table])
+    return build_table(database, name, probe.columns, columns[table], indexes[table])
 
 
 def build_table(
     database: str,
     name: str,
     probed: Sequence[Column],
-    columns: Sequence[Sequence[Value]],
-    keys: Sequence[Sequence[Value]],
+    columns: Sequence[catalog.TableColumn],
+    parts: Sequence[catalog.IndexPart],
 ) -> Table:
-    """Build a table's description from the probe's columns and the rows of information_schema."""
+    """Build a table's description from the probe's columns, and the catalog's columns and indexes."""
     documents = {column.name.decode() for column in probed if column.extended == _JSON_FORMAT}
-    found = [_column([_text(value) for value in row], documents) for row in columns]
-    grouped: dict[str, list[str]] = {}
-    partial: set[str] = set()
-    for row in keys:
-        key, column, prefix = _text(row[0]), _text(row[1]), row[2]
-        grouped.setdefault(key, []).append(column)
-        if prefix is not None:
-            partial.add(key)  # a key on a column prefix does not identify a row by the whole value
-    unique = [UniqueKey(name=key, columns=tuple(names)) for key, names in grouped.items()]
-    unique.sort(key=lambda key: (key.name != PRIMARY, key.name))
+    # A key on a column prefix does not identify a row by the whole value.
+    unique = {part.key for part in parts if part.is_unique} - {part.key for part in parts if part.prefix}
     return Table(
         database=database,
         name=name,
-        columns={column.name.lower(): column for column in found},
-        keys=tuple(key for key in unique if key.name not in partial),
+        columns={column.name.lower(): _column(column, documents) for column in columns},
+        keys=tuple(
+            UniqueKey(name=key, columns=tuple(part.column for part in parts if part.key == key))
+            for key in sorted(unique, key=lambda key: (key != PRIMARY, key))
+        ),
     )
 
 
-def _column(row: Sequence[str], documents: set[str]) -> TableColumn:
-    name, data_type, column_type, is_nullable, default, extra, is_generated = row
-    extra = extra.lower()
-    nullable = is_nullable == "YES"
-    automatic = "auto_increment" in extra
-    holds = Holds.JSON if name in documents else _HOLDS.get(data_type.lower(), Holds.TEXT)
+def _column(listed: catalog.TableColumn, documents: set[str]) -> TableColumn:
+    automatic, generated = "auto_increment" in listed.extra.lower(), bool(listed.expression)
     return TableColumn(
-        name=name,
-        type=column_type,
-        holds=holds,
-        nullable=nullable,
-        optional=nullable or bool(default) or automatic or is_generated == "ALWAYS",
+        name=listed.name,
+        type=listed.full_type,
+        holds=Holds.JSON if listed.name in documents else _HOLDS.get(listed.type.lower(), Holds.TEXT),
+        nullable=listed.is_nullable,
+        optional=listed.has_default or automatic or generated,
         automatic=automatic,
-        generated=is_generated == "ALWAYS",
+        generated=generated,
     )
-
-
-def _text(value: Value) -> str:
-    if value is None:
-        return ""
-    return value.decode(errors="replace") if isinstance(value, bytes) else str(value)
