@@ -177,7 +177,9 @@ def test_announcement_tells_the_room_of_the_fullest_file_system(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def statvfs(path: Path) -> SimpleNamespace:
-        return SimpleNamespace(f_frsize=4096, f_blocks=1000, f_bavail=10 if path.name == "wal" else 900)
+        return SimpleNamespace(
+            f_frsize=4096, f_blocks=1000, f_bfree=0, f_bavail=10 if path.name == "wal" else 900
+        )
 
     monkeypatch.setattr(os, "statvfs", statvfs)
     host = announcement(tmp_path).complete(MemberNotice()).host

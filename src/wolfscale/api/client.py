@@ -27,6 +27,7 @@ from wolfscale.api.models import ClusterStatus, NodeStatus, Shown
 from wolfscale.api.removal import MemberRemoved, RemovalFailed
 from wolfscale.api.switching import ClusterChangeFailed, SwitchedOver, SwitchOverFailed
 from wolfscale.api.verification import VerifyFailed
+from wolfscale.errors import first_leaf
 from wolfscale.statement_report import StatementOrder, StatementReport
 
 _STATEMENTS_SECONDS = 10.0
@@ -172,7 +173,7 @@ def _reason(error: BaseException) -> str:
     if isinstance(error, OSError) and error.errno:
         return os.strerror(error.errno) if error.errno > 0 else str(error.strerror)
     if isinstance(error, BaseExceptionGroup):
-        return _reason(error.exceptions[0])
+        return _reason(first_leaf(error))
     if error.__cause__ is not None:
         return _reason(error.__cause__)
     return "the connection was closed" if isinstance(error, trio.BrokenResourceError) else str(error)

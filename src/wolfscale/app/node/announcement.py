@@ -1,7 +1,7 @@
 """A node adds its addresses, host state and commit latency to the notice (member status) that peers get."""
 
 import contextlib
-import os
+import shutil
 import time
 from collections.abc import Callable, Iterable
 from pathlib import Path
@@ -155,8 +155,8 @@ def least_room(directories: Iterable[Path]) -> tuple[int, int]:
     found = []
     for directory in directories:
         with contextlib.suppress(OSError):
-            found.append(os.statvfs(directory))
+            found.append(shutil.disk_usage(directory))
     if not found:
         return 0, 0
-    fullest = min(found, key=lambda each: each.f_bavail / max(1, each.f_blocks))
-    return fullest.f_blocks * fullest.f_frsize, fullest.f_bavail * fullest.f_frsize
+    fullest = min(found, key=lambda each: each.free / max(1, each.total))
+    return fullest.total, fullest.free

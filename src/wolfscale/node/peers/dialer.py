@@ -11,6 +11,7 @@ from typing import TypeVar
 
 import trio
 
+from wolfscale.errors import first_leaf
 from wolfscale.net.frames import FrameError, build_frame, read_frame
 from wolfscale.net.streams import NonblockingStream, over_tls
 from wolfscale.node.errors import SecretMismatch, StreamRefused, Unreachable
@@ -246,7 +247,7 @@ def describe(error: BaseException) -> str:
         system = error.errno > 0 and not isinstance(error, ssl.SSLError)
         return os.strerror(error.errno) if system else error.strerror
     if isinstance(error, BaseExceptionGroup):
-        return describe(error.exceptions[0])
+        return describe(first_leaf(error))
     if error.__cause__ is not None:
         return describe(error.__cause__)
     return str(error) or type(error).__name__

@@ -3,6 +3,7 @@
 import contextlib
 import os
 import re
+import shutil
 import time
 from collections.abc import Awaitable, Callable
 from pathlib import Path
@@ -32,8 +33,7 @@ _FILE_NAME = re.compile(r"\d{8}T\d{6}Z\.sql")
 
 def append_with_room(file: IO[bytes], data: bytes) -> None:
     """Append to a file, unless it would take the last of the space that the node's log needs."""
-    disk = os.fstatvfs(file.fileno())
-    if disk.f_bavail * disk.f_frsize < min(file.tell(), RESERVED_BYTES):
+    if shutil.disk_usage(file.fileno()).free < min(file.tell(), RESERVED_BYTES):
         raise BeyondRepair("the disk has no room for the rows that differ")
     file.write(data)
 
