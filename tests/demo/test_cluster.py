@@ -2,7 +2,6 @@
 
 import subprocess
 import sys
-import time
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
 from pathlib import Path
@@ -11,6 +10,7 @@ import pytest
 import trio
 
 from tests.demo.stand_ins import start_fake
+from tests.support.waiting import until_blocking
 from wolfscale.demo import ClusterPlan, DemoCluster, Part
 from wolfscale.demo import cluster as cluster_module
 from wolfscale.demo.conditions import serving
@@ -197,8 +197,7 @@ time.sleep(1000)
     with starter.stdout:
         child = int(starter.stdout.readline())
     # Not before setpriv has asked for the signal and become the stand-in.
-    while b"sleep" not in Path(f"/proc/{child}/cmdline").read_bytes():
-        time.sleep(0.01)
+    until_blocking(lambda: b"sleep" in Path(f"/proc/{child}/cmdline").read_bytes())
     starter.kill()
     starter.wait()
 

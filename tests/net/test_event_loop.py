@@ -11,6 +11,7 @@ import pytest
 import trio
 import trio.testing
 
+from tests.support.waiting import until
 from wolfscale.net.reactor import EVENTS, EventLoop
 from wolfscale.node.storage import disk_thread
 from wolfscale.node.storage.disk_thread import DiskThread
@@ -187,8 +188,7 @@ async def test_disk_thread_wakes_nobody_for_what_is_collected_later() -> None:
             await trio.to_thread.run_sync(worked.wait)
             await trio.testing.wait_all_tasks_blocked()
             assert done == []
-            while not disk.collect():
-                await trio.sleep(0.001)
+            await until(disk.collect, every=0.001)
             assert done == ["untold"]
             await disk.run(lambda: None)
             await disk.stop()
@@ -216,7 +216,6 @@ async def test_disk_thread_that_is_stopped_ends_what_is_under_way_and_nothing_be
             nursery.start_soon(disk.stop)
             await trio.testing.wait_all_tasks_blocked()
             release.set()
-            while len(os.listdir("/proc/self/fd")) >= descriptors:
-                await trio.sleep(0.01)
+            await until(lambda: len(os.listdir("/proc/self/fd")) < descriptors)
             nursery.cancel_scope.cancel()
     assert done == ["under way"]

@@ -7,6 +7,7 @@ from pathlib import Path
 import trio
 
 from tests.node.node_cluster import Cluster, Running, cluster, committed_everywhere, propose
+from tests.support.waiting import until
 from wolfscale.node import NodeError
 from wolfscale.raft.errors import RaftError
 
@@ -56,8 +57,7 @@ async def test_acknowledged_entries_survive_nodes_that_come_and_go(tmp_path: Pat
                 victim = chance.choice(nodes.running)
                 seen = len(acknowledged)
                 await victim.stop()
-                while len(acknowledged) < seen + 10:
-                    await trio.sleep(0.005)
+                await until(lambda seen=seen: len(acknowledged) >= seen + 10, every=0.005)
                 await nodes.restart(victim)
                 await nodes.leader()
             writers.cancel_scope.cancel()

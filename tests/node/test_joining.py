@@ -10,6 +10,7 @@ import pytest
 import trio
 
 from tests.node.node_cluster import PATIENCE, cluster, committed_everywhere, open_storage, propose
+from tests.support.waiting import until
 from wolfscale.demo.plan import free_ports
 from wolfscale.node import BootstrapRefused, ClusterSecret, JoinRefused, NodeOptions
 from wolfscale.node.membership import keeper as membership_keeper
@@ -52,9 +53,7 @@ async def test_joiner_that_waits_for_a_long_log_says_so_once(
     async with cluster(tmp_path) as nodes:
         await nodes.start("node-1", bootstrap=True)
         await nodes.start("node-2", election_timeout=0.3)
-        with trio.fail_after(PATIENCE):
-            while asked < 3:
-                await trio.sleep(0.01)
+        await until(lambda: asked >= 3)
     told = [record.__dict__["wolfscale_fields"].get("progress") for record in caplog.records]
     assert told.count("taken in; waiting for the log") == 1
 

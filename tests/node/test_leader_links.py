@@ -8,6 +8,7 @@ import pytest
 import trio
 
 from tests.node.node_cluster import SECRET, cluster
+from tests.support.waiting import until
 from wolfscale.app.proxies import leader_links
 from wolfscale.app.proxies.leader_links import KIND, LOGIN_KIND, MAX_PIPELINED, LeaderLinks
 from wolfscale.net.shared_link import SharedLink
@@ -105,8 +106,7 @@ async def test_link_that_was_lost_or_does_not_answer_is_replaced(tmp_path, monke
 async def test_only_few_statements_go_to_a_leader_that_answers_no_login(tmp_path, monkeypatch):
     async with leader(tmp_path) as (ours, view, links):
         streams = [await ours.request_login(view, b"request", True) for _ in range(MAX_PIPELINED)]
-        while len(links[0].channels) < MAX_PIPELINED:
-            await trio.sleep(0.001)
+        await until(lambda: len(links[0].channels) >= MAX_PIPELINED, every=0.001)
         links[0].channels[1].send(confirmed(b"response", 0))
         assert await streams[0].receive_some() == b"response"
         monkeypatch.setattr(leader_links, "OPEN_TIMEOUT", 0.01)

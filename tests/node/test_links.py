@@ -11,6 +11,7 @@ import trio
 
 from tests.node.node_cluster import PATIENCE, SECRET, cluster, committed_everywhere, propose
 from tests.support.lost_packets import lose_packets
+from tests.support.waiting import until
 from wolfscale.net import dead_peers
 from wolfscale.net.streams import NonblockingStream
 from wolfscale.node import Dialer, SecretMismatch, StreamRefused, Unreachable
@@ -174,11 +175,7 @@ async def test_dialer_with_another_secret_is_refused_and_counted(tmp_path: Path,
             await opens(
                 Dialer(Credentials.from_secret(b"another secret of a stranger", "x")), one.node.address, "rpc"
             )
-        while True:
-            status = one.node.status().acceptor
-            if status.failed_handshakes + status.wrong_secret:
-                break
-            await trio.sleep(0.005)
+        await until(lambda: (seen := one.node.status().acceptor).failed_handshakes + seen.wrong_secret)
 
 
 @OPENS
@@ -206,10 +203,8 @@ async def test_garbage_on_the_peer_port_hurts_nobody(tmp_path: Path, garbage: by
             pass
         await stream.aclose()
         await propose(await nodes.leader(), b"1")
-        with trio.fail_after(PATIENCE):
-            # The node asks its own address, too, whether another one has its identity.
-            while one.node.status().acceptor.handshakes:
-                await trio.sleep(0.01)
+        # The node asks its own address, too, whether another one has its identity.
+        await until(lambda: not one.node.status().acceptor.handshakes)
 
 
 def reset(sock: socket.socket) -> None:
@@ -226,8 +221,7 @@ async def test_connection_that_is_reset_before_it_is_served_hurts_nobody(tmp_pat
         # The node runs in this thread, so it finds each connection when the reset is there already.
         for _ in range(3):
             reset(socket.create_connection((host, int(port))))
-        while one.node.status().acceptor.failed_handshakes < 3:
-            await trio.sleep(0.005)
+        await until(lambda: one.node.status().acceptor.failed_handshakes >= 3)
         await propose(await nodes.leader(), b"1")
 
 
@@ -373,8 +367,7 @@ async def test_status_tells_of_a_member_that_can_be_reached_and_gets_nothing(
         await other.stop()
         monkeypatch.setattr(Links, "serve", lose)
         await nodes.restart(other)
-        while "MTU" not in (one.node.status().members[2].unreachable or ""):
-            await trio.sleep(0.01)
+        await until(lambda: "MTU" in (one.node.status().members[2].unreachable or ""))
         assert one.node.status().members[1].unreachable is None
 
 

@@ -8,6 +8,7 @@ import trio
 
 from tests.node.node_cluster import PATIENCE, cluster
 from tests.support.lost_packets import lose_packets
+from tests.support.waiting import until
 from wolfscale.net import shared_link
 from wolfscale.net.dead_peers import is_silent
 from wolfscale.net.reactor import EventLoop
@@ -82,8 +83,7 @@ async def test_call_takes_a_new_stream_when_nothing_is_acknowledged_on_the_old_o
         lose_packets(stalled)
         with pytest.raises(RpcUncertain):
             await two.node.call(address, "echo", timeout=0.05)
-        while not is_silent(stalled, 0):
-            await trio.sleep(0.01)
+        await until(lambda: is_silent(stalled, 0))
         assert await two.node.call(address, "echo", b"anew", timeout=FOREVER) == b"anew"
 
 
@@ -104,8 +104,7 @@ async def test_idle_link_outlasts_a_peer_that_does_not_read_and_ends_when_its_ma
             nursery.start_soon(link.close_when_silent, 0.1)
             await trio.lowlevel.wait_readable(far)
             probe = len(far.recv(15, socket.MSG_PEEK))
-            while len(far.recv(4096, socket.MSG_PEEK)) < 20 * probe:
-                await trio.sleep(0.01)
+            await until(lambda: len(far.recv(4096, socket.MSG_PEEK)) >= 20 * probe)
             assert not link.ended.is_set()
             lose_packets(far)
             await link.ended.wait()

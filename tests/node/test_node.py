@@ -9,6 +9,7 @@ import pytest
 import trio
 
 from tests.node.node_cluster import PATIENCE, cluster, committed_everywhere, propose
+from tests.support.waiting import until
 from wolfscale.node import NodeStopped, RpcError
 from wolfscale.node.storage import ready_writer
 from wolfscale.raft.errors import LogCompacted, NotLeader, ProposalDropped
@@ -262,9 +263,7 @@ async def test_leader_whose_files_are_being_dropped_sends_a_newcomer_the_new_bas
         await trio.to_thread.run_sync(dropped.wait)
         try:
             newcomer = await nodes.start("node-4")
-            with trio.fail_after(PATIENCE):
-                while leader.error is None and newcomer.node.log.first_index == 1:
-                    await trio.sleep(0.01)
+            await until(lambda: leader.error is not None or newcomer.node.log.first_index != 1)
         finally:
             released.set()
         assert leader.error is None

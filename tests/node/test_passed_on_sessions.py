@@ -9,6 +9,7 @@ from pathlib import Path
 import trio
 
 from tests.node.node_cluster import PATIENCE, SECRET, Cluster, Running, cluster
+from tests.support.waiting import until
 from wolfscale.app.proxies.descriptor_passing import DescriptorPassing
 from wolfscale.app.proxies.peer_sessions import serve_passed_on
 from wolfscale.node import Credentials, Dialer, Node
@@ -87,8 +88,7 @@ async def test_session_waits_for_a_worker_that_is_being_started(tmp_path: Path) 
             nursery.start_soon(ask)
             await trio.to_thread.run_sync(_wait_for_descriptor, descriptor_passing)
             async with worker(descriptor_passing):
-                while not answers:
-                    await trio.sleep(0.005)
+                await until(lambda: answers)
         assert answers == [b"worker header"]
 
 

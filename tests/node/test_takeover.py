@@ -5,7 +5,6 @@ from pathlib import Path
 
 import msgspec
 import pytest
-import trio
 
 from tests.node.node_cluster import Cluster, Running, cluster, committed_everywhere, open_storage, propose
 from tests.support.reports import report
@@ -134,8 +133,9 @@ async def test_minority_takes_over_at_the_second_attempt_and_ignores_the_old_maj
         old = [await nodes.restart(one) for one in old]
         leader = await nodes.leader(among=old)
         await propose(leader, b"4")
-        while sum("take-over" in (link.error or "") for link in leader.node.status().links) < 2:
-            await trio.sleep(0.01)
+        await until(
+            lambda: sum("take-over" in (link.error or "") for link in leader.node.status().links) >= 2
+        )
         for one in (behind, ahead):
             await leader.node.remove_member(one.node.id)
         new = await nodes.leader(among=survivors)

@@ -20,6 +20,7 @@ import pymysql
 import trio
 
 from tests.support.places import roomy_place
+from tests.support.waiting import until_blocking
 from wolfscale.demo.plan import free_ports
 from wolfscale.errors import WolfScaleError
 from wolfscale.mysql.client import Connection
@@ -242,8 +243,7 @@ class ScratchMariaDB:
         Returns when each thread has stopped: until then one could still answer.
         """
         os.kill(self.pid, signal.SIGSTOP)
-        while not all(map(_is_stopped, Path(f"/proc/{self.pid}/task").iterdir())):
-            time.sleep(0.001)
+        until_blocking(lambda: all(map(_is_stopped, Path(f"/proc/{self.pid}/task").iterdir())), every=0.001)
 
     def resume(self) -> None:
         """SIGCONT."""
