@@ -80,7 +80,7 @@ newer-rclone:
 	@touch $@
 
 test-packages: older-mariadb newer-rclone .venv/wheels/complete
-	@docker/install-packages chromium docker-compose e2fsprogs haproxy nftables percona-toolkit sysbench systemd
+	@docker/install-packages chromium docker-compose dpkg-dev e2fsprogs haproxy lintian nftables percona-toolkit sysbench systemd
 
 # The import contracts are among the fast tests.
 check: export WOLFSCALE_HYPOTHESIS ?= brief
@@ -114,7 +114,7 @@ soak: fault-packages setup ## All workloads under overlapping faults (SOAK_SECON
 durations: setup test-packages build/compiled ## Run the tests of test and test-all, and merge their times into tests/durations.json (ARGS)
 	@$(PYTEST) --durations=10 -m "($(SLOW) or not (image or compat)) and not soak" --store-durations $(ARGS)
 
-deb: ## Build the package for this machine's Debian, 12 or 13, into dist/ (needs python3-venv)
+deb: ## Build the package for this machine's Debian, 12 or 13, into dist/ (needs dpkg-dev and python3-venv)
 	@packaging/build-deb dist
 
 image-test: setup container-packages ## Build the container image and try the compose file (podman, debootstrap; minutes)

@@ -11,12 +11,15 @@ WolfScale, and the Python libraries that this package includes. Where other code
 library, the files in /usr/lib/wolfscale/environment/lib/*/site-packages/*.dist-info/sboms name it
 and its licence.
 """
+APACHE_TERMS = re.compile(r"(?s)Apache License\s+Version 2\.0, January 2004.*?END OF TERMS AND CONDITIONS")
+APACHE_REFERENCE = "See /usr/share/common-licenses/Apache-2.0."
+"""Debian's policy, section 12.5, wants this reference in place of the terms."""
 
 
 def licence_texts(name: str) -> list[str]:
     """Return the licences and notices that a distribution has among its metadata."""
     return [
-        file.read_text(encoding="utf-8")
+        APACHE_TERMS.sub(APACHE_REFERENCE, file.read_text(encoding="utf-8"))
         for file in distribution(COMPILED_FROM.get(name, name)).files or []
         if file.parts[0].endswith(".dist-info")
         and re.search("licen[cs]e|copying|notice", "/".join(file.parts[1:]), re.IGNORECASE)

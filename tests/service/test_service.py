@@ -70,6 +70,16 @@ def test_package_has_licences_and_nothing_of_the_machine_that_built_it(package: 
     assert licences.count("\n==== ") == len(list(tmp_path.rglob("*.dist-info"))) > 20
 
 
+def test_package_passes_lintian_and_needs_each_override(package: Path) -> None:
+    # The copy that lintian unpacks stays behind if it is killed.
+    environment = os.environ | {"TMPDIR": str(package.parent)}
+    command = ["lintian", "--no-cfg", "--fail-on=error", "--display-info", package]
+    done = subprocess.run(command, env=environment, capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done.stdout + done.stderr
+    assert "-override" not in done.stdout
+    assert "libc6 (>= " in subprocess.check_output(["dpkg-deb", "--field", package, "Depends"], text=True)
+
+
 def test_node_goes_from_the_script_to_the_package_through_an_upgrade_and_a_purge(
     machine: Machine, package: Path
 ) -> None:
