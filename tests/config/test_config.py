@@ -554,6 +554,18 @@ def test_secrets_do_not_appear_in_errors_or_representations(tmp_path: Path) -> N
     assert secret[:9] not in str(invalid.value)
 
 
+def test_two_password_files_of_one_section_are_both_read(tmp_path: Path) -> None:
+    for name in ("own", "shop"):
+        (tmp_path / name).write_text(name)
+    document = (
+        '[node]\nid = "a"\n[database]\ndatabase = "shop"\napplication_user = "shop"\n'
+        f'password_file = "{tmp_path}/own"\napplication_password_file = "{tmp_path}/shop"'
+    )
+    database = parse(document, path=tmp_path, environment={}).database
+    assert database.password.get_secret_value() == "own"
+    assert database.application_password.get_secret_value() == "shop"
+
+
 def test_secret_files_are_read(tmp_path: Path) -> None:
     (tmp_path / "password").write_text("word\n")
     (tmp_path / "secret").write_text("0123456789abcdef\n")

@@ -288,7 +288,7 @@ class _Reading:
                 continue
             content = self._secret_file((section, f"{key}_file"), path)
             if content is not None:
-                updates[section] = values.model_copy(update={key: SecretStr(content)})
+                updates[section] = updates.get(section, values).model_copy(update={key: SecretStr(content)})
         return config.model_copy(update=updates)
 
     def _secret_file(self, key: Key, path: Path) -> str | None:
