@@ -2,6 +2,7 @@
 
 import msgspec
 import pytest
+import trio
 
 from tests.faults.fault_rig import running_rig
 from tests.support.held_alters import is_switched
@@ -40,7 +41,8 @@ TABLES = tuple(TableName("app", name) for name in (*INNODB, "aria", "viewed", "m
 async def test_table_is_unchanged_unless_a_commit_reaches_it(monkeypatch):
     monkeypatch.setattr(table_watch, "LOG_SECONDS", 60)
     monkeypatch.setattr(table_watch, "SERVER_SECONDS", 60)
-    async with running_rig(2) as rig:
+    monkeypatch.setattr(table_watch, "LOOKUP_SECONDS", 60)
+    async with running_rig(2) as rig, trio.open_nursery() as nursery:
         member, numbers, views = rig.members[2], SharedNumbers(), Views()
 
         async def ask_visible():
@@ -56,6 +58,7 @@ async def test_table_is_unchanged_unless_a_commit_reaches_it(monkeypatch):
         watch = TableWatch(
             member.log, member.log, lambda: False, member.database.query, ask_visible, views, numbers
         )
+        nursery.start_soon(watch.look_up_tables)
         proxies = TableChanges(NodeCalls(ask), numbers), TableChanges(NodeCalls(ask))
 
         async def unchanged(*between):
@@ -110,6 +113,7 @@ async def test_table_is_unchanged_unless_a_commit_reaches_it(monkeypatch):
         assert proxies[0].is_behind
         await unchanged("INSERT INTO app.aria VALUES (1)")
         assert not proxies[0].is_behind
+        nursery.cancel_scope.cancel()
 
 
 async def test_entries_that_replace_received_ones_count_as_a_change_of_everything():

@@ -28,8 +28,13 @@ from wolfscale.replication.log.recent_changes import MAX_ENTRIES, RecentTables
 
 LOG_SECONDS, SERVER_SECONDS = 0.05, 0.25
 """A client waits this long for the log, and once for a table's definition; then the leader reads."""
+LOOKUP_SECONDS = 5.0
+"""The lookup of a table's definition goes on for this long, also when no client waits for it any more."""
 ASK_SECONDS = 0.04
 """The leader is asked at most this often what its MariaDB shows."""
+
+_Parents = dict[TableName, list[TableName] | None]
+"""This mapping has the tables whose changes cascade to each table, or None if that is not plain InnoDB."""
 
 
 class TableWatch:
@@ -68,22 +73,34 @@ class TableWatch:
         """These are the newest groups' sequences and slots, for proxies that share no memory."""
         self._until = 0.0
         self._work = Changes()
-        self._one_query = trio.Lock()
-        self._parents: dict[TableName, list[TableName] | None] = {}
+        self._lookup: tuple[TableName, _Parents] | None = None
+        """This table is being looked up, for this mapping."""
+        self._lookups = Changes()
+        self._parents: _Parents = {}
         self._parents_at = 0
 
     async def run(self) -> None:
         """Publish what an entry changes before the leader learns that it has arrived, until cancelled."""
         with self._received.changes.calling(self._on_received), self._log.changes.calling(self._on_commit):
             self._on_received()
-            while True:
-                await self._work.wait_until(lambda: monotonic() < self._until)
-                await self._examine_all()
-                examined = self._published.examined
-                await trio.sleep(ASK_SECONDS)
-                # Where this node's clients write, their OKs tell it sooner.
-                with suppress(WolfScaleError):
-                    await self._update_visible(examined)
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(self.look_up_tables)
+                await self._follow_visible()
+
+    async def look_up_tables(self) -> None:
+        """Read the definitions that `sources` needs, one at a time, until cancelled; `run` includes this.
+
+        If a lookup ended with its client's wait, each client in a queue would have only the rest of its time,
+        and under overload no lookup would ever finish.
+        """
+        while True:
+            await self._lookups.wait_until(lambda: self._lookup is not None)
+            assert self._lookup is not None
+            table, known = self._lookup
+            with trio.move_on_after(LOOKUP_SECONDS), suppress(WolfScaleError, OSError):
+                known[table] = await self._read_parents(table)
+            self._lookup = None
+            self._lookups.notify()
 
     async def changes(self, after: int | None, through: int) -> News | None:
         """Publish for a while, and wait until the GTID sequence `through` is examined.
@@ -179,15 +196,23 @@ class TableWatch:
             await trio.lowlevel.checkpoint()
             self._examine()
 
+    async def _follow_visible(self) -> None:
+        while True:
+            await self._work.wait_until(lambda: monotonic() < self._until)
+            await self._examine_all()
+            examined = self._published.examined
+            await trio.sleep(ASK_SECONDS)
+            # Where this node's clients write, their OKs tell it sooner.
+            with suppress(WolfScaleError):
+                await self._update_visible(examined)
+
     async def _update_visible(self, sequence: int) -> None:
         """Ask the leader, unless its MariaDB is known to show a GTID sequence."""
         self._published.note(visible=self._acknowledged.newest())
         if self._published.visible < sequence:
             self._published.note(visible=await self._ask_visible())
 
-    async def _sources(
-        self, table: TableName, known: dict[TableName, list[TableName] | None]
-    ) -> list[TableName]:
+    async def _sources(self, table: TableName, known: _Parents) -> list[TableName]:
         """Return an InnoDB table and all tables whose changes cascade to it; nothing for any other table.
 
         MariaDB logs no rows for a cascade, and need not name the tables that it reaches.
@@ -195,14 +220,21 @@ class TableWatch:
         sources = [table]
         for source in sources:
             if source not in known:
-                async with self._one_query:
-                    if source not in known:
-                        known[source] = await self._read_parents(source)
+                await self._wait_known(source, known)
             parents = known[source]
             if parents is None:
                 return []
             sources.extend(set(parents).difference(sources))
         return sources
+
+    async def _wait_known(self, table: TableName, known: _Parents) -> None:
+        await self._lookups.wait_until(lambda: self._lookup is None or table in known)
+        if table not in known:
+            self._lookup = lookup = table, known
+            self._lookups.notify()
+            await self._lookups.wait_until(lambda: self._lookup is not lookup)
+        if table not in known:
+            raise WolfScaleError(f"this node's MariaDB has not shown the definition of {table}")
 
     async def _read_parents(self, table: TableName) -> list[TableName] | None:
         catalog = Catalog(self._query)
