@@ -23,12 +23,13 @@ from tests.support.replication.servers import (
     replica_arguments,
     run,
 )
+from wolfscale.mysql.binlog.commit_marker import LOGGED_MARKERS
 from wolfscale.mysql.binlog.events import GroupFlag
 from wolfscale.mysql.binlog.format import BinlogFormat
 from wolfscale.mysql.binlog.gtid import Gtid
 from wolfscale.mysql.binlog.header import EventType, build_event, check_checksum, parse_header
 from wolfscale.mysql.errors import ServerError
-from wolfscale.replication.feed.joining import JOINED_BYTES, joined
+from wolfscale.replication.feed.joining import JOINED_BYTES, joined, without_marker
 from wolfscale.replication.log.group_reader import LoggedGroup
 from wolfscale.replication.mariadb import demand
 
@@ -59,6 +60,24 @@ def test_transactions_with_their_statements_are_joined_too():
 def test_marked_transactions_are_joined_without_their_markers():
     marked = [group(1, rows(1) + marker(30)), group(2), group(3, rows(3) + marker(31))]
     assert list(joined(marked)) == list(joined([group(1), group(2), group(3)]))
+
+
+@pytest.mark.parametrize("sql", sorted(LOGGED_MARKERS))
+def test_transaction_that_is_sent_alone_loses_its_marker(sql):
+    assert without_marker(group(1, rows(1) + marker(30, sql))) == group(1)
+
+
+@pytest.mark.parametrize(
+    "between",
+    [
+        build_event(EventType.WRITE_ROWS, bytes(8) + marker(30)[:-4], server_id=TERM),
+        rows(1) + marker(30) + rows(2) + marker(30, b"ROLLBACK TO `wolfscale_commit`"),
+        rows(1) + marker(30, b"SAVEPOINT `my_wolfscale_commit`"),
+    ],
+    ids=["a row", "a savepoint that is used", "another savepoint"],
+)
+def test_what_only_looks_like_a_marker_is_kept(between):
+    assert without_marker(group(1, between)) == group(1, between)
 
 
 def test_rows_after_a_savepoint_with_the_name_of_the_marker_are_kept():

@@ -12,6 +12,8 @@ SET_MARKER = b"SAVEPOINT wolfscale_commit"
 LOGGED_MARKERS = frozenset({SET_MARKER, b"SAVEPOINT `wolfscale_commit`", b'SAVEPOINT "wolfscale_commit"'})
 """The session's `sql_mode` and `sql_quote_show_create` decide how the binary log quotes the name."""
 _QUERY = int(EventType.QUERY)
+_TAIL_BYTES = 64
+"""The end of a group has the marker's name within this many bytes: a checksum and an Xid event follow it."""
 
 
 def is_marker(event: bytes | memoryview) -> bool:
@@ -22,6 +24,11 @@ def is_marker(event: bytes | memoryview) -> bool:
         return query_text(event, len(event) - CHECKSUM_BYTES) in LOGGED_MARKERS
     except BinlogError:
         return False
+
+
+def may_end_marked(events: bytes | memoryview) -> bool:
+    """Return whether a group's last bytes name the marker, which is quick, but which a row can do too."""
+    return b"wolfscale_commit" in bytes(events[-_TAIL_BYTES:])
 
 
 def thread_of_marker(event: bytes) -> int:

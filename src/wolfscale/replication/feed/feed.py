@@ -26,7 +26,7 @@ from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.mysql.transport import PacketStream
 from wolfscale.net.streams import NonblockingStream
 from wolfscale.replication.feed.dump import FeedDump, FeedStatistics, Gate, NotPlainHook
-from wolfscale.replication.feed.joining import JOINED_BYTES, PARALLEL_JOINED_BYTES
+from wolfscale.replication.feed.joining import JOINED_BYTES, PARALLEL_JOINED_BYTES, without_marker
 from wolfscale.replication.feed.session import FeedSession, ReplicaGone
 from wolfscale.replication.log.fragments import MAX_SLICE_BYTES
 from wolfscale.replication.log.group_reader import GroupReader
@@ -223,6 +223,7 @@ class Feed:
                 may_serve=self._may_serve,
                 heartbeat_seconds=queries.heartbeat_seconds,
                 non_blocking=bool(request.flags & request.NON_BLOCKING),
+                select=lambda group: reader.bodies(without_marker(group)),
                 joined_bytes=self._joined_bytes,
             )
             try:

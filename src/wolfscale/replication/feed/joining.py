@@ -12,7 +12,7 @@ from collections.abc import Iterator, Sequence
 
 import msgspec
 
-from wolfscale.mysql.binlog.commit_marker import is_marker
+from wolfscale.mysql.binlog.commit_marker import is_marker, may_end_marked
 from wolfscale.mysql.binlog.events import GroupFlag
 from wolfscale.mysql.binlog.header import CHECKSUM_BYTES, HEADER_BYTES, EventType
 from wolfscale.replication.log.group_reader import LoggedGroup
@@ -60,6 +60,15 @@ def joined(groups: Sequence[LoggedGroup], max_bytes: int = JOINED_BYTES) -> Iter
             size += len(part[1])
     if run:
         yield _join(run)
+
+
+def without_marker(group: LoggedGroup) -> LoggedGroup:
+    """Return a small transaction without its commit marker, which only the log needs; any other as it is."""
+    part = _part(group, JOINED_BYTES) if group.bodies and may_end_marked(group.bodies[-1]) else None
+    if part is None:
+        return group
+    _, events, _, stop, end = part
+    return msgspec.structs.replace(group, bodies=(b"".join((events[:stop], events[end:])),))
 
 
 def _is_alike(one: LoggedGroup, other: LoggedGroup) -> bool:
