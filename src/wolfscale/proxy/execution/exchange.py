@@ -127,8 +127,8 @@ class Exchange:
         if is_recorded and (writer := self._connections.writer) is not None:
             committed = self._backends.views.progress.committed_sequence
             transaction.on_sent(statement, payload, prepared, writer, committed)
-            if (record := transaction.record) is not None and not (record.steps or record.replays):
-                record.variables = self._settings.journal.user_variables.certain()
+            if (record := transaction.record) is not None and not record.steps:
+                record.keep_variables(self._settings.journal)
         elif transaction.record is not None:
             transaction.on_unrecorded()
         if connection.leader and payload[0] != _STMT_PREPARE:

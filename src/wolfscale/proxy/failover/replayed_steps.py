@@ -118,7 +118,8 @@ class ReplayedSteps:
         writer = await connections.leader()
         if writer.term != term:
             raise ConnectionLost("the leader has changed again")
-        self._writer = self._transaction.writer = writer
+        self._writer = writer
+        self._transaction.on_moved(writer, self._transaction.committed_before)
         self._journal, self._inquiry = self._first_settings(), Inquiry(writer)
         await self.restore_settings()
 

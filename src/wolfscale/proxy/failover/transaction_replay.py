@@ -16,7 +16,7 @@ from wolfscale.proxy.execution.runner import Runner
 from wolfscale.proxy.failover.replay_inquiry import ReplayFailed
 from wolfscale.proxy.failover.replayed_steps import ReplayedSteps
 from wolfscale.proxy.rules.statement import Statement
-from wolfscale.proxy.state.transaction.record import Record, may_log
+from wolfscale.proxy.state.transaction.record import Record
 from wolfscale.proxy.state.transaction.states import Lost, Replaying
 
 log = logs.logger("wolfscale.proxy.replay")
@@ -87,8 +87,6 @@ class TransactionReplay:
         if runner.journal.lives_on_leader or record.writer.tracker.asked_for_file:
             self._transaction.on_unrecorded()
             return False
-        if record.running is not None:
-            record.may_have_logged |= may_log(record.running.statement)
         self._transaction.on_replaying()
         try:
             with connections.waits.named(REPLAYING):
@@ -113,15 +111,14 @@ class TransactionReplay:
         await connections.drop_writer()
         if record.replays >= MAX_REPLAYS:
             raise ReplayFailed("it has lost too many leaders")
-        record.replays += 1
+        record.on_replay()
         with connections.waits.interruptible("Waiting for a leader"):
             await self._until_succeeded(record.writer.term)
             if record.may_have_logged:
                 await self._check_nothing_logged(record)
         writer = await connections.leader()
         steps = ReplayedSteps(runner, record, writer)
-        record.writer, record.gtid_before, record.may_have_logged = writer, "", True
-        record.committed_before = runner.views.progress.committed_sequence
+        record.on_moved(writer, runner.views.progress.committed_sequence)
         try:
             await steps.restore_settings()
             if commits and await steps.has_written_nothing():

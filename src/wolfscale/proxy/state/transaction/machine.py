@@ -140,11 +140,8 @@ class Transaction:
 
     def on_settings(self, journal: SettingsJournal) -> None:
         """Save the settings with which the transaction began, before a response changes them."""
-        if self.record is not None and self.record.settings is None:
-            if journal.lives_on_leader:
-                self.record = None
-            else:
-                self.record.settings = journal.copy()
+        if self.record is not None and not self.record.keep_settings(journal):
+            self.record = None
 
     def on_response(self, response: Response) -> None:
         """Apply a response that the client gets, from either server."""

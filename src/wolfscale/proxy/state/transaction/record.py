@@ -66,7 +66,7 @@ class Step(msgspec.Struct, gc=False):
 
 
 class Record(msgspec.Struct):
-    """A record holds all that is needed to run a transaction again.
+    """A record holds all that is needed to run a transaction again. Only its methods change it.
 
     Attributes:
         opening: the commands that precede the steps: SET TRANSACTION and BEGIN.
@@ -153,6 +153,28 @@ class Record(msgspec.Struct):
         self.steps.append(step)
         self.running = self._checksum = None
         return True
+
+    def keep_variables(self, journal: SettingsJournal) -> None:
+        """Save the user variables that are certain before the first step; a replay keeps the earlier ones."""
+        if not self.replays:
+            self.variables = journal.user_variables.certain()
+
+    def keep_settings(self, journal: SettingsJournal) -> bool:
+        """Save the settings before their first change; return False if a replay could not restore them."""
+        if self.settings is None and not journal.lives_on_leader:
+            self.settings = journal.copy()
+        return self.settings is not None
+
+    def on_replay(self) -> None:
+        """Note that a replay begins, so the command that was under way gets no response."""
+        self.replays += 1
+        if self.running is not None:
+            self.may_have_logged |= may_log(self.running.statement)
+
+    def on_moved(self, writer: BackendConnection, committed: int) -> None:
+        """Note the connection on which the steps run again, and a GTID sequence that is committed by now."""
+        self.writer, self.committed_before = writer, committed
+        self.gtid_before, self.may_have_logged = "", True
 
 
 def may_log(statement: Statement) -> bool:
