@@ -11,6 +11,7 @@ from tests.support.cluster.proxy import rows, standalone_proxy, status
 from tests.support.cluster.scene import attempts, scene_in
 from tests.support.proxy.raw_client import raw_client
 from wolfscale.demo.accounts import PASSWORD
+from wolfscale.mariadb_versions import REPORTS_EACH_OPTION, parse_version
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.lexer import LexerMode
 from wolfscale.proxy.rules.classifier import Classifier
@@ -270,6 +271,21 @@ def test_relay_serves_a_transaction_that_costs_the_leader_a_snapshot_at_most(sce
             break
 
 
+def test_relay_serves_a_transaction_that_writes_after_a_local_read(scene):
+    def relayed(*statements):
+        before = [int(status(scene.client, name)) for name in COUNTERS]
+        for sql in statements:
+            scene.run(sql)
+        return [int(status(scene.client, name)) - first for name, first in zip(COUNTERS, before, strict=True)]
+
+    [(version,)] = rows(scene.other, "SELECT VERSION()")
+    if not REPORTS_EACH_OPTION.is_in(parse_version(version)):
+        pytest.skip("the server may report sql_big_selects as autocommit, which needs the task")
+    for _ in attempts():
+        if relayed("SELECT n AS quiet FROM a", "UPDATE b SET n = n + 1", "COMMIT") == [3, 1]:
+            break
+
+
 def test_classifier_names_the_tables_that_mariadb_locks(scene):
     for sql in (
         "SELECT * FROM a, b AS x, `demo` . `C` c",
@@ -340,6 +356,17 @@ async def test_table_that_only_the_replica_has_rebuilt_is_read_on_the_leader(clu
     scene.split("a")
     await cluster.run_on(scene.follower, ["SET sql_log_bin = 0", "ALTER TABLE demo.b FORCE"])
     assert scene.read("b") == (0, False)
+
+
+async def test_replica_runs_no_commit_marker(cluster, scene):
+    count = "SHOW GLOBAL STATUS LIKE 'Com_savepoint'"
+    await cluster.wait_level()
+    before = await cluster.run_on(scene.follower, [count])
+    scene.run("UPDATE a SET n = 1")
+    scene.run("COMMIT")
+    scene.split("a")
+    assert scene.read("a") == (1, True)
+    assert await cluster.run_on(scene.follower, [count]) == before
 
 
 def test_reset_connection_leaves_no_snapshot(scene):

@@ -38,6 +38,8 @@ _OF_REPLICA = frozenset(
 _INTERRUPTIONS = (Errno.QUERY_INTERRUPTED, Errno.STATEMENT_TIMEOUT)
 _STATE_CHANGED = int(Status.SESSION_STATE_CHANGED)
 _NO_BACKSLASH_ESCAPES = int(Status.NO_BACKSLASH_ESCAPES)
+_OF_SPLIT_QUERIES = frozenset({b"lock_wait_timeout", b"sql_big_selects"})
+"""`split.leader_locks` sets these for one statement, and the next commit reports their restored values."""
 
 
 class Decline(Enum):
@@ -121,7 +123,7 @@ def consequences(
         return Consequences(decline, error is None and statement.kind is Kind.SETTINGS)
     changes_session = (
         not statement.relayable
-        or (changes is not None and (changes.schema is not None or bool(changes.variables)))
+        or (changes is not None and (changes.schema is not None or _has_news(changes.variables, connection)))
         or (error is None and bool(status & _NO_BACKSLASH_ESCAPES) == settings.mode.backslash_escapes)
     )
     # Statements before the error, in a procedure or a multi-statement query, may have begun a transaction.
@@ -148,6 +150,13 @@ def consequences(
         asks_characteristics,
         is_corrupt,
         gtid is not None and is_response_delayed(gtid, views.current),
+    )
+
+
+def _has_news(reported: dict[bytes, bytes], writer: BackendConnection) -> bool:
+    """Return whether a report of variables tells more than that a split's queries have restored theirs."""
+    return bool(reported) and not (
+        reported.keys() <= _OF_SPLIT_QUERIES and reported.items() <= writer.variables.items()
     )
 
 
