@@ -23,8 +23,6 @@ from wolfscale.proxy.errors import ControlLost
 
 WATCH_SECONDS = 1.0
 """A node keeps publishing for this long after a request."""
-BUSY_NANOSECONDS = 25_000_000
-"""A table that has changed this recently will likely change again before a transaction gains from a split."""
 MAX_TABLES = 65_536
 """The sources of this many tables are remembered until the next barrier."""
 
@@ -165,9 +163,9 @@ class TableChanges(PublishedChanges):
             return True
         return any(changed[slot] > sequence for slot in slots)
 
-    def are_busy(self, slots: Iterable[int]) -> bool:
-        """Return whether a change of one of these slots was published within `BUSY_NANOSECONDS`."""
-        changed_at, since = self._changed_at, monotonic_ns() - BUSY_NANOSECONDS
+    def are_busy(self, slots: Iterable[int], nanoseconds: int) -> bool:
+        """Return whether a change of one of these slots was published within this many nanoseconds."""
+        changed_at, since = self._changed_at, monotonic_ns() - nanoseconds
         return any(changed_at[slot] > since for slot in slots)
 
     def slots_of(self, table: TableName) -> Slots | None:

@@ -14,6 +14,9 @@ A transaction holds metadata locks on the tables that it has read, which block r
 (`session.reaper`) rolls back a transaction that blocks the replica, and the client is asked to retry.
 """
 
+from math import inf
+from time import monotonic
+
 from wolfscale.mysql.constants import Command
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ConnectionLost, RemoteProtocolError, ServerError
@@ -29,6 +32,9 @@ from wolfscale.proxy.rules.statement import UNKNOWN, Kind, Statement, Trait
 from wolfscale.proxy.state.settings_journal import belongs_to_leader
 from wolfscale.proxy.state.transaction.machine import READ_COMMITTED, REPEATABLE_READ, level_statement
 from wolfscale.proxy.state.transaction.states import ReadOnly, Snapshot
+
+UNVOUCHED_SECONDS = 10.0
+"""Transactions begin on the leader for this long after a slow or lagging node could not vouch for a name."""
 
 _BEGIN = b"START TRANSACTION READ ONLY"
 _COMMIT = b"COMMIT AND NO CHAIN NO RELEASE"
@@ -77,7 +83,10 @@ class LocalTransactions:
             return False  # Only the leader's connection knows what a COMMIT also does.
         # A statement that is not cached has a new profile each time.
         leader_users = statement.profile.leader_users or self._began[0].profile.leader_users
-        if runner.connections.user_name in leader_users and runner.views.current.writable:
+        if (
+            monotonic() < leader_users.get(runner.connections.user_name, 0.0)
+            and runner.views.current.writable
+        ):
             return False
         views, applied = runner.views, runner.views.progress.applied_sequence
         is_local = await runner.run_locally(statement, request, sql)
@@ -137,6 +146,7 @@ class LocalTransactions:
             await self._move_to_leader()
             return False
         if state.snapshot not in (Snapshot.EACH_READ, Snapshot.ON_LEADER) and _may_read_rows(statement):
+            self._prefer_leader(statement)
             await self._take_equal_snapshot(state)
         elif not state.on_leader:
             await self._begin_on_leader(state)
@@ -153,11 +163,15 @@ class LocalTransactions:
             await self._runner.ask_leader(_COMMIT, level_statement(level), begin)
         self._transaction.on_leader_part()
 
+    def _prefer_leader(self, cause: Statement) -> None:
+        """Have the user's further transactions begin on the leader, so that a retry of this one succeeds."""
+        users, user = self._began[0].profile.leader_users, self._runner.connections.user_name
+        seconds = UNVOUCHED_SECONDS if self._runner.route(cause).asks_names else inf
+        users[user] = max(users.get(user, 0.0), monotonic() + seconds)
+
     async def _take_equal_snapshot(self, state: ReadOnly) -> None:
         """Have the leader take the transaction's snapshot, which it can if nothing was committed since."""
-        runner, (start, applied) = self._runner, self._began
-        if runner.connections.user_name not in start.profile.leader_users:
-            start.profile.leader_users += (runner.connections.user_name,)
+        runner, applied = self._runner, self._began[1]
         if state.on_leader and state.logs_savepoints:
             raise SnapshotElsewhere  # Another START TRANSACTION would end the leader's savepoints.
         await self._begin_on_leader(state, _BEGIN + b", WITH CONSISTENT SNAPSHOT")

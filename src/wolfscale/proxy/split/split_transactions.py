@@ -36,6 +36,12 @@ from wolfscale.proxy.state.transaction.local_part import LocalPart, LocalPhase
 from wolfscale.proxy.state.transaction.machine import READ_COMMITTED, REPEATABLE_READ, level_statement
 from wolfscale.proxy.state.transaction.states import Split
 
+BUSY_NANOSECONDS = 25_000_000
+"""A table that has changed this recently will likely change again before a transaction gains from a split."""
+WRITERS_BUSY_NANOSECONDS = 250_000_000
+"""A transaction that is going to write needs a longer pause: others like it keep changing its tables."""
+
+_WRITES_OR_LOCKS = (Kind.WRITE, Kind.OTHER)
 _QUERY = bytes((Command.QUERY,))
 _BEGIN = _QUERY + b"START TRANSACTION"
 _BEGIN_SNAPSHOT = _BEGIN + b" WITH CONSISTENT SNAPSHOT"
@@ -88,7 +94,7 @@ class SplitTransactions:
         """Prepare the server that must run a plain read whose tables are known, and return its route."""
         try:
             state = self._transaction.state
-            split = state.local if isinstance(state, Split) else (yield from self._new_part())
+            split = state.local if isinstance(state, Split) else (yield from self._new_part(read))
             split.on_unread()
             chosen = yield from self._admit(split, read)
         except _InDoubt as doubt:
@@ -129,13 +135,16 @@ class SplitTransactions:
         assert isinstance(state, Split)
         if state.before is None and (command == Command.STMT_PREPARE or _is_neutral(statement)):
             yield from self._settle(state.local)
-        elif state.before is None and (statement.commit or statement.rollback):
+            return
+        if state.before is None and (statement.commit or statement.rollback):
             # The debts end with the transaction, and stay if this statement fails.
             yield from self._close(state.local)
         else:
             yield from self._end()
+        writes = statement.kind in _WRITES_OR_LOCKS
+        state.local.profile.note_end_of_reads(writes=writes, local_reads=state.local.reads)
 
-    def _new_part(self) -> Steps[LocalPart]:
+    def _new_part(self, first: Statement) -> Steps[LocalPart]:
         """Return the local part for a transaction's first read, with both connections open."""
         connections, runner = self._connections, self._runner
         view, reader, writer = runner.views.current, connections.reader, connections.writer
@@ -158,6 +167,7 @@ class SplitTransactions:
             reader=reader,
             writer=writer,
             schema=runner.journal.schema.decode(errors="replace"),
+            profile=first.profile,
             is_repeatable=self._transaction.isolation(self._facts.isolation) == REPEATABLE_READ,
             floor=changes.visible,
         )
@@ -218,7 +228,7 @@ class SplitTransactions:
         changes, floor = self._changes, self._floor(split)
         if not tables:
             return True
-        if changes.is_behind:
+        if changes.is_behind and not split.is_open:
             raise _InDoubt("this node's log is behind the leader's")
         if changes.barrier > floor:
             raise _InDoubt("a definition has just changed, or an XA transaction has ended")
@@ -231,9 +241,13 @@ class SplitTransactions:
         if not all(found):
             raise _InDoubt("it reads a view, or a table that is not a plain InnoDB table")
         sources = [slot for slots in found for slot in slots or ()]
-        return not (
-            changes.changed_after(sources, floor) or (not split.is_open and changes.are_busy(sources))
-        )
+        if not split.is_open:
+            pause = WRITERS_BUSY_NANOSECONDS if split.profile.expects_write else BUSY_NANOSECONDS
+            if changes.are_busy(sources, pause):
+                return False
+            # An unread replica is fed and polled in batches, which would keep the floor too low to read it.
+            self._runner.views.on_waits_for_server()
+        return not changes.changed_after(sources, floor)
 
     def _redefined(self, split: LocalPart) -> int:
         """Return the newest `Progress.redefined` that the leader or this node has told."""
@@ -257,7 +271,6 @@ class SplitTransactions:
         if not isinstance(transaction.state, Split):
             transaction.on_split(split)
         self._runner.statistics.split_transactions += 1
-        self._runner.views.on_waits_for_server()  # A closer floor lets more tables count as the same.
         split.on_opening(self._floor(split))
         level = level_statement(REPEATABLE_READ if split.is_repeatable else READ_COMMITTED)
         # The status of each local response tells the client whether its transaction is read-only.

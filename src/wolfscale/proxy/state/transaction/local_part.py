@@ -12,6 +12,7 @@ from enum import Enum, auto
 
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.proxy.backend.connection import BackendConnection
+from wolfscale.proxy.rules.transaction_profile import TransactionProfile
 
 _NO_TABLES: frozenset[TableName] = frozenset()
 
@@ -42,12 +43,14 @@ class LocalPart:
         reader: the connection for the local transaction.
         writer: the connection that has the leader's transaction.
         schema: the default schema.
+        profile: the profile of the transaction's first read.
         is_repeatable: whether the isolation level is REPEATABLE READ, and not READ COMMITTED.
         floor: a GTID sequence that both snapshots include, or will.
         ceiling: a GTID sequence after which the snapshots include nothing; 0 until both are taken.
         demand: `LockDemand.number` before the leader told that sequence.
         has_snapshot: whether the leader is known to have taken its snapshot.
         phase: how far the local transaction has come.
+        reads: the number of local reads whose responses the client has got.
         same: the tables that are the same in both snapshots; none in READ COMMITTED.
         locked: the tables whose metadata locks the leader's transaction holds.
         owed: the tables that were read locally without such a lock.
@@ -59,12 +62,14 @@ class LocalPart:
     reader: BackendConnection
     writer: BackendConnection
     schema: str
+    profile: TransactionProfile
     is_repeatable: bool
     floor: int
     ceiling: int = 0
     demand: int = 0
     has_snapshot: bool = False
     phase: LocalPhase = LocalPhase.UNOPENED
+    reads: int = 0
     same: set[TableName] = field(default_factory=set)
     locked: set[TableName] = field(default_factory=set)
     owed: set[TableName] = field(default_factory=set)
@@ -111,6 +116,7 @@ class LocalPart:
 
     def on_read(self) -> None:
         """Note that the client gets a local read's response, so the debts of that read stand."""
+        self.reads += 1
         self.fresh = _NO_TABLES
 
     def on_unread(self) -> None:
