@@ -180,6 +180,21 @@ def test_tls_socket_without_room_wants_the_same_bytes_again() -> None:
     far.close()
 
 
+@pytest.mark.parametrize("size", [1, 7, 1000])
+async def test_tls_records_and_their_end_arrive_however_they_are_cut(size: int) -> None:
+    async with tls_pair("TlsSocket") as (ours, theirs), trio.open_nursery() as nursery:
+        await theirs.send_all(b"first")
+        assert await received(ours, 5) == b"first"
+        for record in (b"one", b"two" * 10):
+            await theirs.send_all(record)
+        # This sends close_notify, and leaves the socket open.
+        nursery.start_soon(theirs.unwrap)
+        await trio.testing.wait_all_tasks_blocked()
+        assert b"".join(iter(lambda: ours.socket.recv(size), b"")) == b"one" + b"two" * 10
+        assert ours.socket.recv(size) == b""
+        nursery.cancel_scope.cancel()
+
+
 async def test_end_of_the_other_side_is_seen() -> None:
     near, far = pair()
     async with near, far:

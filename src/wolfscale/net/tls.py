@@ -26,7 +26,7 @@ class TlsSocket:
     be decrypted, so that no data is left where epoll does not see it.
     """
 
-    __slots__ = ("_ahead", "_encrypted", "_incoming", "_object", "_outgoing", "_owed", "_socket")
+    __slots__ = ("_ahead", "_encrypted", "_incoming", "_is_drained", "_object", "_outgoing", "_owed", "_socket")
 
     def __init__(
         self,
@@ -56,6 +56,8 @@ class TlsSocket:
         """These encrypted bytes did not fit into the socket's buffer."""
         self._ahead = b""
         """`read_ahead` has decrypted these bytes, and `recv` has yet to return them."""
+        self._is_drained = False
+        """This flag is set while OpenSSL is known to have nothing to return, not even the stream's end."""
         self._owed = 0
         """This many of the caller's bytes are encrypted, but `send` has not yet reported them as sent."""
 
@@ -112,6 +114,10 @@ class TlsSocket:
         if self._ahead:
             data, self._ahead = self._ahead, b""
             return data
+        # OpenSSL reports that it has nothing by an exception, which costs more than decrypting a command.
+        if self._is_drained:
+            self._fill(size)
+            self._is_drained = False
         parts: list[bytes] = []
         while True:
             try:
@@ -124,7 +130,10 @@ class TlsSocket:
             if not data:
                 break
             parts.append(data)
-        return parts[0] if len(parts) == 1 else b"".join(parts)
+            if not (self._incoming.pending or self._object.pending()):
+                self._is_drained = True
+                break
+        return b"".join(parts)
 
     def read_ahead(self) -> bool:
         """Return whether `recv` has bytes. Epoll does not see them, so the peer must have hung up."""
@@ -142,8 +151,7 @@ class TlsSocket:
             OSError: the connection broke.
         """
         if not self._owed:
-            with memoryview(data) as view:
-                self._owed = self._object.write(view[:RECEIVE_BYTES])
+            self._owed = self._object.write(data[:RECEIVE_BYTES])
         self._flush()
         sent, self._owed = self._owed, 0
         return sent
