@@ -375,6 +375,15 @@ def test_what_an_earlier_result_was_like_changes_nothing_about_a_later_one(
     assert outcomes[0] == outcomes[1] == outcomes[2]
 
 
+def test_head_of_a_result_with_an_orms_columns_is_kept() -> None:
+    columns = [Column(name=b"%070d" % number) for number in range(80)]
+    *before, row, behind = build_text_result(columns, [[b"x"] * len(columns)], 0)
+    head, tracker = ResultHead(), ResponseTracker(0)
+    tracker.begin(Command.QUERY, head)
+    tracker.feed(wire(*before, row, behind))
+    assert head.data == wire(*before)
+
+
 @given(
     st.lists(
         st.tuples(

@@ -17,8 +17,8 @@ read_eof = struct.Struct("<IBHH").unpack_from
 
 _RUN_ROWS = 8
 """The search for a run of equal-length rows starts only if the row this far ahead seems to match."""
-MAX_HEAD_BYTES = 2048
-"""The metadata packets of a result set are cached only up to this size."""
+MAX_HEAD_BYTES = 8192
+"""The metadata packets of a result set are cached up to this size, which is about 80 columns of an ORM."""
 
 
 class ResultHead:

@@ -295,7 +295,7 @@ class ResponseTracker(ResponseStatus):
             head is not None
             and head.data
             and head.deprecates_eof is self._deprecates_eof
-            and data[pos : pos + len(head.data)] == head.data
+            and data.startswith(head.data, pos)
         ):
             self.columns, self.status, self.warnings = head.columns, head.status, head.warnings
             self._state = _ROWS
