@@ -8,6 +8,7 @@ side ends on both. A peer's half-close is passed on to MariaDB, which closes aft
 
 import contextlib
 from collections.abc import Callable
+from functools import partial
 from select import EPOLLIN, EPOLLOUT
 
 import trio
@@ -134,32 +135,56 @@ class _Session:
             return
         end.mask = mask
         if mask:
-            self._loop.watch(end.descriptor, lambda: self._on_ready(end), mask)
+            handler = self._resume if end.unsent else self._forward
+            self._loop.watch(end.descriptor, partial(handler, end), mask)
         else:
             self._loop.forget(end.descriptor)
 
-    def _on_ready(self, end: _End) -> None:
-        other = end.other
+    def _forward(self, end: _End) -> None:
+        """Pass what one end has sent to the other end, which must have no pending bytes."""
         try:
-            if end.unsent:
-                _send(end)
-            if end.sends and not other.unsent:
-                data = end.socket.recv(CHUNK_BYTES)
-                if not data:
-                    self._on_eof(end)
-                    return
-                if other.confirm is not None:
-                    data = other.confirm(data)
-                other.unsent = data
-                _send(other)
+            data = end.socket.recv(CHUNK_BYTES)
         except NOT_NOW:
-            pass  # there is nothing to receive
+            return
         except OSError:
             self._end()
             return
-        if other.unsent or end.mask != EPOLLIN:
-            self._watch(end)
-            self._watch(other)
+        if not data:
+            self._on_eof(end)
+            return
+        other = end.other
+        if other.confirm is not None:
+            data = other.confirm(data)
+        try:
+            sent = other.socket.send(data)
+        except OSError:
+            sent = 0  # `_flush` meets the error again
+        if sent < len(data):
+            other.unsent = data[sent:]
+            self._flush(other)
+
+    def _resume(self, end: _End) -> None:
+        """Serve an end that has pending bytes, and may be ready in either direction."""
+        self._flush(end)
+        if end.mask & EPOLLIN and not self.ended.is_set():
+            self._forward(end)
+
+    def _flush(self, end: _End) -> None:
+        """Send as many of an end's pending bytes as its send buffer accepts."""
+        try:
+            while end.unsent:
+                # TLS requires a retry with the same bytes after a send that would have blocked.
+                end.unsent = end.unsent[end.socket.send(end.unsent) :]
+        except NOT_NOW:
+            pass
+        except OSError:
+            if not end.is_database:
+                self._end()
+                return
+            # MariaDB sends an error before it closes, as for an oversized packet: relay that error first.
+            end.unsent = b""
+        self._watch(end)
+        self._watch(end.other)
 
     def _on_eof(self, end: _End) -> None:
         if end.is_database or (isinstance(end.socket, Channel) and end.socket.has_ended):
@@ -173,18 +198,3 @@ class _Session:
     def _end(self) -> None:
         self._leave()
         self.ended.set()
-
-
-def _send(end: _End) -> None:
-    """Send as many of a socket's pending bytes as its send buffer accepts."""
-    try:
-        while end.unsent:
-            # TLS requires a retry with the same bytes after a send that would have blocked.
-            end.unsent = end.unsent[end.socket.send(end.unsent) :]
-    except NOT_NOW:
-        pass
-    except OSError:
-        if not end.is_database:
-            raise
-        # MariaDB sends an error before it closes, as for an oversized packet: relay that error first.
-        end.unsent = b""

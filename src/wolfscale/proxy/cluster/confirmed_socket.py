@@ -42,11 +42,11 @@ class Confirmer:
 
     def confirm(self, data: bytes) -> bytes:
         """Return some bytes, which must not be empty, behind the positions of this moment."""
-        progress = self._progress
-        data = confirmed(data, progress.committed_in(self._term))
-        if (redefined := progress.redefined) != self._redefined:
+        committed, redefined, version = self._progress.for_response(self._term)
+        data = _HEAD.pack(committed, len(data)) + data
+        if redefined != self._redefined:
             self._redefined, data = redefined, confirmed(b"", redefined) + data
-        if self._version is not None and (version := progress.definitions_version) != self._version:
+        if version != self._version and self._version is not None:
             self._version, data = version, confirmed(b"", _IS_VERSION | version) + data
         return data
 

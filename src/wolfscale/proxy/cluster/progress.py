@@ -129,9 +129,12 @@ class Progress:
         """
         return self._committed_by_term[term % TERMS] >= sequence
 
-    def committed_in(self, term: int) -> int:
-        """Return the newest GTID sequence that was seen committed during this term."""
-        return self._committed_by_term[term % TERMS]
+    def for_response(self, term: int) -> tuple[int, int, int]:
+        """Return the newest GTID sequence seen committed in a term, `redefined` and `definitions_version`.
+
+        The sequence is read first, since the node publishes it last.
+        """
+        return self._committed_by_term[term % TERMS], self._redefined[0], self._definitions[0]
 
     def note(self, *, term: int, committed: int, applied: int) -> None:
         """Publish the positions seen in a term. Call this before any process learns of a new term."""
