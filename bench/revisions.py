@@ -1,100 +1,158 @@
-"""This program compares the throughput of commits of this repository, with clients on all three nodes.
+"""This program compares the throughput of commits of this repository.
 
-    python -m bench.revisions [--rounds 5] [--seconds 2] REVISION REVISION ...
+    python -m bench.revisions [--rounds 5] [--seconds 2] [--only WORKLOAD] REVISION REVISION ...
 
-Each revision runs a cluster of its own, and all take turns. A figure is the median of the rounds' ratios to
-the revision before it; the last row compares the last revision with the first.
+Each revision runs a cluster of its own, and all take turns. The revision `semi-sync` stands for three servers
+in MariaDB's own semi-synchronous replication. A figure is the median of the rounds' ratios: first to the
+revision before it, then to the first one.
 """
 
 import argparse
 import itertools
 import os
-import re
 import statistics
 import subprocess
+import sys
 import tempfile
 import time
 from collections import defaultdict
-from collections.abc import Callable
-from contextlib import AsyncExitStack
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import AsyncExitStack, asynccontextmanager
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
+from unittest.mock import patch
 
-import pymysql
 import trio
 
-from wolfscale.app.admin import admin_connection_info
-from wolfscale.demo import ClusterPlan, DemoCluster, running_cluster
+from bench import sysbench
+from bench.servers import Server
+from bench.sysbench import Endpoint
+from wolfscale.demo import ClusterPlan, DemoCluster
 from wolfscale.demo.conditions import level
+from wolfscale.demo.plan import free_ports
 
 ROOT = Path(__file__).resolve().parent.parent
+SEMI_SYNC = "semi-sync"
+ALL, LEADER, FOLLOWER = slice(None), slice(1), slice(-1, None)
+
+Settle = Callable[[], Awaitable[Endpoint]]
+"""Such a function waits until a system has applied everything, and returns its ports, the leader's first."""
 
 
-def sysbench(ports: list[int], *arguments: str) -> str:
-    command = ["sysbench", "--mysql-host=127.0.0.1", f"--mysql-port={','.join(map(str, ports))}"]
-    command += ["--mysql-user=app", "--mysql-password=secret", "--mysql-db=demo", "--tables=4"]
-    return subprocess.check_output([*command, "--table-size=10000", *arguments], text=True)
+def transactions(
+    script: str, clients: int, nodes: slice, endpoint: Endpoint, seconds: int, *options: str
+) -> float:
+    """Return the transactions a second of sysbench's clients on some of the nodes."""
+    endpoint = replace(endpoint, ports=endpoint.ports[nodes])
+    return sysbench.run(endpoint, *options, script=script, clients=clients, seconds=seconds).rate
 
 
-def transactions(script: str, clients: int, ports: list[int], seconds: int, *options: str) -> float:
-    output = sysbench(ports, script, f"--threads={clients}", f"--time={seconds}", *options, "run")
-    return float(re.findall(r"transactions:\s+\d+\s+\(([\d.]+) per sec", output)[0])
-
-
-def sessions(ports: list[int], seconds: int) -> float:
+def sessions(endpoint: Endpoint, seconds: int) -> float:
     """Return how many sessions a second connect, set what an ORM sets, read once and leave."""
-    began = time.monotonic()
-    for count, port in enumerate(itertools.cycle(ports)):
-        if (elapsed := time.monotonic() - began) >= seconds:
-            return count / elapsed
-        login = {"user": "app", "password": "secret", "database": "demo", "ssl_disabled": True}
-        with pymysql.connect(host="127.0.0.1", port=port, autocommit=True, **login) as connection:
+    began, count = time.monotonic(), 0
+    while (elapsed := time.monotonic() - began) < seconds:
+        with endpoint.connect(count) as connection:
             for sql in ("SET NAMES utf8mb4", "SET sql_mode = 'TRADITIONAL'", "SELECT k FROM sbtest1 LIMIT 1"):
                 connection.query(sql)
-    raise AssertionError
+        count += 1
+    return count / elapsed
 
 
-WORKLOADS: dict[str, Callable[[list[int], int], float]] = {
-    "3 insert": partial(transactions, "oltp_insert", 3),
-    "48 insert": partial(transactions, "oltp_insert", 48),
+WORKLOADS: dict[str, Callable[[Endpoint, int], float]] = {
+    "1 insert, leader": partial(transactions, "oltp_insert", 1, LEADER),
+    "1 insert, follower": partial(transactions, "oltp_insert", 1, FOLLOWER),
+    "3 insert": partial(transactions, "oltp_insert", 3, ALL),
+    "48 insert": partial(transactions, "oltp_insert", 48, ALL),
     "12 read and write": lambda *where: transactions(
-        "oltp_read_write", 12, *where, "--skip-trx=on", "--delete_inserts=0"
+        "oltp_read_write", 12, ALL, *where, "--skip-trx=on", "--delete_inserts=0"
     ),
-    "12 select": partial(transactions, "oltp_point_select", 12),
+    "12 select": partial(transactions, "oltp_point_select", 12, ALL),
     "new sessions": sessions,
 }
 
 
-def ports_of(cluster: DemoCluster) -> list[int]:
-    return [cluster.node(number).mysql_port for number in cluster.numbers]
+@asynccontextmanager
+async def wolfscale(revision: str, place: Path) -> AsyncIterator[Settle]:
+    """Run a cluster of a revision, with sysbench's tables."""
+    source = subprocess.check_output(["git", "-C", ROOT, "archive", revision, "src"])  # noqa: ASYNC221
+    await trio.run_process(["tar", "-xC", place], stdin=source)
+    await trio.run_process([sys.executable, "-m", "compileall", "-qj0", place])
+    cluster = DemoCluster(ClusterPlan.with_free_ports(place / "cluster"))
+
+    async def settle() -> Endpoint:
+        await cluster.wait_for(level(*cluster.numbers), "all nodes to be level")
+        leader = await cluster.wait_writable()
+        nodes = sorted(cluster.plan.nodes, key=lambda node: node.number != leader)
+        return Endpoint(revision, tuple(node.mysql_port for node in nodes))
+
+    try:
+        with patch.dict(os.environ, PYTHONPATH=str(place / "src")):
+            await cluster.start()
+        await cluster.on_writable([f"CREATE DATABASE {sysbench.DATABASE}"])
+        sysbench.prepare(await settle())
+        yield settle
+    finally:
+        for number in cluster.numbers:
+            cluster.kill(number)
+        await cluster.stop()
+
+
+@asynccontextmanager
+async def semi_sync(place: Path) -> AsyncIterator[Settle]:
+    """Run a primary whose commits wait until one of two replicas has received them, and for no disk."""
+    arguments = ["--log-bin=bin", "--binlog-format=ROW", "--innodb-flush-log-at-trx-commit=2"]
+    arguments += ["--rpl-semi-sync-slave-enabled=1", "--rpl-semi-sync-master-wait-point=AFTER_SYNC"]
+    primary, *replicas = servers = [
+        Server(place / str(port), port, [f"--server-id={port}", *arguments]) for port in free_ports(3)
+    ]
+
+    async def settle() -> Endpoint:
+        [(position,)] = primary.query("SELECT @@gtid_binlog_pos")
+        for replica in replicas:
+            replica.wait_for("SELECT @@gtid_slave_pos", position)
+        primary.wait_for("SHOW STATUS LIKE 'Rpl_semi_sync_master_clients'", "2")
+        primary.wait_for("SHOW STATUS LIKE 'Rpl_semi_sync_master_status'", "ON")
+        return Endpoint(SEMI_SYNC, (primary.port,))
+
+    try:
+        for server in servers:
+            server.start()
+        primary.create_data()
+        primary.query("SET GLOBAL rpl_semi_sync_master_enabled = 1")
+        for replica in replicas:
+            replica.query(
+                f"CHANGE MASTER TO master_host = '{sysbench.HOST}', master_port = {primary.port}, "
+                f"master_user = '{sysbench.USER}', master_password = '{sysbench.PASSWORD}', "
+                "master_use_gtid = slave_pos"
+            )
+            replica.query("START SLAVE")
+        yield settle
+    finally:
+        for server in servers:
+            server.kill()
 
 
 async def compare(revisions: list[str], directory: Path, rounds: int, seconds: int) -> None:
+    """Run each workload on each revision in turn, and print the rates and their ratios."""
     rates: dict[tuple[str, str], list[float]] = defaultdict(list)
     async with AsyncExitStack() as stack:
-        clusters = {}
+        systems = {}
         for number, revision in enumerate(revisions):
             place = directory / str(number)
             place.mkdir()
-            source = subprocess.check_output(["git", "-C", ROOT, "archive", revision, "src"])  # noqa: ASYNC221
-            await trio.run_process(["tar", "-xC", place], stdin=source)
-            os.environ["PYTHONPATH"] = str(place / "src")
-            plan = ClusterPlan.with_free_ports(place / "cluster")
-            cluster = await stack.enter_async_context(running_cluster(plan, access=admin_connection_info))
-            sysbench(ports_of(cluster)[:1], "oltp_read_write", "prepare")
-            clusters[revision] = cluster
-        for _, (name, workload), (revision, cluster) in itertools.product(
-            range(rounds), WORKLOADS.items(), clusters.items()
-        ):
-            rates[name, revision].append(workload(ports_of(cluster), seconds))
-            await cluster.wait_for(level(*cluster.numbers), "all nodes to be level")
+            system = semi_sync(place) if revision == SEMI_SYNC else wolfscale(revision, place)
+            systems[revision] = await stack.enter_async_context(system)
+        endpoints = {revision: await settle() for revision, settle in systems.items()}
+        for _, (name, workload), revision in itertools.product(range(rounds), WORKLOADS.items(), systems):
+            rates[name, revision].append(workload(endpoints[revision], seconds))
+            endpoints[revision] = await systems[revision]()
     print("revision", *WORKLOADS, sep=" | ")
-    print(
-        revisions[0],
-        *(f"{statistics.median(rates[name, revisions[0]]):.0f}/s" for name in WORKLOADS),
-        sep=" | ",
-    )
-    for before, after in (*itertools.pairwise(revisions), (revisions[0], revisions[-1])):
+    for revision in revisions:
+        print(
+            revision, *(f"{statistics.median(rates[name, revision]):.0f}/s" for name in WORKLOADS), sep=" | "
+        )
+    for before, after in (*itertools.pairwise(revisions), *itertools.product(revisions[:1], revisions[2:])):
         ratios = (
             statistics.median(
                 new / old for old, new in zip(rates[name, before], rates[name, after], strict=True)
