@@ -26,7 +26,16 @@ class TlsSocket:
     be decrypted, so that no data is left where epoll does not see it.
     """
 
-    __slots__ = ("_ahead", "_encrypted", "_incoming", "_is_drained", "_object", "_outgoing", "_owed", "_socket")
+    __slots__ = (
+        "_ahead",
+        "_encrypted",
+        "_incoming",
+        "_is_drained",
+        "_object",
+        "_outgoing",
+        "_owed",
+        "_socket",
+    )
 
     def __init__(
         self,

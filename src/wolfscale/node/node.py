@@ -445,6 +445,12 @@ class Node:
         members = {member.id for member in self.membership.members} | {self.id}
         return MappingProxyType({id: notice for id, notice in self._notices.items() if id in members})
 
+    @property
+    def leader_notice(self) -> Notice | None:
+        """Return the leader's latest notice, or None if this node leads or has none."""
+        leader = self.leader
+        return None if leader is None or leader.id == self.id else self._notices.get(leader.id)
+
     def connected(self, peer: NodeId) -> bool:
         """Return whether a Raft stream from or to the peer is open."""
         return peer == self.id or self._links.connected(peer)

@@ -37,6 +37,7 @@ class State:
         "random",
         "reads",
         "role",
+        "term",
     )
 
     def __init__(
@@ -51,7 +52,7 @@ class State:
         self.config = config
         self.id = config.id
         self.log = log
-        self.hard_state = hard_state
+        self.hard_state, self.term = hard_state, hard_state.term
         self.memberships = memberships
         self.random = random
         self.role = Role.FOLLOWER
@@ -64,11 +65,6 @@ class State:
         self.after_persist: list[tuple[NodeId, Message]] = []
         self.reads: list[tuple[bytes, Index]] = []
         self.ignored_messages = 0
-
-    @property
-    def term(self) -> Term:
-        """Return the current term."""
-        return self.hard_state.term
 
     @property
     def vote(self) -> NodeId | None:
@@ -105,7 +101,7 @@ class State:
         if term < self.term:
             raise InvariantError(f"{self.id} would go back from term {self.term} to {term}")
         if term > self.term:
-            self.hard_state = HardState(term=term, vote=None)
+            self.hard_state, self.term = HardState(term=term, vote=None), term
             self.matched = Index(0)
 
     def cast_vote(self, vote: NodeId) -> None:

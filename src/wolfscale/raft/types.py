@@ -97,7 +97,10 @@ class Membership:
 
     def get(self, id: NodeId) -> Member | None:
         """Return the member with the given id, or None."""
-        return next((member for member in self.members if member.id == id), None)
+        for member in self.members:
+            if member.id == id:
+                return member
+        return None
 
     def by_name(self, name: str) -> Member | None:
         """Return the member with the given name, or None."""

@@ -270,6 +270,5 @@ class ViewPublisher:
 
     def _leader_notice(self) -> MemberNotice:
         """Return the leader's latest notice; it is empty if this node leads, or has none."""
-        leader = self._node.leader
-        published = self._node.notices.get(leader.id) if leader and leader.id != self._node.id else None
+        published = self._node.leader_notice
         return MemberNotice() if published is None else self._decode_notice(published.data)
