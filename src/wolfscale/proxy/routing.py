@@ -107,6 +107,7 @@ _CLUSTER, _STRONG = Level.CLUSTER, Level.STRONG
 _PLAIN_READ = Statement(kind=_READ, reason="a plain read")
 _PINNED = int(Effect.TEMPORARY_TABLES | Effect.PERHAPS_TEMPORARY_TABLES | Effect.TABLE_LOCKS)
 _ON_TABLES = Effect.TABLE_LOCKS | Effect.HANDLERS
+THIS_NODE_LEADS = ", and this node leads"
 _TOO_OLD = ", but the data of {here} may be too old (max_staleness_seconds)"
 _TOO_FAR = ", but this node's MariaDB is {lag} transactions behind (max_lag)"
 _COUNTERS = ", but only the leader knows the next AUTO_INCREMENT value"
@@ -182,7 +183,10 @@ def _by_replica(
     is_confirmed: bool,
     reason: str,
 ) -> Route:
-    """Route a read that its session would let run locally, by what the local server can show."""
+    """Route a read that its session would let run locally, by what the local server can show.
+
+    `ReadPlan.admits` must refuse each read for which a condition here may have changed.
+    """
     view, state = views.current, facts.transaction.state
     snapshot = state.snapshot if state is not IDLE and isinstance(state, ReadOnly) else None
     is_plain = not statement.opens or views.names.are_plain(statement.opens, schema)
@@ -475,7 +479,7 @@ def _why_not_local(view: View) -> str:
     if view.elsewhere and (view.is_leader or not view.database_ready):
         return ", but no follower serves and keeps up"
     if view.is_leader and view.writable:
-        return ", and this node leads"
+        return THIS_NODE_LEADS
     return "" if view.database_ready else ", but this node's MariaDB does not serve"
 
 

@@ -16,6 +16,7 @@ class Statistics:
         local_statements: statements run on the local MariaDB.
         leader_statements: statements run on the leader's MariaDB.
         relayed_statements: statements of either kind that the relay forwarded without the session's task.
+        planned_reads: reads that took the route of their session's previous read.
         split_transactions: transactions that tried to read on the local MariaDB before their first write.
         local_transaction_reads: reads of such transactions that ran on the local MariaDB.
         refused_statements: statements that the proxy refused.
@@ -45,6 +46,7 @@ class Statistics:
     local_statements: int = 0
     leader_statements: int = 0
     relayed_statements: int = 0
+    planned_reads: int = 0
     split_transactions: int = 0
     local_transaction_reads: int = 0
     refused_statements: int = 0

@@ -48,6 +48,8 @@ class PlainNames:
             return None
         if names <= self._plain.get(schema, _NONE):
             return True
+        if not self._other_until:
+            return None
         now = monotonic()
         return False if any(self._other_until.get((schema, name), 0) > now for name in names) else None
 

@@ -2,6 +2,9 @@
 
 Both call `note_sent` and `begin`, and `feed` for each chunk. `consequences` then names the I/O that is due.
 Unless another server must run the statement, they call `accept`, do that I/O, and call `finish`.
+
+A read of a `ReadPlan` calls `begin_again` in place of the first two. That leaves the same books, so any
+response can go the whole way; one that tells nothing new needs only `accept_read`.
 """
 
 from time import monotonic
@@ -63,7 +66,7 @@ class Exchange:
         *("_facts", "_head_start", "_meter", "_records", "_rewriter", "_rewrites", "_settings"),
         *("_statistics", "_transaction", "_unlocked", "calls", "command", "connection", "runs_again", "sql"),
         *("_flags", "_opens", "may_be_rebound", "plain_at", "statement"),
-        "_applied",
+        *("_applied", "_views"),
     )
 
     def __init__(
@@ -96,6 +99,8 @@ class Exchange:
         """The replica had applied this GTID sequence before the current read, which has no response yet."""
         self._connections = connections
         self._backends = connections.backends
+        self._views = self._backends.views
+        """These are the views of the node that served the session's reads when the command began."""
         self._settings = settings
         self._facts = settings.facts
         self._transaction = settings.facts.transaction
@@ -150,8 +155,9 @@ class Exchange:
         A caller that has sent the command already gives the replica's position from before as `applied`.
         """
         self._applied, self._facts.met_write_locks = None, False
+        self._views = self._backends.views
         if not connection.leader:
-            self._applied = self._backends.views.progress.applied_sequence if applied is None else applied
+            self._applied = self._views.progress.applied_sequence if applied is None else applied
         self.connection, self.statement, self.command, self.sql = connection, statement, command, sql
         connection.tracker.begin(command, head, opens_cursor=opens_cursor)
         self._rewriter = self._unlocked = self._flags = None
@@ -176,6 +182,26 @@ class Exchange:
                 fetches=command == _STMT_FETCH,
             )
 
+    def begin_again(self, read: Statement, command: int, sql: bytes, now: float) -> None:
+        """Note that a plain read is sent on the connection of the last one, and expect its response.
+
+        The session must be outside a transaction, and unchanged since it sent that read.
+        """
+        connection = self.connection
+        self.statement, self.command, self.sql = read, command, sql
+        connection.used = now
+        connection.tracker.begin(command, read.head)
+        if connection.leader:
+            connection.committed_before = max(
+                self._views.progress.committed_sequence, connection.committed_sequence
+            )
+            self._settings.journal.user_variables.on_sent(read)
+        else:
+            self._applied, self.plain_at = self._views.progress.applied_sequence, self._views.names.rebound
+            self._opens = bool(read.opens)
+        if self._rewrites and (self._deprecates_eof or connection.tracks_characteristics):
+            self._rewriter = Rewriter(connection.capabilities, self._capabilities)
+
     def feed(self, data: bytes | bytearray) -> bytes | bytearray:
         """Follow the next bytes of the response, and return what the client gets for them.
 
@@ -183,14 +209,14 @@ class Exchange:
             RemoteProtocolError: the server has broken the protocol, or its response must not be used.
         """
         if self._opens:
-            self._opens, self.may_be_rebound = False, self._backends.views.progress.rebound > self.plain_at
+            self._opens, self.may_be_rebound = False, self._views.progress.rebound > self.plain_at
         if self._unlocked is not None:
             self._check_definitions(self._unlocked)
         connection = self.connection
         tracker = connection.tracker
         end = tracker.feed(data)
         if self._applied is not None:
-            if self._applied < self._backends.views.progress.locked_until:
+            if self._applied < self._views.progress.locked_until:
                 self._check_write_locks()
             self._applied = None
         if end < len(data):
@@ -277,6 +303,27 @@ class Exchange:
         elif isinstance(state, Split) and statement.kind is _READ and not connection.leader:
             self._statistics.local_transaction_reads += 1
         return response
+
+    def accept_read(self) -> bool:
+        """Accept and finish a plain read outside a transaction, whose response tells nothing new.
+
+        Returns:
+            False, with nothing changed, if DDL or a write lock may have come in the read's way.
+        """
+        if self.may_be_rebound or self._facts.met_write_locks:
+            return False
+        connection, self.sql, self.runs_again = self.connection, b"", False
+        self._meter.note_response(connection)
+        if connection is not self._earlier.only:
+            self._earlier.note(connection, self.statement)
+        if connection.leader:
+            self._statistics.leader_statements += 1
+            connection.last_insert_id = connection.tracker.last_insert_id or connection.last_insert_id
+            self._consistency.on_leader_read(self._views.progress.committed_sequence)
+        else:
+            self._statistics.local_statements += 1
+            self._consistency.replica_was_read = True
+        return True
 
     def response_of(self, connection: BackendConnection, statement: Statement, sql: bytes) -> Response:
         """Take a complete response out of a connection's tracker."""

@@ -74,6 +74,11 @@ class StatementMeter:
             if self._authorship.is_open and not self._facts.transaction.state.in_trans:
                 self._authorship.forget()
 
+    def begin_again(self, read: Statement, schema: bytes, now: float, chosen: Route) -> None:
+        """Begin to time a read that is sent to the same server as the last one, which has succeeded."""
+        self._digest, self._schema, self._began = read.digest, schema, now
+        self._statement, self.route, self._rows = read, chosen, 0
+
     def note_sent(self, statement: Statement, connection: BackendConnection) -> None:
         """Note which server gets the statement."""
         view, chosen = self._backends.views.current, self._connections.chosen

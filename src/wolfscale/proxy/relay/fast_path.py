@@ -3,6 +3,7 @@
 It takes a statement whose digest is known, whose route has nothing to wait for, and whose connection is open
 and up to date. It also takes the steps of a split transaction that need no task (`execution.steps`). For
 everything else it falls back to the task, which can then run the command from its start.
+A run of plain reads outside a transaction is routed only once (`read_plan`).
 """
 
 import struct
@@ -19,13 +20,16 @@ from wolfscale.proxy.execution.runner import Runner
 from wolfscale.proxy.execution.steps import Await, Confirm, Run, Steps
 from wolfscale.proxy.failover.commit_markers import MARKER_COMMAND, begin_commit
 from wolfscale.proxy.relay.deferred import MAX_SET_BYTES, Deferral, DeferredResponses, ok_packet
+from wolfscale.proxy.relay.read_plan import ReadPlan, plan_for
 from wolfscale.proxy.relay.response_path import DONE, FALL_BACK, SEND, STEP, ResponsePath, Verdict
 from wolfscale.proxy.routing import LOCAL, NO_WAIT, Route, Wait, route, wait_for_leader, waits_for_followers
 from wolfscale.proxy.rules.classifier import Classifier
+from wolfscale.proxy.rules.digest import Digests
 from wolfscale.proxy.rules.statement import Kind, Statement
 from wolfscale.proxy.split.split_transactions import SplitTransactions
 from wolfscale.proxy.sql.digest_text import DigestText
 from wolfscale.proxy.state.prepared_statement import Prepared
+from wolfscale.proxy.state.transaction.states import IDLE
 from wolfscale.proxy.statistics import Statistics
 
 _QUERY = int(Command.QUERY)
@@ -34,7 +38,7 @@ _STMT_PREPARE = int(Command.STMT_PREPARE)
 _STMT_CLOSE = int(Command.STMT_CLOSE)
 _PING = int(Command.PING)
 _OPEN = Phase.OPEN
-_READ, _TRANSACTION = Kind.READ, Kind.TRANSACTION
+_READ, _SETTINGS, _TRANSACTION = Kind.READ, Kind.SETTINGS, Kind.TRANSACTION
 _A_SETTING = Statement(kind=Kind.SETTINGS, reason="")
 _WITH_ID = struct.Struct("<5xI")
 """This layout covers a prepared-statement command from its packet header to the statement id."""
@@ -45,7 +49,7 @@ _Sender = Callable[[BackendConnection], Verdict]
 class FastPath(ResponsePath):
     """A fast path decides which of one session's commands the relay handles without the task."""
 
-    __slots__ = ("_classifier", "_deferral", "_pending", "_splits", "step")
+    __slots__ = ("_classifier", "_deferral", "_digests", "_pending", "_schema", "_splits", "_views", "step")
 
     def __init__(
         self,
@@ -66,6 +70,17 @@ class FastPath(ResponsePath):
         self._pending: tuple[Steps[Route | None], Statement, _Sender] | None = None
         """These steps precede this statement, which this function then sends."""
         self.step: Run | Confirm | None = None
+        self.take_over()
+
+    def take_over(self) -> None:
+        """Take the session over from its task, and look up what only the task can change."""
+        runner, settings = self._runner, self._runner.settings
+        self.connection = self._plan = None
+        self._schema, self._views = runner.journal.schema, runner.views
+        # No digests are cached for a character set that needs special lexing.
+        self._digests: Digests | None = (
+            None if settings.character_set else self._classifier.digests(settings.mode)
+        )
 
     def request(self, data: bytes) -> Verdict:
         """Decide what the relay does with a client's command.
@@ -81,10 +96,17 @@ class FastPath(ResponsePath):
         if len(data) < 5 or data[3] or self._runner.connections.phase is not _OPEN:
             return FALL_BACK
         code = data[4]
-        if code in (_QUERY, _STMT_PREPARE):
-            return self._text(code, data)
+        if code == _QUERY and self._digests is not None:
+            if (statement := self._digests.find(sql := data[5:])) is not None:
+                self._classifier.hits += 1
+                if (plan := self._plan) is not None and plan.admits(statement):
+                    return self._send_planned(plan, code, statement, sql, data)
+            return self._text(code, statement, sql, data)
         if code == _STMT_EXECUTE:
             return self._execute(data)
+        if code == _STMT_PREPARE and self._digests is not None:
+            statement = self._classifier.find(sql := data[5:], self._runner.settings.mode, prepared=True)
+            return self._text(code, statement, sql, data)
         if code == _STMT_CLOSE and len(data) == _WITH_ID.size:
             self.data = b""
             return DONE if self._prepared.close_at_once(_WITH_ID.unpack(data)[0]) else FALL_BACK
@@ -106,19 +128,18 @@ class FastPath(ResponsePath):
         self.step, self.connection = step, step.connection if isinstance(step, Run) else self._runner.last
         return STEP
 
-    def _text(self, code: int, data: bytes) -> Verdict:
-        """Decide what the relay does with a COM_QUERY or COM_STMT_PREPARE."""
-        settings, sql = self._runner.settings, data[5:]
-        if settings.character_set:
-            return FALL_BACK  # No digests are cached for a character set that needs special lexing.
-        statement = self._classifier.find(sql, settings.mode, prepared=code == _STMT_PREPARE)
-        if statement is None or statement.kind is Kind.SETTINGS:
+    def _text(self, code: int, statement: Statement | None, sql: bytes, data: bytes) -> Verdict:
+        """Decide what the relay does with a COM_QUERY or COM_STMT_PREPARE, given its cache entry."""
+        self._plan = None
+        if statement is None or statement.kind is _SETTINGS:
             return self._set_autocommit(sql) if code == _QUERY else FALL_BACK
         connection = self._connection_for(statement)
         if connection is None:
             return self._begin_steps(code, statement, partial(self._send_text, code, statement, sql, data))
         if statement.kind is _TRANSACTION and code == _QUERY and self._defers(connection, statement, sql):
             return DONE
+        if statement.kind is _READ and self._runner.facts.transaction.state is IDLE:
+            self._plan = plan_for(statement, self._runner, connection)
         return self._send_text(code, statement, sql, data, connection)
 
     def _send_text(
@@ -128,18 +149,30 @@ class FastPath(ResponsePath):
             if not self._begin_preparing(statement, sql):
                 return FALL_BACK
             statement = preparing(statement)
-        return self._send(code, statement, connection, sql, data, self._runner.journal.schema)
+        return self._send(code, statement, connection, sql, data, self._schema)
 
     def _execute(self, data: bytes) -> Verdict:
         """Decide what the relay does with a COM_STMT_EXECUTE."""
         prepared = self._prepared.passable.get(data[5:9])
         if prepared is None or prepared.long_data or prepared.failure:
             return FALL_BACK
-        connection = self._connection_for(routed := prepared.routed)
+        has_same_schema = prepared.schema == self._schema
+        routed = prepared.statement if has_same_schema else prepared.routed
+        if (plan := self._plan) is not None:
+            if (
+                has_same_schema
+                and plan.admits(routed)
+                and (executed := executed_in_place(data, prepared, plan.connection))
+            ):
+                return self._send_planned(plan, _STMT_EXECUTE, routed, prepared.sql, executed)
+            self._plan = None
+        connection = self._connection_for(routed)
         if connection is None:
             return self._begin_steps(_STMT_EXECUTE, routed, partial(self._send_execution, prepared, data))
         if routed.kind is _TRANSACTION and self._defers(connection, routed, prepared.sql):
             return DONE
+        if routed.kind is _READ and self._runner.facts.transaction.state is IDLE:
+            self._plan = plan_for(routed, self._runner, connection)
         return self._send_execution(prepared, data, connection)
 
     def _send_execution(self, prepared: Prepared, data: bytes, connection: BackendConnection) -> Verdict:
@@ -155,9 +188,9 @@ class FastPath(ResponsePath):
         runner = self._runner
         if runner.user_variable_reads.is_active and self._keeps_diagnostics(statement):
             return None
-        facts, connections, views = runner.facts, runner.connections, runner.views
+        facts, connections, views = runner.facts, runner.connections, self._views
         chosen = self._meter.route = route(
-            statement, facts, runner.consistency, views, runner.limits, runner.journal.schema
+            statement, facts, runner.consistency, views, runner.limits, self._schema
         )
         if chosen.wait is not NO_WAIT or chosen.confirms or chosen.asks_names:
             return None
@@ -192,10 +225,10 @@ class FastPath(ResponsePath):
             )
             or (facts.transaction.state.on_replica and facts.transaction.is_read_only)
             or facts.system_schema  # the task checks which of its tables a statement changes
-            or connection.term != runner.views.relayed_term
+            or connection.term != self._views.relayed_term
             or connection.variables.get(b"completion_type") == b"RELEASE"
             or runner.head_start.delays(statement, facts)
-            or waits_for_followers(statement, facts, runner.consistency, runner.views.current)
+            or waits_for_followers(statement, facts, runner.consistency, self._views.current)
         ):
             return None
         return connection if connection.is_passable(runner.journal.last_number) else None
@@ -232,9 +265,9 @@ class FastPath(ResponsePath):
         if runner.connections.phase is not _OPEN or (chosen is not None and chosen.confirms):
             return None
         if chosen is not None and chosen.target is LOCAL:
-            reader, self.exchange.plain_at = runner.connections.reader, runner.views.names.rebound
+            reader, self.exchange.plain_at = runner.connections.reader, self._views.names.rebound
             return reader if reader and reader.is_passable(runner.journal.last_number) else None
-        waits = wait_for_leader(statement, runner.facts, runner.views.current) is not NO_WAIT
+        waits = wait_for_leader(statement, runner.facts, self._views.current) is not NO_WAIT
         return None if waits else self._writer_for(statement)
 
     def _send(
@@ -257,6 +290,15 @@ class FastPath(ResponsePath):
             self.data = connection.take_deferred() + data
         return SEND
 
+    def _send_planned(self, plan: ReadPlan, code: int, read: Statement, sql: bytes, data: bytes) -> Verdict:
+        self.since = now = monotonic()
+        self.connection, self.data = plan.connection, data
+        self.sent, self.is_recorded = False, True
+        self.exchange.begin_again(read, code, sql, now)
+        self._meter.begin_again(read, self._schema, now, plan.route)
+        self._statistics.planned_reads += 1
+        return SEND
+
     def _defers(self, writer: BackendConnection, statement: Statement, sql: bytes) -> bool:
         """Respond to BEGIN, or to a COMMIT or ROLLBACK that ends nothing, if it can be deferred."""
         ok = self._deferral.control(writer, statement, sql)
@@ -275,7 +317,7 @@ class FastPath(ResponsePath):
         self._statistics.leader_statements += 1
         self._statistics.relayed_statements += 1
         self._respond(ok)
-        self._meter.begin(digest, self._runner.journal.schema, self.since)
+        self._meter.begin(digest, self._schema, self.since)
         self._meter.end(self.since)
 
     def _ping(self) -> Verdict:

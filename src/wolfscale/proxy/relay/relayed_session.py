@@ -134,7 +134,7 @@ class RelayedSession:
         wait. After a cancellation the relay holds nothing of the session, and both backend connections may be
         in the middle of a command, so the caller must close them.
         """
-        self._fast_path.connection = None
+        self._fast_path.take_over()
         self._inbound = self._client.take_buffered()
         try:
             self._next()
@@ -235,7 +235,8 @@ class RelayedSession:
         try:
             size = len(data) - 4
             if size > 0 and self._state is _COMMAND and not self._inbound and read_header(data)[0] == size:
-                self._take(data)  # one whole command, as nearly always
+                self._command = data  # one whole command, as nearly always
+                self._start(self._fast_path.request(data))
             elif self._state is not _COMMAND:
                 # The client is pipelining, or has closed its sending side and may still read.
                 self._inbound += data
@@ -261,41 +262,34 @@ class RelayedSession:
                 return
             if len(data) < end:
                 break
-            self._inbound = data[end:]
-            if not self._take(data[:end]):
+            self._command, self._inbound = data[:end], data[end:]
+            if not self._start(self._fast_path.request(self._command)):
                 return
         if self._ended:
             self._arrive(Arrival.GONE)
         elif not self._listening:
             self._listen()
 
-    def _take(self, command: bytes) -> bool:
-        """Execute the verdict on a command; return whether it is finished, so that the next may follow."""
-        fast_path = self._fast_path
-        verdict = fast_path.request(command)
-        if verdict is DONE:
-            return self._deliver(done=True)
-        self._command = command
-        self._start(verdict)
-        return False
-
-    def _start(self, verdict: Verdict) -> None:
-        """Send the current command, take a step before it, or leave it to the task."""
+    def _start(self, verdict: Verdict) -> bool:
+        """Execute the verdict on the current command, and return whether the next one may follow now."""
         fast_path = self._fast_path
         if verdict is not SEND:
+            if verdict is DONE:
+                return self._deliver(done=True)
             if verdict is STEP:
                 self._take_step()
             else:
                 self._answer(REPLAY)
-            return
+            return False
         connection = fast_path.connection
         assert connection is not None
         end = self._ends.get(connection) or self._new_end(connection)
         if end is None:
             # The connection closed before the command was sent, so the task runs it from the start.
             self._answer(REPLAY)
-            return
-        fast_path.record(self._command)
+            return False
+        if not fast_path.is_recorded:
+            fast_path.record(self._command)
         self._state, self._end = _RESPONSE, end
         data, send = fast_path.data, end.send
         try:
@@ -304,10 +298,11 @@ class RelayedSession:
             sent = 0
         except OSError:
             self._answer(fast_path.lost())
-            return
+            return False
         if sent < len(data) or not end.watched:
             self._request = bytes(data[sent:])
             self._watch(end)
+        return False
 
     def _new_end(self, connection: BackendConnection) -> BackendSocket | None:
         if not connection.is_alive():
@@ -386,9 +381,12 @@ class RelayedSession:
             return
         except OSError:
             data = b""
-        fast_path = self._fast_path
         try:
-            self._answer(fast_path.response(data) if data else fast_path.lost())
+            verdict = self._fast_path.response(data) if data else self._fast_path.lost()
+            if verdict is not DONE:
+                self._answer(verdict)
+            elif self._deliver(done=True):
+                self._next()
         except Exception as error:
             self._fail(error)
 
@@ -462,12 +460,12 @@ class RelayedSession:
 
     def _deliver(self, *, done: bool) -> bool:
         """Send the fast path's data to the client; return whether the client's socket took all of it."""
-        data = self._fast_path.data
+        data, send = self._fast_path.data, self._send
         if not data:
             return True
         self._fast_path.sent = True
         try:
-            sent = self._send(data)
+            sent = send(data)
         except NOT_NOW:
             sent = 0
         except OSError:

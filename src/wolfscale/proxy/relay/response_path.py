@@ -13,6 +13,7 @@ from wolfscale.proxy.execution.prepared import PreparedStatements
 from wolfscale.proxy.execution.prepared_requests import PrepareRequest
 from wolfscale.proxy.execution.runner import Runner
 from wolfscale.proxy.relay.deferred import DeferredResponses
+from wolfscale.proxy.relay.read_plan import SESSION_FLAGS, ReadPlan
 from wolfscale.proxy.rules.statement import Statement
 from wolfscale.proxy.statistics import Statistics
 
@@ -52,6 +53,7 @@ class ResponsePath:
         connection: the connection that runs the current command; None between commands.
         exchange: the books of the current command, which the session's task keeps too.
         data: the bytes to forward.
+        is_recorded: the current command needs no call of `record`.
         sent: the client has received a part of the response.
         since: when the newest command began, or ended if it has, by the monotonic clock.
     """
@@ -60,6 +62,7 @@ class ResponsePath:
         "_capabilities",
         "_deferred_responses",
         "_meter",
+        "_plan",
         "_prepared",
         "_preparing",
         "_runner",
@@ -67,6 +70,7 @@ class ResponsePath:
         "connection",
         "data",
         "exchange",
+        "is_recorded",
         "sent",
         "since",
     )
@@ -89,15 +93,17 @@ class ResponsePath:
         """This pair holds the current COM_STMT_PREPARE and the part of its response that has arrived."""
         self._deferred_responses: DeferredResponses | None = None
         """The responses to deferred statements come before the response that the client waits for."""
+        self._plan: ReadPlan | None = None
+        """While a session has a plan, each statement that it runs or prepares is a read on that route."""
         self.connection: BackendConnection | None = None
         self.data: bytes | bytearray = b""
-        self.sent = False
+        self.sent = self.is_recorded = False
         self.since = 0.0
 
     def begin(self, code: int, statement: Statement, connection: BackendConnection, sql: bytes) -> None:
         """Follow the response to a command that is about to be sent."""
         self.since, self.connection, self.sent = monotonic(), connection, False
-        self._deferred_responses = None
+        self._deferred_responses, self.is_recorded = None, False
         self.exchange.begin(connection, statement, code, sql, statement.head)
 
     def record(self, command: bytes) -> None:
@@ -135,6 +141,14 @@ class ResponsePath:
             return self._continue_preparing(connection)
         if not tracker.done:
             return FALL_BACK if tracker.awaiting_client or self.exchange.may_be_rebound else SEND
+        if self._plan is not None:
+            if (
+                tracker.error is None
+                and tracker.status & SESSION_FLAGS == self._plan.status
+                and self.exchange.accept_read()
+            ):
+                return self._done()
+            self._plan = None
         return self._conclude(connection)
 
     def release(self) -> Verdict:
@@ -208,7 +222,7 @@ class ResponsePath:
             or self.exchange.may_be_rebound
         ):
             return FALL_BACK
-        return HOLD if due.awaits_commit else self._done()
+        return HOLD if due.awaits_commit else self._accept()
 
     def _declined(self, connection: BackendConnection) -> Verdict:
         """Decide how the task takes over a statement that another server should run."""
@@ -241,15 +255,20 @@ class ResponsePath:
         if not connection.tracker.done:
             return SEND
         self._preparing = None
+        if connection.tracker.error is not None:
+            self._plan = None
         if self.exchange.consequences().decline is not None:
             return REPLAY
         self.data = request.on_response(connection, bytes(response))
         self._prepared.finish(request, connection)
+        return self._accept()
+
+    def _accept(self) -> Verdict:
+        if (response := self.exchange.accept(self.data)) is not None:
+            self.exchange.finish(response)
         return self._done()
 
     def _done(self) -> Verdict:
-        if (response := self.exchange.accept(self.data)) is not None:
-            self.exchange.finish(response)
         self._statistics.relayed_statements += 1
         self.since, self.connection = monotonic(), None
         self._meter.end(self.since)

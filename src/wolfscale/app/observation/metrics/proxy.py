@@ -24,6 +24,10 @@ COUNTERS: dict[str, tuple[Metric, tuple[str, ...]]] = {
         counter("proxy_relayed_statements", "Statements that took the engine's fast path."),
         (),
     ),
+    "planned_reads": (
+        counter("proxy_planned_reads", "Reads that reused the route of their session's previous read."),
+        (),
+    ),
     "split_transactions": (
         counter(
             "proxy_split_transactions", "Transactions that tried to read locally before their first write."

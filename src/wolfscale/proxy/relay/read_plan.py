@@ -1,0 +1,90 @@
+"""A session keeps the route of a plain read outside a transaction as a plan for its next reads (no I/O).
+
+Whatever may change the session ends the plan: another statement, a response that tells something new, and
+the session's task. So a read checks only what changes from outside, and what differs between reads. A plan
+decides nothing itself: it admits a read only if `route` would give the same route again.
+"""
+
+from wolfscale.mysql.constants import Status
+from wolfscale.proxy.backend.connection import BackendConnection
+from wolfscale.proxy.cluster.consistency import Level
+from wolfscale.proxy.execution.runner import Runner
+from wolfscale.proxy.routing import FALLBACK, LOCAL, NO_WAIT, THIS_NODE_LEADS, wait_for_replica
+from wolfscale.proxy.rules.statement import Kind, Statement
+
+SESSION_FLAGS = int(
+    Status.IN_TRANS | Status.AUTOCOMMIT | Status.NO_BACKSLASH_ESCAPES | Status.SESSION_STATE_CHANGED
+)
+"""These status flags of a response tell of its session, and not only of its statement."""
+_AUTOCOMMIT, _NO_BACKSLASH_ESCAPES = int(Status.AUTOCOMMIT), int(Status.NO_BACKSLASH_ESCAPES)
+_READ, _CLUSTER, _STRONG = Kind.READ, Level.CLUSTER, Level.STRONG
+
+
+class ReadPlan:
+    """A read plan holds a route with its connection, for one view of the cluster.
+
+    Attributes:
+        route: the route that is kept.
+        connection: the connection that it leads to.
+        status: the `SESSION_FLAGS` of a response that tells nothing new.
+    """
+
+    __slots__ = (
+        *("_consistency", "_limits", "_needs_lease", "_schema", "_view", "_views"),
+        *("connection", "route", "status"),
+    )
+
+    def __init__(self, runner: Runner, connection: BackendConnection, level: Level) -> None:
+        self.route, self.connection, self._schema = runner.meter.route, connection, runner.journal.schema
+        self._views, limits = runner.views, runner.limits
+        self.status = _AUTOCOMMIT | (0 if runner.settings.mode.backslash_escapes else _NO_BACKSLASH_ESCAPES)
+        self._view = self._views.current
+        self._consistency = runner.consistency
+        self._needs_lease = level is _CLUSTER and self._view.confirms_reads
+        self._limits = limits if limits.max_lag or limits.staleness.max_seconds else None
+
+    def admits(self, read: Statement) -> bool:
+        """Return whether a statement is a plain read that can take the plan's route now, without a wait."""
+        views, connection = self._views, self.connection
+        if read.kind is not _READ or not (read.relayable and read.one_result) or read.shows_counters:
+            return False
+        if views.current is not self._view or connection.closed:
+            return False
+        lease = None
+        if self._needs_lease and (read.reads or read.reads is None):
+            lease = views.lease
+            if lease is None or not lease.holds(self._view.term):
+                return False
+        is_plain = not read.opens or views.names.are_plain(read.opens, self._schema)
+        if connection.leader:
+            return is_plain is not False
+        progress, limits = views.progress, self._limits
+        applied = progress.applied_sequence
+        if not is_plain or applied < progress.locked_until:
+            return False
+        if limits is not None and (limits.staleness.is_exceeded(applied) or limits.exceeds_max_lag(progress)):
+            return False
+        if lease is None:
+            return wait_for_replica(self._consistency, applied) is NO_WAIT
+        return applied >= self._consistency.required and (
+            applied >= lease.tables.received
+            or applied >= lease.tables.newest_change(read.reads, self._schema)
+        )
+
+
+def plan_for(read: Statement, runner: Runner, connection: BackendConnection) -> ReadPlan | None:
+    """Return a plan for a read that has just been routed without a wait, or None if its route cannot be kept.
+
+    Only the route to the session's own server is kept: the replica, or the primary on the leader's node.
+    """
+    facts, chosen = runner.facts, runner.meter.route
+    if (
+        (chosen.target is LOCAL or (chosen.target is FALLBACK and chosen.remark == THIS_NODE_LEADS))
+        and facts.transaction.is_clean
+        and read.relayable
+        and read.one_result
+        and not runner.user_variable_reads.is_active
+        and (level := runner.consistency.now) is not _STRONG
+    ):
+        return ReadPlan(runner, connection, level)
+    return None
