@@ -87,6 +87,9 @@ class Consequences(msgspec.Struct, frozen=True):
     awaits_followers: bool = False
 
 
+NOTHING_DUE = Consequences()
+
+
 def consequences(
     connection: BackendConnection,
     statement: Statement,
@@ -107,6 +110,14 @@ def consequences(
     tracker, facts = connection.tracker, settings.facts
     state = facts.transaction.state
     error, changes, status = tracker.error, tracker.changes, tracker.status
+    if error is None and changes is None and statement.relayable and not status & _STATE_CHANGED:
+        # Most responses tell nothing new.
+        if connection.leader:
+            is_same_mode = (not status & _NO_BACKSLASH_ESCAPES) == settings.mode.backslash_escapes
+            if is_same_mode and not connection.tracks_characteristics:
+                return NOTHING_DUE
+        elif tracker.rows and not facts.met_write_locks:
+            return NOTHING_DUE
     decline = (
         None
         if error is None

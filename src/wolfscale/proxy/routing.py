@@ -102,8 +102,9 @@ LOCAL, LEADER, FALLBACK, PREVIOUS, EITHER, CHOSEN, NOWHERE = Target
 NO_WAIT = Wait.NOTHING
 NOT_A_PLAIN_READ = "only plain reads leave the leader"
 _READ, _TAKEN = Kind.READ, Snapshot.TAKEN
+_DIAGNOSTICS, _SETTINGS = Kind.DIAGNOSTICS, Kind.SETTINGS
 _NEW_SNAPSHOTS = (Snapshot.NEXT_READ, Snapshot.EACH_READ)
-_CLUSTER, _STRONG = Level.CLUSTER, Level.STRONG
+_CLUSTER, _STRONG, _ON_LEADER, _EVENTUAL = Level.CLUSTER, Level.STRONG, Level.LEADER, Level.EVENTUAL
 _PLAIN_READ = Statement(kind=_READ, reason="a plain read")
 _PINNED = int(Effect.TEMPORARY_TABLES | Effect.PERHAPS_TEMPORARY_TABLES | Effect.TABLE_LOCKS)
 _ON_TABLES = Effect.TABLE_LOCKS | Effect.HANDLERS
@@ -159,7 +160,7 @@ def route(
             is_repeatable = transaction.isolation(facts.isolation) == REPEATABLE_READ
             return _before_write(statement, state, is_repeatable=is_repeatable)
         reason = f"{reason}, and {why_not}"
-    if target is LOCAL and consistency.now is Level.LEADER:
+    if target is LOCAL and consistency.now is _ON_LEADER:
         target, reason = LEADER, "wolfscale_consistency is 'leader'"
     if target is not LOCAL:
         wait = wait_for_leader(statement, facts, view)
@@ -169,7 +170,7 @@ def route(
         )
         if view.is_leader and statement.evaluates and not (confirms or is_confirmed):
             confirms = _may_be_deposed(statement, consistency.now, views)
-        return Route(target, reason, wait, confirms, remark="" if view.writable else _NO_LEADER)
+        return Route(target, reason, wait, confirms, "" if view.writable else _NO_LEADER)
     return _by_replica(statement, facts, consistency, views, limits, schema, is_confirmed, reason)
 
 
@@ -245,7 +246,7 @@ def tables_to_see(read: Statement, facts: RoutingFacts) -> frozenset[TableName] 
 
 def wait_for_replica(consistency: SessionConsistency, applied_sequence: int) -> Wait:
     """Decide what a session must wait for before it reads from a server at this applied position."""
-    if consistency.now is Level.EVENTUAL:
+    if consistency.now is _EVENTUAL:
         return NO_WAIT
     if consistency.leader_was_read:
         return Wait.POSITION
@@ -379,9 +380,9 @@ def _by_session(statement: Statement, facts: RoutingFacts) -> tuple[Target, str]
     if kind is _READ or statement.read_only_start:
         reason = _why_on_leader(statement, facts)
         return (LEADER, reason) if reason else (LOCAL, "a plain read outside a transaction")
-    if kind is Kind.DIAGNOSTICS:
+    if kind is _DIAGNOSTICS:
         return PREVIOUS, "asks about the session's previous statement"
-    if kind is Kind.SETTINGS:
+    if kind is _SETTINGS:
         return EITHER, "session settings hold on both connections"
     ends = statement.commit or statement.rollback
     if ends and facts.autocommit and (transaction.is_clean or transaction.is_read_only):
@@ -450,7 +451,7 @@ def _in_split(
 ) -> Route:
     """Route a statement of a transaction that has only read."""
     tables, split = statement.reads if statement.kind is _READ else None, state.local
-    if tables is None or consistency.now is Level.LEADER or not view.database_ready:
+    if tables is None or consistency.now is _ON_LEADER or not view.database_ready:
         target, reason = _by_session(statement, facts)
         return Route(LEADER if target is LOCAL else target, reason, Wait.SPLIT_END)
     if split.is_open and tables <= split.same and state.before is None:

@@ -65,7 +65,8 @@ class Following:
         self.views.update(msgspec.structs.replace(self.views.current, **fields))
 
     def query(self, text: bytes) -> Verdict:
-        """A COM_QUERY comes."""
+        """A COM_QUERY comes, after the test may have changed the session as its task would."""
+        self.fast_path.take_over()
         return self.fast_path.request(packet(bytes((Command.QUERY,)) + text, 0))
 
     def begin(self, connection: BackendConnection, statement: Statement, command: int) -> None:

@@ -117,20 +117,21 @@ class Exchange:
     ) -> None:
         """Note that a command is about to be sent; `prepared` is the statement that it executes, or None."""
         connection.used = monotonic()
-        self._meter.note_sent(statement, connection)
+        views = self._backends.views
+        self._meter.note_sent(statement, connection, views.current)
         if not statement.relayable:
             self._connections.reusable &= is_reusable_after(statement)
             if statement.calls is not None and connection.leader:
                 self.calls.on_sent(statement.calls, connection, payload[0], prepared)
         if connection.leader:
             # The leader's last response may have told of commits that this node has yet to hear of.
-            known = self._backends.views.progress.committed_sequence
-            connection.committed_before = max(known, connection.committed_sequence)
+            known, told = views.progress.committed_sequence, connection.committed_sequence
+            connection.committed_before = known if known > told else told
             connection.may_have_run_programs |= statement.kind in RUNS_PROGRAMS
         transaction = self._transaction
         is_recorded = (transaction.state.on_leader or not self._facts.autocommit) and self._records
         if is_recorded and (writer := self._connections.writer) is not None:
-            committed = self._backends.views.progress.committed_sequence
+            committed = views.progress.committed_sequence
             transaction.on_sent(statement, payload, prepared, writer, committed)
             if (record := transaction.record) is not None and not record.steps:
                 record.keep_variables(self._settings.journal)
@@ -164,11 +165,11 @@ class Exchange:
         if statement.kind is _DIAGNOSTICS and (not connection.leader or self._transaction.is_read_only):
             prepares = command == _STMT_PREPARE
             self._flags = StatusRewriter(self._settings.status, connection.capabilities, prepares=prepares)
-        state, self.may_be_rebound = self._transaction.state, False
-        self._opens = (
-            connection is self._connections.reader and bool(statement.opens) and not isinstance(state, Split)
-        )
-        if state.on_replica and isinstance(state, Split) and state.local.fresh:
+        self._opens = self.may_be_rebound = False
+        state = self._transaction.state
+        if type(state) is not Split:
+            self._opens = connection is self._connections.reader and bool(statement.opens)
+        elif state.local.fresh:
             self._unlocked = state.local
         if (
             self._rewrites
@@ -264,14 +265,12 @@ class Exchange:
 
     def consequences(self) -> Consequences:
         """Decide what the complete response means for the session."""
-        connection, has_writer = self.connection, self._connections.writer is not None
-        if not connection.leader and self.statement.kind is _READ and self.command != _STMT_PREPARE:
-            # The server raises this flag when a view's function sets the access mode; an error has no flags.
-            tracker = connection.tracker
-            connection.may_be_writable |= tracker.error is not None or bool(tracker.status & _STATE_CHANGED)
-        return consequences(
-            connection, self.statement, self._settings, self._backends.views, has_writer=has_writer
-        )
+        connection, tracker = self.connection, self.connection.tracker
+        # The server raises this flag when a view's function sets the access mode; an error has no flags.
+        if not connection.leader and (tracker.error is not None or tracker.status & _STATE_CHANGED):
+            connection.may_be_writable |= self.statement.kind is _READ and self.command != _STMT_PREPARE
+        has_writer = self._connections.writer is not None
+        return consequences(connection, self.statement, self._settings, self._views, has_writer=has_writer)
 
     def accept(self, end: bytes | bytearray) -> Response | None:
         """Count the response that the client will get, given its last bytes.
@@ -300,7 +299,7 @@ class Exchange:
         response = self.response_of(connection, statement, sql)
         if statement.kind is _WRITE and response.in_trans:
             self._note_write(response, end)
-        elif isinstance(state, Split) and statement.kind is _READ and not connection.leader:
+        elif not connection.leader and type(state) is Split and statement.kind is _READ:
             self._statistics.local_transaction_reads += 1
         return response
 
@@ -329,7 +328,7 @@ class Exchange:
         """Take a complete response out of a connection's tracker."""
         tracker = connection.tracker
         status, error, changes = tracker.status, tracker.error, tracker.changes
-        in_trans = bool(status & _IN_TRANS) if error is None else None
+        in_trans = status & _IN_TRANS != 0 if error is None else None
         response = Response(connection, statement, sql, status, error, tracker.rows, in_trans)
         if connection.leader:
             connection.last_insert_id = tracker.last_insert_id or connection.last_insert_id
@@ -359,7 +358,7 @@ class Exchange:
         writer, statement, gtid = response.connection, response.statement, response.gtid
         if not writer.leader:
             return
-        self._facts.autocommit = bool(response.status & _AUTOCOMMIT)
+        self._facts.autocommit = response.status & _AUTOCOMMIT != 0
         if statement.leaves_write_locks is not None:
             if response.error is None:
                 self._facts.has_write_locks = statement.leaves_write_locks
@@ -374,7 +373,8 @@ class Exchange:
                 return
         elif response.error is not None and statement.kind not in _UNDONE_BY_ERRORS:
             writer.may_have_logged = True
-        if statement.kind is _READ or gtid or response.error or not _shows_nothing(statement):
+        kind = statement.kind
+        if kind is _READ or kind is _WRITE or gtid or response.error or not _shows_nothing(statement):
             self._consistency.on_leader_read(self._backends.views.progress.committed_sequence)
 
     def abandon(self) -> None:

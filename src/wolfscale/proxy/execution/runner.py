@@ -114,7 +114,7 @@ class Runner:
         self.head_start = head_start
         self._new_recovery = recovery
         self.lock_demand = lock_demand or LockDemand()
-        self.meter = StatementMeter(statements or StatementTable(), connections, backends, facts)
+        self.meter = StatementMeter(statements or StatementTable(), connections, facts)
         self.settings = SettingsTracker(journal, facts, self.consistency, first)
         self.earlier = Diagnostics(first, connections, facts)
         self.user_variable_reads = UserVariableReads(connections, journal, self.settings, self.earlier)

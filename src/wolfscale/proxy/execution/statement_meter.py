@@ -4,13 +4,13 @@ from time import time
 
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.proxy.backend.connection import BackendConnection
-from wolfscale.proxy.cluster.backends import Backends
 from wolfscale.proxy.cluster.node_names import node_name
 from wolfscale.proxy.cluster.statement_totals import Entry, StatementTable
+from wolfscale.proxy.cluster.view import View
 from wolfscale.proxy.execution.authorship import Authorship
 from wolfscale.proxy.execution.connections import Connections
 from wolfscale.proxy.routing import FALLBACK, LEADER, LOCAL, NOT_A_PLAIN_READ, Route
-from wolfscale.proxy.rules.statement import UNKNOWN, Effect, Statement
+from wolfscale.proxy.rules.statement import UNKNOWN, Effect, Kind, Statement
 from wolfscale.proxy.sql.digest_text import INVALID, DigestText
 from wolfscale.proxy.state.facts import RoutingFacts
 
@@ -18,6 +18,7 @@ MAX_REASON_CHARACTERS = 150
 _UNROUTED = Route(LOCAL, "a read-only transaction is open on this node")
 """Only the statements that control such a transaction reach a server without a route."""
 _TEMPORARY_TABLES = int(Effect.TEMPORARY_TABLES)
+_READ = Kind.READ
 _SYNTAX_ERRORS = (Errno.PARSE_ERROR, Errno.SYNTAX_ERROR)
 
 
@@ -31,7 +32,6 @@ class StatementMeter:
 
     __slots__ = (
         "_authorship",
-        "_backends",
         "_began",
         "_connections",
         "_digest",
@@ -47,16 +47,13 @@ class StatementMeter:
         "route",
     )
 
-    def __init__(
-        self, table: StatementTable, connections: Connections, backends: Backends, facts: RoutingFacts
-    ) -> None:
+    def __init__(self, table: StatementTable, connections: Connections, facts: RoutingFacts) -> None:
         self.route = _UNROUTED
         self.committed = 0
         self._facts = facts
         self._authorship = Authorship()
         self._table = table
         self._connections = connections
-        self._backends = backends
         self._digest: DigestText | None = None
         self._schema = b""
         self._began = 0.0
@@ -79,9 +76,9 @@ class StatementMeter:
         self._digest, self._schema, self._began = read.digest, schema, now
         self._statement, self.route, self._rows = read, chosen, 0
 
-    def note_sent(self, statement: Statement, connection: BackendConnection) -> None:
+    def note_sent(self, statement: Statement, connection: BackendConnection, view: View) -> None:
         """Note which server gets the statement."""
-        view, chosen = self._backends.views.current, self._connections.chosen
+        chosen = self._connections.chosen
         self._statement, self._leader = statement, connection.leader
         if chosen is not None and connection is chosen.connection:
             self._node = f"{chosen.name}."  # an id is the name, a dot and a suffix
@@ -125,7 +122,12 @@ class StatementMeter:
             self._authorship.note_commit(
                 self._statement, entry, self._rows, now - self._began, self.committed
             )
-        elif self._leader and self._facts.transaction.state.in_trans and self._node is not None:
+        elif (
+            self._leader
+            and not (self._statement.kind is _READ and self._statement.one_result)
+            and self._facts.transaction.state.in_trans
+            and self._node is not None
+        ):
             is_logged = not int(self._facts.effects) & _TEMPORARY_TABLES
             self._authorship.note_statement(self._statement, entry, self._rows, is_logged=is_logged)
 

@@ -188,7 +188,7 @@ class FastPath(ResponsePath):
         runner = self._runner
         if runner.user_variable_reads.is_active and self._keeps_diagnostics(statement):
             return None
-        facts, connections, views = runner.facts, runner.connections, self._views
+        facts, views = runner.facts, self._views
         chosen = self._meter.route = route(
             statement, facts, runner.consistency, views, runner.limits, self._schema
         )
@@ -196,13 +196,14 @@ class FastPath(ResponsePath):
             return None
         if chosen.target is not LOCAL:
             return self._writer_for(statement)
-        self.exchange.plain_at = views.names.rebound
-        moves = (
+        connections, self.exchange.plain_at = runner.connections, views.names.rebound
+        if (
             views.current.crowded
             and connections.credentials.reopens
             and not facts.transaction.state.on_replica
-        )
-        connection = connections.reader if statement.kind is _READ and not moves else None
+        ):
+            return None  # The task may move the session's reads to another node.
+        connection = connections.reader if statement.kind is _READ else None
         return connection if connection and connection.is_passable(runner.journal.last_number) else None
 
     def _keeps_diagnostics(self, statement: Statement) -> bool:

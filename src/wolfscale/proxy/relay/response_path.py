@@ -8,6 +8,7 @@ from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ConnectionLost, RemoteProtocolError, ServerError
 from wolfscale.mysql.results import ERROR_HEADER
 from wolfscale.proxy.backend.connection import BackendConnection
+from wolfscale.proxy.consequences import NOTHING_DUE
 from wolfscale.proxy.errors import ProxyError, is_interruption
 from wolfscale.proxy.execution.prepared import PreparedStatements
 from wolfscale.proxy.execution.prepared_requests import PrepareRequest
@@ -119,8 +120,8 @@ class ResponsePath:
             The verdict. The client gets `self.data` now after SEND and DONE, later after HOLD and FALL_BACK,
             and otherwise never.
         """
-        connection = self.connection
-        assert connection is not None
+        exchange = self.exchange
+        connection = exchange.connection
         tracker = connection.tracker
         if self._deferred_responses is not None:
             try:
@@ -134,18 +135,18 @@ class ResponsePath:
                 return SEND
             self._deferred_responses = None
         try:
-            self.data = self.exchange.feed(data)
+            self.data = exchange.feed(data)
         except RemoteProtocolError:
             return self.lost()
-        if self.exchange.command == _STMT_PREPARE:
+        if exchange.command == _STMT_PREPARE:
             return self._continue_preparing(connection)
         if not tracker.done:
-            return FALL_BACK if tracker.awaiting_client or self.exchange.may_be_rebound else SEND
+            return FALL_BACK if tracker.awaiting_client or exchange.may_be_rebound else SEND
         if self._plan is not None:
             if (
                 tracker.error is None
                 and tracker.status & SESSION_FLAGS == self._plan.status
-                and self.exchange.accept_read()
+                and exchange.accept_read()
             ):
                 return self._done()
             self._plan = None
@@ -210,6 +211,8 @@ class ResponsePath:
     def _conclude(self, connection: BackendConnection) -> Verdict:
         """Finish a complete response, unless its consequences need I/O."""
         due = self.exchange.consequences()
+        if due is NOTHING_DUE and not self.exchange.may_be_rebound:
+            return self._accept()
         if due.decline is not None and (connection.leader or not self.sent):
             return self._declined(connection)
         if (
