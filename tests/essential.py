@@ -17,7 +17,7 @@ PROMISES = {
     "No acknowledged commit is lost": ["faults/test_power_cuts.py::test_power_cuts_of_leader_and_follower"],
     "An open transaction outlives its leader": ["proxy/failover/test_transaction_replay.py"],
     "A transaction behaves as on one MariaDB": [
-        "differential/test_transactions.py",
+        "differential/test_transactions.py::test_generated_programs_run_as_on_one_mariadb[plans",
         "cluster/test_view_reads.py::test_views_show_the_state_of_the_session[False]",
         "cluster/test_clients_that_leave.py",
     ],

@@ -41,13 +41,14 @@ async def differences(servers: Servers, programs: list[Program]) -> list[str]:
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-async def test_generated_programs_get_the_responses_and_rows_of_one_mariadb(seed: int) -> None:
+@pytest.mark.parametrize("has_plans", [True, False], ids=["plans", "no_plans"])
+async def test_generated_programs_run_as_on_one_mariadb(has_plans: bool, seed: int) -> None:
     chance, differing, total = chance_from(seed), [], 0
-    async with running_servers() as servers:
+    async with running_servers(has_plans=has_plans) as servers:
         if CHOSEN:
             way, number = CHOSEN.split(":")
             differing, total = await differences(servers, [generate(int(number), Loss(way))]), 1
-        deadline = trio.current_time() + SECONDS / len(SEEDS)
+        deadline = trio.current_time() + SECONDS / (2 * len(SEEDS))
         while not total or trio.current_time() < deadline:
             for loss, count in ROUNDS:
                 programs = [generate(chance.randrange(1 << 32), loss) for _ in range(count)]
@@ -56,4 +57,6 @@ async def test_generated_programs_get_the_responses_and_rows_of_one_mariadb(seed
         counts = await servers.counts()
     print(f"{total} programs: {dict(counts)}")
     assert not differing
-    assert CHOSEN or all(counts[name] for name in COUNTERS)
+    assert CHOSEN or [name for name in COUNTERS if not counts[name]] == (
+        [] if has_plans else ["planned_reads"]
+    )

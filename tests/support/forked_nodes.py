@@ -11,7 +11,7 @@ import sys
 import tempfile
 import time
 import tomllib
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from pathlib import Path
 
 from tests.support.forked_worker import PR_SET_PDEATHSIG, keep_workers_ready
@@ -34,15 +34,22 @@ class ForkedCommand:
     """A `NodeProcess` that runs a command of `wolfscale` in a process group of its own.
 
     It runs in the network namespace `network`, if one is given. Its standard input is empty, and its
-    output is appended to `log`, except for standard error if `errors` names a file for that.
+    output is appended to `log`, except for standard error if `errors` names a file for that. The process
+    first calls `patch`, whose changes to the product also hold in a node's first workers.
     """
 
     def __init__(
-        self, arguments: Sequence[str], log: Path, network: Path | None = None, *, errors: Path | None = None
+        self,
+        arguments: Sequence[str],
+        log: Path,
+        network: Path | None = None,
+        *,
+        errors: Path | None = None,
+        patch: Callable[[], None] | None = None,
     ) -> None:
         environment = {name: value for name, value in os.environ.items() if not name.startswith("WOLFSCALE_")}
         self._process = _context.Process(
-            target=_run, args=(arguments, log, errors or log, environment, network), daemon=True
+            target=_run, args=(arguments, log, errors or log, environment, network, patch), daemon=True
         )
         self._process.start()
         assert self._process.pid is not None
@@ -93,6 +100,8 @@ class ForkedCluster(DemoCluster):
         super().__init__(plan, access=admin_connection_info)
         self.failing_tasks: set[str] = set()
         """A test makes these side tasks fail on purpose."""
+        self.patch: Callable[[], None] | None = None
+        """Each node that starts calls this first; see `ForkedCommand`."""
 
     async def stop(self) -> bool:
         """Stop all nodes, and check their side tasks."""
@@ -110,7 +119,7 @@ class ForkedCluster(DemoCluster):
     def start_process(self, node: NodePlan, *, bootstrap: bool) -> ForkedCommand:
         """See `DemoCluster`."""
         arguments = ["start", "--config", str(node.config_path)] + (["--bootstrap"] if bootstrap else [])
-        return ForkedCommand(arguments, node.log_path, self.network_namespace(node))
+        return ForkedCommand(arguments, node.log_path, self.network_namespace(node), patch=self.patch)
 
     def expect_end(self, number: int) -> None:
         """Let a node's process end by itself."""
@@ -127,7 +136,12 @@ def _configured_workers(config: Path) -> int:
 
 
 def _run(
-    arguments: Sequence[str], log: Path, errors: Path, environment: dict[str, str], network: Path | None
+    arguments: Sequence[str],
+    log: Path,
+    errors: Path,
+    environment: dict[str, str],
+    network: Path | None,
+    patch: Callable[[], None] | None,
 ) -> None:
     """Become what a process of its own would be: nothing of the tests' stays open."""
     os.setpgid(0, 0)
@@ -146,6 +160,8 @@ def _run(
     os.environ.update(environment)
     time.tzset()
     retention.CHECK_SECONDS = CHECK_SECONDS
+    if patch is not None:
+        patch()
     if arguments[0] == "start":
         keep_workers_ready(_configured_workers(Path(arguments[arguments.index("--config") + 1])))
     main(arguments)

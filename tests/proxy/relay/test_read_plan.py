@@ -17,6 +17,7 @@ from wolfscale.mysql.framing import packet
 from wolfscale.mysql.mimic import build_text_result
 from wolfscale.mysql.results import Column, Ok, build_error, build_ok
 from wolfscale.mysql.session_track import SessionChanges, build_session_changes
+from wolfscale.proxy.cluster import plain_names
 from wolfscale.proxy.cluster.consistency import Level
 from wolfscale.proxy.cluster.plain_names import PlainNames, Plainness
 from wolfscale.proxy.cluster.progress import Progress
@@ -31,10 +32,11 @@ from wolfscale.proxy.rules.statement import Effect, Statement
 
 STEPS = 6000 if CHAOS else 400
 OTHER_TABLE = b"SELECT v FROM u WHERE id = 1"
+COUNTERS = b"SHOW CREATE TABLE t"
 READS = (READ, READ, OTHER_TABLE, b"SELECT 1")
 OTHERS = (
     *(WRITE, b"BEGIN", b"COMMIT", b"SET autocommit=0", b"SET autocommit=1", READ + b" FOR UPDATE"),
-    *(b"SHOW CREATE TABLE t", b"SHOW TABLES", b"SHOW WARNINGS", b"SELECT 1; SELECT 2"),
+    *(b"SHOW TABLES", b"SHOW WARNINGS", b"SELECT 1; SELECT 2"),
 )
 CLIENTS = (MODERN_CLIENT, OLD_CLIENT, MODERN_CLIENT & ~int(Capability.SESSION_TRACK))
 PLACES = {"follower": {}, "leader": {"is_leader": True}, "standalone": {"elsewhere": True}}
@@ -89,6 +91,13 @@ class Run:
         self.usual_view = views.current
         session.runner.limits.staleness.max_seconds = chance.choice((0, 1))
         session.reader.used = session.writer.used = 0.0
+        # The relay meets such a read only if the task has prepared it.
+        statements = session.fast_path._prepared
+        request = statements.begin(
+            session.classifier.classify(COUNTERS, session.runner.settings.mode), COUNTERS
+        )
+        request.on_response(session.reader, b"")
+        statements.finish(request, session.reader)
         self.names = []
         for sql in (*READS, *OTHERS):
             for prepared in (True, False):
@@ -172,10 +181,11 @@ class Run:
     def command(self) -> bytes:
         chance = self.chance
         sql = chance.choice(READS if chance.random() < 0.9 else OTHERS)
-        number = max(1, self.session.fast_path._prepared._last - chance.randrange(2))
+        number = max(2, self.session.fast_path._prepared._last - chance.randrange(2))
         commands = {
             bytes((Command.QUERY,)) + sql: 20,
             execution(number, ()): 8,
+            execution(1, ()): 1,
             bytes((Command.STMT_PREPARE,)) + sql: 3,
             bytes((Command.STMT_CLOSE,)) + number.to_bytes(4, "little"): 0.5,
             bytes((Command.PING,)): 1,
@@ -218,6 +228,7 @@ class Run:
         self.session.runner.facts.splits = False
         verdict = path.request(command)
         if verdict is STEP:
+            self.note(command, verdict)
             verdict = path.advance()
         if verdict is SEND:
             if not path.is_recorded:
@@ -237,7 +248,7 @@ class Run:
 
 def play(seed: int, place: str, level: Level, monkeypatch: pytest.MonkeyPatch) -> Run:
     with closing(Run(seed, place, level)) as run:
-        for module in (fast_path, response_path, exchange):
+        for module in (fast_path, response_path, exchange, plain_names):
             monkeypatch.setattr(module, "monotonic", lambda: run.now)
         monkeypatch.setattr(statement_meter, "time", lambda: run.now)
         for _ in range(STEPS):

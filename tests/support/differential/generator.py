@@ -49,15 +49,30 @@ class _Generator:
     def program(self) -> Program:
         before = self._free_steps(3 if self._loss is Loss.NONE else 1)
         opening, after = ([], []) if self._loss is Loss.NONE else self._around_loss()
+        sessions = self._sessions
+        if not self._is_calm:
+            sessions += (sessions[_OUTSIDER],)
+            # Reads may be stale until a probe has shown that the node knows the new leader.
+            probed = len(self._sessions) + 1
+            before, after = self._watched(before), after[:probed] + self._watched(after[probed:])
         return Program(
             name=f"{self._loss.value}:{self._seed}",
             loss=self._loss,
-            sessions=self._sessions,
+            sessions=sessions,
             before=tuple(before),
             opening=tuple(opening),
             after=tuple(after),
             is_calm=self._is_calm,
         )
+
+    def _watched(self, steps: Sequence[Step]) -> list[Step]:
+        """Add a session that only reads, and so keeps its plan across others' commits, locks and DDL."""
+        watched = []
+        for step in steps:
+            watched.append(step)
+            if self._happens(0.2):
+                watched += self._steps(len(self._sessions), [sql.REPEATED_READS], 1, 2)
+        return watched
 
     def _free_steps(self, transactions: int) -> list[Step]:
         """Return some transactions of each session in any order, after which none is open."""

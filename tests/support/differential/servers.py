@@ -17,10 +17,17 @@ from tests.support.waiting import PATIENCE, until
 from wolfscale.demo.accounts import ACCOUNT, DATABASE, PASSWORD, account_statements, database_statement
 from wolfscale.demo.plan import LOOPBACK
 from wolfscale.mysql.client import Connection, Row
+from wolfscale.proxy.relay import fast_path
 
 ORACLE = 0
 """This number stands for the plain MariaDB among the numbers of the nodes."""
-COUNTERS = ("relayed_statements", "local_transaction_reads", "transactions_replayed", "transactions_lost")
+COUNTERS = (
+    "relayed_statements",
+    "planned_reads",
+    "local_transaction_reads",
+    "transactions_replayed",
+    "transactions_lost",
+)
 
 _WAIT_MS = int(PATIENCE * 1000)
 _SETTINGS = {
@@ -181,10 +188,15 @@ class Servers:
         return (await self._own[number].query(sql)).rows
 
 
+def _forbid_plans() -> None:
+    fast_path.plan_for = lambda *_: None
+
+
 @asynccontextmanager
-async def running_servers() -> AsyncIterator[Servers]:
+async def running_servers(*, has_plans: bool = True) -> AsyncIterator[Servers]:
     """Run a cluster and its oracle. An exception leaves the nodes' files and logs in place."""
     cluster = ClusterUnderTest(settings=_SETTINGS)
+    cluster.patch = None if has_plans else _forbid_plans
     async with ScratchMariaDB(arguments=_ORACLE_OPTIONS, tcp=True) as oracle:
         oracle.execute("SET GLOBAL log_bin_trust_function_creators = 1")
         oracle.execute(database_statement(), *account_statements())

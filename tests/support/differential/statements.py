@@ -21,6 +21,13 @@ READS = (
     "SELECT n AS {c} FROM {t} UNION SELECT n FROM {r} ORDER BY 1",
     "SELECT n / 0 AS {c} FROM {t} WHERE id = {k}",
 )
+REPEATED_READS = (
+    *["SELECT n AS seen FROM {t} WHERE id = {k}", "SELECT id, n AS seen FROM {t} ORDER BY id"] * 4,
+    "SELECT n AS seen FROM nested WHERE id = {k}",
+    "SELECT SUM(n) AS seen FROM replaced",
+    "SELECT n / 0 AS seen FROM {t} | SHOW WARNINGS",
+)
+"""These reads have few digests, which the relay soon knows."""
 EMPTY_READS = (
     "SELECT n AS {c} FROM {t} WHERE id = {new}",
     "SELECT n AS {c} FROM {t} LIMIT 0",
