@@ -34,13 +34,16 @@ PROCESSES = ("follower's worker", "leader's worker", "leader's node", "follower'
 LIMITS = {
     # Commits come first, since nodes renew their read leases for some seconds after a read.
     "commit": (3_500, 600, 13_000, 8_500),
-    "writing transaction": (21_500, 3_900, None, None),
-    "reading transaction": (23_500, 1_250, None, None),
+    "writing transaction": (21_500, 4_300, None, None),
+    "reading transaction": (23_500, 1_500, None, None),
     "point select": (1_400, None, None, None),
     "prepared point select": (1_480, None, None, None),
     "point select on the leader": (None, 1_380, None, None),
 }
-"""Each row has the limits of `PROCESSES`, about 15 % above a worker's count and 40 % above a node's."""
+"""Each row has the limits of `PROCESSES`, about 15 % above a worker's count and 40 % above a node's.
+
+In a transaction the leader's worker has more room, since responses to deferred commands may arrive apart.
+"""
 OPERATIONS = 16
 
 
