@@ -113,6 +113,7 @@ _TOO_OLD = ", but the data of {here} may be too old (max_staleness_seconds)"
 _TOO_FAR = ", but this node's MariaDB is {lag} transactions behind (max_lag)"
 _COUNTERS = ", but only the leader knows the next AUTO_INCREMENT value"
 _NOT_PLAIN = ", but it reaches a view or a virtual column that needs the leader"
+_UNPARSED = ", but the proxy had no time to parse it"
 _LOCKED = ", but {here} may show half-done work of LOCK TABLES ... WRITE"
 BEFORE_WRITE = "a plain read before the transaction's first write"
 _IF_SAME = ", if it reads InnoDB tables that are the same here as on the leader"
@@ -203,6 +204,8 @@ def _by_replica(
     remark = "" if snapshot else _why_not_local(view)
     if is_plain is False:
         remark = _NOT_PLAIN
+    elif statement.unparsed:
+        remark = remark or _UNPARSED
     lags = False
     if not remark:
         if limits.staleness.is_exceeded(progress.applied_sequence):

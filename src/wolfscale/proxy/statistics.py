@@ -36,6 +36,8 @@ class Statistics:
         outcomes_found: commits that a lost leader did not confirm but that were found in the log.
         classified_from_cache: statements whose digest was cached.
         classified_anew: statements that had to be classified.
+        unparsed_reads: reads that were left to the leader because the parse budget was used up.
+        parser_waits: queries that waited for the parse budget instead.
     """
 
     sessions: int = 0
@@ -65,6 +67,8 @@ class Statistics:
     outcomes_found: int = 0
     classified_from_cache: int = 0
     classified_anew: int = 0
+    unparsed_reads: int = 0
+    parser_waits: int = 0
 
     def as_dict(self) -> dict[str, int]:
         """Return all counters by name."""

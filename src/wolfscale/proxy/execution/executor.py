@@ -20,6 +20,7 @@ from wolfscale.proxy.execution.connections import Connections
 from wolfscale.proxy.execution.read_only_transactions import LocalTransactions
 from wolfscale.proxy.execution.runner import Runner
 from wolfscale.proxy.execution.services import Replay, Splits
+from wolfscale.proxy.execution.unparsed_reads import try_leader
 from wolfscale.proxy.routing import Route, Target, Wait, wait_for_replica
 from wolfscale.proxy.rules.statement import Statement
 from wolfscale.proxy.sql.set_statement import Scope
@@ -158,7 +159,10 @@ class Executor:
             return
         target = chosen.target
         if target is Target.LOCAL or target is Target.FALLBACK:
-            await self._read(statement, request, sql)
+            if not statement.unparsed:
+                await self._read(statement, request, sql)
+            elif (parsed := await try_leader(self._runner, statement, request, sql)) is not None:
+                await self._dispatch(parsed, request, sql)
             return
         if chosen.confirms:
             await self._runner.freshness.before_leader(statement)

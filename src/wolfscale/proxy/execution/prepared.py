@@ -34,6 +34,7 @@ from wolfscale.proxy.execution.prepared_requests import (
     prepared_id,
 )
 from wolfscale.proxy.execution.runner import Runner
+from wolfscale.proxy.execution.unparsed_reads import parsed, runnable
 from wolfscale.proxy.rules.diagnostics import Asked
 from wolfscale.proxy.rules.long_statements import shortened
 from wolfscale.proxy.rules.statement import Kind, Statement
@@ -124,8 +125,27 @@ class PreparedStatements:
             prepared.note_context(connection)
             self._statements[prepared.handle] = prepared
             self._last = prepared.handle
-            if prepared.renewal is None and prepared.level is None and not prepared.node:
-                self.passable[prepared.handle.to_bytes(4, "little")] = prepared
+            self._offer_to_relay(prepared)
+
+    def _offer_to_relay(self, prepared: Prepared) -> None:
+        if (
+            prepared.renewal is None
+            and prepared.level is None
+            and not (prepared.node or prepared.statement.unparsed)
+        ):
+            self.passable[prepared.handle.to_bytes(4, "little")] = prepared
+
+    async def _maybe_parse(self, prepared: Prepared) -> None:
+        """Parse a query that was prepared unparsed, if there is time now or this execution needs it."""
+        # The names of an unparsed read are looked up in the session's default schema.
+        settle = runnable if prepared.schema == self._runner.journal.schema else parsed
+        statement = await settle(self._runner, prepared.statement)
+        if not statement.unparsed:
+            digest = prepared.statement.digest
+            prepared.statement = (
+                statement if statement.digest == digest else replace(statement, digest=digest)
+            )
+            self._offer_to_relay(prepared)
 
     def _next_handle(self) -> int:
         return next(self._numbers) & 0x7FFFFFFF
@@ -191,6 +211,9 @@ class PreparedStatements:
                 )
             if long_data is None:
                 await self._renew(prepared)
+        # Long data is on the leader already, and a KILL during the wait would leave it there.
+        if prepared.statement.unparsed and long_data is None:
+            await self._maybe_parse(prepared)
         statement = prepared.routed
         cursor = not bulk and payload[5] != 0
         if cursor or long_data is not None or bulk or upload is not None:

@@ -43,15 +43,20 @@ SOURCE_AMONG_OTHERS = Refusal("a statement prepared from an expression must come
 """A query that is refused for this reason can run statement by statement, unless the client sends a file."""
 
 
-def classify_tokens(tokens: Tokens, mode: LexerMode, node_account: str) -> Statement:
-    """Classify tokenized SQL by the rules, without a cache."""
+def classify_tokens(tokens: Tokens, mode: LexerMode, node_account: str, *, parses: bool = True) -> Statement:
+    """Classify tokenized SQL by the rules, without a cache.
+
+    Without `parses`, the result is either the same or `unparsed`.
+    """
     parts = split_statements(tokens.tokens)
     if not parts:
         # The SQL is empty or only comments. The server's response is passed on, and is as harmless as a ping.
         return other_statement("empty", cacheable=False)
-    classified = [_classify_one(part, tokens, mode, node_account) for part in parts]
+    is_uncertain = tokens.executable_comment or not tokens.complete
+    parses = parses and len(parts) == 1 and not is_uncertain  # all other SQL stays on the leader anyway
+    classified = [_classify_one(part, mode, node_account, parses=parses) for part in parts]
     statement = classified[0] if len(classified) == 1 else _combine(classified, tokens, mode, node_account)
-    if tokens.executable_comment or not tokens.complete:
+    if is_uncertain:
         statement = _never_local(statement, tokens)
     tables = _tables(parts, classified)
     inspects = statement.kind in (Kind.READ, Kind.DIAGNOSTICS) or (
@@ -147,7 +152,7 @@ def other_mode_refusal(text: str, mode: LexerMode, node_account: str) -> Refusal
     return None
 
 
-def _classify_one(tokens: Sequence[Token], text: Tokens, mode: LexerMode, node_account: str) -> Statement:
+def _classify_one(tokens: Sequence[Token], mode: LexerMode, node_account: str, *, parses: bool) -> Statement:
     if is_compound(tokens):
         is_stored = tokens[0].word in ("CREATE", "ALTER")
         compound = other_statement(
@@ -164,7 +169,7 @@ def _classify_one(tokens: Sequence[Token], text: Tokens, mode: LexerMode, node_a
     refusal = refusal_of(tokens, node_account)
     if refusal is not None:
         return other_statement("refused", refusal=refusal, cacheable=False)
-    statement = with_traits(_classify_by_words(tokens, text, mode, node_account), tokens)
+    statement = with_traits(_classify_by_words(tokens, mode, node_account, parses=parses), tokens)
     # In DDL, a parenthesis after the table name is not a function call.
     calls = statement.kind is Kind.OTHER and not statement.effects & Effect.TEMPORARY_TABLES
     if calls and not statement.may_write and may_call_a_writer(tokens):
@@ -175,21 +180,21 @@ def _classify_one(tokens: Sequence[Token], text: Tokens, mode: LexerMode, node_a
 
 
 def _classify_by_words(
-    tokens: Sequence[Token], text: Tokens, mode: LexerMode, node_account: str
+    tokens: Sequence[Token], mode: LexerMode, node_account: str, *, parses: bool
 ) -> Statement:
     first = tokens[0].word
     second = tokens[1].word if len(tokens) > 1 else ""
     if first in QUERY_WORDS:
-        return classify_query(tokens)
+        return classify_query(tokens, parses=parses)
     if first in WRITE_WORDS or first == "LOAD":
         return _row_change(tokens)
     match first:
         case "SET":
-            return _judge_set(tokens, text, mode, node_account)
+            return _judge_set(tokens, mode, node_account, parses=parses)
         case "USE":
             return Statement(kind=Kind.SETTINGS, reason="changes the default schema", schema=True)
         case "SHOW":
-            return classify_show(tokens)
+            return classify_show(tokens, parses=parses)
         case "SAVEPOINT" | "RELEASE":
             return Statement(kind=Kind.TRANSACTION, reason="transaction control", savepoint=True)
         case "BEGIN":
@@ -213,11 +218,11 @@ def _classify_by_words(
                 read_only_start=reads,
             )
         case "PREPARE" | "EXECUTE":
-            return _classify_prepare(tokens, text, mode, node_account)
+            return _classify_prepare(tokens, mode, node_account)
         case "DEALLOCATE" | "DROP" if first == "DEALLOCATE" or second == "PREPARE":
             return other_statement("drops a prepared statement", effects=Effect.NAMED_STATEMENTS)
         case "EXPLAIN" | "DESCRIBE" | "DESC":
-            return classify_explain(tokens)
+            return classify_explain(tokens, parses=parses)
         case "ANALYZE":
             if second in ("TABLE", "TABLES", "LOCAL", "NO_WRITE_TO_BINLOG"):
                 return other_statement("writes statistics", intent=True, may_write=True)
@@ -287,14 +292,14 @@ def _row_change(tokens: Sequence[Token]) -> Statement:
     return Statement(kind=Kind.WRITE, reason="a change of rows", may_write=True)
 
 
-def _judge_set(tokens: Sequence[Token], text: Tokens, mode: LexerMode, node_account: str) -> Statement:
+def _judge_set(tokens: Sequence[Token], mode: LexerMode, node_account: str, *, parses: bool) -> Statement:
     if starts_with(tokens, ("SET", "STATEMENT")):
         position = next((number for number, token in enumerate(tokens) if token.word == "FOR"), None)
         if position is None or position + 1 >= len(tokens):
             return UNKNOWN
-        inner = _classify_one(tokens[position + 1 :], text, mode, node_account)
+        inner = _classify_one(tokens[position + 1 :], mode, node_account, parses=parses)
         settings = parse_assignments(tokens[2:position]) or ()
-        if inner.reads is not None and settings and all(map(_only_limits, settings)):
+        if (inner.reads is not None or inner.unparsed) and settings and all(map(_only_limits, settings)):
             return replace(inner, passing=reported_names(settings))
         outer = Statement(
             kind=Kind.WRITE if inner.kind is Kind.WRITE else Kind.OTHER,
@@ -329,7 +334,7 @@ def _using(tokens: Sequence[Token]) -> int:
     return len(tokens)
 
 
-def _classify_prepare(tokens: Sequence[Token], text: Tokens, mode: LexerMode, node_account: str) -> Statement:
+def _classify_prepare(tokens: Sequence[Token], mode: LexerMode, node_account: str) -> Statement:
     """Classify PREPARE name FROM x, EXECUTE IMMEDIATE x or EXECUTE name."""
     immediate = starts_with(tokens, ("EXECUTE", "IMMEDIATE"))
     if tokens[0].word == "EXECUTE" and not immediate:
@@ -350,7 +355,7 @@ def _classify_prepare(tokens: Sequence[Token], text: Tokens, mode: LexerMode, no
         return UNKNOWN
     effects = Effect.PERHAPS_TEMPORARY_TABLES if immediate else Effect.NAMED_STATEMENTS
     if len(source) == 1 and source[0].kind is TokenKind.STRING:
-        inner = classify_tokens(tokenize(source[0].value, mode), mode, node_account)
+        inner = classify_tokens(tokenize(source[0].value, mode), mode, node_account, parses=False)
         outer = other_statement(
             "prepares a statement in SQL",
             effects=effects,

@@ -1,13 +1,16 @@
 """The classifier caches each `Statement` by its digest and its structure, and applies the rules on a miss."""
 
 import functools
-from dataclasses import replace
+import time
+from collections.abc import Callable
+from dataclasses import dataclass, replace
 
 import trio
 
 from wolfscale.mysql.lexer import LexerMode, decode_sql, is_multibyte_unsafe, tokenize
 from wolfscale.proxy.rules.classification import classify_tokens
-from wolfscale.proxy.rules.digest import CACHE_ENTRIES, MAX_DIGESTED_BYTES, Digests
+from wolfscale.proxy.rules.digest import CACHE_ENTRIES, MAX_DIGESTED_BYTES, MAX_WHOLE_BYTES, Digests
+from wolfscale.proxy.rules.parse_budget import ParseBudget
 from wolfscale.proxy.rules.statement import Kind, Statement, on_leader
 
 MAX_MODES = 16
@@ -20,6 +23,7 @@ class Classifier:
     Attributes:
         hits: the number of cache hits.
         misses: the number of cache misses.
+        budget: the time that is left for pending parses.
     """
 
     def __init__(self, *, node_account: str = "", entries: int = CACHE_ENTRIES) -> None:
@@ -31,6 +35,7 @@ class Classifier:
         """
         self.hits = 0
         self.misses = 0
+        self.budget = ParseBudget()
         self._node_account = node_account
         self._entries = entries
         self._digests: dict[tuple[LexerMode, bool], Digests] = {}
@@ -50,7 +55,13 @@ class Classifier:
                 digests.clear()
 
     def classify(
-        self, sql: bytes, mode: LexerMode, *, prepared: bool = False, character_set: str = ""
+        self,
+        sql: bytes,
+        mode: LexerMode,
+        *,
+        prepared: bool = False,
+        character_set: str = "",
+        parses: bool = True,
     ) -> Statement:
         """Classify SQL, which may contain several statements.
 
@@ -59,19 +70,11 @@ class Classifier:
             mode: the session's lexer mode.
             prepared: whether the SQL comes from COM_STMT_PREPARE, and so may contain parameters.
             character_set: the session's character_set_client, or "" if the lexer can read it byte by byte.
+            parses: whether to parse a query at once, whatever the budget. Sessions pass false, and get a
+                statement with a `pending` parse instead.
         """
-        if is_multibyte_unsafe(character_set):
-            self.misses += 1
-            return self.classify_uncached(sql, mode, character_set=character_set)
-        digests = self.digests(mode, prepared=prepared)
-        digest = digests.digest(sql)
-        statement = digests.get(sql, digest)
-        if statement is not None:
-            self.hits += 1
-            return statement
-        self.misses += 1
-        statement = self.classify_uncached(sql, mode)
-        return digests.remember(sql, digest, statement)
+        text = self._text(sql, mode, prepared, character_set)
+        return self._look_up(text) or text.finish(text.rules(parses=parses))
 
     def find(self, sql: bytes, mode: LexerMode, *, prepared: bool) -> Statement | None:
         """Return a statement's classification if it is cached and the relay may use it."""
@@ -80,7 +83,13 @@ class Classifier:
         return statement
 
     async def classify_apart(
-        self, sql: bytes, mode: LexerMode, *, prepared: bool = False, character_set: str = ""
+        self,
+        sql: bytes,
+        mode: LexerMode,
+        *,
+        prepared: bool = False,
+        character_set: str = "",
+        parses: bool = True,
     ) -> Statement:
         """Classify long SQL in another thread, so that other sessions keep running.
 
@@ -88,28 +97,36 @@ class Classifier:
         milliseconds at each switch instead of for the whole classification. The arguments are those of
         `classify`.
         """
+        text = self._text(sql, mode, prepared, character_set)
+        if (statement := self._look_up(text)) is not None:
+            return statement
+        rules = functools.partial(text.rules, parses=parses)
+        return text.finish(await trio.to_thread.run_sync(rules, abandon_on_cancel=True, limiter=self._apart))
+
+    def _text(self, sql: bytes, mode: LexerMode, prepared: bool, character_set: str) -> "_Text":
         is_remembered = len(sql) <= MAX_DIGESTED_BYTES and not is_multibyte_unsafe(character_set)
         digests = self.digests(mode, prepared=prepared)
-        digest = digests.digest(sql) if is_remembered else b""
-        statement = digests.get(sql, digest)
-        if statement is not None:
-            self.hits += 1
-            return statement
-        self.misses += 1
-        statement = await trio.to_thread.run_sync(
-            functools.partial(self.classify_uncached, sql, mode, character_set=character_set),
-            abandon_on_cancel=True,
-            limiter=self._apart,
+        rules = functools.partial(self.classify_uncached, sql, mode, character_set=character_set)
+        return _Text(
+            sql, digests.digest(sql) if is_remembered else b"", digests, rules, self.budget, self._apart
         )
-        return digests.remember(sql, digest, statement)
 
-    def classify_uncached(self, sql: bytes, mode: LexerMode, *, character_set: str = "") -> Statement:
+    def _look_up(self, text: "_Text") -> Statement | None:
+        statement = text.cached()
+        self.hits += statement is not None
+        self.misses += statement is None
+        return statement
+
+    def classify_uncached(
+        self, sql: bytes, mode: LexerMode, *, character_set: str = "", parses: bool = True
+    ) -> Statement:
         """Classify SQL by the rules alone, bypassing the cache.
 
         In gbk, big5, sjis and cp932 no statement is a local read, because the proxy may parse such SQL
         differently from the server in corner cases.
         """
-        statement = classify_tokens(tokenize(decode_sql(sql, character_set), mode), mode, self._node_account)
+        tokens = tokenize(decode_sql(sql, character_set), mode)
+        statement = classify_tokens(tokens, mode, self._node_account, parses=parses)
         if statement.kind is Kind.READ and is_multibyte_unsafe(character_set):
             return replace(on_leader(statement), reason=f"a query in {character_set}")
         return statement
@@ -124,3 +141,54 @@ class Classifier:
                 self._digests.clear()
             digests = self._digests[mode, prepared] = Digests(mode, self._entries)
         return digests
+
+
+@dataclass(slots=True)
+class _Text:
+    """This SQL is being classified; it is the `PendingParse` of a query that is left unparsed."""
+
+    sql: bytes
+    digest: bytes
+    digests: Digests
+    rules: Callable[..., Statement]
+    budget: ParseBudget
+    apart: trio.CapacityLimiter
+
+    def cached(self) -> Statement | None:
+        return self.digests.get_for_task(self.sql, self.digest) if self.digest else None
+
+    def finish(self, statement: Statement) -> Statement:
+        if statement.unparsed:
+            return replace(statement, pending=self)
+        return self.digests.remember(self.sql, self.digest, statement)
+
+    def is_ready(self, user: bytes) -> bool:
+        return self.budget.has_time(user) or self.cached() is not None
+
+    async def parse(self, user: bytes) -> Statement:
+        if (statement := self.cached()) is not None:
+            return statement
+        if len(self.sql) <= MAX_WHOLE_BYTES and self.budget.has_time(user):
+            return await self._parse(user)
+        async with self.budget.queue(user):
+            # Many sessions may have lined up with the same query.
+            if (statement := self.cached()) is not None:
+                return statement
+            await self.budget.wait(user)
+            return await self._parse(user)
+
+    async def _parse(self, user: bytes) -> Statement:
+        if len(self.sql) <= MAX_WHOLE_BYTES:
+            statement, seconds = _timed(self.rules)
+        else:
+            # The thread is not abandoned at a KILL, since nobody would pay for it.
+            statement, seconds = await trio.to_thread.run_sync(_timed, self.rules, limiter=self.apart)
+        statement, more_seconds = _timed(functools.partial(self.finish, statement))
+        self.budget.charge(user, seconds + more_seconds)
+        return statement
+
+
+def _timed(classify: Callable[[], Statement]) -> tuple[Statement, float]:
+    """Return a classification, and the processor time in seconds that this thread has spent on it."""
+    began = time.thread_time()
+    return classify(), time.thread_time() - began

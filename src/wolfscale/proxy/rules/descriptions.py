@@ -12,26 +12,34 @@ from wolfscale.proxy.sql.scanner import QUERY_WORDS
 _EXPLAIN_OPTIONS = frozenset({"EXTENDED", "PARTITIONS"})
 
 
-def classify_show(tokens: Sequence[Token]) -> Statement:
+def classify_show(tokens: Sequence[Token], *, parses: bool) -> Statement:
     """Classify a SHOW statement; it is a local read only if every node returns the same result."""
     rest = tokens[1:]
     if starts_with(rest, ("WARNINGS",)) or starts_with(rest, ("ERRORS",)) or starts_with(rest, ("COUNT",)):
         return Statement(kind=Kind.DIAGNOSTICS, reason="asks about the session's previous statement")
     if any(starts_with(rest, words) for words in REPLICA_SAFE_SHOWS) and not _names_system_schema(rest):
-        opens = frozenset[TableName]()
+        opens, unparsed = frozenset[TableName](), False
         # A WHERE clause takes expressions, which may call functions.
         if "WHERE" in words_of(rest):
             where = next(number for number, token in enumerate(rest) if token.word == "WHERE")
             query = (Token(TokenKind.WORD, "SELECT", "SELECT", 0, 0), *rest[where + 1 :])
-            if (condition := classify_query(query)).kind is not Kind.READ:
+            condition = classify_query(query, parses=parses)
+            opens, unparsed = condition.opens, condition.unparsed
+            if condition.kind is not Kind.READ:
                 return other_statement(
-                    "SHOW with a condition that is not plain", may_write=True, evaluates=True
+                    "SHOW with a condition that is not plain",
+                    may_write=True,
+                    evaluates=True,
+                    unparsed=unparsed,
                 )
-            opens = condition.opens
         if starts_with(rest, ("TABLE", "STATUS")) or starts_with(rest, ("CREATE", "TABLE")):
-            return counter_read(opens)
+            return counter_read(opens, unparsed=unparsed)
         return Statement(
-            kind=Kind.READ, reason="shows what is the same on every node", evaluates=True, opens=opens
+            kind=Kind.READ,
+            reason="shows what is the same on every node",
+            evaluates=True,
+            opens=opens,
+            unparsed=unparsed,
         )
     return other_statement("shows what may be one server's own", evaluates=True)
 
@@ -40,7 +48,7 @@ def _names_system_schema(tokens: Sequence[Token]) -> bool:
     return any(token.name in SYSTEM_SCHEMAS for token in tokens)
 
 
-def classify_explain(tokens: Sequence[Token]) -> Statement:
+def classify_explain(tokens: Sequence[Token], *, parses: bool) -> Statement:
     """Classify the EXPLAIN of a statement or the DESCRIBE of a table."""
     rest = tokens[1:]
     while rest and rest[0].word in _EXPLAIN_OPTIONS:
@@ -51,13 +59,20 @@ def classify_explain(tokens: Sequence[Token]) -> Statement:
         return UNKNOWN
     word = rest[0].word
     if word in QUERY_WORDS:
-        inner = classify_query(rest)
+        inner = classify_query(rest, parses=parses)
         if inner.kind is Kind.READ:
             return Statement(
-                kind=Kind.READ, reason="explains a plain read", evaluates=True, opens=inner.opens
+                kind=Kind.READ,
+                reason="explains a plain read",
+                evaluates=True,
+                opens=inner.opens,
+                unparsed=inner.unparsed,
             )
         return other_statement(
-            "explains a query that is the leader's", may_write=inner.may_write, evaluates=True
+            "explains a query that is the leader's",
+            may_write=inner.may_write,
+            evaluates=True,
+            unparsed=inner.unparsed,
         )
     if word in WRITE_WORDS or word in ("FOR", "ANALYZE"):
         runs = word == "ANALYZE"

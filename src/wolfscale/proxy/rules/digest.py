@@ -111,7 +111,7 @@ _shows_status = re.compile(rb"\s*show\s+(?:(?:session|local)\s+)?status\b").matc
 
 
 def _needs_task(digest: bytes) -> bool:
-    """Return whether SQL must never be cached, so that the relay leaves it to the session's task.
+    """Return whether the relay must not find SQL in the cache, and so leave it to the session's task.
 
     The task may produce all or part of the response to CONNECTION_ID(), the process list, and SHOW STATUS,
     which may ask about the client's TLS (`session.stream_status`). See also `rewrites.fixed_variables`.
@@ -130,7 +130,7 @@ class Digests:
         templates: the templates by the `_key` of their structure, oldest first.
     """
 
-    __slots__ = ("_entries", "_literals", "_mode", "statements", "templates")
+    __slots__ = ("_entries", "_for_task", "_literals", "_mode", "statements", "templates")
 
     def __init__(self, mode: LexerMode, entries: int = CACHE_ENTRIES) -> None:
         self._mode = mode
@@ -138,11 +138,13 @@ class Digests:
         self._literals = _literals(backslash_escapes=mode.backslash_escapes)
         self.statements: OrderedDict[bytes, Statement] = OrderedDict()
         self.templates: OrderedDict[bytes, Template] = OrderedDict()
+        self._for_task: OrderedDict[bytes, Statement] = OrderedDict()
 
     def clear(self) -> None:
         """Forget all classifications."""
         self.statements.clear()
         self.templates.clear()
+        self._for_task.clear()
 
     def digest(self, sql: bytes) -> bytes:
         """Return the SQL with literals replaced and comments emptied; equal digests are classified alike.
@@ -213,6 +215,10 @@ class Digests:
         """Return the cached classification of SQL that has this digest, or None."""
         return self.statements.get(_key(digest)) or self._by_structure(sql, digest)
 
+    def get_for_task(self, sql: bytes, digest: bytes) -> Statement | None:
+        """Return what `get` does, or the classification of a query that is hidden from the relay."""
+        return self.get(sql, digest) or self._for_task.get(_key(digest))
+
     def _by_structure(self, sql: bytes, digest: bytes) -> Statement | None:
         structure = self._structure(sql, digest)
         template = None if structure is None else self.templates.get(_key(structure.key.encode()))
@@ -235,7 +241,12 @@ class Digests:
         Returns:
             The classification as later lookups will find it.
         """
-        if not digest or not statement.cacheable or _needs_task(digest):
+        if not digest or not statement.cacheable:
+            return statement
+        if _needs_task(digest):
+            # Otherwise a query with a column named connection_id would use up the parse budget.
+            if statement.evaluates and not statement.assignments:
+                self._put(self._for_task, _key(digest), statement)
             return statement
         structure = self._structure(sql, digest)
         statement = replace(statement, digest=self._text(digest, structure))
@@ -257,7 +268,8 @@ class Digests:
                 return _cached_text(self._before_literals(sql[:MAX_WHOLE_BYTES]), self._mode, False)
             if digest := self.digest(sql):
                 known = self.get(sql, digest)
-                return (known.digest if known is not None else None) or self._text(digest)
+                text = None if known is None else known.digest
+                return text or self._text(digest, self._structure(sql, digest))
         lexed = tokenize(decode_sql(sql[:MAX_WHOLE_BYTES], character_set), self._mode)
         return digest_text(lexed, is_whole=is_short, is_decoded=is_decoded)
 

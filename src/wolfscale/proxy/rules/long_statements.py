@@ -85,6 +85,7 @@ async def classify(
     adds_engine: bool,
     prepared: bool = False,
     character_set: str = "",
+    parses: bool = True,
 ) -> Statement:
     """Classify SQL of any length.
 
@@ -97,15 +98,18 @@ async def classify(
             needs the offset for it.
         prepared: see `Classifier.classify`.
         character_set: see `Classifier.classify`.
+        parses: see `Classifier.classify`.
 
     Raises:
         ExpressionTooLong: the SQL prepares a statement from an expression and exceeds `MAX_EXPRESSION_BYTES`.
     """
     if len(short) <= MAX_WHOLE_BYTES:
-        statement = classifier.classify(short, mode, prepared=prepared, character_set=character_set)
+        statement = classifier.classify(
+            short, mode, prepared=prepared, character_set=character_set, parses=parses
+        )
     else:
         statement = await classifier.classify_apart(
-            short, mode, prepared=prepared, character_set=character_set
+            short, mode, prepared=prepared, character_set=character_set, parses=parses
         )
     if short is sql:
         return statement
@@ -117,7 +121,9 @@ async def classify(
     lacks_engine = tables is not None and tables.engine_at is not None
     if statement.source is not None or (lacks_engine and adds_engine):
         # The offsets must refer to the original SQL.
-        return await classifier.classify_apart(sql, mode, prepared=prepared, character_set=character_set)
+        return await classifier.classify_apart(
+            sql, mode, prepared=prepared, character_set=character_set, parses=parses
+        )
     if tables is not None and lacks_engine:
         statement = replace(statement, tables=replace(tables, engine_at=None))
     if statement.refusal is None and assigns_mode(statement.assignments):

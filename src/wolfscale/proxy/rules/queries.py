@@ -28,7 +28,7 @@ from wolfscale.proxy.rules.replica_safe import (
     SYSTEM_SCHEMAS,
     is_replica_safe_function,
 )
-from wolfscale.proxy.rules.statement import Kind, Statement
+from wolfscale.proxy.rules.statement import WRITE_WORDS, Kind, Statement, other_statement
 from wolfscale.proxy.rules.traits import traits_of_read
 from wolfscale.proxy.rules.vocabulary import VOCABULARY
 
@@ -53,31 +53,33 @@ _is_plain_name = re.compile(r"[0-9$-]*+[A-Za-z_][\w$-]*+", re.ASCII).fullmatch
 """This function matches a name that means the same in every character set, and that no digest hides."""
 
 
-def classify_query(tokens: Sequence[Token]) -> Statement:
-    """Classify a statement that starts like a query: with SELECT, WITH, VALUES, TABLE or a parenthesis."""
+def classify_query(tokens: Sequence[Token], *, parses: bool) -> Statement:
+    """Classify a statement that starts like a query: with SELECT, WITH, VALUES, TABLE or a parenthesis.
+
+    Without `parses`, a query that passes the first check is `unparsed`.
+    """
     try:
         about_previous = check_tokens(tokens)
-        tree = _checked_tree(tokens)
+        if (opens := opened_tables(tokens)) is None:
+            reason = "a query whose tables are not certain"
+            return other_statement(reason, may_write=True, evaluates=True, cacheable=False)
+        tree = _checked_tree(tokens) if parses else None
     except LeaderOnly as why:
-        return Statement(
-            kind=Kind.OTHER,
-            reason=f"a query that {why.reason}",
-            may_write=why.may_write,
-            evaluates=True,
-        )
+        return other_statement(f"a query that {why.reason}", may_write=why.may_write, evaluates=True)
+    unparsed = not parses
+    if unparsed and _has_write_verb(tokens):
+        return other_statement("a query that may change rows", may_write=True, evaluates=True, unparsed=True)
     if about_previous and any(token.word == "FROM" for token in tokens):
         # The server that has the diagnostics may not have applied the writes that the session must see.
-        return Statement(
-            kind=Kind.OTHER, reason="a query that also asks about the previous statement", evaluates=True
-        )
+        reason = "a query that also asks about the previous statement"
+        return other_statement(reason, evaluates=True, unparsed=unparsed)
     if about_previous:
-        return Statement(kind=Kind.DIAGNOSTICS, reason="asks about the session's previous statement")
-    if (opens := opened_tables(tokens)) is None:
-        return Statement(
-            kind=Kind.OTHER, reason="a query whose tables are not certain", evaluates=True, cacheable=False
-        )
+        reason = "asks about the session's previous statement"
+        return Statement(kind=Kind.DIAGNOSTICS, reason=reason, unparsed=unparsed)
     if reads_counters(tokens):
-        return counter_read(opens)
+        return counter_read(opens, unparsed=unparsed)
+    if tree is None:
+        return Statement(kind=Kind.READ, reason="a plain read", evaluates=True, opens=opens, unparsed=True)
     reads = _tables_of(tree, tokens)
     traits = traits_of_read(tokens, has_tables=bool(reads))
     return Statement(
@@ -85,7 +87,16 @@ def classify_query(tokens: Sequence[Token]) -> Statement:
     )
 
 
-def counter_read(opens: frozenset[TableName]) -> Statement:
+def _has_write_verb(tokens: Sequence[Token]) -> bool:
+    """Return whether DML may follow a WITH clause; INSERT() and REPLACE() are string functions."""
+    return any(
+        token.word in ("UPDATE", "DELETE") or after.word != "("
+        for token, after in pairwise(tokens)
+        if token.word in WRITE_WORDS
+    )
+
+
+def counter_read(opens: frozenset[TableName], *, unparsed: bool) -> Statement:
     """Return the classification of a read that shows the next AUTO_INCREMENT values of tables."""
     return Statement(
         kind=Kind.READ,
@@ -93,6 +104,7 @@ def counter_read(opens: frozenset[TableName]) -> Statement:
         evaluates=True,
         shows_counters=True,
         opens=opens,
+        unparsed=unparsed,
     )
 
 

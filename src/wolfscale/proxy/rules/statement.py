@@ -2,6 +2,7 @@
 
 from dataclasses import dataclass, field, replace
 from enum import Enum, IntFlag, auto
+from typing import Protocol
 
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.result_rows import ResultHead
@@ -108,6 +109,18 @@ _OF_READS = frozenset({Trait.FROM_TABLE, Trait.AGGREGATES})
 _COMMITTING = Effect.TABLE_LOCKS | Effect.UNLOCKS_TABLES
 
 
+class PendingParse(Protocol):
+    """A pending parse turns the classification of an unparsed query into the final one."""
+
+    def is_ready(self, user: bytes) -> bool:
+        """Return whether `parse` need not wait for this user's share of the parser."""
+        ...
+
+    async def parse(self, user: bytes) -> "Statement":
+        """Return the final classification, at this user's expense."""
+        ...
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Statement:
     """The classification of a statement says where it may run and what it may do to the session.
@@ -157,6 +170,9 @@ class Statement:
         keeps_warnings: whether it leaves earlier warnings in place if it causes none.
         source: the start and end offsets of the expression in a PREPARE or EXECUTE IMMEDIATE, if that is more
             than a literal, so that the statement to run is not known yet.
+        unparsed: whether the parser has yet to confirm what the tokens show. No replica runs such a query,
+            and no cache holds it.
+        pending: the means to have an unparsed query parsed; not part of the classification.
     """
 
     kind: Kind
@@ -193,6 +209,8 @@ class Statement:
     asks: Asked = Asked.NOTHING
     keeps_found_rows: bool = False
     keeps_warnings: bool = False
+    unparsed: bool = False
+    pending: PendingParse | None = field(default=None, repr=False, compare=False)
     digest: DigestText | None = field(default=None, repr=False, compare=False)
     sets_globals: bool = field(init=False)
     relayable: bool = field(init=False)
@@ -258,6 +276,7 @@ def on_leader(statement: Statement) -> Statement:
         reads=None,
         opens=frozenset(),
         calls=None,
+        unparsed=False,
     )
 
 

@@ -8,6 +8,7 @@ Only queries, DML and savepoints have a structure, and only as one statement wit
 tokenizes a statement whose structure is known.
 """
 
+import functools
 import re
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
@@ -95,6 +96,8 @@ class Template:
         return replace(self.statement, reads=self.statement.reads and opens, opens=opens, digest=digest)
 
 
+# The relay, the statistics and the session's task ask in a row about a statement that misses.
+@functools.lru_cache(maxsize=32)
 def structure_of(sql: bytes, digest: bytes, mode: LexerMode) -> Structure | None:
     """Return the structure of SQL that has this digest, or None if it has none."""
     if not _has_verb(digest) or b"'" in digest:

@@ -22,6 +22,7 @@ from wolfscale.proxy.execution.executor import Executor
 from wolfscale.proxy.execution.prepared import PreparedStatements
 from wolfscale.proxy.execution.runner import Runner
 from wolfscale.proxy.execution.table_checks import NotAlone
+from wolfscale.proxy.execution.unparsed_reads import runnable
 from wolfscale.proxy.rewrites.dynamic_sql import answer, error_of, has_settings, question
 from wolfscale.proxy.rewrites.fixed_variables import mentions_fixed_variables, with_fixed_variables
 from wolfscale.proxy.rewrites.new_ids import IdTemplate, id_template, mentions_ids, take_ids, with_ids
@@ -347,7 +348,7 @@ class QueryHandler:
         settings = self._runner.settings
         if short is None:
             short = await shortened(sql, settings.mode, settings.character_set)
-        return await classify(
+        statement = await classify(
             self._classifier,
             sql,
             short,
@@ -355,7 +356,9 @@ class QueryHandler:
             adds_engine=_adds_engine(settings),
             prepared=prepared,
             character_set=settings.character_set,
+            parses=False,
         )
+        return await runnable(self._runner, statement)
 
     async def _resolve(self, statement: Statement, sql: bytes) -> tuple[Statement, bytes]:
         """Evaluate the expression of a PREPARE or EXECUTE IMMEDIATE, and classify the resulting SQL.
@@ -380,7 +383,7 @@ class QueryHandler:
         inner_sql = answer(rows)
         if inner_sql is None:
             return statement, sql  # The value is NULL, which the server handles itself.
-        inner = classify_tokens(tokenize(inner_sql.decode("latin-1"), mode), mode, node_account)
+        inner = classify_tokens(tokenize(inner_sql.decode("latin-1"), mode), mode, node_account, parses=False)
         if inner.refusal is None and has_settings(tokens, statement.source):
             # SET STATEMENT sql_mode = ... applies to the inner statement too.
             inner = replace(

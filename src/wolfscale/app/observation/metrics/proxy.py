@@ -100,6 +100,11 @@ COUNTERS: dict[str, tuple[Metric, tuple[str, ...]]] = {
     ),
     "classified_from_cache": (_CLASSIFIED, ("cache",)),
     "classified_anew": (_CLASSIFIED, ("parsed",)),
+    "unparsed_reads": (
+        counter("proxy_unparsed_reads", "Reads that were left to the leader for lack of time to parse them."),
+        (),
+    ),
+    "parser_waits": (counter("proxy_parser_waits", "Queries that waited for time to parse them."), ()),
 }
 """This table maps the name of each proxy worker counter to its metric and label values."""
 

@@ -8,6 +8,7 @@ from wolfscale.proxy.cluster.node_link import NodeLink
 from wolfscale.proxy.cluster.node_names import node_name
 from wolfscale.proxy.errors import ControlLost, ProxyError
 from wolfscale.proxy.execution.runner import Runner
+from wolfscale.proxy.execution.unparsed_reads import parsed
 from wolfscale.proxy.rewrites.new_ids import id_template
 from wolfscale.proxy.rewrites.process_tables import judged, mentions_processes, with_process_table
 from wolfscale.proxy.routing import Target, Wait, may_split
@@ -117,8 +118,9 @@ class ProxyResponses:
             sql = judged(with_process_table(sql, settings.mode, in_schema=in_schema) or sql, settings.mode)
         ids = id_template(sql, settings.mode, settings.character_set)
         statement = self._classifier.classify(
-            ids.example() if ids else sql, settings.mode, character_set=settings.character_set
+            ids.example() if ids else sql, settings.mode, character_set=settings.character_set, parses=False
         )
+        statement = await parsed(self._runner, statement)
         is_admitted = not self._runner.route(statement).asks_names or await self._runner.name_checks.admit(
             statement
         )
