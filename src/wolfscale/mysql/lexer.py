@@ -35,6 +35,10 @@ class TokenKind(Enum):
     """The token is an operator or punctuation; `@`, `@@` and `:=` are one token each."""
 
 
+# Looking a member up in its enum costs as much as making a token.
+_WORD, _QUOTED, _STRING, _SYMBOL = TokenKind.WORD, TokenKind.QUOTED, TokenKind.STRING, TokenKind.SYMBOL
+
+
 class Token(msgspec.Struct, frozen=True, gc=False):
     """A token is one word, literal or symbol of a statement.
 
@@ -56,7 +60,7 @@ class Token(msgspec.Struct, frozen=True, gc=False):
     @property
     def name(self) -> str:
         """Return the token in upper case if it is a word, a symbol or a quoted identifier, otherwise ""."""
-        return self.value.upper() if self.kind is TokenKind.QUOTED else self.word
+        return self.value.upper() if self.kind is _QUOTED else self.word
 
 
 @dataclass(frozen=True, slots=True)
@@ -218,6 +222,9 @@ def _scan(text: str, mode: LexerMode) -> Tokens:
     executable = inside_executable = False
     complete = True
     while position < end:
+        if text[position] == " " and text[position - 1] != " ":
+            position += 1  # a single space is not worth a match
+            continue
         if inside_executable and text.startswith("*/", position):
             inside_executable = False
             position += 2
@@ -228,9 +235,9 @@ def _scan(text: str, mode: LexerMode) -> Tokens:
             break
         group = found.lastgroup
         start, position = position, found.end()
-        if group in ("space", "comment"):
-            continue
-        if group == "block":
+        if group in _KINDS:
+            tokens.append(_token(_KINDS[group], found[0], start, position, mode))
+        elif group == "block":
             position = text.find("*/", position)
             if position < 0:
                 complete = False
@@ -253,9 +260,6 @@ def _scan(text: str, mode: LexerMode) -> Tokens:
                 if position < 0:
                     complete = False
                     break
-        else:
-            assert group is not None
-            tokens.append(_token(_KINDS[group], found.group(), start, position, mode))
     return Tokens(
         text=text,
         tokens=tuple(tokens),
@@ -289,12 +293,12 @@ def _skip_comment(text: str, position: int) -> int:
 
 
 def _token(kind: TokenKind, raw: str, start: int, end: int, mode: LexerMode) -> Token:
-    if kind in (TokenKind.WORD, TokenKind.SYMBOL):
+    if kind is _WORD or kind is _SYMBOL:
         return Token(kind, raw.upper(), raw, start, end)
     value = raw
-    if kind is TokenKind.QUOTED:
+    if kind is _QUOTED:
         value = raw[1:-1].replace("``", "`")
-    elif kind is TokenKind.STRING:
+    elif kind is _STRING:
         if raw[0] == '"' and mode.ansi_quotes:
             return Token(TokenKind.QUOTED, "", raw[1:-1].replace('""', '"'), start, end)
         value = string_value(raw, backslash_escapes=mode.backslash_escapes)

@@ -2,7 +2,7 @@
 
 import re
 from collections.abc import Sequence
-from itertools import pairwise
+from itertools import pairwise, zip_longest
 
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.lexer import LexerMode, Token, TokenKind, tokenize
@@ -47,6 +47,8 @@ _DENIED_PAIRS = {
     ("NEXT", "VALUE"): "advances a sequence",
     ("PREVIOUS", "VALUE"): "reads the session's own sequence value",
 }
+# Looking a member up in its enum costs as much as checking a token.
+_WORD, _QUOTED, _SYMBOL = TokenKind.WORD, TokenKind.QUOTED, TokenKind.SYMBOL
 _is_number = re.compile(r"[0-9]++(?:[eE][0-9]*+)?|0x[0-9A-Fa-f]++").fullmatch
 """This function matches a name after a dot that a digest may take for a literal."""
 
@@ -85,9 +87,8 @@ def check_tokens(tokens: Sequence[Token], *, same_everywhere: bool = True, for_p
         raise LeaderOnly("is too long to be judged", may_write=True)
     about_previous = False
     depth = nesting = signs = joins = 0
-    for number, token in enumerate(tokens):
-        following = tokens[number + 1] if number + 1 < len(tokens) else None
-        if token.kind is TokenKind.WORD:
+    for number, (token, following) in enumerate(zip_longest(tokens, tokens[1:])):
+        if token.kind is _WORD:
             word = token.word
             if word in _DENIED_WORDS and not _is_qualified(tokens, number):
                 raise LeaderOnly(_DENIED_WORDS[word], may_write=word in _MAY_WRITE_WORDS)
@@ -95,12 +96,12 @@ def check_tokens(tokens: Sequence[Token], *, same_everywhere: bool = True, for_p
                 raise LeaderOnly(_DENIED_PAIRS[word, following.word], may_write=word == "NEXT")
             nesting += word in _NESTING_WORDS
             joins += (word in ("JOIN", "STRAIGHT_JOIN")) - (word in ("ON", "USING"))
-        if token.kind in (TokenKind.WORD, TokenKind.QUOTED):
-            if same_everywhere:
+        if token.kind in (_WORD, _QUOTED) and following is not None:
+            if same_everywhere and following.word == ".":
                 _check_schema(tokens, number)
-            if following is not None and following.kind is TokenKind.SYMBOL and following.word == "(":
+            if following.word == "(":
                 about_previous |= _check_call(tokens, number)
-        elif token.kind is TokenKind.SYMBOL:
+        elif token.kind is _SYMBOL:
             match token.word:
                 case "(":
                     depth += 1
@@ -137,11 +138,11 @@ def may_call_a_writer(tokens: Sequence[Token]) -> bool:
     whereas this decides what happens if its response is lost.
     """
     for number, (token, following) in enumerate(pairwise(tokens)):
-        if token.kind is TokenKind.WORD and (
+        if token.kind is _WORD and (
             token.word in _MAY_WRITE_WORDS or (token.word, following.word) == ("NEXT", "VALUE")
         ):
             return True
-        if token.kind in (TokenKind.WORD, TokenKind.QUOTED) and following.word == "(":
+        if token.kind in (_WORD, _QUOTED) and following.word == "(":
             try:
                 _check_call(tokens, number)
             except LeaderOnly as why:
@@ -156,8 +157,9 @@ def _is_qualified(tokens: Sequence[Token], number: int) -> bool:
 
 
 def _check_schema(tokens: Sequence[Token], number: int) -> None:
+    """Check a name that precedes a dot."""
     schema = tokens[number].name
-    if schema not in SYSTEM_SCHEMAS or number + 1 >= len(tokens) or tokens[number + 1].word != ".":
+    if schema not in SYSTEM_SCHEMAS:
         return
     table = tokens[number + 2].name if number + 2 < len(tokens) else ""
     if schema != "INFORMATION_SCHEMA" or table not in REPLICA_SAFE_INFORMATION_TABLES:
@@ -169,7 +171,7 @@ def _check_call(tokens: Sequence[Token], number: int) -> bool:
     token = tokens[number]
     before = tokens[number - 1] if number else None
     qualified = before is not None and before.word == "."
-    if token.kind is TokenKind.WORD and not qualified:
+    if token.kind is _WORD and not qualified:
         name = token.word
         if name in PREVIOUS_STATEMENT_FUNCTIONS:
             return True
@@ -202,7 +204,7 @@ def _is_common_table(tokens: Sequence[Token], number: int) -> bool:
         token = tokens[position]
         if token.word == ")":
             return tokens[position + 1].word == "AS" and tokens[position + 2].word == "("
-        if token.kind not in (TokenKind.WORD, TokenKind.QUOTED) and token.word != ",":
+        if token.kind not in (_WORD, _QUOTED) and token.word != ",":
             return False
     return False
 
@@ -238,7 +240,7 @@ def opened_tokens(tokens: Sequence[Token]) -> list[Sequence[Token]] | None:
             case _:
                 named.append((tokens[start],))
     are_names = all(
-        token.kind is TokenKind.QUOTED or (token.kind is TokenKind.WORD and not _is_number(token.value))
+        token.kind is _QUOTED or (token.kind is _WORD and not _is_number(token.value))
         for parts in named
         for token in parts
     )

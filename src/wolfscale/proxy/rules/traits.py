@@ -93,7 +93,8 @@ def with_traits(statement: Statement, tokens: Sequence[Token]) -> Statement:
         elif name == "NEXTVAL" and before == ".":
             traits.add(Trait.USES_TABLES)
         elif after != "(" or before in ("@", "@@"):
-            traits.update(_PAIRS.get((word, after), ()))
+            if (word, after) in _PAIRS:
+                traits.update(_PAIRS[word, after])
         elif name in USER_LOCK_FUNCTIONS:
             effects |= Effect.USER_LOCKS
         elif name == "LAST_INSERT_ID":

@@ -3,7 +3,7 @@
 import itertools
 from collections.abc import Sequence
 
-from wolfscale.mysql.lexer import LexerMode, Token, TokenKind, starts_with, tokenize
+from wolfscale.mysql.lexer import LexerMode, Token, starts_with, tokenize
 
 _COMPOUND_WORDS = frozenset({"IF", "CASE", "LOOP", "REPEAT", "WHILE", "FOR", "DECLARE"})
 _STORED_PROGRAMS = frozenset({"PROCEDURE", "FUNCTION", "TRIGGER", "EVENT", "PACKAGE"})
@@ -14,7 +14,7 @@ def split_statements(tokens: Sequence[Token]) -> list[Sequence[Token]]:
     parts: list[Sequence[Token]] = []
     first = 0
     for number, token in enumerate(tokens):
-        if token.kind is TokenKind.SYMBOL and token.word == ";":
+        if token.word == ";":
             if first < number:
                 if is_compound(tokens[first:number]):
                     break
@@ -36,7 +36,7 @@ def statement_texts(sql: bytes, mode: LexerMode) -> list[bytes]:
     start = first = 0
     tokens = tokenize(sql.decode("latin-1"), mode).tokens
     for number, token in enumerate(tokens):
-        if token.kind is TokenKind.SYMBOL and token.word == ";":
+        if token.word == ";":
             if first < number and is_compound(tokens[first:number]):
                 break
             texts.append(sql[start : token.start])

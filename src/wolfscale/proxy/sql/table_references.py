@@ -20,6 +20,10 @@ class _Place(Enum):
     AFTER_TABLE = auto()
 
 
+# Looking a member up in its enum costs more than the rest of a step.
+_ELSEWHERE, _IN_SELECT_LIST, _AT_TABLE, _PAST_TABLE = _Place
+
+
 def keywords(tokens: Sequence[Token]) -> list[str]:
     """Return the `word` of each token, but "" for a word that a dot or an `@` makes an identifier."""
     words = [token.word for token in tokens]
@@ -41,25 +45,25 @@ def table_references(words: Sequence[str]) -> Iterator[int]:
     Args:
         words: the `keywords` of a statement.
     """
-    place = _Place.ELSEWHERE
+    place = _ELSEWHERE
     outer: list[_Place] = []
     for number, word in enumerate(words):
         if word == "(":
-            outer.append(_Place.AFTER_TABLE if place is _Place.BEFORE_TABLE else place)
-            place = place if place is _Place.BEFORE_TABLE else _Place.ELSEWHERE
+            outer.append(_PAST_TABLE if place is _AT_TABLE else place)
+            place = place if place is _AT_TABLE else _ELSEWHERE
         elif word == ")":
-            place = outer.pop() if outer else _Place.ELSEWHERE
+            place = outer.pop() if outer else _ELSEWHERE
         elif word == "SELECT":
-            place = _Place.SELECT_LIST
-        elif place is _Place.SELECT_LIST:
-            place = _Place.BEFORE_TABLE if word == "FROM" else place
-        elif place is _Place.ELSEWHERE or words[number - 1] == "FOR":
+            place = _IN_SELECT_LIST
+        elif place is _IN_SELECT_LIST:
+            place = _AT_TABLE if word == "FROM" else place
+        elif place is _ELSEWHERE or words[number - 1] == "FOR":
             continue  # an index hint may have FOR JOIN or FOR ORDER BY
         elif word in _AFTER_TABLES:
-            place = _Place.ELSEWHERE
+            place = _ELSEWHERE
         elif word in _BEFORE_TABLE:
-            place = _Place.BEFORE_TABLE
-        elif place is _Place.BEFORE_TABLE:
-            place = _Place.AFTER_TABLE
+            place = _AT_TABLE
+        elif place is _AT_TABLE:
+            place = _PAST_TABLE
             if word != "DUAL":
                 yield number
