@@ -75,6 +75,14 @@ def _composite_key() -> str:
     return f"(id = {_key()} AND amount {_random.choice(('= 0', '= 1', 'IS NULL'))})"
 
 
+def _search() -> str:
+    """Return a query with so many kinds of conditions that its structure hardly ever recurs."""
+    kinds = ("= 1", "<> 1", "< 9", "> 0", ">= 1", "IS NULL", "IN (1, 2)", "LIKE '1%'", "BETWEEN 1 AND 9")
+    fields = _random.sample(FIELDS, _random.randint(10, 50))
+    conditions = "".join(f" AND {field} {_random.choice(kinds)}" for field in fields)
+    return f"SELECT id FROM model WHERE id = {_key()}{conditions}"
+
+
 def _in_savepoint() -> list[str]:
     name = f"`s{_token(6)}_x1`"
     return [f"SAVEPOINT {name}", _point(), f"RELEASE SAVEPOINT {name}"]
@@ -107,6 +115,7 @@ SHAPES: dict[str, Shape] = {
         _count(f"id = 1 AND code IN ({_up_to(500, lambda: repr(_token()))})")
     ],
     "`OR` of 1 to 100 composite keys": lambda _: [_count(_up_to(100, _composite_key, " OR "))],
+    "a search form with 10 to 50 conditions": lambda _: [_search()],
     f"a result of {ROWS:,} rows": lambda _: ["SELECT id, amount FROM stock"],
     "`SQL_CALC_FOUND_ROWS`, then `FOUND_ROWS()`": lambda _: [
         "SELECT SQL_CALC_FOUND_ROWS id FROM stock WHERE id < 30 LIMIT 5",

@@ -8,6 +8,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from tests.proxy.rules.carefulness import assert_as_careful
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.lexer import LexerMode, tokenize
 from wolfscale.proxy.rules import classification, diagnostics, inspections, queries, traits
@@ -84,6 +85,7 @@ def assert_exact(classifier, sql, mode):
     expected = classifier.classify_uncached(sql, mode)
     found = classifier.find(sql, mode, prepared=False)
     assert found in (None, expected), sql
+    assert_as_careful(classifier.classify(sql, mode, parses=False), expected, sql, mode)
     assert classifier.classify(sql, mode) == expected, sql
     if found is not None:
         assert found.digest == digest_text(tokenize(sql.decode("latin-1"), mode)), sql
@@ -110,13 +112,14 @@ def member(family, quotes, random):
 @given(
     st.lists(st.sampled_from(TERMS), min_size=1, max_size=2),
     st.sampled_from([[""], ["`"], ['"'], ["", "`"]]),
+    st.sampled_from(["OR", "AND"]),
     MODES,
     st.randoms(use_true_random=True),
 )
 def test_exchanged_names_and_repeated_terms_are_classified_as_by_the_rules(
-    family, terms, quotes, mode, random
+    family, terms, quotes, operator, mode, random
 ):
-    family = family.replace("¶", terms[0] + "[" + "|".join(f" OR {term}" for term in terms) + "]")
+    family = family.replace("¶", terms[0] + "[" + "|".join(f" {operator} {term}" for term in terms) + "]")
     family = family.replace("¤", "[" + "|".join(f" WHEN {term} THEN §" for term in terms) + "]")
     classifier = Classifier(node_account="node")
     for _ in range(8):
@@ -160,6 +163,7 @@ def test_another_tenant_hits_with_its_own_table(sql, schema, table):
     [
         ("SELECT a FROM t WHERE a = 1", " OR (id = 1 AND n{} IS NULL)", ""),
         ("SELECT a FROM t WHERE a = 1", "\n  or id = 1 and LOWER(t.n{}) like 'a'", " FOR UPDATE"),
+        ("SELECT a FROM t WHERE a = 1", " AND n{} < 5 AND b BETWEEN 1 AND 2 AND c IN (1, 2)", ""),
         ("UPDATE t SET n = CASE", " WHEN (`id` = 1) THEN {}", " END"),
     ],
 )

@@ -131,6 +131,7 @@ class Executor:
             PartlySent: the client has received part of a response, so the session cannot continue.
         """
         await self._runner.follower_waits.before_statement(statement)
+        self._runner.statistics.unparsed_reads += statement.unparsed
         while True:
             try:
                 return await self._dispatch(statement, request, sql)

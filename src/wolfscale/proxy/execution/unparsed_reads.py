@@ -49,7 +49,6 @@ async def runnable(runner: Runner, statement: Statement) -> Statement:
         # The tokens show that the query itself writes nothing, but a view might.
         and await runner.name_checks.admit(statement)
     ):
-        runner.statistics.unparsed_reads += 1
         return statement
     return await parsed(runner, statement)
 

@@ -1,6 +1,7 @@
 """The classifier caches each `Statement` by its digest and its structure, and applies the rules on a miss."""
 
 import functools
+import gc
 import time
 from collections.abc import Callable
 from dataclasses import dataclass, replace
@@ -74,7 +75,10 @@ class Classifier:
                 statement with a `pending` parse instead.
         """
         text = self._text(sql, mode, prepared, character_set)
-        return self._look_up(text) or text.finish(text.rules(parses=parses))
+        if (statement := self._look_up(text)) is not None:
+            return statement
+        read = None if parses else text.digests.unparsed_read(sql, text.digest)
+        return text.finish(read or text.rules(parses=parses))
 
     def find(self, sql: bytes, mode: LexerMode, *, prepared: bool) -> Statement | None:
         """Return a statement's classification if it is cached and the relay may use it."""
@@ -190,5 +194,12 @@ class _Text:
 
 def _timed(classify: Callable[[], Statement]) -> tuple[Statement, float]:
     """Return a classification, and the processor time in seconds that this thread has spent on it."""
-    began = time.thread_time()
-    return classify(), time.thread_time() - began
+    # A full garbage collection that happened to fall here could cost one query the whole reserve.
+    if collects := gc.isenabled():
+        gc.disable()
+    try:
+        began = time.thread_time()
+        return classify(), time.thread_time() - began
+    finally:
+        if collects:
+            gc.enable()

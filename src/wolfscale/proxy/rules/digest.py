@@ -10,7 +10,7 @@ from typing import TypeVar
 from wolfscale.mysql.lexer import ELSE_NOTHING, LexerMode, decode_sql, is_multibyte_unsafe, tokenize
 from wolfscale.proxy.rules.assignments import FIXED_VALUES
 from wolfscale.proxy.rules.statement import Statement
-from wolfscale.proxy.rules.structures import Structure, Template, structure_of, template_of
+from wolfscale.proxy.rules.structures import Structure, Template, structure_of, template_of, unparsed_read_of
 from wolfscale.proxy.sql.digest_text import DigestText, digest_text, spaced_digest_text
 
 CACHE_ENTRIES = 10_000
@@ -218,6 +218,11 @@ class Digests:
     def get_for_task(self, sql: bytes, digest: bytes) -> Statement | None:
         """Return what `get` does, or the classification of a query that is hidden from the relay."""
         return self.get(sql, digest) or self._for_task.get(_key(digest))
+
+    def unparsed_read(self, sql: bytes, digest: bytes) -> Statement | None:
+        """Return the classification of a read that missed, if its structure is a shorter way to that."""
+        structure = self._structure(sql, digest)
+        return None if structure is None else unparsed_read_of(structure)
 
     def _by_structure(self, sql: bytes, digest: bytes) -> Statement | None:
         structure = self._structure(sql, digest)

@@ -235,8 +235,8 @@ def opened_tokens(tokens: Sequence[Token]) -> list[Sequence[Token]] | None:
                 pass
             case [schema, Token(word="."), name]:
                 named.append((schema, name))
-            case [_, Token(kind=TokenKind.NUMBER), *_]:
-                return None  # as in logs.2024
+            case [_, Token(kind=TokenKind.NUMBER | TokenKind.PARAMETER), *_]:
+                return None  # as in logs.2024; a structure has `?` for each number
             case _:
                 named.append((tokens[start],))
     are_names = all(

@@ -15,6 +15,7 @@ from dataclasses import dataclass, replace
 
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.lexer import ELSE_NOTHING, WORD_CHARACTER, LexerMode, TokenKind, tokenize
+from wolfscale.proxy.rules.classification import classify_tokens
 from wolfscale.proxy.rules.queries import user_tables
 from wolfscale.proxy.rules.query_tokens import may_nest_too_deeply, opened_tokens
 from wolfscale.proxy.rules.replica_safe import SYSTEM_SCHEMAS
@@ -46,12 +47,13 @@ _GROUP = r"\([^()]*+\)"
 for _ in range(2):
     _GROUP = rf"\((?:[^()]++|{_GROUP}{ELSE_NOTHING})*+\)"
 _OPERAND = rf"(?!(?:OR|WHEN)\b)(?:-?[\w?`.]++(?:{_GROUP})?|{_GROUP})"
-_PREDICATE = rf"(?:NOT )?{_OPERAND}(?:(?: ?[<=>!]++ ?| IS (?:NOT )?| (?:NOT )?(?:LIKE|IN) ?){_OPERAND})?"
+_COMPARISON = r" ?[<=>!]++ ?| IS (?:NOT )?| (?:NOT )?(?:LIKE|IN|BETWEEN \? AND) ?"
+_PREDICATE = rf"(?:NOT )?{_OPERAND}(?:(?:{_COMPARISON}){_OPERAND})?"
 _CONDITION = rf"{_PREDICATE}(?: AND {_PREDICATE}){{0,15}}"
 _split_at_terms = re.compile(
-    rf"( OR {_CONDITION}(?= OR )| WHEN {_CONDITION} THEN {_OPERAND}(?= WHEN ))"
+    rf"( OR {_CONDITION}(?= OR )| WHEN {_CONDITION} THEN {_OPERAND}(?= WHEN )| AND {_PREDICATE}(?= AND ))"
 ).split
-"""This function returns, at the odd indexes, the terms of a disjunction or a CASE that another follows."""
+"""This function returns, at the odd indexes, the terms of an OR, a CASE or an AND that another follows."""
 _counts_each_time = re.compile(r"SELECT|JOIN|\bON\b|USING").search
 """A term with one of these words may name a table, or changes the number of joins without a condition."""
 
@@ -64,11 +66,13 @@ class Structure:
         key: the structure, as SQL with `_` for each name.
         words: the digest's word for each word of `key`, with its quotes.
         text: the whole digest, with one space for each gap and comment.
+        has_repeats: whether `key` has lost terms.
     """
 
     key: str
     words: Sequence[str]
     text: str
+    has_repeats: bool
 
     def tables(self, places: Sequence[Sequence[int]]) -> frozenset[TableName] | None:
         """Return the tables whose parts are the words at these places, or None as `user_tables` does."""
@@ -117,13 +121,14 @@ def structure_of(sql: bytes, digest: bytes, mode: LexerMode) -> Structure | None
     text = "".join(parts)
     parts[1::2] = [_KEPT.get(word.upper()) or ("`_`" if word[0] in '`"' else "_") for word in words]
     key = "".join(parts)
-    if (" OR " in key or " WHEN " in key) and not may_nest_too_deeply(key):
+    whole = key
+    if (" OR " in key or " WHEN " in key or key.count(" AND ") > 2) and not may_nest_too_deeply(key):
         key, words = _without_repeats(key, words)
-    return Structure(key, words, text)
+    return Structure(key, words, text, has_repeats=key != whole)
 
 
 def _without_repeats(key: str, words: list[str]) -> tuple[str, list[str]]:
-    """Drop each term that the same disjunction or CASE has had already, together with its words.
+    """Drop each term that the same OR, CASE or AND has had already, together with its words.
 
     The rules ask whether something occurs and what occurs first, so only their limits could notice.
     """
@@ -155,13 +160,27 @@ def template_of(structure: Structure, statement: Statement) -> Template | None:
         return None
     if statement.kind is not Kind.READ:
         return Template(statement, ())
-    tokens = tokenize(structure.key, LexerMode()).tokens
-    words = (token for token in tokens if token.kind in (TokenKind.WORD, TokenKind.QUOTED))
-    indexes = {token.start: index for index, token in enumerate(words)}
-    places = tuple(tuple(indexes[token.start] for token in parts) for parts in opened_tokens(tokens) or ())
+    places = _table_places(structure)
     if structure.tables(places) != statement.opens or statement.reads not in (None, statement.opens):
         return None
     return Template(statement, places)
+
+
+def unparsed_read_of(structure: Structure) -> Statement | None:
+    """Apply the rules to a SELECT without its repeated terms; return None unless it is an unparsed read."""
+    key, mode = structure.key, LexerMode()
+    if not (structure.has_repeats and key.startswith("SELECT") and SYSTEM_SCHEMAS.isdisjoint(_words_in(key))):
+        return None
+    read = classify_tokens(tokenize(key, mode), mode, "", parses=False)
+    opens = structure.tables(_table_places(structure)) if read.kind is Kind.READ else None
+    return None if opens is None else replace(read, opens=opens)
+
+
+def _table_places(structure: Structure) -> Sequence[Sequence[int]]:
+    tokens, kinds = tokenize(structure.key, LexerMode()).tokens, (TokenKind.WORD, TokenKind.QUOTED)
+    words = (token for token in tokens if token.kind in kinds)
+    indexes = {token.start: index for index, token in enumerate(words)}
+    return tuple(tuple(indexes[token.start] for token in parts) for parts in opened_tokens(tokens) or ())
 
 
 def _unquoted(word: str) -> str:
