@@ -18,8 +18,8 @@ from tests.support.single_server import OPTIONS, MemoryEntry, MemoryLog, Node, P
 from wolfscale.replication.feed.feed import Feed
 from wolfscale.replication.lifecycle.parallel_apply import ParallelApply
 from wolfscale.replication.log.fragments import sequence_of
-from wolfscale.replication.mariadb.applied import AppliedTracker
-from wolfscale.replication.mariadb.process import Account
+from wolfscale.replication.mariadb.replica.applied import AppliedTracker
+from wolfscale.replication.mariadb.server.process import Account
 
 READ_MICROSECONDS = 1000
 WRITERS = 8

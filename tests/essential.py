@@ -12,28 +12,28 @@ PROMISES = {
         "cluster/test_data.py::test_accounts_grants",
         "replication/capture/test_capture_mariadb.py",
     ],
-    "A difference is found and repaired": ["cluster/test_verify.py::test_each_kind"],
+    "A difference is found and repaired": ["cluster/damage/test_verify.py::test_each_kind"],
     "A repair destroys no good data": ["faults/test_conflicts.py"],
     "No acknowledged commit is lost": ["faults/test_power_cuts.py::test_power_cuts_of_leader_and_follower"],
     "An open transaction outlives its leader": ["proxy/failover/test_transaction_replay.py"],
     "A transaction behaves as on one MariaDB": [
         "differential/test_transactions.py::test_generated_programs_run_as_on_one_mariadb[plans",
-        "cluster/test_view_reads.py::test_views_show_the_state_of_the_session[False]",
+        "cluster/reads/test_view_reads.py::test_views_show_the_state_of_the_session[False]",
         "cluster/test_clients_that_leave.py",
     ],
     "A client learns what became of its commit": [
-        "cluster/test_lost_commits.py::test_clients_learn_what_became_of_their_commits[transactions]",
+        "cluster/failover/test_lost_commits.py::test_clients_learn_what_became_of_their_commits[transactions]",
         "proxy/failover/test_failover.py",
     ],
     "A failover takes seconds, and a switchover loses nothing": [
-        "cluster/test_quick_failover.py::test_old_leader_that_returns",
-        "cluster/test_switch_over.py::test_switch_overs_under_load",
+        "cluster/failover/test_quick_failover.py::test_old_leader_that_returns",
+        "cluster/failover/test_switch_over.py::test_switch_overs_under_load",
     ],
     "A long ALTER costs neither failover nor fresh reads": ["faults/test_long_alter.py::test_generated"],
     "A batch job waits for the followers, and nobody else": [
-        "cluster/test_heavy_sessions.py::test_heavy_sessions_wait_without_locks_and_small_commits_pass[True]"
+        "cluster/failover/test_heavy_sessions.py::test_heavy_sessions_wait_without_locks_and_small_commits_pass[True]"
     ],
-    "A replaced member serves nobody": ["cluster/test_replaced_members.py"],
+    "A replaced member serves nobody": ["cluster/members/test_replaced_members.py"],
     "An import applies each of the source's changes once": [
         "importing/follow/test_follower.py::test_generated"
     ],
@@ -41,7 +41,7 @@ PROMISES = {
         "importing/copy/test_interruptions.py::test_generated"
     ],
     "After an import, applications behave as before": [
-        "cluster/test_import_behaviour.py::test_generated_source_behaves_as_before[79]"
+        "cluster/importing/test_import_behaviour.py::test_generated_source_behaves_as_before[79]"
     ],
     "The proxy behaves like MariaDB": [
         "proxy/session/test_same_packets.py",
@@ -49,11 +49,11 @@ PROMISES = {
         "proxy/execution/test_prepared.py",
     ],
     "Reads see what their level promises": [
-        "cluster/test_transaction_reads.py::test_reads_and_writes_share",
-        "cluster/test_transaction_reads.py::test_snapshot_has",
-        "cluster/test_owed_locks.py::test_statement_that",
-        "cluster/test_fresh_reads.py::test_read_sees",
-        "cluster/test_locked_tables.py::test_read_that_was_routed",
+        "cluster/reads/test_transaction_reads.py::test_reads_and_writes_share",
+        "cluster/reads/test_transaction_reads.py::test_snapshot_has",
+        "cluster/reads/test_owed_locks.py::test_statement_that",
+        "cluster/reads/test_fresh_reads.py::test_read_sees",
+        "cluster/reads/test_locked_tables.py::test_read_that_was_routed",
         "proxy/execution/test_consistency_levels.py",
         "proxy/execution/test_sync_wait.py",
         "proxy/execution/test_read_only_transactions.py",
@@ -72,13 +72,13 @@ PROMISES = {
     "A clone under writers continues where it was copied": [
         "replication/recovery/test_clone_mariadb.py::test_fact_15"
     ],
-    "Backups run by themselves": ["cluster/test_automatic_backups.py::test_log_that"],
-    "A backup becomes a new cluster": ["cluster/test_backup.py::test_backup_under_writers"],
+    "Backups run by themselves": ["cluster/backups/test_automatic_backups.py::test_log_that"],
+    "A backup becomes a new cluster": ["cluster/backups/test_backup.py::test_backup_under_writers"],
     "HTTP reads and writes": [
         "api/test_writing_mariadb.py",
         "cluster/test_http_writes.py::test_every_type",
         "cluster/test_http_writes.py::test_same_key_is",
     ],
-    "Outside replicas follow the log": ["cluster/test_outside_replicas.py::test_program_reads"],
+    "Outside replicas follow the log": ["cluster/outside/test_outside_replicas.py::test_program_reads"],
 }
 ESSENTIAL = tuple(f"tests/{entry}" for entries in PROMISES.values() for entry in entries)

@@ -22,7 +22,7 @@ from wolfscale.api.errors import (
     NodeUnreachableError,
     TokenRefusedError,
 )
-from wolfscale.cli.endpoint import no_response
+from wolfscale.cli.common.endpoint import no_response
 
 OK = b'HTTP/1.1 200 OK\r\nContent-Length: 11\r\n\r\n{"up":true}'
 

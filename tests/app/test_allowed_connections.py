@@ -11,8 +11,8 @@ from tests.support.single_server import fresh_node
 from wolfscale.app.node.database import build_server
 from wolfscale.config import load
 from wolfscale.config.sizes import sizes_of
-from wolfscale.replication.mariadb.managed import ManagedServer
-from wolfscale.replication.mariadb.process import Account
+from wolfscale.replication.mariadb.server.managed import ManagedServer
+from wolfscale.replication.mariadb.server.process import Account
 
 pytestmark = pytest.mark.mariadb
 

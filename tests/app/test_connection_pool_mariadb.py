@@ -11,7 +11,7 @@ from wolfscale.api.errors import ApiError
 from wolfscale.app.http.connection_pool import Pool
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.errors import ConnectionLost, ServerError
-from wolfscale.replication.mariadb.process import Account
+from wolfscale.replication.mariadb.server.process import Account
 
 pytestmark = pytest.mark.mariadb
 

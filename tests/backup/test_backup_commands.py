@@ -6,8 +6,8 @@ import pytest
 
 from tests.backup.sample_backup import BACKUP
 from wolfscale.cli import main
-from wolfscale.cli.exits import Exit
-from wolfscale.cli.transfer import shown_size
+from wolfscale.cli.common.exits import Exit
+from wolfscale.cli.common.transfer import shown_size
 
 
 def run(*arguments: str) -> int:

@@ -12,10 +12,10 @@ from wolfscale.backup.errors import BackupUnreadable, RestoreRefused
 from wolfscale.backup.reader import BackupReader
 from wolfscale.backup.restore import Plan
 from wolfscale.backup.service import offline_server, restore_into_service
-from wolfscale.cli.transfer import Steps
-from wolfscale.replication.mariadb.children import servers_on
-from wolfscale.replication.mariadb.process import Account, open_connection
-from wolfscale.replication.mariadb.server_files import read_server_files
+from wolfscale.cli.common.transfer import Steps
+from wolfscale.replication.mariadb.server.children import servers_on
+from wolfscale.replication.mariadb.server.process import Account, open_connection
+from wolfscale.replication.mariadb.server.server_files import read_server_files
 from wolfscale.replication.recovery.node_record import DataState, RecordStore
 from wolfscale.replication.server_errors import AccountRefused
 

@@ -7,7 +7,7 @@ import pytest
 
 from wolfscale.app.commands import as_owner
 from wolfscale.cli import main
-from wolfscale.cli.exits import Exit
+from wolfscale.cli.common.exits import Exit
 from wolfscale.demo.plan import free_ports
 
 SECRET = "a secret of the cluster"

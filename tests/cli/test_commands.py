@@ -26,8 +26,8 @@ from wolfscale.api.models import (
     RaftRole,
 )
 from wolfscale.cli import main, status
-from wolfscale.cli.exits import CommandError, Exit
-from wolfscale.cli.tables import member_table, node_table
+from wolfscale.cli.common.exits import CommandError, Exit
+from wolfscale.cli.common.tables import member_table, node_table
 from wolfscale.config import configuration_reference
 from wolfscale.errors import InvariantError
 from wolfscale.replication.recovery.node_record import RECORD_FILE, DataState, RecordStore

@@ -68,4 +68,8 @@ def test_completing_a_command_imports_none() -> None:
         check=False,
     )
     assert done.stdout.split() == ["start", "status"]
-    assert set(done.stderr.split()) == {"wolfscale.cli.commands", "wolfscale.cli.exits"}
+    assert set(done.stderr.split()) == {
+        "wolfscale.cli.commands",
+        "wolfscale.cli.common",
+        "wolfscale.cli.common.exits",
+    }

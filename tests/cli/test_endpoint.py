@@ -10,8 +10,8 @@ from wolfscale.api.client import Access, Diagnosis
 from wolfscale.api.errors import NodeUnreachableError, TokenRefusedError
 from wolfscale.api.models import NodeStatus
 from wolfscale.cli import main, status
-from wolfscale.cli.endpoint import access, target
-from wolfscale.cli.exits import CommandError, Exit
+from wolfscale.cli.common.endpoint import access, target
+from wolfscale.cli.common.exits import CommandError, Exit
 
 
 def run(*arguments: str) -> int:

@@ -13,7 +13,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from wolfscale.cli import main
-from wolfscale.cli.exits import Exit
+from wolfscale.cli.common.exits import Exit
 from wolfscale.config import Config, DatabaseMode, commented_document, load, parse
 from wolfscale.config.shape import SECTIONS
 

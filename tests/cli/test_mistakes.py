@@ -16,7 +16,7 @@ import trio
 
 from tests.support.forked_nodes import run_command
 from tests.support.requirements import Requirement
-from wolfscale.cli.exits import Exit
+from wolfscale.cli.common.exits import Exit
 from wolfscale.demo.plan import free_ports
 
 NOBODY = 65534
@@ -191,7 +191,7 @@ def test_full_disk_is_named_with_its_directory(tmp_path: Path) -> None:
 def test_missing_mariadbd_names_the_package(tmp_path: Path) -> None:
     config, _ = write_config(tmp_path, data_dir=tmp_path / "data")
     code = (
-        "import sys, wolfscale.replication.mariadb.managed as managed\n"
+        "import sys, wolfscale.replication.mariadb.server.managed as managed\n"
         "managed._PLACES = ('/nonexistent',)\n"
         "from wolfscale.cli import main\n"
         f"main(['start', '--bootstrap', '--config', {str(config)!r}])"

@@ -8,7 +8,7 @@ import pytest
 
 from tests.support.dated_certificates import ENDS, certificate
 from wolfscale.cli import main
-from wolfscale.cli.exits import Exit
+from wolfscale.cli.common.exits import Exit
 
 
 def validate(directory: Path, certificate: Path, key: Path) -> object:

@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from wolfscale.cli import main
-from wolfscale.cli.exits import Exit
+from wolfscale.cli.common.exits import Exit
 from wolfscale.mysql.binlog.format import BinlogFormat
 from wolfscale.mysql.binlog.gtid import Gtid
 from wolfscale.raft.codec import encode_membership

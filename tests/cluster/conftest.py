@@ -38,14 +38,14 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     # PyMySQL leaks its socket when a connection is refused or breaks during the login (1.1, `connect`).
     leaks = pytest.mark.filterwarnings(r"ignore:.*socket.socket (.*family=1|\[closed\]):Warning")
     for item in items:
-        if item.path.parent == HERE:
+        if HERE in item.path.parents:
             item.add_marker(leaks)
 
 
 @pytest.hookimpl(trylast=True)
 def pytest_runtest_teardown(item: pytest.Item, nextitem: pytest.Item | None) -> None:
     # Three idle nodes would take memory and time from the tests that follow.
-    if nextitem is None or nextitem.path.parent != item.path.parent:
+    if nextitem is None or HERE not in nextitem.path.parents:
         with ExitStack() as closing:
             for source in SHARED.values():
                 closing.callback(source.close)
@@ -132,7 +132,7 @@ def _sharing_key(module: ModuleType) -> str | None:
 
 
 def _is_wanted_later(request: pytest.FixtureRequest, key: str) -> bool:
-    modules = list(dict.fromkeys(item.module for item in request.session.items if item.path.parent == HERE))
+    modules = list(dict.fromkeys(item.module for item in request.session.items if HERE in item.path.parents))
     return key in map(_sharing_key, modules[modules.index(request.module) + 1 :])
 
 

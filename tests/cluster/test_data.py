@@ -11,7 +11,7 @@ import trio
 from tests.support.cluster.commands import config_of, wolfscale
 from tests.support.cluster.comparing import assert_identical
 from tests.support.cluster.under_test import ClusterUnderTest
-from wolfscale.cli.exits import Exit
+from wolfscale.cli.common.exits import Exit
 
 pytestmark = pytest.mark.cluster
 

@@ -15,7 +15,7 @@ from tests.support.cluster.http import Http
 from tests.support.cluster.proxy import rows, standalone_proxy
 from tests.support.cluster.under_test import ClusterUnderTest
 from tests.support.waiting import until_equal
-from wolfscale.cli.exits import Exit
+from wolfscale.cli.common.exits import Exit
 
 pytestmark = pytest.mark.cluster
 

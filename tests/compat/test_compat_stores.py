@@ -13,7 +13,7 @@ from tests.support.mariadb import scratch_directory
 from tests.support.releases import source_of
 from tests.support.waiting import until
 from wolfscale.app.admin import admin_connection_info
-from wolfscale.cli.exits import Exit
+from wolfscale.cli.common.exits import Exit
 from wolfscale.demo.cluster import DemoCluster
 from wolfscale.demo.plan import ClusterPlan
 

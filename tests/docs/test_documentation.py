@@ -28,7 +28,7 @@ from wolfscale.api.serving.scopes import RULES, Scope
 from wolfscale.app.observation.metrics.metric import Kind
 from wolfscale.app.observation.metrics.table import METRICS
 from wolfscale.cli.commands import COMMANDS, build_command
-from wolfscale.cli.errors_page import errors_page
+from wolfscale.cli.pages.errors_page import errors_page
 from wolfscale.config.shape import SECTIONS
 from wolfscale.mysql.lexer import LexerMode
 from wolfscale.proxy.session.admin.proxy_statements import Hint, parse_proxy_statement

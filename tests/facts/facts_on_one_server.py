@@ -14,7 +14,7 @@ from wolfscale.mysql.errors import ServerError
 from wolfscale.replication.feed.dump import NotPlainHook
 from wolfscale.replication.feed.feed import Feed
 from wolfscale.replication.mariadb.database import Database
-from wolfscale.replication.mariadb.process import Account
+from wolfscale.replication.mariadb.server.process import Account
 
 PASSWORD = "secret"
 ACCOUNTS = (

@@ -33,8 +33,8 @@ from wolfscale.replication.feed.feed import Feed
 from wolfscale.replication.lifecycle.first_database import Application
 from wolfscale.replication.lifecycle.lifecycle import Lifecycle
 from wolfscale.replication.log.interface import ReplicatedLog
-from wolfscale.replication.mariadb.managed import ManagedServer
-from wolfscale.replication.mariadb.process import Account
+from wolfscale.replication.mariadb.server.managed import ManagedServer
+from wolfscale.replication.mariadb.server.process import Account
 from wolfscale.replication.members.cluster import Peer
 from wolfscale.replication.members.damage import INCOMPLETE, UNEXPLAINED
 from wolfscale.replication.members.notice import MemberNotice, Soundness

@@ -20,10 +20,10 @@ from wolfscale.backup.restore import restore
 from wolfscale.backup.selection import Until
 from wolfscale.backup.store.choice import choose
 from wolfscale.backup.store.rclone import Remote
-from wolfscale.cli.store import only_cluster
-from wolfscale.cli.transfer import Steps
-from wolfscale.replication.mariadb.managed import RUN_NAME, ManagedServer
-from wolfscale.replication.mariadb.process import Account
+from wolfscale.cli.common.store import only_cluster
+from wolfscale.cli.common.transfer import Steps
+from wolfscale.replication.mariadb.server.managed import RUN_NAME, ManagedServer
+from wolfscale.replication.mariadb.server.process import Account
 
 pytestmark = [pytest.mark.cluster, pytest.mark.faults, pytest.mark.requires(Requirement.MOUNTS)]
 

@@ -8,7 +8,7 @@ import trio
 from tests.faults.fault_rig import running_rig
 from wolfscale.mysql.errors import ServerError
 from wolfscale.replication.errors import BeyondRepair
-from wolfscale.replication.mariadb import replica_errors
+from wolfscale.replication.mariadb.replica import replica_errors
 from wolfscale.replication.repair import doubtful_apply
 from wolfscale.replication.repair.patch import Patch
 

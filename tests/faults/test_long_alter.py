@@ -28,7 +28,7 @@ from wolfscale.mysql.error_numbers import Errno
 from wolfscale.replication.alters import alter_conflicts, follower_alters, open_alters
 from wolfscale.replication.alters.alter_connection import AlterConnection
 from wolfscale.replication.mariadb.lock_waits import lock_holders
-from wolfscale.replication.mariadb.replica_threads import BESIDE
+from wolfscale.replication.mariadb.replica.replica_threads import BESIDE
 
 pytestmark = [pytest.mark.faults, NEEDS_TWO_PHASES]
 

@@ -7,7 +7,7 @@ from tests.faults.fault_kinds import SETUP
 from tests.faults.fault_rig import running_rig
 from tests.support.waiting import until
 from wolfscale.replication.log.heavy_groups import estimated_rows, heavy_groups
-from wolfscale.replication.mariadb.applied_rows import row_counters
+from wolfscale.replication.mariadb.replica.applied_rows import row_counters
 
 pytestmark = pytest.mark.faults
 

@@ -8,7 +8,7 @@ from wolfscale import __version__
 from wolfscale.api.findings.imports import import_lines
 from wolfscale.app.http.imports import announced_import, for_notice
 from wolfscale.app.importing import target
-from wolfscale.cli.exits import CommandError
+from wolfscale.cli.common.exits import CommandError
 from wolfscale.cli.import_source import choices_of
 from wolfscale.importing.check.engines import engine_findings
 from wolfscale.importing.errors import ImportFailed

@@ -11,7 +11,7 @@ from tests.support.followed import followed
 from tests.support.importing import USER, source_server
 from tests.support.waiting import until
 from wolfscale.cli import import_status
-from wolfscale.cli.exits import CommandError
+from wolfscale.cli.common.exits import CommandError
 from wolfscale.importing import upstream
 from wolfscale.importing.commands import finish as finishing
 from wolfscale.importing.commands.without_source import finish_without_source

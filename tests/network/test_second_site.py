@@ -11,7 +11,7 @@ from tests.support.cluster.health import is_replaced_replica
 from tests.support.cluster.writing import assert_nothing_lost, writers_running, written_wholly
 from tests.support.forked_nodes import run_command
 from wolfscale.api.models import NodeStatus
-from wolfscale.cli.exits import Exit
+from wolfscale.cli.common.exits import Exit
 from wolfscale.demo.conditions import Statuses, writable_node
 from wolfscale.node.membership.takeover import TERM_GAP
 

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from wolfscale import proxy
-from wolfscale.cli.errors_page import OTHERS, PROXY
+from wolfscale.cli.pages.errors_page import OTHERS, PROXY
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.proxy.errors import CutInTwo, DivergingProgram, OutcomeUnknown, ProxyError, ResponseLost
 

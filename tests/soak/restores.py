@@ -25,7 +25,7 @@ from tests.support.waiting import PATIENCE, until
 from wolfscale.backup.store.catalog import Catalog, Span
 from wolfscale.backup.store.names import MANIFESTS, Manifest
 from wolfscale.backup.times import shown_time
-from wolfscale.cli.exits import Exit
+from wolfscale.cli.common.exits import Exit
 from wolfscale.replication.mariadb.incident import LAST_RESORT
 
 AT_ONCE = 2

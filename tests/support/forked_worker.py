@@ -16,7 +16,7 @@ from collections.abc import Sequence
 from typing import Any, NoReturn, cast
 
 from wolfscale.app.proxies import worker, workers
-from wolfscale.replication.mariadb.children import Child, spawn
+from wolfscale.replication.mariadb.server.children import Child, spawn
 
 PR_SET_PDEATHSIG = 1
 _MAX_DESCRIPTORS = 16

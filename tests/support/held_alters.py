@@ -14,7 +14,7 @@ from wolfscale.demo.conditions import level
 from wolfscale.mariadb_versions import can_alter_in_two_phases
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.errors import ConnectionLost, ServerError
-from wolfscale.replication.mariadb.replica_threads import BESIDE
+from wolfscale.replication.mariadb.replica.replica_threads import BESIDE
 
 HAS_TWO_PHASES = can_alter_in_two_phases(subprocess.getoutput("PATH=$PATH:/usr/sbin mariadbd --version"))
 NEEDS_TWO_PHASES = pytest.mark.skipif(

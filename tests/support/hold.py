@@ -17,7 +17,7 @@ from wolfscale.net.streams import NonblockingStream
 from wolfscale.replication.log.fragments import decode_fragment, sequence_of
 from wolfscale.replication.log.interface import EVENTS
 from wolfscale.replication.mariadb.database import Database
-from wolfscale.replication.mariadb.process import Server
+from wolfscale.replication.mariadb.server.process import Server
 
 NOOP = 0
 """The kind of the entry that begins a leader's term."""

@@ -25,9 +25,9 @@ from wolfscale.replication.log.fragments import decode_fragment, sequence_of
 from wolfscale.replication.log.interface import EVENTS
 from wolfscale.replication.mariadb.binlog_files import BinlogPosition
 from wolfscale.replication.mariadb.database import Database
-from wolfscale.replication.mariadb.managed import ManagedServer
 from wolfscale.replication.mariadb.primary_position import EngineCommits
-from wolfscale.replication.mariadb.process import Account
+from wolfscale.replication.mariadb.server.managed import ManagedServer
+from wolfscale.replication.mariadb.server.process import Account
 from wolfscale.replication.mariadb.settings import ServerOptions
 from wolfscale.replication.recovery.boot import begin_tenure, create_data, recover, settle_recovery
 from wolfscale.replication.recovery.decision import Outcome, Position, Recovery, decide

@@ -17,7 +17,7 @@ from wolfscale import logs
 from wolfscale.app.child_messages import encoded
 from wolfscale.node.peers.dialer import Dialer
 from wolfscale.node.peers.tls import CertificateFiles, Credentials
-from wolfscale.replication.mariadb.children import Child, spawn
+from wolfscale.replication.mariadb.server.children import Child, spawn
 
 STOP_SECONDS = 5.0
 

@@ -19,7 +19,7 @@ from wolfscale.replication.feed.feed import Feed
 from wolfscale.replication.lifecycle.first_database import Application
 from wolfscale.replication.lifecycle.lifecycle import Lifecycle
 from wolfscale.replication.mariadb.database import Database
-from wolfscale.replication.mariadb.process import Account
+from wolfscale.replication.mariadb.server.process import Account
 from wolfscale.replication.recovery.durable_intent_mark import DurableIntentMark
 from wolfscale.replication.recovery.node_record import RECORD_FILE, RecordStore
 

@@ -74,7 +74,7 @@ from wolfscale.raft.types import Suffrage
 from wolfscale.replication.lifecycle.lifecycle import Lifecycle
 from wolfscale.replication.lifecycle.witness import run_witness
 from wolfscale.replication.log.fragments import sequence_of
-from wolfscale.replication.mariadb.error_log import keep_error_log_short
+from wolfscale.replication.mariadb.server.error_log import keep_error_log_short
 from wolfscale.replication.mariadb.waits import Waits
 from wolfscale.replication.members.notice import MemberNotice, encode_notice
 from wolfscale.replication.members.past_writes import PastWrites

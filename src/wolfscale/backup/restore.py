@@ -21,13 +21,13 @@ from wolfscale.host.durability import sync_directory
 from wolfscale.mariadb_versions import is_newer, series_name
 from wolfscale.mysql.binlog.gtid import Gtid, parse_gtid
 from wolfscale.mysql.literals import identifier
-from wolfscale.replication.mariadb.data_directory import password_hash
 from wolfscale.replication.mariadb.filesystem import has_room, sync_file_system_now
 from wolfscale.replication.mariadb.incident import LAST_RESORT
-from wolfscale.replication.mariadb.managed import ManagedServer, find_program
-from wolfscale.replication.mariadb.process import program_version
-from wolfscale.replication.mariadb.replica_errors import ReplicaBroken
+from wolfscale.replication.mariadb.replica.replica_errors import ReplicaBroken
 from wolfscale.replication.mariadb.schema import MARKER_TABLE, SCHEMA, own_account_statements
+from wolfscale.replication.mariadb.server.data_directory import password_hash
+from wolfscale.replication.mariadb.server.managed import ManagedServer, find_program
+from wolfscale.replication.mariadb.server.process import program_version
 from wolfscale.replication.recovery.backup_programs import beside, cannot_unpack, prepare_copy, unpacking
 from wolfscale.replication.recovery.clone_files import CLONE_DIRECTORY, begin, discard, finish, move_in
 from wolfscale.replication.recovery.system_tables import mark_tables

@@ -23,15 +23,15 @@ from wolfscale.replication.feed.feed import Feed
 from wolfscale.replication.lifecycle.context import FollowerContext
 from wolfscale.replication.lifecycle.follower import Follower
 from wolfscale.replication.lifecycle.global_settings import GlobalSettings
-from wolfscale.replication.mariadb.applied import AppliedTracker
 from wolfscale.replication.mariadb.binlog_files import BINLOG_FILES, REPLICATION_FILES, delete_files
-from wolfscale.replication.mariadb.data_directory import password_hash
 from wolfscale.replication.mariadb.database import Database
 from wolfscale.replication.mariadb.filesystem import has_room
-from wolfscale.replication.mariadb.managed import ManagedServer
-from wolfscale.replication.mariadb.process import Account, LogTail, excerpt
-from wolfscale.replication.mariadb.replica_errors import Retries
+from wolfscale.replication.mariadb.replica.applied import AppliedTracker
+from wolfscale.replication.mariadb.replica.replica_errors import Retries
 from wolfscale.replication.mariadb.schema import MARKER_TABLE, SCHEMA
+from wolfscale.replication.mariadb.server.data_directory import password_hash
+from wolfscale.replication.mariadb.server.managed import ManagedServer
+from wolfscale.replication.mariadb.server.process import Account, LogTail, excerpt
 from wolfscale.replication.mariadb.settings import Durability
 from wolfscale.replication.members.notice import Cause
 from wolfscale.replication.recovery.boot import make_durable, recover, settle_recovery

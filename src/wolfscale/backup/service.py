@@ -12,12 +12,12 @@ import trio
 from wolfscale.backup.errors import RestoreRefused
 from wolfscale.backup.restore import Observer, Plan, Restored, restore
 from wolfscale.replication.errors import ReplicationError
-from wolfscale.replication.mariadb.children import server_owner, servers_on
-from wolfscale.replication.mariadb.external import ExternalServer
 from wolfscale.replication.mariadb.filesystem import remove_entry
-from wolfscale.replication.mariadb.managed import ManagedServer
-from wolfscale.replication.mariadb.server_files import read_server_files
-from wolfscale.replication.mariadb.service import run_command
+from wolfscale.replication.mariadb.server.children import server_owner, servers_on
+from wolfscale.replication.mariadb.server.external import ExternalServer
+from wolfscale.replication.mariadb.server.managed import ManagedServer
+from wolfscale.replication.mariadb.server.server_files import read_server_files
+from wolfscale.replication.mariadb.server.service import run_command
 from wolfscale.replication.mariadb.settings import ServerOptions
 from wolfscale.replication.recovery.clone_files import ASIDE, CLONE_DIRECTORY, databases_in, move_aside
 from wolfscale.replication.recovery.node_record import DataState, RecordStore

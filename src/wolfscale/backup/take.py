@@ -17,7 +17,7 @@ from wolfscale.backup.format import End, Header, Settings
 from wolfscale.backup.server_settings import read_settings
 from wolfscale.backup.writer import BackupWriter
 from wolfscale.mysql.errors import ConnectionLost, ServerError
-from wolfscale.replication.mariadb.process import Account, open_connection
+from wolfscale.replication.mariadb.server.process import Account, open_connection
 from wolfscale.replication.mariadb.settings import RESERVED_SERVER_ID
 from wolfscale.replication.recovery.backup_programs import RunningServer, beside, send_files
 from wolfscale.replication.server_errors import CloneFailed

@@ -5,10 +5,10 @@ from typing import Annotated
 import typer
 
 from wolfscale.app.commands.accounts import change_password, create_account
-from wolfscale.cli.as_owner import read_with_secret, run_as_owner
-from wolfscale.cli.configuration import ConfigOption
-from wolfscale.cli.exits import CommandError, Exit
-from wolfscale.cli.passwords import PasswordOption, read_password
+from wolfscale.cli.common.as_owner import read_with_secret, run_as_owner
+from wolfscale.cli.common.configuration import ConfigOption
+from wolfscale.cli.common.exits import CommandError, Exit
+from wolfscale.cli.common.passwords import PasswordOption, read_password
 
 command = typer.Typer(
     help="Create an account for clients, or change its password.",

@@ -18,11 +18,11 @@ from wolfscale.app.proxies.leader_session import open_log
 from wolfscale.backup.archive import SERVER_ID, ArchiveWriter, events_of, open_archive, reading
 from wolfscale.backup.errors import ArchiveUnusable
 from wolfscale.backup.times import shown_time
-from wolfscale.cli.configuration import ConfigOption, read
-from wolfscale.cli.default_command import DefaultCommandGroup
-from wolfscale.cli.exits import CommandError, Exit
-from wolfscale.cli.store import is_store, only_cluster, open_store, read_time
-from wolfscale.cli.transfer import printable
+from wolfscale.cli.common.configuration import ConfigOption, read
+from wolfscale.cli.common.default_command import DefaultCommandGroup
+from wolfscale.cli.common.exits import CommandError, Exit
+from wolfscale.cli.common.store import is_store, only_cluster, open_store, read_time
+from wolfscale.cli.common.transfer import printable
 from wolfscale.config import Config, ConfigError, find_secret
 from wolfscale.mysql.binlog.commit_marker import is_marker
 from wolfscale.mysql.binlog.dump import DumpDecoder

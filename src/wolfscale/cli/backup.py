@@ -22,10 +22,10 @@ from wolfscale.backup.times import shown_time
 from wolfscale.backup.writer import BackupWriter
 from wolfscale.cli import drill
 from wolfscale.cli.backup_source import Source, find_server
-from wolfscale.cli.configuration import ConfigOption, read
-from wolfscale.cli.default_command import DefaultCommandGroup
-from wolfscale.cli.exits import CommandError, Exit
-from wolfscale.cli.store import (
+from wolfscale.cli.common.configuration import ConfigOption, read
+from wolfscale.cli.common.default_command import DefaultCommandGroup
+from wolfscale.cli.common.exits import CommandError, Exit
+from wolfscale.cli.common.store import (
     BackupNameOption,
     TargetArgument,
     is_store,
@@ -34,7 +34,7 @@ from wolfscale.cli.store import (
     open_target,
     stored_clusters,
 )
-from wolfscale.cli.transfer import Progress, Steps, headed, printable, shown_size
+from wolfscale.cli.common.transfer import Progress, Steps, headed, printable, shown_size
 from wolfscale.host.process import allow_open_files
 
 

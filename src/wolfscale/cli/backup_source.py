@@ -13,13 +13,13 @@ from wolfscale.api.health import cluster_summary, spare_voters
 from wolfscale.api.models import DatabaseState, NodeStatus
 from wolfscale.app.admin import admin_connection_info
 from wolfscale.backup.take import ServerResponse, ask
-from wolfscale.cli.endpoint import target
-from wolfscale.cli.exits import CommandError, Exit
+from wolfscale.cli.common.endpoint import target
+from wolfscale.cli.common.exits import CommandError, Exit
 from wolfscale.config import Config, DatabaseMode
 from wolfscale.mysql.errors import ConnectionLost
 from wolfscale.replication.comparison.findings import read_findings
-from wolfscale.replication.mariadb.children import data_owner
-from wolfscale.replication.mariadb.process import Account
+from wolfscale.replication.mariadb.server.children import data_owner
+from wolfscale.replication.mariadb.server.process import Account
 from wolfscale.replication.members.damage import soundness
 from wolfscale.replication.members.notice import Soundness, Verification
 from wolfscale.replication.recovery.backup_programs import RunningServer

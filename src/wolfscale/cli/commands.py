@@ -16,7 +16,7 @@ import typer.core
 import typer.main
 
 from wolfscale import __version__
-from wolfscale.cli.exits import Exit, expected_errors, is_interrupt, leave
+from wolfscale.cli.common.exits import Exit, expected_errors, is_interrupt, leave
 from wolfscale.errors import WolfScaleError
 
 COMMANDS: Final = {

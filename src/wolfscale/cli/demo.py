@@ -11,8 +11,8 @@ import typer
 from rich.live import Live
 
 from wolfscale.app.admin import admin_connection_info
-from wolfscale.cli.exits import CommandError, Exit
-from wolfscale.cli.tables import node_table, wide_console
+from wolfscale.cli.common.exits import CommandError, Exit
+from wolfscale.cli.common.tables import node_table, wide_console
 from wolfscale.demo.accounts import ACCOUNT, DATABASE, PASSWORD
 from wolfscale.demo.cluster import DemoCluster
 from wolfscale.demo.errors import DemoError

@@ -7,7 +7,7 @@ import tomllib
 from pathlib import Path
 from typing import Final
 
-from wolfscale.cli.exits import CommandError, Exit
+from wolfscale.cli.common.exits import CommandError, Exit
 from wolfscale.config import ConfigError, InvalidConfigError, commented_document, parse
 from wolfscale.config.expand import as_scalar, wants_scalar
 from wolfscale.config.shape import SECTIONS, unknown_key, unknown_section

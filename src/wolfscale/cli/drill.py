@@ -20,17 +20,23 @@ from wolfscale.backup.errors import StoreFailed
 from wolfscale.backup.selection import Until
 from wolfscale.backup.service import options_of_data
 from wolfscale.backup.store.choice import choose
-from wolfscale.cli.configuration import ConfigOption
-from wolfscale.cli.exits import CommandError
+from wolfscale.cli.common.configuration import ConfigOption
+from wolfscale.cli.common.exits import CommandError
+from wolfscale.cli.common.store import (
+    BackupNameOption,
+    TargetArgument,
+    only_cluster,
+    open_target,
+    read_if_any,
+)
+from wolfscale.cli.common.transfer import Steps, headed, printable, shown_duration
 from wolfscale.cli.restore import become_owner
-from wolfscale.cli.store import BackupNameOption, TargetArgument, only_cluster, open_target, read_if_any
-from wolfscale.cli.transfer import Steps, headed, printable, shown_duration
 from wolfscale.cli.validate import server_variables
 from wolfscale.config import Config, ConfigError, find_secret
 from wolfscale.config.models import DatabaseConfig
 from wolfscale.host.resources import own_resources
-from wolfscale.replication.mariadb.managed import ManagedServer
-from wolfscale.replication.mariadb.process import Account
+from wolfscale.replication.mariadb.server.managed import ManagedServer
+from wolfscale.replication.mariadb.server.process import Account
 from wolfscale.replication.mariadb.settings import ServerOptions, variable_of
 
 NAME: Final = "drill"

@@ -9,9 +9,11 @@ import typer
 
 from wolfscale.api.findings.wording import duration, printable
 from wolfscale.app.importing.commands import open_cluster
-from wolfscale.cli.as_owner import read_with_secret, run_as_owner
-from wolfscale.cli.configuration import ConfigOption
-from wolfscale.cli.exits import CommandError, Exit, expected_errors
+from wolfscale.cli.common.as_owner import read_with_secret, run_as_owner
+from wolfscale.cli.common.configuration import ConfigOption
+from wolfscale.cli.common.exits import CommandError, Exit, expected_errors
+from wolfscale.cli.common.passwords import PasswordOption, read_password
+from wolfscale.cli.common.transfer import Progress
 from wolfscale.cli.import_source import (
     AtFinishOption,
     AuthorityOption,
@@ -25,8 +27,6 @@ from wolfscale.cli.import_source import (
     source_of,
 )
 from wolfscale.cli.import_status import show_losses, show_status
-from wolfscale.cli.passwords import PasswordOption, read_password
-from wolfscale.cli.transfer import Progress
 from wolfscale.config import Config
 from wolfscale.errors import WolfScaleError
 from wolfscale.importing.commands import controls

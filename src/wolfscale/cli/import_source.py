@@ -8,8 +8,8 @@ from typing import Annotated
 
 import typer
 
-from wolfscale.cli.exits import CommandError, Exit
-from wolfscale.cli.passwords import read_password
+from wolfscale.cli.common.exits import CommandError, Exit
+from wolfscale.cli.common.passwords import read_password
 from wolfscale.config import parse_address
 from wolfscale.host.text_files import OtherEncoding, read_typed
 from wolfscale.importing.records import Choices

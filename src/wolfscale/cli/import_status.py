@@ -8,7 +8,7 @@ import typer
 from wolfscale.api.findings.imports import RESUME_COPY, import_lines
 from wolfscale.api.findings.wording import duration, printable
 from wolfscale.app.http.imports import import_status
-from wolfscale.cli.exits import CommandError
+from wolfscale.cli.common.exits import CommandError
 from wolfscale.config import Config, parse_address
 from wolfscale.importing.commands import way_back
 from wolfscale.importing.commands.cluster import Cluster

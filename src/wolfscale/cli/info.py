@@ -11,7 +11,7 @@ from typing import Annotated
 import typer
 
 from wolfscale import __version__
-from wolfscale.cli.configuration import ConfigOption
+from wolfscale.cli.common.configuration import ConfigOption
 from wolfscale.config import Config, ConfigError, DatabaseMode, find_config, load, secret_path
 from wolfscale.config.shape import SECTIONS
 

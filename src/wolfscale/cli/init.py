@@ -6,8 +6,8 @@ from typing import Annotated
 
 import typer
 
+from wolfscale.cli.common.exits import CommandError, Exit
 from wolfscale.cli.draft import Draft, Key, default_node_id, parsed_setting
-from wolfscale.cli.exits import CommandError, Exit
 from wolfscale.cli.questions import ask_all, found_server
 from wolfscale.config import ConfigError, find_config, parse_address
 from wolfscale.host.durability import create_file, replace_file

@@ -4,8 +4,14 @@ import trio
 
 from wolfscale.api.client import fetch_status
 from wolfscale.api.errors import ApiError
-from wolfscale.cli.configuration import ConfigOption
-from wolfscale.cli.endpoint import AuthorityOption, EndpointOption, TokenFileOption, no_response, target
+from wolfscale.cli.common.configuration import ConfigOption
+from wolfscale.cli.common.endpoint import (
+    AuthorityOption,
+    EndpointOption,
+    TokenFileOption,
+    no_response,
+    target,
+)
 from wolfscale.cli.remove import ask_removal, report
 
 

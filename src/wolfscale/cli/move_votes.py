@@ -7,10 +7,10 @@ from typing import Annotated
 import typer
 
 from wolfscale.app.sites.move_votes import move_votes, plan_move
-from wolfscale.cli.as_owner import read_with_secret
-from wolfscale.cli.configuration import ConfigOption
-from wolfscale.cli.exits import CommandError
-from wolfscale.cli.members import on_members
+from wolfscale.cli.common.as_owner import read_with_secret
+from wolfscale.cli.common.configuration import ConfigOption
+from wolfscale.cli.common.exits import CommandError
+from wolfscale.cli.common.members import on_members
 
 
 def command(

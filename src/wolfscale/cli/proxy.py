@@ -6,9 +6,9 @@ import typer
 
 from wolfscale import logs
 from wolfscale.app.standalone_proxy.run import run_proxy
-from wolfscale.cli.configuration import ConfigOption, as_command_error, read
-from wolfscale.cli.events import LogFormatOption, LogLevel, LogLevelOption, configure_logs
-from wolfscale.cli.exits import CommandError, Exit
+from wolfscale.cli.common.configuration import ConfigOption, as_command_error, read
+from wolfscale.cli.common.events import LogFormatOption, LogLevel, LogLevelOption, configure_logs
+from wolfscale.cli.common.exits import CommandError, Exit
 from wolfscale.config import ConfigError, parse_address
 
 

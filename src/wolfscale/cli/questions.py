@@ -6,10 +6,10 @@ from typing import Final
 
 import typer
 
+from wolfscale.cli.common.exits import CommandError
 from wolfscale.cli.draft import Draft, Key, default_node_id
-from wolfscale.cli.exits import CommandError
-from wolfscale.replication.mariadb.adoption import found_keys
-from wolfscale.replication.mariadb.running_servers import running_servers
+from wolfscale.replication.mariadb.server.adoption import found_keys
+from wolfscale.replication.mariadb.server.running_servers import running_servers
 
 _MODES: Final = {"managed": "the node runs it itself", "external": "a service of its own", "witness": "none"}
 

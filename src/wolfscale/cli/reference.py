@@ -6,8 +6,8 @@ from typing import Annotated
 import typer
 
 from wolfscale.app.observation.metrics.page import metrics_page
-from wolfscale.cli.errors_page import errors_page
-from wolfscale.cli.page import command_line_page
+from wolfscale.cli.pages.errors_page import errors_page
+from wolfscale.cli.pages.page import command_line_page
 from wolfscale.config import configuration_reference
 
 

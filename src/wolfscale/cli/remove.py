@@ -6,8 +6,14 @@ import typer
 
 from wolfscale.api.client import Access, remove_member
 from wolfscale.api.removal import MemberRemoved
-from wolfscale.cli.configuration import ConfigOption
-from wolfscale.cli.endpoint import AuthorityOption, EndpointOption, TokenFileOption, ask_for_change, target
+from wolfscale.cli.common.configuration import ConfigOption
+from wolfscale.cli.common.endpoint import (
+    AuthorityOption,
+    EndpointOption,
+    TokenFileOption,
+    ask_for_change,
+    target,
+)
 
 TIMEOUT_SECONDS = 180.0
 """A removal request times out after this long, more than a switchover and two membership changes take."""

@@ -26,16 +26,16 @@ from wolfscale.backup.service import restore_into_service
 from wolfscale.backup.store.catalog import size_of
 from wolfscale.backup.store.choice import choose
 from wolfscale.backup.store.rclone import Remote
-from wolfscale.cli.configuration import ConfigOption, locate, read
-from wolfscale.cli.exits import CommandError, Exit
-from wolfscale.cli.store import BackupNameOption, is_store, only_cluster, open_store, read_time
-from wolfscale.cli.transfer import Steps, headed, printable, shown_size
+from wolfscale.cli.common.configuration import ConfigOption, locate, read
+from wolfscale.cli.common.exits import CommandError, Exit
+from wolfscale.cli.common.store import BackupNameOption, is_store, only_cluster, open_store, read_time
+from wolfscale.cli.common.transfer import Steps, headed, printable, shown_size
 from wolfscale.config import Config, DatabaseMode, secret_path
 from wolfscale.config.sizes import sizes_of
 from wolfscale.mysql.binlog.errors import BinlogError
 from wolfscale.mysql.binlog.gtid import Gtid, parse_gtid
-from wolfscale.replication.mariadb.managed import ManagedServer
-from wolfscale.replication.mariadb.process import Account
+from wolfscale.replication.mariadb.server.managed import ManagedServer
+from wolfscale.replication.mariadb.server.process import Account
 from wolfscale.replication.mariadb.settings import ServerOptions
 from wolfscale.replication.recovery.node_record import RECORD_FILE, DataState, RecordStore
 

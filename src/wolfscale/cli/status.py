@@ -19,17 +19,17 @@ from wolfscale.api.findings.wording import duration, schema_progress, schema_tab
 from wolfscale.api.health import cluster_summary, health, spare_voters
 from wolfscale.api.models import NodeStatus
 from wolfscale.backup.times import shown_time
-from wolfscale.cli.configuration import ConfigOption
-from wolfscale.cli.endpoint import (
+from wolfscale.cli.common.configuration import ConfigOption
+from wolfscale.cli.common.endpoint import (
     AuthorityOption,
     EndpointOption,
     TokenFileOption,
     no_response,
     target,
 )
-from wolfscale.cli.exits import Exit, is_interrupt
-from wolfscale.cli.tables import member_table, wide_console
-from wolfscale.cli.transfer import shown_duration, shown_size
+from wolfscale.cli.common.exits import Exit, is_interrupt
+from wolfscale.cli.common.tables import member_table, wide_console
+from wolfscale.cli.common.transfer import shown_duration, shown_size
 
 _WATCH_SECONDS = 1.0
 _STYLES = {Severity.ERROR: "bold red", Severity.WARNING: "yellow", Severity.INFO: ""}

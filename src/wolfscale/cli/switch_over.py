@@ -7,8 +7,14 @@ import typer
 
 from wolfscale.api.client import Access, switch_over
 from wolfscale.api.switching import PASSING, RETRY_SECONDS, SwitchedOver, SwitchOverFailed
-from wolfscale.cli.configuration import ConfigOption
-from wolfscale.cli.endpoint import AuthorityOption, EndpointOption, TokenFileOption, ask_for_change, target
+from wolfscale.cli.common.configuration import ConfigOption
+from wolfscale.cli.common.endpoint import (
+    AuthorityOption,
+    EndpointOption,
+    TokenFileOption,
+    ask_for_change,
+    target,
+)
 
 TIMEOUT_SECONDS = 150.0
 """The switchover request times out after this long, which is more than any node takes to respond."""

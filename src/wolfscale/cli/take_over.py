@@ -13,11 +13,11 @@ from wolfscale.app.sites.survey import Survey
 from wolfscale.app.sites.take_over import take_over, wait_for_members
 from wolfscale.app.sites.takeover_plan import Plan, plan_takeover
 from wolfscale.backup.times import shown_time
-from wolfscale.cli.as_owner import read_with_secret
-from wolfscale.cli.configuration import ConfigOption
-from wolfscale.cli.exits import CommandError, Exit
-from wolfscale.cli.members import on_members
-from wolfscale.cli.tables import wide_console
+from wolfscale.cli.common.as_owner import read_with_secret
+from wolfscale.cli.common.configuration import ConfigOption
+from wolfscale.cli.common.exits import CommandError, Exit
+from wolfscale.cli.common.members import on_members
+from wolfscale.cli.common.tables import wide_console
 
 
 def command(

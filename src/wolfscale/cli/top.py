@@ -16,10 +16,16 @@ from rich.text import Text
 
 from wolfscale.api.client import fetch_statements
 from wolfscale.api.errors import ApiError
-from wolfscale.cli.configuration import ConfigOption
-from wolfscale.cli.endpoint import AuthorityOption, EndpointOption, TokenFileOption, no_response, target
-from wolfscale.cli.exits import is_interrupt
-from wolfscale.cli.tables import wide_console
+from wolfscale.cli.common.configuration import ConfigOption
+from wolfscale.cli.common.endpoint import (
+    AuthorityOption,
+    EndpointOption,
+    TokenFileOption,
+    no_response,
+    target,
+)
+from wolfscale.cli.common.exits import is_interrupt
+from wolfscale.cli.common.tables import wide_console
 from wolfscale.statement_report import MAX_ROWS, StatementOrder, StatementReport, StatementRow
 
 _REFRESH_SECONDS = 1.0

@@ -14,16 +14,16 @@ from wolfscale.app.node.identity import certificate_files, given_certificates, n
 from wolfscale.app.node.option_effects import option_effects
 from wolfscale.backup.errors import StoreFailed
 from wolfscale.backup.store.rclone import Remote
-from wolfscale.cli.configuration import ConfigOption, locate, read
-from wolfscale.cli.exits import CommandError, Exit
+from wolfscale.cli.common.configuration import ConfigOption, locate, read
+from wolfscale.cli.common.exits import CommandError, Exit
 from wolfscale.config import Config, DatabaseMode
 from wolfscale.config.sizes import sizes_of
 from wolfscale.errors import WolfScaleError
 from wolfscale.node.peers.tls import Credentials
-from wolfscale.replication.mariadb.adoption import Obstacle
 from wolfscale.replication.mariadb.hardening import encryption_option, hardening_of
-from wolfscale.replication.mariadb.managed import find_program
-from wolfscale.replication.mariadb.server_files import read_server_files
+from wolfscale.replication.mariadb.server.adoption import Obstacle
+from wolfscale.replication.mariadb.server.managed import find_program
+from wolfscale.replication.mariadb.server.server_files import read_server_files
 from wolfscale.replication.mariadb.settings import ServerOptions, managed_arguments
 from wolfscale.replication.recovery.node_record import RECORD_FILE, DataState, RecordStore
 from wolfscale.replication.server_errors import RecordDamaged

@@ -11,10 +11,16 @@ from rich.progress import BarColumn, Progress, TaskProgressColumn, TextColumn, T
 from wolfscale.api.findings.wording import names
 from wolfscale.api.verification import VerifyReport, VerifyRequest
 from wolfscale.api.verify_client import VerifyClient, repair_plan
-from wolfscale.cli.configuration import ConfigOption
-from wolfscale.cli.endpoint import AuthorityOption, EndpointOption, TokenFileOption, ask_for_change, target
-from wolfscale.cli.exits import CommandError, Exit
-from wolfscale.cli.transfer import printable
+from wolfscale.cli.common.configuration import ConfigOption
+from wolfscale.cli.common.endpoint import (
+    AuthorityOption,
+    EndpointOption,
+    TokenFileOption,
+    ask_for_change,
+    target,
+)
+from wolfscale.cli.common.exits import CommandError, Exit
+from wolfscale.cli.common.transfer import printable
 
 _PART = r"(`(?:[^`]|``)+`|[^.`]+)"
 _NAME = re.compile(rf"{_PART}(?:\.{_PART})?")

@@ -7,8 +7,8 @@ from typing import Annotated
 
 import typer
 
-from wolfscale.cli.configuration import ConfigOption, read
-from wolfscale.cli.exits import CommandError
+from wolfscale.cli.common.configuration import ConfigOption, read
+from wolfscale.cli.common.exits import CommandError
 from wolfscale.errors import WolfScaleError
 from wolfscale.raft.codec import decode_membership
 from wolfscale.raft.types import EntryKind

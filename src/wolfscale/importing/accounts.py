@@ -30,7 +30,7 @@ from wolfscale.importing.grant_tables import (
 from wolfscale.importing.target import Target, on_leader
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.literals import literal
-from wolfscale.replication.mariadb.password_rules import query_unchecked
+from wolfscale.replication.mariadb.server.password_rules import query_unchecked
 
 Finding = tuple[str, str, bool]
 """A finding consists of a problem, its remedy, and whether it blocks the import."""

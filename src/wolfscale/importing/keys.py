@@ -8,7 +8,7 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 from wolfscale.importing.errors import ImportFailed
 from wolfscale.importing.source import Source
-from wolfscale.replication.mariadb.process import Account
+from wolfscale.replication.mariadb.server.process import Account
 from wolfscale.security.keys import derived_key
 
 USER = "wolfscale_import"

@@ -24,7 +24,7 @@ from wolfscale.replication.feed import files as feed_files
 from wolfscale.replication.feed.feed import Feed
 from wolfscale.replication.feed.files import HEARTBEAT_POSITION
 from wolfscale.replication.log.fragments import Fragment, encode_fragment
-from wolfscale.replication.mariadb import demand
+from wolfscale.replication.mariadb.replica import demand
 
 
 def log_of(*sequences: int) -> MemoryLog:

@@ -31,7 +31,7 @@ from wolfscale.mysql.binlog.header import EventType, build_event, check_checksum
 from wolfscale.mysql.errors import ServerError
 from wolfscale.replication.feed.joining import JOINED_BYTES, joined, without_marker
 from wolfscale.replication.log.group_reader import LoggedGroup
-from wolfscale.replication.mariadb import demand
+from wolfscale.replication.mariadb.replica import demand
 
 
 def rows(sequence, size=10, flags=1):

@@ -7,8 +7,8 @@ import random
 from collections import Counter
 from dataclasses import dataclass
 
-from wolfscale.replication.mariadb.applier_state import Action, ApplierState
-from wolfscale.replication.mariadb.replica_threads import Source
+from wolfscale.replication.mariadb.replica.applier_state import Action, ApplierState
+from wolfscale.replication.mariadb.replica.replica_threads import Source
 
 SOURCE = Source(host="", port=0, user="", password="", workers=2)
 TURNS = 30

@@ -15,7 +15,7 @@ from tests.replication.lifecycle.simulated_applier import BrokenRule, SimulatedA
 from tests.support.raft.simulator import Cluster
 from wolfscale.raft import NodeId, RaftError, Suffrage
 from wolfscale.replication.log.heavy_groups import HeavyGroup
-from wolfscale.replication.mariadb.applier_state import ApplierState
+from wolfscale.replication.mariadb.replica.applier_state import ApplierState
 from wolfscale.replication.members.backlog import Backlog
 from wolfscale.replication.members.cluster import Peer
 from wolfscale.replication.members.notice import LockNotice, MemberNotice

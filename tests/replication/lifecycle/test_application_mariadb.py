@@ -15,7 +15,7 @@ from wolfscale.replication.lifecycle.first_database import (
     password_hash,
     password_statement,
 )
-from wolfscale.replication.mariadb.password_rules import query_unchecked
+from wolfscale.replication.mariadb.server.password_rules import query_unchecked
 from wolfscale.replication.recovery.open_intents import OpenIntents
 
 pytestmark = pytest.mark.mariadb

@@ -10,7 +10,7 @@ import pytest
 
 from tests.replication.lifecycle.simulated_applier import BrokenRule
 from tests.replication.lifecycle.simulated_lifecycle import BrokenPromise, World
-from wolfscale.replication.mariadb.applier_state import Action, ApplierState
+from wolfscale.replication.mariadb.replica.applier_state import Action, ApplierState
 from wolfscale.replication.members.steps import DatabaseState
 from wolfscale.replication.members.succession import Choice, Outlook, Succession
 

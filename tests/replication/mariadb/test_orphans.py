@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.single_server import fresh_node
-from wolfscale.replication.mariadb.running_servers import HEADER_BYTES, blank_tablespaces
+from wolfscale.replication.mariadb.server.running_servers import HEADER_BYTES, blank_tablespaces
 
 
 def test_blank_tablespaces_are_files_of_tables_that_begin_with_zeros_only(tmp_path: Path) -> None:

@@ -8,7 +8,7 @@ import trio
 
 from tests.support.cluster.under_test import ClusterUnderTest
 from tests.support.forked_nodes import run_command
-from wolfscale.cli.exits import Exit
+from wolfscale.cli.common.exits import Exit
 
 
 async def wolfscale(*arguments: str) -> tuple[int, bytes, str]:

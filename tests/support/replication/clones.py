@@ -11,7 +11,7 @@ from tests.support.contents import Contents
 from tests.support.replication.servers import contents_of
 from tests.support.single_server import Node, Primary, fresh_node
 from wolfscale.replication.feed.feed import Feed
-from wolfscale.replication.mariadb.process import Account
+from wolfscale.replication.mariadb.server.process import Account
 from wolfscale.replication.recovery.clone import CloneState, receive_clone
 from wolfscale.replication.recovery.clone_donor import Donor
 from wolfscale.replication.recovery.clone_files import CLONE_DIRECTORY

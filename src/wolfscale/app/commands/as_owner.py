@@ -16,7 +16,7 @@ from wolfscale.config import Config, find_secret, parse_address
 from wolfscale.importing.target import RETRY_SECONDS, is_passing
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.errors import ConnectionLost, ServerError
-from wolfscale.replication.mariadb.password_rules import query_unchecked
+from wolfscale.replication.mariadb.server.password_rules import query_unchecked
 
 WAIT_SECONDS = 30.0
 """An operator's command waits at most this long for a leader to be elected."""

@@ -8,8 +8,8 @@ from wolfscale.backup.keeper.spool import SPOOL
 from wolfscale.config import Config
 from wolfscale.node.storage.raft_storage import WAL_NAME
 from wolfscale.replication.log.file_names import BINLOG_BASE
-from wolfscale.replication.mariadb.external import RECOVERY_LOG
-from wolfscale.replication.mariadb.managed import DATA_NAME, RUN_NAME, TEMPORARY_NAME
+from wolfscale.replication.mariadb.server.external import RECOVERY_LOG
+from wolfscale.replication.mariadb.server.managed import DATA_NAME, RUN_NAME, TEMPORARY_NAME
 from wolfscale.replication.mariadb.settings import RELAY_LOG, variable_of
 from wolfscale.replication.repair.saved_rows import REPLACED_DIRECTORY
 

@@ -20,7 +20,7 @@ from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.mysql.prepared_client import BULK_CAPABILITIES
 from wolfscale.mysql.proxy_protocol import build_local
 from wolfscale.node.peers.dialer import Dialer
-from wolfscale.replication.mariadb.process import Account
+from wolfscale.replication.mariadb.server.process import Account
 
 CALL_SECONDS = 10.0
 

@@ -20,8 +20,8 @@ from wolfscale.mysql.literals import identifier, literal
 from wolfscale.mysql.privileges import SHIELDED
 from wolfscale.replication.lifecycle.lifecycle import Lifecycle
 from wolfscale.replication.mariadb.database import Database
-from wolfscale.replication.mariadb.password_rules import never_expires, query_unchecked
-from wolfscale.replication.mariadb.process import Account, open_connection
+from wolfscale.replication.mariadb.server.password_rules import never_expires, query_unchecked
+from wolfscale.replication.mariadb.server.process import Account, open_connection
 
 log = logs.logger("wolfscale.app.api_account")
 

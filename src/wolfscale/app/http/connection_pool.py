@@ -9,7 +9,7 @@ from wolfscale.api.errors import ApiError
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.errors import ConnectionLost, RemoteProtocolError, ServerError
 from wolfscale.mysql.session_reset import begin_first_session, begin_next_session, end_session
-from wolfscale.replication.mariadb.process import Account
+from wolfscale.replication.mariadb.server.process import Account
 
 
 class Pool:

@@ -33,7 +33,7 @@ from wolfscale.proxy.rules.summary import StatementSummary, summarize
 from wolfscale.proxy.sql.database_names import named_databases
 from wolfscale.raft.errors import RaftError
 from wolfscale.replication.log.positions import CommittedSequence
-from wolfscale.replication.mariadb.process import PROXY_HEADER, Account
+from wolfscale.replication.mariadb.server.process import PROXY_HEADER, Account
 
 log = logs.logger("wolfscale.app.gateway")
 

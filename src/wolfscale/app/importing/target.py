@@ -20,7 +20,7 @@ from wolfscale.importing.errors import ImportFailed
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.client import Connection
 from wolfscale.node.peers.dialer import Dialer
-from wolfscale.replication.mariadb.process import Account
+from wolfscale.replication.mariadb.server.process import Account
 
 OUTAGE_SECONDS = 1800.0
 """Work that has begun waits this long for a leader, since a copy that stops loses its tables in progress."""

@@ -11,7 +11,7 @@ from wolfscale.errors import WolfScaleError
 from wolfscale.node.membership.identity import ClusterSecret
 from wolfscale.node.peers.dialer import Dialer
 from wolfscale.node.peers.tls import CertificateFiles, Credentials
-from wolfscale.replication.mariadb.process import Account
+from wolfscale.replication.mariadb.server.process import Account
 
 _ACCOUNT_PURPOSE = b"wolfscale node account"
 

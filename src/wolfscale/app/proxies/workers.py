@@ -33,7 +33,7 @@ from wolfscale.proxy.cluster.limits import DRAIN_SECONDS
 from wolfscale.proxy.cluster.node_calls import NodeCalls
 from wolfscale.proxy.errors import ControlLost
 from wolfscale.proxy.session.ids import WORKERS
-from wolfscale.replication.mariadb.children import Child, spawn
+from wolfscale.replication.mariadb.server.children import Child, spawn
 
 log = logs.logger("wolfscale.app.workers")
 

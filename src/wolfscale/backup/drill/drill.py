@@ -24,7 +24,7 @@ from wolfscale.errors import InvariantError, WolfScaleError
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.replication.comparison.reader import quoted
 from wolfscale.replication.mariadb.database import Database
-from wolfscale.replication.mariadb.managed import ManagedServer
+from wolfscale.replication.mariadb.server.managed import ManagedServer
 from wolfscale.replication.members.backups import Drill, Outcome
 from wolfscale.replication.recovery.backup_programs import beside
 

@@ -33,8 +33,8 @@ from wolfscale.errors import InvariantError, WolfScaleError
 from wolfscale.mysql.binlog.errors import BinlogError
 from wolfscale.mysql.binlog.gtid import Gtid, parse_gtid
 from wolfscale.mysql.errors import ServerError
-from wolfscale.replication.mariadb.children import data_owner
-from wolfscale.replication.mariadb.process import Account
+from wolfscale.replication.mariadb.server.children import data_owner
+from wolfscale.replication.mariadb.server.process import Account
 from wolfscale.replication.members.backups import KeeperReport, Restorable, WrongData
 from wolfscale.replication.recovery.backup_programs import RunningServer
 

@@ -14,7 +14,7 @@ from typing import Final
 
 from wolfscale.backup.errors import StoreFailed
 from wolfscale.host.durability import sync_directory, sync_file
-from wolfscale.replication.mariadb.children import die_with_parent
+from wolfscale.replication.mariadb.server.children import die_with_parent
 
 DEFAULT_CONFIG: Final = Path("/etc/wolfscale/rclone.conf")
 _OPTIONS: Final = (

@@ -23,8 +23,8 @@ from wolfscale.importing.target import RETRY_SECONDS, Target, on_leader
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.errors import ServerError
 from wolfscale.mysql.literals import identifier, literal
-from wolfscale.replication.mariadb.data_directory import password_hash
-from wolfscale.replication.mariadb.password_rules import query_unchecked
+from wolfscale.replication.mariadb.server.data_directory import password_hash
+from wolfscale.replication.mariadb.server.password_rules import query_unchecked
 
 _ACCOUNT = f"{USER}@localhost"
 _OTHER_SESSIONS = (

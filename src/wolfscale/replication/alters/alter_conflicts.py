@@ -9,7 +9,7 @@ import trio
 
 from wolfscale.replication.mariadb.database import Database
 from wolfscale.replication.mariadb.lock_waits import lock_holders
-from wolfscale.replication.mariadb.replica_threads import BESIDE
+from wolfscale.replication.mariadb.replica.replica_threads import BESIDE
 
 STALLED_SECONDS = 1.0
 """The locks are examined when the replica has applied nothing of its backlog for this long."""

@@ -13,8 +13,8 @@ import trio
 from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.mysql.redaction import redact
 from wolfscale.replication.mariadb.database import Database
-from wolfscale.replication.mariadb.process import Account
-from wolfscale.replication.mariadb.replica_threads import BESIDE, Source, stop_connection
+from wolfscale.replication.mariadb.replica.replica_threads import BESIDE, Source, stop_connection
+from wolfscale.replication.mariadb.server.process import Account
 
 NAME: Final = "wolfscale_alter"
 

@@ -16,7 +16,7 @@ from wolfscale.replication.feed.feed import HOST, MAX_COMMAND_BYTES
 from wolfscale.replication.feed.files import FeedFiles
 from wolfscale.replication.feed.session import FEED_SERVER_ID, FeedSession, ReplicaGone
 from wolfscale.replication.log.start_position import POSITION_ERRNO
-from wolfscale.replication.mariadb.process import Account
+from wolfscale.replication.mariadb.server.process import Account
 
 
 class AlterFeed:

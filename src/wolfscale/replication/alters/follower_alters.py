@@ -29,8 +29,8 @@ from wolfscale.replication.feed.session import ReplicaGone
 from wolfscale.replication.log.group_reader import LoggedGroup, short_group
 from wolfscale.replication.mariadb.database import Database
 from wolfscale.replication.mariadb.lock_waits import backups
-from wolfscale.replication.mariadb.process import Account
-from wolfscale.replication.mariadb.replica_threads import BESIDE
+from wolfscale.replication.mariadb.replica.replica_threads import BESIDE
+from wolfscale.replication.mariadb.server.process import Account
 from wolfscale.replication.members.cluster import Cluster, primary_of
 from wolfscale.replication.members.notice import MemberNotice
 

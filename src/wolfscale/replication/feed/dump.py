@@ -28,7 +28,7 @@ from wolfscale.replication.feed.preparation import BegunAlters, Preparation
 from wolfscale.replication.feed.session import FEED_SERVER_ID, FEED_VERSION, ReplicaGone
 from wolfscale.replication.feed.until import UntilCondition
 from wolfscale.replication.log.group_reader import GroupSource, LoggedGroup
-from wolfscale.replication.mariadb.applier import Applier
+from wolfscale.replication.mariadb.replica.applier import Applier
 
 HEARTBEAT_SECONDS = 10.0
 """The feed sends an idle replica a heartbeat this often, unless the replica sets its own period."""

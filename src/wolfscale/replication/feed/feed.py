@@ -32,7 +32,7 @@ from wolfscale.replication.log.fragments import MAX_SLICE_BYTES
 from wolfscale.replication.log.group_reader import GroupReader
 from wolfscale.replication.log.interface import ReplicatedLog
 from wolfscale.replication.log.start_position import POSITION_ERRNO, find_start
-from wolfscale.replication.mariadb.demand import Demand, Pace
+from wolfscale.replication.mariadb.replica.demand import Demand, Pace
 
 log = logs.logger("wolfscale.replication.feed")
 

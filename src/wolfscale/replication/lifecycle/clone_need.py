@@ -12,7 +12,7 @@ from wolfscale import logs
 from wolfscale.errors import InvariantError, WolfScaleError
 from wolfscale.replication.lifecycle.context import DatabaseContext
 from wolfscale.replication.log.positions import CommittedSequence
-from wolfscale.replication.mariadb.replica_errors import TABLESPACE_MISSING
+from wolfscale.replication.mariadb.replica.replica_errors import TABLESPACE_MISSING
 from wolfscale.replication.mariadb.schema import SCHEMA
 from wolfscale.replication.members.candidates import donor, newest_lineage
 from wolfscale.replication.members.cluster import Peer

@@ -8,7 +8,7 @@ from wolfscale.replication.lifecycle.leadership_transfer import LeadershipTransf
 from wolfscale.replication.lifecycle.replica_lag import ReplicaLag
 from wolfscale.replication.lifecycle.version_rules import VersionRules
 from wolfscale.replication.log.positions import CommittedSequence
-from wolfscale.replication.mariadb.applied import AppliedTracker
+from wolfscale.replication.mariadb.replica.applied import AppliedTracker
 from wolfscale.replication.members.notice import MemberNotice
 from wolfscale.replication.members.steps import SERVING, DatabaseState
 from wolfscale.replication.recovery.decision import CloneNeeded

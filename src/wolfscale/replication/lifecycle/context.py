@@ -10,10 +10,10 @@ from wolfscale.replication.lifecycle.ddl_throttle import DdlThrottle
 from wolfscale.replication.lifecycle.first_database import Application
 from wolfscale.replication.lifecycle.global_settings import GlobalSettings
 from wolfscale.replication.lifecycle.statistics import LifecycleStatistics
-from wolfscale.replication.mariadb.demand import Demand
 from wolfscale.replication.mariadb.held_up import HeldUp
-from wolfscale.replication.mariadb.process import Account
-from wolfscale.replication.mariadb.replica_errors import Retries
+from wolfscale.replication.mariadb.replica.demand import Demand
+from wolfscale.replication.mariadb.replica.replica_errors import Retries
+from wolfscale.replication.mariadb.server.process import Account
 from wolfscale.replication.recovery.durable_intent_mark import DurableIntentMark
 from wolfscale.replication.recovery.open_intents import OpenIntents
 from wolfscale.replication.repair.context import ConflictContext, RepairContext

@@ -19,7 +19,7 @@ from wolfscale.replication.log.gtid_position import parse_position
 from wolfscale.replication.log.start_position import POSITION_ERRNO
 from wolfscale.replication.mariadb.database import DAMAGE_ERRNOS
 from wolfscale.replication.mariadb.filesystem import describe_fault, has_room
-from wolfscale.replication.mariadb.replica_errors import ReplicaBroken
+from wolfscale.replication.mariadb.replica.replica_errors import ReplicaBroken
 from wolfscale.replication.members.candidates import are_stranded
 from wolfscale.replication.members.steps import DatabaseState, Step
 from wolfscale.replication.recovery.decision import CloneNeeded, CloneReason, has_gap

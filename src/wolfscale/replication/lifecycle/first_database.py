@@ -8,7 +8,7 @@ from wolfscale.mysql.errors import ServerError
 from wolfscale.mysql.literals import identifier, literal
 from wolfscale.mysql.privileges import ADMINISTRATOR_PRIVILEGES, SHIELDED
 from wolfscale.replication.mariadb.database import Database
-from wolfscale.replication.mariadb.password_rules import query_unchecked
+from wolfscale.replication.mariadb.server.password_rules import query_unchecked
 from wolfscale.replication.recovery.open_intents import OpenIntents
 
 log = logs.logger("wolfscale.replication.application")

@@ -10,7 +10,7 @@ from wolfscale.replication.lifecycle.parallel_apply import ParallelApply
 from wolfscale.replication.lifecycle.replica_health import watch_process, watch_replica
 from wolfscale.replication.lifecycle.row_searches import RowSearches
 from wolfscale.replication.lifecycle.table_preparation import TablePreparation
-from wolfscale.replication.mariadb.applied import AppliedTracker
+from wolfscale.replication.mariadb.replica.applied import AppliedTracker
 from wolfscale.replication.repair.conflicts import Conflicts
 
 

@@ -46,8 +46,8 @@ from wolfscale.replication.lifecycle.statistics import LifecycleStatistics
 from wolfscale.replication.lifecycle.version_rules import VersionRules
 from wolfscale.replication.mariadb.database import Database
 from wolfscale.replication.mariadb.held_up import HeldUp
-from wolfscale.replication.mariadb.process import Account
-from wolfscale.replication.mariadb.replica_errors import Retries
+from wolfscale.replication.mariadb.replica.replica_errors import Retries
+from wolfscale.replication.mariadb.server.process import Account
 from wolfscale.replication.members.cluster import Cluster
 from wolfscale.replication.members.notice import MemberNotice, Soundness
 from wolfscale.replication.members.steps import DatabaseState, Situation, Step, next_step

@@ -15,9 +15,9 @@ import trio
 from wolfscale import logs
 from wolfscale.mariadb_versions import can_apply_in_parallel
 from wolfscale.replication.feed.feed import Feed
-from wolfscale.replication.mariadb.applied import AppliedTracker
 from wolfscale.replication.mariadb.database import Database
 from wolfscale.replication.mariadb.lock_waits import lock_holders
+from wolfscale.replication.mariadb.replica.applied import AppliedTracker
 
 log = logs.logger("wolfscale.replication.parallel_apply")
 

@@ -19,7 +19,7 @@ from wolfscale.replication.lifecycle.replica_health import watch_process, watch_
 from wolfscale.replication.lifecycle.settings_keeper import SettingsKeeper
 from wolfscale.replication.lifecycle.version_rules import VersionRules
 from wolfscale.replication.log.positions import newest_group
-from wolfscale.replication.mariadb.applied import AppliedTracker
+from wolfscale.replication.mariadb.replica.applied import AppliedTracker
 from wolfscale.replication.members.steps import DatabaseState
 from wolfscale.replication.recovery.decision import Position
 

@@ -16,8 +16,8 @@ from wolfscale.replication.lifecycle.context import DatabaseContext
 from wolfscale.replication.lifecycle.follower import Follower
 from wolfscale.replication.lifecycle.replica_health import watch_responses
 from wolfscale.replication.lifecycle.settings_keeper import SettingsKeeper
-from wolfscale.replication.mariadb.applied import AppliedTracker
 from wolfscale.replication.mariadb.lock_waits import lock_holders
+from wolfscale.replication.mariadb.replica.applied import AppliedTracker
 from wolfscale.replication.mariadb.settings import RESERVED_SERVER_ID
 from wolfscale.replication.members.candidates import newest_lineage
 from wolfscale.replication.members.notice import Soundness

@@ -14,7 +14,7 @@ from wolfscale.replication.lifecycle.context import DatabaseContext
 from wolfscale.replication.log.gtid_position import parse_position
 from wolfscale.replication.log.heavy_groups import HeavyGroup, estimated_rows, heavy_groups
 from wolfscale.replication.log.positions import CommittedSequence
-from wolfscale.replication.mariadb.applied_rows import RowCounters, row_counters
+from wolfscale.replication.mariadb.replica.applied_rows import RowCounters, row_counters
 from wolfscale.replication.members.backlog import Backlog, Estimate
 from wolfscale.replication.members.cluster import primary_of
 

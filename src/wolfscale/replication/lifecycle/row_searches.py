@@ -24,8 +24,8 @@ from wolfscale.mysql.literals import identifier, literal
 from wolfscale.net.timers import sleep_aligned
 from wolfscale.replication.feed.barriers import FeedBarriers
 from wolfscale.replication.mariadb.database import Database
-from wolfscale.replication.mariadb.local_changes import alter_locally, query_locally
 from wolfscale.replication.mariadb.lock_waits import used_tables
+from wolfscale.replication.mariadb.replica.local_changes import alter_locally, query_locally
 from wolfscale.replication.mariadb.schema import MARKER_TABLE, SCHEMA
 
 log = logs.logger("wolfscale.replication.row_searches")

@@ -21,9 +21,9 @@ from wolfscale.replication.feed.session import ReplicaGone
 from wolfscale.replication.lifecycle.global_settings import GlobalSettings
 from wolfscale.replication.lifecycle.row_searches import SCANS_FOR_AN_INDEX, RowSearches
 from wolfscale.replication.log.group_reader import LoggedGroup
-from wolfscale.replication.mariadb.applier_limits import is_analyze
 from wolfscale.replication.mariadb.database import Database
-from wolfscale.replication.mariadb.local_changes import alter_locally, query_locally
+from wolfscale.replication.mariadb.replica.applier_limits import is_analyze
+from wolfscale.replication.mariadb.replica.local_changes import alter_locally, query_locally
 
 log = logs.logger("wolfscale.replication.memory_tables")
 

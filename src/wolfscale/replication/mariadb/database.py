@@ -27,14 +27,14 @@ from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.mysql.literals import identifier, literal
 from wolfscale.replication.log.file_names import BINLOG_PREFIX
 from wolfscale.replication.log.gtid_position import parse_position
-from wolfscale.replication.mariadb.applier import Applier
 from wolfscale.replication.mariadb.binlog_files import BinlogPosition
 from wolfscale.replication.mariadb.client_sessions import ClientSessions, make_room
-from wolfscale.replication.mariadb.password_rules import exempt_from_expiry
-from wolfscale.replication.mariadb.process import Account, Server, open_connection, program_version
-from wolfscale.replication.mariadb.replica_threads import ReplicaThreads, Source
+from wolfscale.replication.mariadb.replica.applier import Applier
+from wolfscale.replication.mariadb.replica.replica_threads import ReplicaThreads, Source
 from wolfscale.replication.mariadb.scheduled_events import ScheduledEvents
 from wolfscale.replication.mariadb.schema import MARKER_TABLE, POSITION_TABLE, SCHEMA, schema_statements
+from wolfscale.replication.mariadb.server.password_rules import exempt_from_expiry
+from wolfscale.replication.mariadb.server.process import Account, Server, open_connection, program_version
 from wolfscale.replication.mariadb.settings import Boot
 from wolfscale.replication.mariadb.time_zones import QUESTION as TIME_ZONE
 from wolfscale.replication.mariadb.time_zones import time_zone

@@ -8,7 +8,7 @@ from pathlib import Path
 import trio
 
 from wolfscale.mysql.redaction import MAX_LINES
-from wolfscale.replication.mariadb.process import excerpt
+from wolfscale.replication.mariadb.server.process import excerpt
 from wolfscale.replication.server_errors import CloneFailed, FileCorrupt
 
 _LINE_BYTES = 1 << 20

@@ -16,9 +16,9 @@ import trio
 
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.errors import ConnectionLost, ServerError
-from wolfscale.replication.mariadb.children import Owner, run_to_end, spawn
-from wolfscale.replication.mariadb.managed import find_program
-from wolfscale.replication.mariadb.process import Account, excerpt, open_connection
+from wolfscale.replication.mariadb.server.children import Owner, run_to_end, spawn
+from wolfscale.replication.mariadb.server.managed import find_program
+from wolfscale.replication.mariadb.server.process import Account, excerpt, open_connection
 from wolfscale.replication.recovery.backup_ddl import DdlLog
 from wolfscale.replication.recovery.backup_flow import PIPE_BYTES, Flow, log_interval_seconds
 from wolfscale.replication.recovery.backup_messages import Messages

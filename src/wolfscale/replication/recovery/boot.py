@@ -36,8 +36,8 @@ from wolfscale.replication.mariadb.binlog_files import (
 )
 from wolfscale.replication.mariadb.database import Database
 from wolfscale.replication.mariadb.filesystem import sync_file_system
-from wolfscale.replication.mariadb.running_servers import remove_orphans
 from wolfscale.replication.mariadb.schema import SCHEMA
+from wolfscale.replication.mariadb.server.running_servers import remove_orphans
 from wolfscale.replication.mariadb.settings import RESERVED_SERVER_ID, Boot
 from wolfscale.replication.recovery.alter_leftovers import drop_alter_leftovers
 from wolfscale.replication.recovery.clone_files import CLONE_DIRECTORY, discard, empty, move_in

@@ -15,7 +15,7 @@ import trio
 
 from wolfscale import logs
 from wolfscale.replication.mariadb.database import Database
-from wolfscale.replication.mariadb.managed import find_program
+from wolfscale.replication.mariadb.server.managed import find_program
 from wolfscale.replication.recovery.backup_programs import (
     cannot_unpack,
     prepare_copy,

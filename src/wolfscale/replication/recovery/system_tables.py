@@ -11,10 +11,10 @@ import trio
 
 from wolfscale import logs
 from wolfscale.mariadb_versions import is_newer, series_name, series_of
-from wolfscale.replication.mariadb.children import run_to_end
 from wolfscale.replication.mariadb.database import Database
-from wolfscale.replication.mariadb.managed import find_program
-from wolfscale.replication.mariadb.process import excerpt
+from wolfscale.replication.mariadb.server.children import run_to_end
+from wolfscale.replication.mariadb.server.managed import find_program
+from wolfscale.replication.mariadb.server.process import excerpt
 from wolfscale.replication.recovery.decision import CloneNeeded, CloneReason
 from wolfscale.replication.server_errors import ServerStartFailed
 

@@ -27,8 +27,8 @@ from wolfscale.replication.comparison.reader import ROW_SESSION, LocalReader, Re
 from wolfscale.replication.errors import DatabaseUnavailable
 from wolfscale.replication.log.group_reader import GroupReader, LoggedGroup
 from wolfscale.replication.log.group_tables import group_tables
-from wolfscale.replication.mariadb.applier_limits import lift_limits
-from wolfscale.replication.mariadb.replica_errors import PASSING_ERRNOS, RETRY_SECONDS, ReplicaBroken
+from wolfscale.replication.mariadb.replica.applier_limits import lift_limits
+from wolfscale.replication.mariadb.replica.replica_errors import PASSING_ERRNOS, RETRY_SECONDS, ReplicaBroken
 from wolfscale.replication.members.damage import DEFINITIONS
 from wolfscale.replication.members.notice import Cause
 from wolfscale.replication.recovery.boot import move

@@ -8,7 +8,7 @@ from wolfscale.replication.comparison.findings import Findings
 from wolfscale.replication.feed.feed import Feed
 from wolfscale.replication.log.interface import ReplicatedLog
 from wolfscale.replication.mariadb.database import Database
-from wolfscale.replication.mariadb.replica_errors import Retries
+from wolfscale.replication.mariadb.replica.replica_errors import Retries
 from wolfscale.replication.members.cluster import Cluster
 from wolfscale.replication.members.notice import Cause
 from wolfscale.replication.recovery.node_record import RecordStore

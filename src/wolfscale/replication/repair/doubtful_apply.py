@@ -15,9 +15,9 @@ from wolfscale import logs
 from wolfscale.replication.comparison.reader import quoted
 from wolfscale.replication.errors import BeyondRepair
 from wolfscale.replication.log.group_tables import GroupTables, visit_groups
-from wolfscale.replication.mariadb.local_changes import query_locally
-from wolfscale.replication.mariadb.replica_errors import ReplicaBroken
-from wolfscale.replication.mariadb.replica_threads import ReplicaStatus, failure
+from wolfscale.replication.mariadb.replica.local_changes import query_locally
+from wolfscale.replication.mariadb.replica.replica_errors import ReplicaBroken
+from wolfscale.replication.mariadb.replica.replica_threads import ReplicaStatus, failure
 from wolfscale.replication.recovery.boot import move
 from wolfscale.replication.repair.conflicts import Conflicts
 from wolfscale.replication.repair.context import RepairContext

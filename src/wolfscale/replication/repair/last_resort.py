@@ -24,8 +24,8 @@ from wolfscale.replication.log.fragments import Fragment, decode_fragment
 from wolfscale.replication.log.interface import ReplicatedLog
 from wolfscale.replication.log.positions import newest_group
 from wolfscale.replication.mariadb.database import Database
-from wolfscale.replication.mariadb.replica_errors import RETRY_SECONDS, ReplicaBroken, passes
-from wolfscale.replication.mariadb.replica_threads import ReplicaStatus, failure
+from wolfscale.replication.mariadb.replica.replica_errors import RETRY_SECONDS, ReplicaBroken, passes
+from wolfscale.replication.mariadb.replica.replica_threads import ReplicaStatus, failure
 from wolfscale.replication.members.cluster import Peer
 from wolfscale.replication.members.notice import Doubt, Salvage, Soundness
 from wolfscale.replication.members.steps import DatabaseState

@@ -16,9 +16,9 @@ from wolfscale.mysql.client import Result
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ServerError
 from wolfscale.mysql.literals import identifier, literal
-from wolfscale.replication.mariadb.applier import Applier
 from wolfscale.replication.mariadb.database import Database
-from wolfscale.replication.mariadb.replica_threads import ReplicaStatus
+from wolfscale.replication.mariadb.replica.applier import Applier
+from wolfscale.replication.mariadb.replica.replica_threads import ReplicaStatus
 from wolfscale.replication.recovery.open_intents import OpenIntents
 
 log = logs.logger("wolfscale.replication.memory_tables")

@@ -32,10 +32,10 @@ from wolfscale.replication.comparison.definitions import (
 from wolfscale.replication.comparison.reader import ROW_SESSION, Reader, on_each, quoted, rows_of
 from wolfscale.replication.comparison.rows import Table, describe
 from wolfscale.replication.errors import BeyondRepair
-from wolfscale.replication.mariadb.applier_limits import lift_limits
 from wolfscale.replication.mariadb.database import DAMAGE_ERRNOS, Database
 from wolfscale.replication.mariadb.definition_files import file_stems
-from wolfscale.replication.mariadb.local_changes import alter_locally
+from wolfscale.replication.mariadb.replica.applier_limits import lift_limits
+from wolfscale.replication.mariadb.replica.local_changes import alter_locally
 from wolfscale.replication.recovery.scope import SYSTEM_SCHEMA
 from wolfscale.replication.repair.redefinition import Redefinition
 from wolfscale.replication.repair.saved_rows import SavedRows, append_with_room, as_inserts

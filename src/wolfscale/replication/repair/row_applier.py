@@ -17,7 +17,7 @@ from wolfscale.mysql.client import Connection
 from wolfscale.mysql.error_numbers import Errno, is_corruption
 from wolfscale.mysql.errors import ServerError
 from wolfscale.replication.mariadb.database import Database
-from wolfscale.replication.mariadb.replica_errors import OF_THE_TABLE, PASSING_ERRNOS, ReplicaBroken
+from wolfscale.replication.mariadb.replica.replica_errors import OF_THE_TABLE, PASSING_ERRNOS, ReplicaBroken
 from wolfscale.replication.members.notice import Cause
 from wolfscale.replication.repair.displaced_rows import DisplacedRows
 

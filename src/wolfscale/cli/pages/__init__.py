@@ -1,0 +1,1 @@
+"""These modules generate pages of the manual for `wolfscale reference`."""

@@ -1,0 +1,1 @@
+"""This package controls a server's replica threads, and follows what they have applied."""

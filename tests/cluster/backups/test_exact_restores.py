@@ -1,0 +1,228 @@
+"""A restore gives what the cluster had, or says why it may not; a drill proves that."""
+
+from pathlib import Path
+
+import msgspec
+import pymysql
+import pytest
+import trio
+
+from tests.support.cluster.backups import backing_up, planned, wait_backup, wait_uploaded
+from tests.support.cluster.commands import config_of, run, wolfscale
+from tests.support.cluster.damage import damage, verify
+from tests.support.cluster.scraping import scrape
+from tests.support.cluster.writing import writers_running
+from tests.support.held_alters import PROCESSES
+from tests.support.mariadb import ScratchMariaDB, scratch_directory
+from tests.support.waiting import until
+from wolfscale.app.commands.as_owner import known_addresses
+from wolfscale.app.commands.drill import reaching_leader
+from wolfscale.app.node.identity import peer_dialer
+from wolfscale.backup.store.clusters import cluster_directories, read_catalog
+from wolfscale.backup.store.rclone import Remote
+from wolfscale.cli.common.exits import Exit
+from wolfscale.config import find_secret, load
+from wolfscale.mysql.changed_tables import TableName
+from wolfscale.replication.comparison.reader import ReaderLost
+from wolfscale.replication.comparison.remote import COMPARE_STREAM, Opening, RemoteReader
+
+pytestmark = pytest.mark.cluster
+
+ORDERS = (
+    "CREATE TABLE orders (id INT PRIMARY KEY, n INT)",
+    "INSERT INTO orders SELECT seq, 0 FROM seq_1_to_1000",
+)
+COUNT = "SELECT COUNT(*) FROM orders"
+PRECISION = "--div-precision-increment=7"
+MIGRATIONS = (
+    "CREATE TABLE paid (at TIMESTAMP NULL, n INT)",
+    "INSERT INTO paid VALUES ('2024-05-01 12:00:00', 1), ('2024-12-01 12:00:00', 2)",
+    "ALTER TABLE paid MODIFY at DATETIME, ADD third VARCHAR(30) DEFAULT (n / 3)",
+    "SET GLOBAL innodb_default_row_format = compact",
+    "CREATE TABLE packed (n INT)",
+    "SET GLOBAL innodb_default_row_format = DEFAULT",
+    "CREATE TABLE usual (n INT)",
+)
+"""Each statement runs in a session of its own, and depends on a setting that the binary log lacks."""
+RESULTS = (
+    "SELECT * FROM paid ORDER BY n",
+    "SELECT row_format FROM information_schema.tables WHERE table_schema = 'demo' "
+    "AND table_name IN ('packed', 'usual') ORDER BY table_name",
+)
+
+
+def catalog_of(store):
+    [directory] = cluster_directories(Remote(target=str(store)))
+    return Path(directory.path), read_catalog(directory)
+
+
+async def test_backup_of_wrong_data_is_found_by_a_drill_and_replaced_after_the_repair(tmp_path):
+    store, scratch = tmp_path / "store", scratch_directory()
+    async with planned(3, {"cluster": {"verify_percent": 0}, **backing_up(str(store))}) as cluster:
+        await cluster.start()
+        leader = await cluster.wait_writable()
+        drill = ("backup", "drill", "--directory", str(scratch), *config_of(cluster, leader))
+        await run(cluster, leader, [*ORDERS, "CREATE TABLE cache (n INT) ENGINE=MEMORY SELECT 1 AS n"])
+        for follower in cluster.followers(leader):
+            await damage(cluster, follower, "DELETE FROM orders WHERE id > 900")
+        store.mkdir()
+        first = await wait_uploaded(cluster, leader)
+
+        code, _, words = await wolfscale(*drill)
+        assert (code, "demo.orders differs from the leader's" in words) == (Exit.FAILED, True), words
+        second = await wait_backup(cluster, leader, lambda seen: seen.backup_at > first.backup_at)
+        assert second.failed_drill is not None
+        code, _, words = await verify(cluster, "demo.orders", "--repair", "--from", f"node-{leader}")
+        assert code == Exit.OK, words
+        third = await wait_backup(
+            cluster,
+            leader,
+            lambda seen: seen.suspect and second.backup_at < seen.suspect[-1].last < seen.restorable_to,
+        )
+        assert {each.tables for each in third.suspect} == {("demo.orders",)}
+
+        async with writers_running(cluster):
+            code, told, words = await wolfscale(*drill)
+        assert (code, b"not compared" in told) == (Exit.OK, False), (told, words)
+        proven = await wait_backup(cluster, leader, lambda seen: seen.proof)
+        assert (proven.proof.outcome, proven.failed_drill) == ("compared", None)
+        assert (await scrape(cluster, leader))["backup_drill_timestamp_seconds"] == proven.proof.at
+        assert b"a restore was last proven" in (await wolfscale("status", *config_of(cluster, leader)))[1]
+    code, told, _ = await wolfscale("backup", "drill", str(store), "--directory", str(scratch))
+    assert (code, b"not compared: this machine has no configuration" in told) == (Exit.OK, True)
+    scratch.rmdir()
+
+    async with planned(1, {}) as restored:
+        name = catalog_of(store)[1].backups[1].name
+        code, _, words = await wolfscale("restore", str(store), "--backup", name, *config_of(restored, 1))
+        assert (code, "demo.orders may differ: the data of node-" in words) == (Exit.INEXACT, True), words
+    async with planned(1, {}) as restored:
+        code, _, words = await wolfscale("restore", str(store), *config_of(restored, 1))
+        assert code == Exit.OK, words
+        await restored.start()
+        assert await run(restored, 1, [COUNT]) == [((1000,),)]
+
+
+async def test_ddl_of_the_log_runs_with_the_settings_that_the_cluster_had(tmp_path, monkeypatch):
+    monkeypatch.setenv("TZ", "CET-1CEST,M3.5.0,M10.5.0/3")
+    async with ScratchMariaDB(arguments=[PRECISION]) as plain:
+        plain.execute("CREATE DATABASE demo")
+        wanted = [plain.execute("USE demo", statement) for statement in (*MIGRATIONS, *RESULTS)][-2:]
+    assert wanted[1][0] != wanted[1][1]
+    async with planned(1, {"database": {"options": [PRECISION]}, **backing_up(str(tmp_path))}) as cluster:
+        await cluster.start()
+        await wait_uploaded(cluster, 1)
+        code, _, words = await wolfscale(
+            "account",
+            "create",
+            "root",
+            "--superuser",
+            "--password-file",
+            password_file(cluster),
+            *config_of(cluster, 1),
+        )
+        assert code == Exit.OK, words
+        for statement in MIGRATIONS:
+            with cluster.clients.connect(1, user="root", password="word") as connection:
+                connection.query(statement)
+        await run(cluster, 1, ["CREATE EVENT purge_all ON SCHEDULE EVERY 1 DAY STARTS '2037-01-01' DO DO 1"])
+        before = await wait_uploaded(cluster, 1)
+
+        monkeypatch.setenv("TZ", "UTC0")
+        await cluster.terminate(1)
+        cluster.launch(1)
+        await cluster.wait_writable()
+        await wait_backup(cluster, 1, lambda seen: (seen.backup_at or 0) > before.backup_at)
+    _, catalog = catalog_of(tmp_path)
+    assert [each.reason.rpartition(": ")[2] for each in catalog.suspicions] == ["the time zone"]
+    async with planned(1, {}) as restored:
+        options = ("--backup", catalog.backups[0].name, "--disable-events", *config_of(restored, 1))
+        code, told, words = await wolfscale("restore", str(tmp_path), *options)
+        assert (code, "settings have changed" in words) == (Exit.INEXACT, True), words
+        assert b"another time zone" in told
+        assert f"should get too: {PRECISION}\n".encode() in told
+        await restored.start()
+        events = "SELECT status FROM information_schema.events"
+        assert await run(restored, 1, [*RESULTS, events]) == [*wanted, (("DISABLED",),)]
+
+
+def password_file(cluster):
+    (path := cluster.plan.directory / "password").write_text("word")
+    return str(path)
+
+
+async def test_restore_gets_past_what_a_follower_would_and_stops_at_damage_with_its_data(tmp_path):
+    store, key = (
+        tmp_path / "store",
+        "ALTER TABLE visits ADD CONSTRAINT its_order FOREIGN KEY (n) REFERENCES orders (id)",
+    )
+    endless = "ADD h CHAR(128) AS (SHA2(REPEAT(n, 1000000), 512)) PERSISTENT"
+    async with planned(1, backing_up(str(store))) as cluster:
+        await cluster.start()
+        keyless = (
+            "CREATE TABLE visits (id INT, n INT)",
+            "INSERT INTO visits SELECT seq, 1 FROM seq_1_to_60000",
+        )
+        await run(cluster, 1, [*ORDERS, *keyless])
+        await damage(cluster, 1, "DELETE FROM orders WHERE id = 7")
+
+        async def alter():
+            with pytest.raises(pymysql.OperationalError, match="interrupted"):
+                await run(cluster, 1, [f"{key}, {endless}"])
+
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(alter)
+            [(altering,)] = await until(lambda: cluster.query(1, f"{PROCESSES} state = 'copy to tmp table'"))
+            store.mkdir()
+            await wait_backup(cluster, 1, lambda seen: seen.backup_at)
+            await cluster.query(1, f"KILL QUERY {altering}")
+        await damage(cluster, 1, "INSERT INTO orders VALUES (7, 0)")
+        await run(cluster, 1, ["UPDATE visits SET n = 2", key, "UPDATE orders SET n = 1"])
+        await wait_uploaded(cluster, 1)
+        good = len(catalog_of(store)[1].files)
+        for number in (1001, 1002):
+            await run(cluster, 1, [f"INSERT INTO orders VALUES ({number}, 1)"])
+            await wait_uploaded(cluster, 1)
+    assert (await wolfscale("backup", "verify", str(store)))[0] == Exit.OK
+    place, catalog = catalog_of(store)
+    path = place / catalog.files[good].name
+    data = path.read_bytes()
+    path.write_bytes(data[:50] + bytes((data[50] ^ 1,)) + data[51:])
+    code, _, words = await wolfscale("backup", "verify", str(store))
+    assert (code, f"{path.name} of the log is damaged" in words) == (Exit.FAILED, True), words
+
+    async with planned(1, {}) as restored:
+        code, _, words = await wolfscale("restore", str(store), *config_of(restored, 1))
+        assert code == Exit.INEXACT, words
+        assert f"the restore ends with {catalog.files[good - 1].last}" in words
+        assert "\n  demo.orders may differ: changes of the log did not fit" in words
+        await restored.start()
+        sums = (
+            "SELECT COUNT(*), SUM(n) FROM orders",
+            "SELECT SUM(n) FROM visits",
+            "SHOW CREATE TABLE visits",
+        )
+        orders, visits, [(_, definition)] = await run(restored, 1, sums)
+        assert (orders, visits) == (((1000, 1000),), ((120_000,),))
+        assert ("FOREIGN KEY" in definition, "wolfscale" in definition) == (True, False)
+    path.unlink()
+    code, _, words = await wolfscale("backup", "verify", str(store))
+    assert (code, f"has a gap after {catalog.files[good - 1].last}" in words) == (Exit.FAILED, True), words
+
+
+async def test_guest_that_falls_silent_with_a_lock_loses_it(cluster):
+    leader = await cluster.wait_writable()
+    await run(cluster, leader, ["CREATE TABLE locked_by_guest (n INT) ENGINE=MyISAM"])
+    config = load(cluster.node(leader).config_path)
+    opening = msgspec.msgpack.encode(Opening(member="", term=0, primary=True, yields=True))
+    async with (
+        reaching_leader(
+            peer_dialer(config, find_secret(config), "drill"), known_addresses(config)
+        ) as open_leader,
+        await open_leader(COMPARE_STREAM, opening) as stream,
+    ):
+        reader = RemoteReader(stream, trio.CancelScope)
+        await reader.freeze(0, [TableName("demo", "locked_by_guest")])
+        await run(cluster, leader, ["INSERT INTO locked_by_guest VALUES (1)", "DROP TABLE locked_by_guest"])
+        with pytest.raises(ReaderLost):
+            await reader.newest()
