@@ -17,7 +17,7 @@ from unittest.mock import patch
 import pymysql
 import trio
 
-from bench import machine, outages, page, sysbench
+from bench import outages, page, sysbench
 from bench.scale import Scale
 from bench.sysbench import Endpoint
 from bench.systems import Systems
@@ -212,4 +212,4 @@ async def measure(systems: Systems, scale: Scale) -> page.Values:
         "seconds": scale.seconds,
     }
     rates = {name: " | ".join(page.compared(figures, ",.0f")) for name, figures in sides.items()}
-    return values | rates | machine.describe(systems.directory)
+    return values | rates

@@ -28,6 +28,7 @@ def describe(directory: Path) -> Values:
         "wolfscale": wolfscale.__version__ + _commit(),
         "mariadb": _version("mariadbd", "--version"),
         "galera": _version("dpkg-query", "--show", "galera-4"),
+        "haproxy": _version("haproxy", "-v"),
         "python": platform.python_version(),
         "sysbench": _version("sysbench", "--version"),
     }

@@ -1,4 +1,4 @@
-"""This module fills template.md with figures and writes it to docs/performance.md."""
+"""This module fills template.md with figures."""
 
 import re
 import statistics
@@ -7,7 +7,6 @@ from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
-PAGE = ROOT / "docs" / "performance.md"
 LINE_LENGTH = 100
 
 Values = dict[str, object]
@@ -19,28 +18,26 @@ _INTRODUCTION, *_rest = re.split(
 _TEMPLATES = dict(zip(_rest[::2], _rest[1::2], strict=True))
 
 
-def section(heading: str, values: Values) -> str:
-    """Return one section of the page, with its values filled in and its prose wrapped again."""
+def _filled(template: str, values: Values) -> str:
     paragraphs = [
         text
-        if text.startswith("|")
+        if text.startswith(("|", "#", "!["))
         else textwrap.fill(text, LINE_LENGTH, break_long_words=False, break_on_hyphens=False)
-        for text in _TEMPLATES[heading].format_map(values).strip().split("\n\n")
+        for text in template.format_map(values).strip().split("\n\n")
     ]
-    return f"## {heading}\n" + "\n\n".join(paragraphs) + "\n"
+    return "\n\n".join(paragraphs) + "\n"
 
 
-def write(sections: Mapping[str, str]) -> None:
-    """Write the whole page. A section that is missing keeps its heading, since other pages link to it."""
+def section(heading: str, values: Values) -> str:
+    """Return one section of the page, with its values filled in and its prose wrapped again."""
+    return f"## {heading}\n{_filled(_TEMPLATES[heading], values)}"
+
+
+def whole(summary: Values | None, sections: Mapping[str, str]) -> str:
+    """Return the whole page. A section that is missing keeps its heading, since other pages link to it."""
+    introduction = _filled(_INTRODUCTION if summary else _INTRODUCTION.partition("![")[0], summary or {})
     texts = (sections.get(heading) or _without_figures(heading) for heading in _TEMPLATES)
-    PAGE.write_text(_INTRODUCTION + "\n".join(texts), encoding="utf-8")
-
-
-def update(sections: Mapping[str, str]) -> None:
-    """Replace some sections of the page, and leave all others as they are."""
-    parts = re.split(r"\n(?=## )", PAGE.read_text(encoding="utf-8"))
-    texts = (sections.get(part.partition("\n")[0].removeprefix("## "), part) for part in parts)
-    PAGE.write_text("\n".join(texts), encoding="utf-8")
+    return "\n".join([introduction, *texts])
 
 
 def _without_figures(heading: str) -> str:
@@ -54,12 +51,12 @@ def rows(table: Iterable[Sequence[object]]) -> str:
 
 
 def ratio(figures: Sequence[float], baseline: Sequence[float]) -> float:
-    """Return the median of the rounds' ratios."""
-    return statistics.median(figure / base for figure, base in zip(figures, baseline, strict=True))
+    """Return the ratio of the medians, which a reader can check against the medians beside it."""
+    return statistics.median(figures) / statistics.median(baseline)
 
 
 def compared(systems: Sequence[Sequence[float]], form: str) -> list[str]:
-    """Return a cell with each system's median, and in brackets its median ratio to the baseline.
+    """Return a cell with each system's median, and in brackets its ratio to the baseline's.
 
     Args:
         systems: This holds the rounds' figures of each system, the baseline's first.

@@ -10,6 +10,9 @@ class Scale:
     Attributes:
         rounds: Each figure is the median of this many measurements.
         seconds: One run of sysbench takes this long.
+        run_seconds: The rounds for the capacity go on until the whole run has taken this long.
+        capacity_rounds: These are the fewest and the most of those rounds.
+        turn_seconds: Each system is measured for this long in such a round.
         slow_disk_seconds: One run of sysbench on a slowed disk takes this long.
         shape_seconds: Statements of one shape are sent through the follower for this long in a round.
         tenants_per_round: Each round reads this many tables that were not read before.
@@ -26,6 +29,9 @@ class Scale:
 
     rounds: int
     seconds: int
+    run_seconds: int
+    capacity_rounds: tuple[int, int]
+    turn_seconds: float
     slow_disk_seconds: int
     shape_seconds: float
     tenants_per_round: int
@@ -43,6 +49,9 @@ class Scale:
 FULL = Scale(
     rounds=3,
     seconds=2,
+    run_seconds=24 * 60,
+    capacity_rounds=(5, 16),
+    turn_seconds=1,
     slow_disk_seconds=1,
     shape_seconds=0.4,
     tenants_per_round=100,
@@ -56,11 +65,14 @@ FULL = Scale(
     logins=100,
     sessions=10_000,
 )
-"""A whole run at this scale must stay under twenty minutes on two idle cores."""
+"""A whole run at this scale must stay under 25 minutes on two idle cores."""
 
 QUICK = Scale(
     rounds=1,
     seconds=1,
+    run_seconds=0,
+    capacity_rounds=(2, 2),
+    turn_seconds=0.2,
     slow_disk_seconds=1,
     shape_seconds=0.1,
     tenants_per_round=10,

@@ -53,14 +53,15 @@ class Result:
         return f"{self.rate:.0f}/s, {self.retried_share:.1%} retried"
 
 
-def _command(endpoint: Endpoint, script: str, database: str, tables: int) -> list[str]:
+def command_for(endpoint: Endpoint, script: str, database: str = DATABASE, tables: int = TABLES) -> list[str]:
+    """Return the beginning of a command line, which names the script, the tables and the login."""
     command = ["sysbench", script, f"--tables={tables}", f"--table-size={ROWS}", "--db-driver=mysql"]
     command += [f"--mysql-host={HOST}", f"--mysql-port={','.join(map(str, endpoint.ports))}"]
     return [*command, f"--mysql-user={USER}", f"--mysql-password={PASSWORD}", f"--mysql-db={database}"]
 
 
 def _sysbench(endpoint: Endpoint, script: str, *arguments: str, database: str = DATABASE) -> str:
-    command = _command(endpoint, script, database, TABLES)
+    command = command_for(endpoint, script, database, TABLES)
     done = subprocess.run([*command, *arguments], capture_output=True, text=True, check=False, timeout=120)
     if done.returncode != 0:
         output = done.stdout + done.stderr
@@ -80,7 +81,7 @@ def paced_updates(endpoint: Endpoint, database: str, *, tables: int, rate: int) 
     Raises:
         RuntimeError: sysbench ended before the block did; the message holds its last lines.
     """
-    command = _command(endpoint, "oltp_update_non_index", database, tables)
+    command = command_for(endpoint, "oltp_update_non_index", database, tables)
     command += [f"--rate={rate}", f"--threads={2 * len(endpoint.ports)}", "--time=0", "run"]
     with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as process:
         try:

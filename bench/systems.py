@@ -2,9 +2,11 @@
 
 import contextlib
 import os
+import signal
 import subprocess
 import sys
 import tempfile
+import time
 from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import TypeVar
@@ -17,7 +19,7 @@ from bench.scale import FULL
 from bench.sysbench import Endpoint
 from wolfscale.app.admin import admin_connection_info
 from wolfscale.demo import ClusterPlan, DemoCluster
-from wolfscale.demo.conditions import level
+from wolfscale.demo.conditions import level, writable_node
 from wolfscale.demo.plan import free_ports
 
 Figure = TypeVar("Figure")
@@ -32,11 +34,17 @@ def compile_library(name: str, directory: Path) -> str:
     return str(library)
 
 
+def interrupt_at_sigterm() -> None:
+    """Let SIGTERM stop the servers as Ctrl-C does."""
+    signal.signal(signal.SIGTERM, lambda *_: signal.raise_signal(signal.SIGINT))
+
+
 class Systems:
     """This class starts the systems when a section first needs them, and keeps them for the next one.
 
     Attributes:
         directory: All files of the run are below this directory.
+        began: The run began at this time of the monotonic clock.
         cluster: This is the WolfScale cluster, if it runs.
         single_server: This is the baseline, if it runs.
         galera_servers: These are Galera's nodes, if they run.
@@ -47,6 +55,7 @@ class Systems:
 
     def __init__(self, directory: Path) -> None:
         self.directory = directory
+        self.began = time.monotonic()
         self.galera_servers: list[servers.Server] = []
         self._running = False
         self._delay_path = directory / "sync-delay"
@@ -104,9 +113,10 @@ class Systems:
         """Return the endpoint of all three Galera nodes."""
         return Endpoint("Galera", tuple(server.port for server in self.galera_servers))
 
-    async def wait_level(self) -> None:
-        """Wait until WolfScale's followers have applied everything."""
-        await self.cluster.wait_for(level(*self.cluster.numbers), "all nodes to be level")
+    async def wait_level(self) -> int | None:
+        """Wait until WolfScale's followers have applied everything, and return the leader's number."""
+        statuses = await self.cluster.wait_for(level(*self.cluster.numbers), "all nodes to be level")
+        return writable_node(statuses)
 
     @contextlib.contextmanager
     def slow_syncs(self, milliseconds: int) -> Iterator[None]:

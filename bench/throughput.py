@@ -6,13 +6,13 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
-from bench import everyday, page, sysbench
+from bench import everyday, page, sysbench, turns
 from bench.scale import Scale
 from bench.sysbench import Endpoint, Result
 from bench.systems import Systems, proxies
 
-SCRIPTS = ("oltp_point_select", "oltp_insert", "oltp_write_only")
 CLIENTS = (3, 48)
+COMMITTING_CLIENTS = 96
 READERS, WRITERS = 12, 3
 LEVELS = ("node", "session")
 SYNC_DELAYS_MS = (1, 4)
@@ -23,23 +23,28 @@ def _rates(systems: list[list[Result]]) -> list[str]:
     return page.compared([[result.rate for result in results] for results in systems], ",.0f")
 
 
-async def reads_and_commits(systems: Systems, scale: Scale) -> page.Values:
-    """Measure each script on the single server, on WolfScale and on Galera."""
+async def commits(systems: Systems, scale: Scale) -> page.Values:
+    """Measure INSERTs on all three systems, and then what one costs the leader's node at the least."""
     await systems.start(galera=True)
-    endpoints = (systems.single, systems.wolfscale, systems.galera)
+    # A single client takes the first port, which is the leader's here.
+    cluster = turns.wolfscale(systems)
+    endpoints = (systems.single, replace(systems.wolfscale, ports=(await cluster()).ports), systems.galera)
     table = []
-    for script in SCRIPTS:
-        for clients in CLIENTS:
-            work = partial(sysbench.run, script=script, clients=clients, seconds=scale.seconds)
-            found = await systems.take_turns(f"{script}, {clients} clients", work, endpoints, scale.rounds)
-            shares = (statistics.median(result.retried_share for result in results) for results in found)
-            retried = " / ".join(f"{100 * share:.1f}" for share in shares)
-            table.append([f"`{script}`", clients, *_rates(found), retried])
+    for clients in (1, *CLIENTS):
+        work = partial(sysbench.run, script="oltp_insert", clients=clients, seconds=scale.seconds)
+        found = await systems.take_turns(f"oltp_insert, {clients} clients", work, endpoints, scale.rounds)
+        table.append([clients, *_rates(found)])
+    crowded = [
+        await turns.take_turn(cluster, "oltp_insert", scale.turn_seconds, COMMITTING_CLIENTS)
+        for _ in range(scale.rounds)
+    ]
+    commit_us = statistics.median(turn["machines"][0]["node"] for turn in crowded)
     return {
         "rows": page.rows(table),
         "seconds": scale.seconds,
-        "tables": sysbench.TABLES,
-        "table_rows": sysbench.ROWS,
+        "committing_clients": COMMITTING_CLIENTS,
+        "commit_us": commit_us,
+        "commit_rate": round(1e6 / commit_us, -2),
     }
 
 

@@ -1,0 +1,47 @@
+"""This module saves what the benchmarks have measured, and renders the page and its chart from that."""
+
+import json
+from pathlib import Path
+
+from bench import capacity, page
+
+SAVED, PAGE, CHART = "bench/results.json", "docs/performance.md", "docs/images/capacity.svg"
+SET_UP, CAPACITY = "Set-up", "Capacity"
+
+Results = dict[str, page.Values]
+"""These are the values of each section by its heading. Each names its date and version as `run`."""
+
+
+def load(root: Path) -> Results:
+    """Return the results that are saved below a directory."""
+    return json.loads((root / SAVED).read_text(encoding="utf-8"))
+
+
+def save(root: Path, results: Results) -> None:
+    """Save results below a directory, with a line for each section."""
+    lines = (f"{json.dumps(heading)}: {json.dumps(values)}" for heading, values in results.items())
+    _write(root / SAVED, "{\n" + ",\n".join(lines) + "\n}\n")
+
+
+def text_of(heading: str, results: Results) -> str:
+    """Return a section of the page, which says so if it was not measured with the others."""
+    values = results[heading]
+    if heading == CAPACITY:
+        values = values | capacity.figures(values["turns"])
+    note = "" if values["run"] == results[SET_UP]["run"] else f"\nThis section is from {values['run']}.\n"
+    return page.section(heading, values) + note
+
+
+def render(root: Path) -> None:
+    """Write the page and its chart from the results that are saved below a directory."""
+    results = load(root)
+    summary = None
+    if CAPACITY in results:
+        summary = results[SET_UP] | capacity.figures(results[CAPACITY]["turns"])
+        _write(root / CHART, summary["chart"])
+    _write(root / PAGE, page.whole(summary, {heading: text_of(heading, results) for heading in results}))
+
+
+def _write(path: Path, text: str) -> None:
+    path.parent.mkdir(parents=True, exist_ok=True)
+    path.write_text(text, encoding="utf-8")
