@@ -52,7 +52,7 @@ def test_operation_says_who_may_and_how_it_fails(method: str, path: str, operati
     assert ({"408", "413", "415"} <= set(responses)) == (method == "POST")
     for status, response in responses.items():
         assert resolved(response)["description"]
-        if status[0] in "45" and (path, status) != ("/health", "503"):
+        if status[0] in "45" and (path, status) not in {("/health", "404"), ("/health", "503")}:
             schema = resolved(response)["content"]["application/json"]["schema"]
             assert schema["$ref"] == "#/components/schemas/ProblemBody", (path, status)
 

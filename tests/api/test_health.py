@@ -1,7 +1,15 @@
 import pytest
 
 from tests.support.statuses import follower, member, node
-from wolfscale.api.health import RecentPast, WantedRole, cluster_nodes, cluster_summary, health
+from wolfscale.api.health import (
+    Preference,
+    RecentPast,
+    WantedRole,
+    balancer_status,
+    cluster_nodes,
+    cluster_summary,
+    health,
+)
 from wolfscale.api.models import DatabaseState, DatabaseStatus, NodeStatus, RaftRole
 
 
@@ -40,6 +48,46 @@ def test_health_as_leader_needs_leadership_and_writability() -> None:
 def test_health_as_replica_excludes_the_leader() -> None:
     assert health(follower(), WantedRole.REPLICA).healthy
     assert not health(node(), WantedRole.REPLICA).healthy
+
+
+@pytest.mark.parametrize(
+    ("others", "leaves"),
+    [
+        ((member(2), member(3)), True),
+        ((), False),
+        ((member(2), member(3, alive=False)), False),
+        ((member(2), member(3, suffrage="witness")), False),
+        ((member(2), member(3, suffrage="learner").model_copy(update={"wants_vote": False})), False),
+    ],
+)
+def test_leader_leaves_clients_only_to_two_healthy_voters(others: tuple, leaves: bool) -> None:
+    leader = node(members=(member(1, writable=True), *others))
+    assert balancer_status(leader, WantedRole.ANY, Preference.FOLLOWERS) == (404 if leaves else 200)
+    assert balancer_status(leader, WantedRole.ANY, Preference.ANY) == 200
+
+
+def test_follower_that_lags_keeps_its_sessions_and_the_leader_takes_new_ones() -> None:
+    past = RecentPast(catching_up=frozenset({follower().id}))
+    assert balancer_status(follower(), WantedRole.ANY, Preference.FOLLOWERS, past) == 404
+    assert balancer_status(node(), WantedRole.ANY, Preference.FOLLOWERS, past) == 200
+
+
+@pytest.mark.parametrize("prefer", Preference)
+@pytest.mark.parametrize(
+    ("status", "expected"),
+    [
+        (node(state=DatabaseState.PROMOTING, writable=False), 404),
+        (follower().model_copy(update={"members": (member(1, writable=False), member(2), member(3))}), 404),
+        (follower().model_copy(update={"members": (member(1, alive=False), member(2), member(3))}), 503),
+        (follower().model_copy(update={"reads_unconfirmed": True}), 503),
+        (node(leader=None, role=RaftRole.CANDIDATE), 503),
+        (node(state=DatabaseState.CLONING), 503),
+    ],
+)
+def test_unhealthy_node_keeps_its_sessions_only_while_it_has_a_leader_and_a_server(
+    status: NodeStatus, expected: int, prefer: Preference
+) -> None:
+    assert balancer_status(status, WantedRole.ANY, prefer) == expected
 
 
 def test_cluster_summary_counts_voters_and_those_alive() -> None:

@@ -56,6 +56,18 @@ async def test_findings_are_those_of_the_dashboard() -> None:
         assert "nothing can be written" in first.what
 
 
+async def test_health_that_prefers_followers_is_404_on_a_healthy_leader() -> None:
+    source = Source(node())
+    async with served(source) as endpoint:
+        assert (await ask(endpoint, "/health")).status == 200
+        for source.shown, status in (
+            (node(), 404),
+            (follower(), 200),
+            (node(state=DatabaseState.STOPPED), 503),
+        ):
+            assert (await ask(endpoint, "/health?prefer=followers")).status == status
+
+
 async def test_health_is_200_or_503() -> None:
     source = Source(follower())
     async with served(source) as endpoint:

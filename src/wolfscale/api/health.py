@@ -2,6 +2,7 @@
 
 from dataclasses import dataclass
 from enum import StrEnum
+from http import HTTPStatus
 
 from wolfscale.api.models import (
     AppliedStatus,
@@ -19,6 +20,9 @@ from wolfscale.api.models import (
 MAX_LAG_SECONDS = 10.0
 """A replica that lags by more than this does not serve fresh reads."""
 
+MIN_PREFERRED_FOLLOWERS = 2
+"""A single follower that took all clients would be as busy as the leader that it is to relieve."""
+
 _CHANGING_ROLE = frozenset({DatabaseState.PROMOTING, DatabaseState.DEMOTING})
 _RUNNING = frozenset({DatabaseState.REPLICA, DatabaseState.PRIMARY, *_CHANGING_ROLE})
 _NO_VOTE = frozenset({RaftRole.LEARNER, RaftRole.WITNESS, RaftRole.JOINING})
@@ -35,6 +39,13 @@ class WantedRole(StrEnum):
     REPLICA = "replica"
     MEMBER = "member"
     """A `member` health check needs only a known leader and a running MariaDB, not writes or fresh reads."""
+
+
+class Preference(StrEnum):
+    """A health check can say which of the healthy nodes are to get new clients."""
+
+    ANY = "any"
+    FOLLOWERS = "followers"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -61,6 +72,32 @@ def health(
     )
 
 
+def balancer_status(
+    status: NodeStatus, wanted: WantedRole, prefer: Preference, past: RecentPast = RecentPast()
+) -> HTTPStatus:
+    """Return 200 if a node is to get new clients, 404 if it is only to keep its sessions, and else 503.
+
+    Lag and a slow change of leader can affect all followers at once, so they are no reason to end sessions.
+    """
+    if health(status, wanted, past).healthy:
+        is_spared = prefer is Preference.FOLLOWERS and _leaves_clients_to_followers(status, past)
+        return HTTPStatus.NOT_FOUND if is_spared else HTTPStatus.OK
+    is_lost = _why_not(status, WantedRole.MEMBER, past) or status.reads_unconfirmed or _why_cut_off(status)
+    return HTTPStatus.SERVICE_UNAVAILABLE if is_lost else HTTPStatus.NOT_FOUND
+
+
+def _leaves_clients_to_followers(status: NodeStatus, past: RecentPast) -> bool:
+    """Return whether this node leads, and enough healthy followers can take new clients in its place.
+
+    Members without a vote do not count, since they are often at another site.
+    """
+    followers = sum(
+        member.id != status.id and member.suffrage == "voter" and not _why_not_member(member, status, past)
+        for member in status.members
+    )
+    return status.role is RaftRole.LEADER and followers >= MIN_PREFERRED_FOLLOWERS
+
+
 def _why_not(status: NodeStatus, wanted: WantedRole, past: RecentPast) -> str:
     if status.replaced:
         return _REPLACED
@@ -83,20 +120,29 @@ def _why_not(status: NodeStatus, wanted: WantedRole, past: RecentPast) -> str:
     return _why_stale(status.id, status.applied, past)
 
 
-def _why_no_writes(status: NodeStatus) -> str:
+def _why_cut_off(status: NodeStatus) -> str:
     if status.leader is None:
         return _NO_LEADER
     if status.log.problem:
         return f"this node cannot write its log: {status.log.problem}"
     if status.role is RaftRole.LEADER:
-        state = status.database.state.value
-        return "" if status.writable else f"{_LEADS_UNREADY} (state {state!r})"
+        return ""
     name, leader = status.leader.name, _member(status, status.leader.id)
     if leader is not None and leader.unreachable:
         return f"this node cannot reach the leader {name}: {leader.unreachable}"
     if leader is None or not leader.alive:
         return f"this node has not heard from the leader {name} lately"
-    return "" if leader.writable else f"the leader {name} does not take writes yet"
+    return ""
+
+
+def _why_no_writes(status: NodeStatus) -> str:
+    if (reason := _why_cut_off(status)) or status.leader is None:
+        return reason
+    if status.role is RaftRole.LEADER:
+        state = status.database.state.value
+        return "" if status.writable else f"{_LEADS_UNREADY} (state {state!r})"
+    leader = _member(status, status.leader.id)
+    return "" if leader and leader.writable else f"the leader {status.leader.name} does not take writes yet"
 
 
 def why_no_writes_through(member: MemberStatus, seen_by: NodeStatus) -> str:

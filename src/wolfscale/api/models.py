@@ -601,7 +601,7 @@ class HealthStatus(Shown):
     A caller on another machine without a token gets only `healthy` and `reason`.
 
     Attributes:
-        healthy: true if the node can serve clients; the HTTP status is then 200, otherwise 503.
+        healthy: true if the node can serve clients; without `prefer` the status is then 200, otherwise 503.
         reason: the reason why the node is not healthy; empty when it is.
     """
 

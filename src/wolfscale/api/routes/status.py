@@ -4,13 +4,21 @@ from typing import Any
 
 from fastapi import APIRouter, Request, Response
 
-from wolfscale.api.health import WantedRole, cluster_nodes, cluster_summary, health
+from wolfscale.api.health import (
+    Preference,
+    WantedRole,
+    balancer_status,
+    cluster_nodes,
+    cluster_summary,
+    health,
+)
 from wolfscale.api.models import ClusterNodes, ClusterStatus, HealthStatus, NodeStatus
 from wolfscale.api.services import Services
 from wolfscale.api.serving.scopes import Scope
 
-_UNHEALTHY: dict[int | str, dict[str, Any]] = {
-    503: {"model": HealthStatus, "description": "This node cannot serve, or not in the wanted role."}
+_NO_NEW_CLIENTS: dict[int | str, dict[str, Any]] = {
+    404: {"model": HealthStatus, "description": "This node is to keep its sessions, and get no new ones."},
+    503: {"model": HealthStatus, "description": "This node cannot serve, or not in the wanted role."},
 }
 
 
@@ -35,17 +43,27 @@ def router(services: Services) -> APIRouter:
         now = source.status()
         return cluster_nodes(now, services.health.look(now))
 
-    @routes.get("/health", response_model_exclude_none=True, responses=_UNHEALTHY)
+    @routes.get("/health", response_model_exclude_none=True, responses=_NO_NEW_CLIENTS)
     async def node_health(
-        request: Request, response: Response, role: WantedRole = WantedRole.ANY
+        request: Request,
+        response: Response,
+        role: WantedRole = WantedRole.ANY,
+        prefer: Preference | None = None,
     ) -> HealthStatus:
         """Respond with 200 if a client gets writes and fresh reads here in the wanted role, else with 503.
+
+        With `prefer`, 404 means that the node is to keep its sessions but get no new ones, as HAProxy's
+        `disable-on-404` expects. A node responds so while it lags or its leader takes no writes yet. With
+        `prefer=followers` the leader does so too, while two followers are healthy.
 
         The request needs no token. Without one, the response holds only the result and its reason.
         """
         now = source.status()
-        result = health(now, role, services.health.look(now))
-        if not result.healthy:
+        past = services.health.look(now)
+        result = health(now, role, past)
+        if prefer is not None:
+            response.status_code = balancer_status(now, role, prefer, past).value
+        elif not result.healthy:
             response.status_code = 503
         if getattr(request.state, "scope", Scope.NOTHING) is Scope.NOTHING:
             return HealthStatus(healthy=result.healthy, reason=result.reason)
