@@ -30,13 +30,21 @@ class Server:
         """Return the path of the server's unix socket."""
         return self.directory.with_suffix(".sock")
 
+    @property
+    def temporary_directory(self) -> Path:
+        """Return the server's own tmpdir; a server that starts deletes all temporary tables in its tmpdir."""
+        return self.directory.with_suffix(".tmp")
+
     def start(self) -> None:
         """Create the data directory, start the server, and wait until it takes statements."""
         self.directory.mkdir(parents=True)
-        for owned in (self.directory, self.directory.parent):  # the socket is made in the parent
+        self.temporary_directory.mkdir(exist_ok=True)
+        # The socket is made in the parent.
+        for owned in (self.directory, self.temporary_directory, self.directory.parent):
             shutil.chown(owned, "mysql")
         install = ["mariadb-install-db", "--no-defaults", "--user=mysql", f"--datadir={self.directory}"]
         options = ["--auth-root-authentication-method=normal", "--skip-test-db"]
+        options.append(f"--tmpdir={self.temporary_directory}")
         subprocess.run([*install, *options], check=True, stdout=subprocess.DEVNULL)
         self._launch()
 
@@ -54,6 +62,7 @@ class Server:
                 "--no-defaults",
                 "--user=mysql",
                 f"--datadir={self.directory}",
+                f"--tmpdir={self.temporary_directory}",
                 f"--port={self.port}",
                 f"--socket={self.socket_path}",
                 f"--pid-file={self.directory}/pid",
