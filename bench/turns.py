@@ -146,9 +146,12 @@ async def take_turn(setup: Setup, script: str, seconds: float, clients: int = CL
         await setup()
         before = _seconds(layout)
         elapsed = await load.run(seconds)
+        after = _seconds(layout)
         if await setup() != layout:
             raise RuntimeError("the leader or a process has changed during a turn; use an idle machine")
-        after = _seconds(layout)
+        # What a server had yet to apply belongs to the cost; a node's responses to our polls do not.
+        for machine, settled in zip(after, _seconds(layout), strict=True):
+            machine["MariaDB"] = settled["MariaDB"]
         done = sum(client.transactions for client in load.clients)
         return Turn(
             rate=round(done / elapsed, 1),
