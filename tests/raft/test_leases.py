@@ -157,6 +157,42 @@ def test_silent_holder_delays_commits_once_and_returns_later_each_time():
     assert absences[-1] > 5 * absences[0]
 
 
+def renew_late(cluster, slow):
+    """Renew all leases, while one voter responds to the heartbeats 40 ms after the others."""
+    cluster.elapse(0.06)
+    late = []
+    for id in cluster.running:
+        cluster.confirm(id)
+    while cluster.network:
+        envelope = cluster.network.popleft()
+        is_late = envelope.sender == slow and isinstance(envelope.message, HeartbeatResponse)
+        (late.append if is_late else cluster.receive)(envelope)
+    assert late
+    cluster.elapse(0.04)
+    cluster.network.extend(late)
+    cluster.deliver_all()
+
+
+def test_busy_holder_that_delays_no_commit_keeps_its_lease():
+    cluster = leased()
+    for _ in range(30):
+        renew_late(cluster, N3)
+        assert N3 in cluster.holders
+
+
+@pytest.mark.parametrize("is_sometimes_prompt", [False, True])
+def test_late_voter_gets_a_lease_only_if_it_is_sometimes_prompt(is_sometimes_prompt):
+    cluster = Cluster(0, tick_seconds=STEP)
+    cluster.isolate(N3)
+    make_leader(cluster, N1)
+    cluster.elapse(1)
+    cluster.heal()
+    for _ in range(60):
+        renew_late(cluster, N3)
+        renew(cluster, int(is_sometimes_prompt))
+    assert (N3 in cluster.holders) is is_sometimes_prompt
+
+
 @pytest.mark.parametrize("was_near", [False, True])
 def test_distant_voter_has_no_lease_and_its_reads_are_confirmed(was_near):
     cluster, held, late = Cluster(0, tick_seconds=STEP, sync=True), 0, []

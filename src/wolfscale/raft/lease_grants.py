@@ -1,7 +1,8 @@
 """A leader grants read leases to prompt voters, and commits only what each holder has received.
 
 A voter is prompt if it responds about as soon as the majority does. The leader measures that for entries and
-for rounds of heartbeats, with or without a lease, so a distant voter never gets one.
+for rounds of heartbeats, with or without a lease, so a distant voter never gets one. A holder's late rounds do
+not count, since they hold up no commit, and a busy voter's reads would cost far more without the lease.
 """
 
 from collections import defaultdict
@@ -13,6 +14,8 @@ from wolfscale.raft.types import Index, NodeId
 
 GRACE_SECONDS = 0.005
 """A holder may respond this much later than the majority, on average."""
+LATE_ROUND_SECONDS = GRACE_SECONDS / 2
+"""A late round counts for at most this: a distant voter is late in all rounds, a busy one only in some."""
 MAX_DELAY_SECONDS = 0.1
 """A lease is not renewed once its holder's delays beyond the grace add up to this."""
 FIRST_BAN_SECONDS, LAST_BAN_SECONDS = 2.0, 256.0
@@ -58,7 +61,10 @@ class _Voter:
         if number < pursuit.goal or pursuit.since == inf:
             return
         since, pursuit.since = pursuit.since, inf
-        self._delay = min(max(0.0, self._delay + now - since - GRACE_SECONDS), MAX_DELAY_SECONDS)
+        late = now - since - GRACE_SECONDS
+        if pursuit is self.rounds:
+            late = min(late, 0.0 if since < self._granted_until else LATE_ROUND_SECONDS)
+        self._delay = min(max(0.0, self._delay + late), MAX_DELAY_SECONDS)
         if self._delay == MAX_DELAY_SECONDS and since < self._granted_until:
             is_relapse = since < self._banned_until + PROBATION_SECONDS
             self._ban = min(2 * self._ban, LAST_BAN_SECONDS) if is_relapse else FIRST_BAN_SECONDS
@@ -85,12 +91,12 @@ class LeaseGrants:
         held_until: the time at which the first lease ends that holds up a commit; infinite if none does.
     """
 
-    __slots__ = ("_clock", "_is_on", "_state", "_voters", "held_until")
+    __slots__ = ("_clock", "_confirmed", "_is_on", "_state", "_voters", "held_until")
 
     def __init__(self, state: State, clock: Clock | None) -> None:
         self._state = state
         self._clock, self._is_on = clock or float, clock is not None
-        self.held_until = inf
+        self.held_until, self._confirmed = inf, 0
         # A voter may have a lease until the change that takes its vote is committed.
         former = state.memberships.at(max(state.commit_index, Index(state.memberships.current_index - 1)))
         inherited = {
@@ -131,8 +137,10 @@ class LeaseGrants:
 
     def on_round(self, id: NodeId, round: int, confirmed: int) -> None:
         """Note a member's response to a round of heartbeats, and the majority's newest round."""
-        now = self._clock()
+        # A voter that was timed from any later moment would seem prompter than it is.
+        now, is_new, self._confirmed = self._clock(), confirmed > self._confirmed, confirmed
         for other, voter in self._voters.items():
             if other == id:
                 voter.reach(voter.rounds, round, now)
-            voter.expect(voter.rounds, confirmed, now)
+            if is_new:
+                voter.expect(voter.rounds, confirmed, now)
