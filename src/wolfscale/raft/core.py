@@ -5,7 +5,6 @@ from math import inf
 from random import Random
 
 from wolfscale.errors import InvariantError
-from wolfscale.raft.commit_delay import CommitDelay
 from wolfscale.raft.election import Election
 from wolfscale.raft.errors import NotLeader, ProposalDropped
 from wolfscale.raft.following import Following
@@ -365,9 +364,8 @@ class Raft:
 
     @property
     def held_until(self) -> float:
-        """Return the time at which `ready` must be called, since a commit or its news waits until then."""
-        leadership = self._leadership
-        return inf if leadership is None else min(leadership.grants.held_until, leadership.delay.until)
+        """Return the time at which `ready` must be called, since a lease that holds up a commit ends."""
+        return inf if self._leadership is None else self._leadership.grants.held_until
 
     @property
     def membership(self) -> Membership:
@@ -426,9 +424,7 @@ class Raft:
         state = self._state
         state.role = Role.LEADER
         state.leader = state.id
-        self._leadership = Leadership(
-            state, self._new_token(), self.lease, LeaseGrants(state, self._clock), CommitDelay(self._clock)
-        )
+        self._leadership = Leadership(state, self._new_token(), self.lease, LeaseGrants(state, self._clock))
 
     def _become_follower(self, term: Term, leader: NodeId | None) -> None:
         state = self._state

@@ -7,7 +7,6 @@ gets a few full messages, however many proposals and responses arrived in betwee
 from collections.abc import Iterator, Sequence
 
 from wolfscale.raft.codec import encode_membership
-from wolfscale.raft.commit_delay import CommitDelay
 from wolfscale.raft.errors import MembershipRefused, ProposalDropped, TransferRefused
 from wolfscale.raft.lease import Lease
 from wolfscale.raft.lease_grants import LeaseGrants
@@ -44,19 +43,15 @@ class Leadership:
         "_state",
         "_transfer_elapsed",
         "_voting",
-        "delay",
         "grants",
         "term_start",
         "transfer_to",
     )
 
-    def __init__(
-        self, state: State, token: bytes, lease: Lease, grants: LeaseGrants, delay: CommitDelay
-    ) -> None:
+    def __init__(self, state: State, token: bytes, lease: Lease, grants: LeaseGrants) -> None:
         self._state = state
         self._lease = lease
         self.grants = grants
-        self.delay = delay
         self._heartbeat_elapsed = 0
         self._transfer_elapsed = 0
         self._reads = ReadQueue()
@@ -145,7 +140,6 @@ class Leadership:
         state = self._state
         first, term = state.log.last_index + 1, state.term
         if datas:
-            self.delay.on_append()
             state.log.append(
                 [
                     Entry(index=Index(index), term=term, kind=kind, data=data)
@@ -268,8 +262,6 @@ class Leadership:
         state, progress = self._state, self._progress.get(sender)
         if not self.term_start_committed or (progress is None and sender != state.id):
             return
-        if sender != state.id:
-            self.delay.on_read_request()
         is_granted = request.wants_lease and self.grants.grant(sender)
         response = ReadResponse(
             term=state.term,
@@ -364,7 +356,7 @@ class Leadership:
         """Send each member the entries that it lacks, as far as its window allows.
 
         The commit index travels with the next Append. It gets a message of its own only when the whole log is
-        committed, and no further proposal is expected at once.
+        committed, since no further commit will bring it then.
         """
         state, log = self._state, self._state.log
         if self.grants.has_expired:
@@ -373,7 +365,7 @@ class Leadership:
             self._send_heartbeats()
             self._release_reads()
         base_index, commit_index = log.base.index, state.commit_index
-        is_last = commit_index == log.last_index and not self.delay.lasts()
+        is_last = commit_index == log.last_index
         for id, progress in self._progress.items():
             last_index = log.last_index if progress.votes else commit_index
             if progress.next_index <= base_index and progress.stream is not Stream.INSTALL:
