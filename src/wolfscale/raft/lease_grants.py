@@ -1,8 +1,8 @@
 """A leader grants read leases to prompt voters, and commits only what each holder has received.
 
 A voter is prompt if it responds about as soon as the majority does. The leader measures that for entries and
-for rounds of heartbeats, with or without a lease, so a distant voter never gets one. A holder's late rounds do
-not count, since they hold up no commit, and a busy voter's reads would cost far more without the lease.
+for rounds of heartbeats, with or without a lease, so a distant voter never gets one. A holder's late rounds
+do not count, since they hold up no commit, and a busy voter's reads would cost far more without the lease.
 """
 
 from collections import defaultdict
