@@ -283,11 +283,6 @@ def _is_utf8(status_variables: bytes) -> bool:
     return found is not None and is_utf8_collation(int.from_bytes(found[1], "little"))
 
 
-def build_query(sql: bytes, *, server_id: int) -> bytes:
-    """Build a Query event without a default database or settings."""
-    return build_event(EventType.QUERY, QUERY_HEADER.pack(0, 0, 0, 0, 0) + b"\0" + sql, server_id=server_id)
-
-
 def query_text(event: bytes | bytearray | memoryview, end: int) -> bytes:
     """Return the statement of an uncompressed Query event, as bytes."""
     return bytes(event[_query_parts(event, end)[1] : end])

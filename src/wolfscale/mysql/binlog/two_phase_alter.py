@@ -11,7 +11,7 @@ from enum import IntEnum
 import msgspec
 
 from wolfscale.mysql.binlog.errors import BinlogError
-from wolfscale.mysql.binlog.events import QUERY_HEADER, GroupFlag, MoreFlag, build_query, read_gtid_flags
+from wolfscale.mysql.binlog.events import QUERY_HEADER, GroupFlag, MoreFlag, read_gtid_flags
 from wolfscale.mysql.binlog.gtid import Gtid
 from wolfscale.mysql.binlog.header import (
     CHECKSUM_BYTES,
@@ -198,8 +198,10 @@ def build_phase(gtid: Gtid, phase: Phase, start: int, execution: Execution, *, c
 def build_dummy(gtid: Gtid) -> bytes:
     """Build a group that changes nothing but a replica's position."""
     begin = _GTID_START.pack(gtid.sequence, gtid.domain) + bytes((GroupFlag.STANDALONE,))
-    query = build_query(DUMMY, server_id=gtid.server_id)
-    return build_event(EventType.GTID, begin.ljust(_GTID_BYTES, b"\0"), server_id=gtid.server_id) + query
+    query = QUERY_HEADER.pack(0, 0, 0, 0, 0) + b"\0" + DUMMY
+    return build_event(
+        EventType.GTID, begin.ljust(_GTID_BYTES, b"\0"), server_id=gtid.server_id
+    ) + build_event(EventType.QUERY, query, server_id=gtid.server_id)
 
 
 def is_dummy(sql: bytes) -> bool:

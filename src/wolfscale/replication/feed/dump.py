@@ -13,7 +13,7 @@ import trio
 from wolfscale.changes import Changes
 from wolfscale.errors import InvariantError
 from wolfscale.mysql.binlog.dump import DumpEncoder
-from wolfscale.mysql.binlog.events import build_gtid_list, build_query
+from wolfscale.mysql.binlog.events import build_gtid_list
 from wolfscale.mysql.binlog.format import BinlogFormat, build_format_description
 from wolfscale.mysql.binlog.gtid import Gtid
 from wolfscale.mysql.binlog.header import parse_header
@@ -39,9 +39,6 @@ AHEAD_BYTES = 64 << 20
 
 Whenever its worker threads start or stop, all unapplied events are sent again.
 """
-
-_RESET_TIME_ZONE = build_query(b"SET SESSION time_zone = DEFAULT", server_id=FEED_SERVER_ID)
-"""Our own replica would else compute the virtual columns of later rows in a DDL's zone (MARIADB.md, 40.4)."""
 
 _T = TypeVar("_T")
 
@@ -305,8 +302,6 @@ class FeedDump:
             for group in part:
                 await self._prepare(group)
                 await self._send_group(await self._unless_begun(group))
-                if not group.plain and self._gate.preparation is not None:
-                    self._queue_event(_RESET_TIME_ZONE)
             await self._flush()
             self._statistics.not_plain += sum(not group.plain for group in part)
             self._on_served(last.gtid)
