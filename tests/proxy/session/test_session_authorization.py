@@ -6,6 +6,7 @@ import pymysql
 import pytest
 
 from tests.support.proxy.pair import Pair, cluster, rows
+from wolfscale.mysql.lexer import tokenize
 from wolfscale.proxy.rules import classification
 from wolfscale.proxy.rules.statement import Effect, Kind, Statement
 
@@ -37,10 +38,10 @@ async def test_session_of_another_account_goes_on_with_the_leader_alone(
     """What follows it in the proxy; another SET stands in for the statement, which older servers lack."""
     judged = classification._judge_set
 
-    def judge_set(tokens: Any, text: Any, mode: Any, node_account: str) -> Statement:
-        if text.text == STANDS_IN:
+    def judge_set(tokens: Any, mode: Any, node_account: str, *, parses: bool) -> Statement:
+        if tuple(tokens) == tokenize(STANDS_IN, mode).tokens:
             return Statement(kind=Kind.OTHER, reason="", effects=Effect.NEW_ACCOUNT, cacheable=False)
-        return judged(tokens, text, mode, node_account)
+        return judged(tokens, mode, node_account, parses=parses)
 
     monkeypatch.setattr(classification, "_judge_set", judge_set)
     async with cluster(servers) as proxy:
