@@ -10,7 +10,7 @@ from wolfscale.mysql.catalog import TableColumn
 from wolfscale.mysql.literals import identifier
 
 RESTORE_ZONE = "SET STATEMENT time_zone=IF(FROM_UNIXTIME(1), @@GLOBAL.time_zone, '') FOR SAVEPOINT time_zone"
-"""After a write, this statement brings replicas back from the time zone of DDL (MARIADB.md, 40.4)."""
+"""After a write, this statement brings outside replicas back from the time zone of DDL (MARIADB.md, 40.4)."""
 
 _USES = {
     "time_zone": r"\b(convert_tz|from_unixtime|unix_timestamp)\(",

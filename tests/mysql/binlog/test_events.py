@@ -17,6 +17,7 @@ from wolfscale.mysql.binlog.events import (
     parse_query,
     parse_rotate,
     query_text,
+    query_time_zone,
 )
 from wolfscale.mysql.binlog.format import (
     POST_HEADER_LENGTHS,
@@ -150,6 +151,16 @@ def test_query_event_is_read(database: bytes, variables: bytes, sql: bytes) -> N
     assert statement.database == database.decode(errors="replace")
 
 
+@pytest.mark.parametrize(
+    ("variables", "zone"),
+    [(b"\x06\x03std\x05\x06+11:00\x07ab", "+11:00"), (b"\x06\x03std", ""), (b"\x7f\x05\x03UTC", None)],
+)
+def test_time_zone_of_a_query_event_is_read_or_unknown_wherever_the_event_is_cut(variables, zone):
+    event = query_event(b"DROP TABLE t", variables=variables)
+    assert query_time_zone(event) == zone
+    assert {query_time_zone(event[:cut]) for cut in range(len(event))} == {None, zone}
+
+
 @given(st.binary(min_size=1, max_size=3000))
 def test_compressed_query_is_read(sql: bytes) -> None:
     compressed = b"\x82" + len(sql).to_bytes(2, "big") + zlib.compress(sql)
@@ -176,6 +187,7 @@ def test_compressed_query_of_nonsense_is_refused_or_empty(text: bytes) -> None:
 @given(st.binary(max_size=60))
 def test_query_event_of_any_bytes_is_read_or_refused(body: bytes) -> None:
     event = build_event(2, body, server_id=1)
+    assert len(query_time_zone(event) or "") <= len(body)
     for compressed in (False, True):
         with contextlib.suppress(BinlogError):
             parse_query(event, end=len(event) - 4, compressed=compressed)

@@ -22,6 +22,7 @@ from wolfscale.mysql.binlog.header import (
     build_event,
     parse_header,
 )
+from wolfscale.mysql.binlog.status_variables import Variable, status_variables
 from wolfscale.mysql.buffer import PacketBuffer
 from wolfscale.mysql.changed_tables import TableName, changed_tables
 from wolfscale.mysql.character_sets import is_utf8_collation
@@ -286,6 +287,16 @@ def _is_utf8(status_variables: bytes) -> bool:
 def query_text(event: bytes | bytearray | memoryview, end: int) -> bytes:
     """Return the statement of an uncompressed Query event, as bytes."""
     return bytes(event[_query_parts(event, end)[1] : end])
+
+
+def query_time_zone(event: bytes) -> str | None:
+    """Return the time zone that a Query event, or its start, logs: "" for none, and None if unreadable."""
+    try:
+        body = PacketBuffer(event[HEADER_BYTES:])
+        variables = status_variables(body.take(QUERY_HEADER.unpack(body.take(QUERY_HEADER.size))[-1]))
+    except RemoteProtocolError:
+        return None
+    return None if variables is None else variables.get(Variable.TIME_ZONE, b"")[1:].decode(errors="replace")
 
 
 def _query_parts(event: bytes | bytearray | memoryview, end: int) -> tuple[bytes, int]:

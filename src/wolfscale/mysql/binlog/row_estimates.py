@@ -4,7 +4,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 
 from wolfscale.mysql.binlog.errors import BinlogError
-from wolfscale.mysql.binlog.events import GroupFlag, parse_gtid_event, query_text
+from wolfscale.mysql.binlog.events import GroupFlag, parse_gtid_event, query_text, query_time_zone
 from wolfscale.mysql.binlog.header import CHECKSUM_BYTES, EventType, parse_header
 from wolfscale.mysql.binlog.rows import TABLE_ID, changed_rows, mapped_table
 
@@ -47,12 +47,14 @@ class RowEstimates:
         tables: the searches in each table that the group maps, by schema and name.
         defines: whether the group is DDL or another statement that may change a table's definition.
         statement: the SQL of a group that is one statement, unless it is too long for a slice.
+        time_zones: the zones that the group's DDL logs, as `query_time_zone` returns them.
     """
 
     def __init__(self) -> None:
         self.tables: dict[tuple[str, str], Searches] = {}
         self.defines = False
         self.statement = b""
+        self.time_zones: set[str | None] = set()
         self._standalone = False
         self._by_id: dict[bytes, Searches] = {}
         self._table_map = b""
@@ -71,8 +73,10 @@ class RowEstimates:
                 flags = parse_gtid_event(part, header.server_id).flags2
                 self._standalone = bool(flags & GroupFlag.STANDALONE)
                 self.defines = self._standalone or bool(flags & GroupFlag.DDL)
-            elif header.type == EventType.QUERY and self._standalone and len(part) == header.length:
-                self.statement = query_text(part, len(part) - CHECKSUM_BYTES)
+            elif header.type == EventType.QUERY and self.defines:
+                self.time_zones.add(query_time_zone(part))
+                if self._standalone and len(part) == header.length:
+                    self.statement = query_text(part, len(part) - CHECKSUM_BYTES)
             elif header.type == EventType.TABLE_MAP:
                 self._table_map = part
             elif header.type in _SEARCHING and (searches := self._by_id.get(part[TABLE_ID])):

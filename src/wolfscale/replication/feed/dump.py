@@ -291,6 +291,7 @@ class FeedDump:
                 # After an upgrade, the server begins a new dump.
                 await self._with_heartbeats(trio.sleep_forever)
             if last.plain:
+                await self._prepare(last)
                 await self._send_group(last)
                 self._last_plain = last.gtid
                 continue
@@ -312,7 +313,12 @@ class FeedDump:
 
     async def _prepare(self, group: LoggedGroup) -> None:
         tables = self._gate.preparation
-        if not (group.plain or tables is None or tables.is_ready(group)):
+        if tables is None:
+            return
+        if not tables.has_global_zone:
+            await self._flush()
+            await self._with_heartbeats(partial(tables.restore_zone, self._last_sent))
+        if not (group.plain or tables.is_ready(group)):
             await self._flush()
             await self._with_heartbeats(partial(tables.prepare, self._reader.bodies(group), self._last_sent))
 

@@ -13,6 +13,17 @@ class Preparation(Protocol):
     def forget(self) -> None:
         """Note that the replica has connected anew."""
 
+    @property
+    def has_global_zone(self) -> bool:
+        """Return whether the next group, of any kind, may be sent without a call of `restore_zone`."""
+
+    async def restore_zone(self, previous: Gtid | None) -> None:
+        """Return the replica to the global time zone; all groups up to `previous` have been sent.
+
+        Raises:
+            ReplicaGone: the replica's server refused a statement, or is gone.
+        """
+
     def is_ready(self, group: LoggedGroup) -> bool:
         """Return whether a group may be sent without a call of `prepare`."""
 

@@ -24,9 +24,8 @@ class Follower:
     def __init__(self, context: FollowerContext) -> None:
         self.row_searches = RowSearches(context.database, context.barriers)
         self._context = context
-        context.feed.gate.preparation = TablePreparation(
-            context.database, self.row_searches, context.settings
-        )
+        self._preparation = TablePreparation(context.database, self.row_searches, context.settings)
+        context.feed.gate.preparation = self._preparation
 
     async def new_tracker(self) -> AppliedTracker:
         """Return a tracker that knows the server's position, for one period of `running`.
@@ -47,6 +46,7 @@ class Follower:
         """
         context = self._context
         host, port = await context.feed.wait_listening()
+        self._preparation.on_attach()
         await context.database.attach(host, port, context.feed_login)
 
     @asynccontextmanager

@@ -7,6 +7,9 @@ Such a group cannot be rolled back and tried again, so what it needs must be the
 * A table without a key needs an index if many of its rows are searched for; see `row_searches`.
 * ANALYZE TABLE must not have the applier's size limit; see `applier_limits`.
 * DDL needs the global settings that clients have made before it, such as `innodb_default_row_format`.
+
+The replica's threads also keep the time zone of their start or of the last DDL, and compute the virtual
+columns of all later rows in it (MARIADB.md, 40.4). They restart once that may not be the global zone.
 """
 
 import trio
@@ -42,11 +45,36 @@ class TablePreparation:
         self._with_room: set[tuple[str, str]] = set()
         self._lifted: dict[tuple[str, str], object] = {}
         """Each MEMORY table showed this limit after the node had rebuilt it."""
+        self._zone: str | None = None
+        """The replica's threads have this time zone once they have applied what was sent; None if unknown."""
 
     def forget(self) -> None:
         """Check all tables again, since the server may have restarted or been a primary."""
         self._with_room.clear()
         self._settings_hold_at = 0
+
+    @property
+    def has_global_zone(self) -> bool:
+        """Return whether the replica's threads are known to have the global time zone."""
+        return self._zone == self._database.time_zone_name
+
+    def on_attach(self) -> None:
+        """Note that the replica's threads are about to start anew."""
+        self._zone = self._database.time_zone_name
+
+    async def restore_zone(self, previous: Gtid | None) -> None:
+        """Wait until the replica has applied the previous group, and restart the threads that apply.
+
+        Raises:
+            ReplicaGone: the server refused a statement, or is gone.
+        """
+        try:
+            if previous is not None:
+                await self._database.replica.wait_applied(previous.sequence)
+            self._zone = self._database.time_zone_name  # the request outlasts a cancellation
+            await self._database.applier.renew_sessions()
+        except (ServerError, ConnectionLost) as error:
+            raise ReplicaGone(str(error)) from error
 
     def is_ready(self, group: LoggedGroup) -> bool:
         """Return whether a group is known to need no preparation, without a query."""
@@ -55,8 +83,7 @@ class TablePreparation:
         found = RowEstimates()
         for parts in split_events(group.bodies):
             found.add(parts)
-        if found.defines:
-            self._with_room.clear()
+        self._note_effects(found)
         if group.gtid.sequence == self._settings_hold_at:
             self._settings_hold_at += 1
         elif found.defines:
@@ -91,8 +118,13 @@ class TablePreparation:
                 await self._row_searches.index_ahead(table, searches.rows)
         except (ServerError, ConnectionLost) as error:
             raise ReplicaGone(str(error)) from error
+        self._note_effects(found)
+
+    def _note_effects(self, found: RowEstimates) -> None:
         if found.defines:
             self._with_room.clear()
+        if found.time_zones - {"", self._zone}:
+            self._zone = None
 
     async def _make_room(self, table: tuple[str, str]) -> None:
         database, condition = self._database, is_table(table)

@@ -88,6 +88,7 @@ class Database:
         """The version is that of the running server or of its program; it is empty when unknown."""
         self.time_zone = ""
         """The global time zone is kept in a form that is equal for equal zones; it is empty when unknown."""
+        self.time_zone_name = ""
         self.sessions = ClientSessions(self.query, own_user=server.account.user)
         """The node inspects and kills the server's client sessions through this object."""
         self.replica = ReplicaThreads(self.query)
@@ -157,7 +158,8 @@ class Database:
 
     async def read_time_zone(self) -> None:
         """Read the server's global time zone, which a client may have changed."""
-        self.time_zone = time_zone(*(await self.query(TIME_ZONE)).rows[0])
+        name, january, july = (await self.query(TIME_ZONE)).rows[0]
+        self.time_zone, self.time_zone_name = time_zone(january, july), name or ""
 
     async def stop(self) -> bool:
         """Shut the server down cleanly (see `Server.stop`); no commit may be waiting for an ACK."""

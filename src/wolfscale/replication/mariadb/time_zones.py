@@ -7,11 +7,11 @@ two months.
 
 _JANUARY, _JULY = "2025-01-15 12:00:00", "2025-07-15 12:00:00"
 
-QUESTION = "SELECT " + ", ".join(
+QUESTION = "SELECT @@GLOBAL.time_zone, " + ", ".join(
     f"TIMEDIFF(CONVERT_TZ('{moment}', '+00:00', @@GLOBAL.time_zone), '{moment}')"
     for moment in (_JANUARY, _JULY)
 )
-"""The query returns one row with the server's UTC offset in January and in July, such as `02:00:00`."""
+"""The query returns the zone's name, and its UTC offset in January and in July, such as `02:00:00`."""
 
 
 def time_zone(january: str | None, july: str | None) -> str:

@@ -111,6 +111,11 @@ class Applier:
             self._state.set_limits(analyzes=analyzes)
             await self._reach()
 
+    async def renew_sessions(self) -> None:
+        """Restart the idle threads that apply, so that they take the server's global variables."""
+        self._state.renew_sessions()
+        await self._reach()
+
     @asynccontextmanager
     async def stopped(self) -> AsyncIterator[None]:
         """Keep the threads stopped inside the context; they start serially when the last such one ends."""

@@ -27,7 +27,7 @@ class Action(Enum):
     LIMITS_FOR_ROWS = auto()
     LIMITS_FOR_ANALYZE = auto()
     RESTART_SQL_THREAD = auto()
-    """A running SQL thread takes its new limits, while the I/O thread stays connected."""
+    """A running SQL thread takes its new limits or time zone, while the I/O thread stays connected."""
     START = auto()
 
 
@@ -82,6 +82,10 @@ class ApplierState:
     def set_limits(self, *, analyzes: bool) -> None:
         """Have the SQL thread run with the limits for ANALYZE TABLE, or with the usual ones."""
         self._limits = _limits(analyzes)
+        self.renew_sessions()
+
+    def renew_sessions(self) -> None:
+        """Have the threads that apply begin new sessions, which take the server's global variables."""
         self._due.add(Action.STOP if self.may_be_parallel else Action.RESTART_SQL_THREAD)
 
     @contextmanager
