@@ -167,7 +167,7 @@ def test_statement_that_takes_more_is_left_to_the_task(text: bytes) -> None:
 def test_read_goes_where_the_session_must_read() -> None:
     session = following(TRACKING)
     session.know(READ)
-    facts = session.runner.facts
+    facts = session.context.facts
     facts.splits = False
     for change in (
         {"transaction": Transaction(Open())},
@@ -185,12 +185,12 @@ def test_read_goes_where_the_session_must_read() -> None:
 def test_read_that_the_replica_is_not_fresh_enough_for_waits_in_the_task() -> None:
     session = following(TRACKING, applied_sequence=4)
     session.know(READ)
-    session.runner.consistency.required = 5
+    session.context.consistency.required = 5
     assert session.query(READ) is Verdict.FALL_BACK
     session.change(applied_sequence=5)
     assert session.query(READ) is Verdict.SEND
     session.fast_path.response(result(TRACKING, b"x"))
-    session.runner.consistency.leader_was_read = True
+    session.context.consistency.leader_was_read = True
     assert session.query(READ) is Verdict.FALL_BACK
 
 
@@ -209,8 +209,8 @@ def test_read_is_left_to_the_task_as_soon_as_the_replica_lags_too_far() -> None:
     "harm",
     [
         lambda session: setattr(session.reader, "closed", True),
-        lambda session: session.runner.journal.add_schema(b"other"),
-        lambda session: setattr(session.runner.connections, "reader", None),
+        lambda session: session.context.journal.add_schema(b"other"),
+        lambda session: setattr(session.context.connections, "reader", None),
         lambda session: session.reader.packets.unread(b"left over"),
     ],
 )
@@ -232,7 +232,7 @@ def test_leader_that_is_no_more_gets_nothing(view: dict[str, object]) -> None:
 def test_open_transaction_goes_on_while_the_leader_is_about_to_go() -> None:
     session = following(TRACKING)
     session.know(WRITE)
-    session.runner.facts.transaction.state = Open()
+    session.context.facts.transaction.state = Open()
     session.change(writable=False)
     assert session.query(WRITE) is Verdict.SEND
 
@@ -247,7 +247,7 @@ def test_ok_is_held_until_the_log_has_committed_its_gtid() -> None:
     session.change(committed_sequence=7)
     assert session.fast_path.release() is Verdict.DONE
     assert session.fast_path.data == answer
-    assert session.runner.consistency.required == 7
+    assert session.context.consistency.required == 7
     assert session.statistics.leader_statements == 1
 
 
@@ -289,14 +289,14 @@ def test_end_of_a_transaction_is_seen() -> None:
     session = following(TRACKING, committed_sequence=9)
     session.know(b"BEGIN", b"COMMIT", READ)
     assert session.query(b"BEGIN") is Verdict.DONE
-    assert session.runner.facts.transaction.state.in_trans
-    session.runner.facts.splits = False
+    assert session.context.facts.transaction.state.in_trans
+    session.context.facts.splits = False
     assert session.query(READ) is Verdict.SEND
     assert session.fast_path.connection is session.writer
     session.fast_path.response(ok(status=3) + result(TRACKING, b"x", status=3))
     assert session.query(b"COMMIT") is Verdict.SEND
     assert session.fast_path.response(ok("0-1-9")) is Verdict.DONE
-    assert not session.runner.facts.transaction.state.in_trans
+    assert not session.context.facts.transaction.state.in_trans
     session.change(applied_sequence=9)
     assert session.query(READ) is Verdict.SEND
     assert session.fast_path.connection is session.reader
@@ -310,9 +310,9 @@ def test_change_within_a_transaction_pins_it_and_may_have_shown_others_commits()
     answer = wire(build_ok(Ok(status=3, last_insert_id=700), TRACKING))
     assert session.fast_path.response(ok(status=3) + answer) is Verdict.DONE
     assert session.fast_path.data == answer
-    assert session.runner.facts.transaction.state.is_pinned
+    assert session.context.facts.transaction.state.is_pinned
     assert session.writer.last_insert_id == 700
-    consistency = session.runner.consistency
+    consistency = session.context.consistency
     assert (consistency.required, consistency.leader_was_read) == (9, True)
     assert session.statistics.leader_statements == session.statistics.relayed_statements == 2
 
@@ -328,10 +328,10 @@ def test_change_within_a_transaction_pins_it_and_may_have_shown_others_commits()
 )
 def test_other_status_within_a_transaction_is_seen(status, verdict, facts) -> None:
     session = following(TRACKING)
-    session.runner.facts.transaction.state = Open()
+    session.context.facts.transaction.state = Open()
     session.begin(session.writer, PLAIN_WRITE, Command.QUERY)
     assert session.fast_path.response(wire(b"\0\0\0" + status.to_bytes(4, "little"))) is verdict
-    assert (session.runner.facts.transaction.state.in_trans, session.runner.facts.autocommit) == facts
+    assert (session.context.facts.transaction.state.in_trans, session.context.facts.autocommit) == facts
 
 
 @pytest.mark.parametrize(
@@ -349,7 +349,7 @@ def test_error_of_the_leader_ends_as_it_must(
     errno: int, message: str, in_transaction: bool, verdict: Verdict
 ) -> None:
     session = following(TRACKING)
-    session.runner.facts.transaction.state = Open() if in_transaction else IDLE
+    session.context.facts.transaction.state = Open() if in_transaction else IDLE
     session.begin(session.writer, PLAIN_WRITE, Command.QUERY)
     assert session.fast_path.response(wire(build_error(errno, "HY000", message))) is verdict
 
@@ -416,7 +416,7 @@ def test_what_a_server_says_behind_its_response_is_for_nobody() -> None:
 @pytest.mark.parametrize("capabilities", [OLD, TRACKING])
 def test_ping_is_answered_at_once(capabilities: int) -> None:
     session = following(TRACKING, capabilities)
-    session.runner.facts.transaction.on_begun(b"BEGIN")
+    session.context.facts.transaction.on_begun(b"BEGIN")
     assert session.fast_path.request(packet(bytes((Command.PING,)), 0)) is Verdict.DONE
     reader = PacketReader()
     reader.feed(session.fast_path.data)
@@ -428,8 +428,8 @@ def test_ping_is_answered_at_once(capabilities: int) -> None:
 def test_ping_of_a_session_that_has_something_on_the_leader_is_left_to_the_task() -> None:
     ping = packet(bytes((Command.PING,)), 0)
     inside, locked = following(TRACKING), following(TRACKING)
-    inside.runner.facts.transaction.state = Open()
-    locked.runner.journal.effects = Effect.USER_LOCKS
+    inside.context.facts.transaction.state = Open()
+    locked.context.journal.effects = Effect.USER_LOCKS
     assert inside.fast_path.request(ping) is locked.fast_path.request(ping) is Verdict.FALL_BACK
 
 
@@ -452,7 +452,7 @@ def test_other_commands_are_left_to_the_task(command: int) -> None:
 def test_text_in_a_character_set_that_needs_care_is_left_to_the_task() -> None:
     session = following(TRACKING)
     session.know(READ)
-    session.runner.settings.character_set = "gbk"
+    session.context.settings.character_set = "gbk"
     assert session.query(READ) is Verdict.FALL_BACK
 
 
@@ -477,7 +477,7 @@ def test_statement_that_takes_care_is_not_plain(kind: Kind, fields: dict[str, ob
 )
 def test_head_start_takes_only_the_delayed_statements_from_the_relay(text, has_seen_ids, verdict):
     session = following(TRACKING)
-    session.runner.head_start.has_seen_ids = has_seen_ids
-    session.runner.head_start.begin()
+    session.context.head_start.has_seen_ids = has_seen_ids
+    session.context.head_start.begin()
     session.know(text)
     assert session.query(text) is verdict

@@ -102,7 +102,7 @@ _ANSWER = b"".join(
 
 def _preparing(sql: bytes = _SQL) -> Following:
     session = following(int(DEFAULT_CAPABILITIES))
-    session.classifier.classify(sql, session.runner.settings.mode, prepared=True)
+    session.classifier.classify(sql, session.context.settings.mode, prepared=True)
     session.know(sql)
     assert session.fast_path.request(packet(b"\x16" + sql, 0)) is Verdict.SEND
     return session

@@ -89,19 +89,19 @@ class Run:
         views.lease = None if place == "standalone" else ReadLease(self.numbers, self.requests, self.tables)
         session.change(confirms_reads=True, node="here.1", leader="there.2", **PLACES[place])
         self.usual_view = views.current
-        session.runner.limits.staleness.max_seconds = chance.choice((0, 1))
+        session.context.limits.staleness.max_seconds = chance.choice((0, 1))
         session.reader.used = session.writer.used = 0.0
         # The relay meets such a read only if the task has prepared it.
         statements = session.fast_path._prepared
         request = statements.begin(
-            session.classifier.classify(COUNTERS, session.runner.settings.mode), COUNTERS
+            session.classifier.classify(COUNTERS, session.context.settings.mode), COUNTERS
         )
         request.on_response(session.reader, b"")
         statements.finish(request, session.reader)
         self.names = []
         for sql in (*READS, *OTHERS):
             for prepared in (True, False):
-                statement = session.classifier.classify(sql, session.runner.settings.mode, prepared=prepared)
+                statement = session.classifier.classify(sql, session.context.settings.mode, prepared=prepared)
             self.names += statement.opens
             self.tables._of_reads[statement.reads, b""] = (int(sql == OTHER_TABLE),)
         self.run_task()
@@ -112,7 +112,7 @@ class Run:
     def run_task(self) -> None:
         """End the command, wait until all is well again, and sometimes change the session."""
         session, numbers, chance = self.session, self.numbers, self.chance
-        runner, position = session.runner, numbers.applied[0] + 10
+        context, position = session.context, numbers.applied[0] + 10
         for number in (numbers.applied, numbers.committed, numbers.received, numbers.scanned):
             number[0] = position
         numbers.lease_until[0], numbers.lease_term[0], numbers.committed_by_term[1] = FOREVER, 1, FOREVER
@@ -122,15 +122,15 @@ class Run:
         for connection in (session.reader, session.writer):
             connection.tracker.__init__(self.capabilities)
             connection.closed = connection.may_be_writable = False
-            connection.applied_settings, connection.deferred = runner.journal.last_number, ()
-        runner.meter.end(self.now)
-        runner.connections.phase = Phase.OPEN
-        runner.facts.begin_anew()
-        runner.facts.autocommit, runner.facts.met_write_locks = True, False
-        runner.facts.effects = Effect.TEMPORARY_TABLES if chance.random() < 0.05 else Effect.NONE
-        runner.consistency.on_position(position)
-        runner.consistency.replica_was_read = False
-        runner.consistency.choose(chance.choice(list(Level)) if chance.random() < 0.1 else self.level)
+            connection.applied_settings, connection.deferred = context.journal.last_number, ()
+        context.meter.end(self.now)
+        context.connections.phase = Phase.OPEN
+        context.facts.begin_anew()
+        context.facts.autocommit, context.facts.met_write_locks = True, False
+        context.facts.effects = Effect.TEMPORARY_TABLES if chance.random() < 0.05 else Effect.NONE
+        context.consistency.on_position(position)
+        context.consistency.replica_was_read = False
+        context.consistency.choose(chance.choice(list(Level)) if chance.random() < 0.1 else self.level)
         session.fast_path.take_over()
 
     def learn_names(self, *, is_plain: bool) -> None:
@@ -141,7 +141,7 @@ class Run:
         )
 
     def poll(self, committed: int) -> None:
-        self.session.runner.limits.staleness._answers.appendleft((FOREVER, committed))
+        self.session.context.limits.staleness._answers.appendleft((FOREVER, committed))
 
     def receive(self, sequence: int) -> None:
         self.tables.note_change(self.chance.randrange(2), sequence)
@@ -167,13 +167,13 @@ class Run:
             lambda: self.poll(ahead),
             lambda: self.learn_names(is_plain=False),
             session.views.names.clear,
-            lambda: session.runner.consistency._acknowledged.note(ahead),
+            lambda: session.context.consistency._acknowledged.note(ahead),
             lambda: session.change(**{flag: not getattr(session.views.current, flag)}),
             lambda: session.change(
                 **chance.choice(({"term": 2}, {"closed": ("a",)}, {"shown_before": ahead}))
             ),
-            lambda: setattr(session.runner.last, "closed", True),
-            lambda: setattr(session.runner.connections, "phase", Phase.KILLED),
+            lambda: setattr(session.context.last, "closed", True),
+            lambda: setattr(session.context.connections, "phase", Phase.KILLED),
         )
         if chance.random() < 0.15:
             chance.choice(events)()
@@ -193,8 +193,8 @@ class Run:
         return packet(chance.choices(list(commands), list(commands.values()))[0], 0)
 
     def response(self) -> bytes:
-        chance, runner, capabilities = self.chance, self.session.runner, self.capabilities
-        status = runner.settings.status
+        chance, context, capabilities = self.chance, self.session.context, self.capabilities
+        status = context.settings.status
         deferred = self.session.fast_path._deferred_responses
         before = packet(build_ok(Ok(status=status), capabilities), 1) * (deferred._due if deferred else 0)
         if chance.random() < 0.1:
@@ -202,9 +202,9 @@ class Run:
             status ^= chance.choice(flags)
         if chance.random() < 0.05:
             payloads = [build_error(chance.choice((1054, 1064, 1146, 1290, 1317)), "42000", "no")]
-        elif runner.exchange.command == Command.STMT_PREPARE:
+        elif context.exchange.command == Command.STMT_PREPARE:
             payloads = [b"\0\x07" + bytes(10)]
-        elif runner.exchange.statement.may_write or chance.random() < 0.03:
+        elif context.exchange.statement.may_write or chance.random() < 0.03:
             changes = build_session_changes(SessionChanges(gtid=f"0-1-{self.numbers.applied[0] + 1}"))
             payloads = [
                 build_ok(Ok(status=status | Status.SESSION_STATE_CHANGED, session_data=changes), capabilities)
@@ -217,15 +217,15 @@ class Run:
     def note(self, *what: object) -> None:
         """Note the route and the bytes that are passed on, and sometimes the whole state, which is slow."""
         self.now += 1
-        path, runner = self.session.fast_path, self.session.runner
+        path, context = self.session.fast_path, self.session.context
         state = state_of(path, {}) if self.chance.random() < 0.03 else None
-        self.history.append((*what, path.data, runner.last.leader, runner.meter.route, state))
+        self.history.append((*what, path.data, context.last.leader, context.meter.route, state))
 
     def step(self) -> None:
         """Pass one command and its response through the fast path, as the relay does."""
         path, chance, command = self.session.fast_path, self.chance, self.command()
         self.disturb()
-        self.session.runner.facts.splits = False
+        self.session.context.facts.splits = False
         verdict = path.request(command)
         if verdict is STEP:
             self.note(command, verdict)
@@ -255,7 +255,7 @@ def play(seed: int, place: str, level: Level, monkeypatch: pytest.MonkeyPatch) -
             run.step()
     session = run.session
     run.history.append(
-        (session.classifier.hits, session.runner.meter._table.entries, state_of(session.fast_path, {}))
+        (session.classifier.hits, session.context.meter._table.entries, state_of(session.fast_path, {}))
     )
     return run
 

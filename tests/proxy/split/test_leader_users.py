@@ -24,11 +24,11 @@ async def test_transactions_return_to_a_node_that_was_only_slow(monkeypatch, sql
     monkeypatch.setattr(read_only_transactions, "monotonic", lambda: now)
     monkeypatch.setattr(Runner, "run_locally", AsyncMock(return_value=True))
     session = following(int(Capability.PROTOCOL_41))
-    runner, transactions = session.runner, LocalTransactions(session.runner)
-    runner.connections.backends.reading_node = None  # so no name is vouched for
-    begin, query = (session.classifier.classify(each, runner.settings.mode) for each in (BEGIN, sql))
+    context, transactions = session.context, LocalTransactions(session.runner)
+    context.connections.backends.reading_node = None  # so no name is vouched for
+    begin, query = (session.classifier.classify(each, context.settings.mode) for each in (BEGIN, sql))
     assert await transactions.begin(begin, None, BEGIN)
-    runner.facts.transaction.state = ReadOnlyOnBoth(snapshot=Snapshot.TAKEN, logs_savepoints=True)
+    context.facts.transaction.state = ReadOnlyOnBoth(snapshot=Snapshot.TAKEN, logs_savepoints=True)
     with pytest.raises(SnapshotElsewhere):
         await transactions.run(query, None, sql)
     assert not await transactions.begin(begin, None, BEGIN)

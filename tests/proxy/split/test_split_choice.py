@@ -21,11 +21,11 @@ class Follower:
 
     def __init__(self):
         self.session = session = following(int(Capability.PROTOCOL_41))
-        self.splits, self.transaction = SplitTransactions(session.runner), session.runner.facts.transaction
+        self.splits, self.transaction = SplitTransactions(session.runner), session.context.facts.transaction
         self.tables = TableChanges(self)
         self.milliseconds, self.sequence = 10_000, 0
         self.own_commands, self.demands = [], []
-        session.runner.connections.backends.reading_node = self
+        session.context.connections.backends.reading_node = self
         session.views.on_waits_for_server = lambda: self.demands.append(self.sequence)
 
     async def table_changes(self, after, through):
@@ -61,7 +61,7 @@ class Follower:
         return is_local
 
     def _classify(self, sql):
-        return self.session.classifier.classify(sql, self.session.runner.settings.mode)
+        return self.session.classifier.classify(sql, self.session.context.settings.mode)
 
     async def _take(self, steps):
         while True:

@@ -20,6 +20,7 @@ from wolfscale.proxy.cluster.limits import SessionLimits
 from wolfscale.proxy.cluster.plain_names import Plainness
 from wolfscale.proxy.cluster.view import View, Views
 from wolfscale.proxy.execution.connections import Connections
+from wolfscale.proxy.execution.context import SessionContext
 from wolfscale.proxy.execution.executor import Executor
 from wolfscale.proxy.execution.prepared import PreparedStatements
 from wolfscale.proxy.execution.runner import Runner
@@ -46,6 +47,7 @@ class Following:
 
     fast_path: FastPath
     runner: Runner
+    context: SessionContext
     classifier: Classifier
     statistics: Statistics
     views: Views
@@ -55,9 +57,9 @@ class Following:
     def know(self, *texts: bytes) -> None:
         """Have texts classified, as the session's task does when they come for the first time."""
         for text in texts:
-            names = list(self.classifier.classify(text, self.runner.settings.mode).opens)
+            names = list(self.classifier.classify(text, self.context.settings.mode).opens)
             self.views.names.note(
-                names, self.runner.journal.schema, Plainness(rebound=0, plain=[True] * len(names))
+                names, self.context.journal.schema, Plainness(rebound=0, plain=[True] * len(names))
             )
 
     def change(self, **fields: object) -> None:
@@ -113,10 +115,8 @@ def following(
         pool=ConnectionPool(),
     )
     connections.writer = writer
-    runner = Runner(
+    context = SessionContext(
         head_start=HeadStart(),
-        recovery=StatementRecovery,
-        client=PacketStream(_Nothing()),
         client_capabilities=client,
         connections=connections,
         backends=backends,  # type: ignore[arg-type]
@@ -125,16 +125,17 @@ def following(
         limits=limits,
         statistics=statistics,
     )
+    runner = Runner(context, PacketStream(_Nothing()), client, StatementRecovery)
     splits = SplitTransactions(runner)
     fast_path = FastPath(
         client_capabilities=client,
         runner=runner,
-        prepared=PreparedStatements(Executor(runner, splits, TransactionReplay(runner)), runner),
+        prepared=PreparedStatements(Executor(runner, splits, TransactionReplay(context)), context),
         splits=splits,
         classifier=classifier,
         statistics=statistics,
     )
-    return Following(fast_path, runner, classifier, statistics, views, reader, writer)
+    return Following(fast_path, runner, context, classifier, statistics, views, reader, writer)
 
 
 def _connection(capabilities: int, *, leader: bool) -> BackendConnection:

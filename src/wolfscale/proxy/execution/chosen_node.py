@@ -14,6 +14,7 @@ from wolfscale.proxy.cluster.backends import Backends
 from wolfscale.proxy.cluster.node_names import node_name
 from wolfscale.proxy.errors import ControlLost, NodeUnavailable, NotOnChosenNode
 from wolfscale.proxy.execution.connections import ChosenNode
+from wolfscale.proxy.execution.context import SessionContext
 from wolfscale.proxy.execution.runner import Runner
 from wolfscale.proxy.rules.statement import Kind, Statement
 from wolfscale.proxy.sql.node_choice import LOCAL_NODE
@@ -24,20 +25,21 @@ async def run_on_chosen_node(runner: Runner, statement: Statement, request: Requ
 
     Raises: see `Executor.execute`.
     """
-    connections, name = runner.connections, runner.facts.chosen_node
+    context = runner.context
+    connections, name = context.connections, context.facts.chosen_node
     connections.check_alive()
     if not connections.credentials.reopens:
         raise NotOnChosenNode("the proxy cannot repeat this session's login on another connection")
     try:
-        connection = await _ready_connection(runner, name, statement)
+        connection = await _ready_connection(context, name, statement)
         await runner.run_on(connection, statement, request, sql)
     except trio.TooSlowError as error:
-        raise NodeUnavailable(name, f"no response came within {runner.limits.open_seconds:g} s") from error
+        raise NodeUnavailable(name, f"no response came within {context.limits.open_seconds:g} s") from error
     except (OSError, ConnectionLost, RemoteProtocolError, ControlLost) as error:
         await connections.drop_chosen()
         connections.check_alive()
         raise NodeUnavailable(name, f"its MariaDB cannot be reached or does not serve ({error})") from error
-    if not runner.facts.autocommit:
+    if not context.facts.autocommit:
         # The metadata locks of an open transaction would keep a follower from applying DDL.
         try:
             await connection.run((ROLLBACK,))
@@ -45,18 +47,18 @@ async def run_on_chosen_node(runner: Runner, statement: Statement, request: Requ
             await connections.drop_chosen()
 
 
-async def _ready_connection(runner: Runner, name: str, statement: Statement) -> BackendConnection:
+async def _ready_connection(context: SessionContext, name: str, statement: Statement) -> BackendConnection:
     """Return a read-only connection to a node's server that has the session's settings."""
-    connections = runner.connections
+    connections = context.connections
     known = connections.chosen
     if known is not None and not (known.asked == name and known.connection.is_alive()):
         await connections.drop_chosen()
     try:
         with (
             connections.waits.interruptible(f"Connecting to {name}"),
-            trio.fail_after(runner.limits.open_seconds),
+            trio.fail_after(context.limits.open_seconds),
         ):
-            chosen = connections.chosen = connections.chosen or await _open(runner, name)
+            chosen = connections.chosen = connections.chosen or await _open(context, name)
             await connections.bring_up_to_date(chosen.connection)
             if statement.kind is not Kind.DIAGNOSTICS:
                 # A view's function may have changed the mode, and the leader's server has no other guard.
@@ -67,8 +69,8 @@ async def _ready_connection(runner: Runner, name: str, statement: Statement) -> 
     return chosen.connection
 
 
-async def _open(runner: Runner, asked: str) -> ChosenNode:
-    backends, credentials = runner.connections.backends, runner.connections.credentials
+async def _open(context: SessionContext, asked: str) -> ChosenNode:
+    backends, credentials = context.connections.backends, context.connections.credentials
     name, address = await _find(backends, asked)
     if address:
         stream = await backends.open_member(address, credentials.proxy_header)

@@ -314,6 +314,21 @@ class Connections:
             raise LeaderFull(self._limits.leader_seconds)
         raise NoLeader(self._limits.leader_seconds, failure, leads=self.backends.views.current.writable)
 
+    async def ask_leader(self, *queries: bytes) -> list[tuple[bytes | None, ...]]:
+        """Run the proxy's own queries on the session's leader connection, and return the rows of the last.
+
+        Raises:
+            ProxyError: see `leader`.
+            ServerError: a query fails.
+        """
+        while True:
+            writer = await self.leader()
+            try:
+                await self.bring_up_to_date(writer)
+                return await writer.run([bytes((Command.QUERY,)) + query for query in queries])
+            except ConnectionLost:
+                self.mark_broken()
+
     async def bring_up_to_date(self, connection: BackendConnection) -> None:
         """Replay on a connection the settings that the session has made since it last used the connection."""
         await replay_settings(connection, self._journal, self._facts)

@@ -110,9 +110,10 @@ class Executor:
     def __init__(self, runner: Runner, splits: Splits, replay: Replay) -> None:
         self.replay = replay
         self._runner = runner
-        self._connections = runner.connections
-        self._facts = runner.facts
-        self._consistency = runner.consistency
+        self._context = context = runner.context
+        self._connections = context.connections
+        self._facts = context.facts
+        self._consistency = context.consistency
         self._local_transactions = LocalTransactions(runner)
         self._splits = splits
 
@@ -130,8 +131,8 @@ class Executor:
             ClientGone: the client has disconnected.
             PartlySent: the client has received part of a response, so the session cannot continue.
         """
-        await self._runner.follower_waits.before_statement(statement)
-        self._runner.statistics.unparsed_reads += statement.unparsed
+        await self._context.follower_waits.before_statement(statement)
+        self._context.statistics.unparsed_reads += statement.unparsed
         while True:
             try:
                 return await self._dispatch(statement, request, sql)
@@ -141,9 +142,9 @@ class Executor:
     async def _dispatch(self, statement: Statement, request: Request, sql: bytes) -> None:
         transaction = self._facts.transaction
         if self._facts.chosen_node:
-            chosen = self._runner.route(statement)
+            chosen = self._context.route(statement)
             if chosen.target is Target.NOWHERE:
-                self._runner.statistics.refused_statements += 1
+                self._context.statistics.refused_statements += 1
                 raise NotOnChosenNode(chosen.reason)
             if chosen.target is Target.CHOSEN:
                 await run_on_chosen_node(self._runner, statement, request, sql)
@@ -154,7 +155,7 @@ class Executor:
             and await self._local_transactions.run(statement, request, sql)
         ):
             return
-        chosen = self._runner.route(statement)
+        chosen = self._context.route(statement)
         is_split = chosen.wait is Wait.SPLIT or isinstance(transaction.state, Split)
         if is_split and await self._splits.run(statement, request, sql, chosen):
             return
@@ -166,7 +167,7 @@ class Executor:
                 await self._dispatch(parsed, request, sql)
             return
         if chosen.confirms:
-            await self._runner.freshness.before_leader(statement)
+            await self._context.freshness.before_leader(statement)
         if target is Target.PREVIOUS:
             if await self._ask_local(statement, request, sql):
                 return
@@ -190,17 +191,17 @@ class Executor:
             waiting = waiting or ReadAwaitingLeader(
                 self._connections,
                 self._consistency,
-                partial(self._runner.route, statement),
-                self._runner.limits.leader_seconds,
+                partial(self._context.route, statement),
+                self._context.limits.leader_seconds,
                 failed_before,
             )
-            await self._runner.freshness.before_fallback(statement)
+            await self._context.freshness.before_fallback(statement)
             try:
                 await self._runner.run_on_leader(statement, request, sql, waiting)
             except ReplicaAvailable:
                 continue
             except NoLeader as error:
-                staleness, views = self._runner.limits.staleness, self._runner.views
+                staleness, views = self._context.limits.staleness, self._context.views
                 if staleness.is_exceeded(views.progress.applied_sequence):
                     raise DataTooOld(staleness.max_seconds) from error
                 raise
@@ -208,11 +209,11 @@ class Executor:
 
     async def _ask_local(self, statement: Statement, request: Request, sql: bytes) -> bool:
         """Run a diagnostics statement locally; return False if the local connection lacks the values."""
-        knows = self._runner.earlier.who_knows(statement.asks)
+        knows = self._context.earlier.who_knows(statement.asks)
         if knows.leader or knows not in self._connections.held or knows.closed:
             return False
         try:
-            if knows is not self._runner.last:
+            if knows is not self._context.last:
                 await self._connections.bring_up_to_date(knows)
             await self._runner.run_on(knows, statement, request, sql)
         except (ConnectionLost, RemoteProtocolError):
@@ -226,8 +227,8 @@ class Executor:
         if connection is None:
             return False
         names_new = statement.schema or any(item.scope is Scope.ROLE for item in statement.assignments)
-        wait = wait_for_replica(self._consistency, self._runner.views.progress.applied_sequence)
-        if names_new and not await self._runner.freshness.wait(wait):
+        wait = wait_for_replica(self._consistency, self._context.views.progress.applied_sequence)
+        if names_new and not await self._context.freshness.wait(wait):
             return False
         try:
             await self._connections.bring_up_to_date(connection)

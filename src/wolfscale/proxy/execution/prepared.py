@@ -22,6 +22,7 @@ from wolfscale.proxy.backend.connection import BackendConnection
 from wolfscale.proxy.backend.upload import EndlessCommand, Upload
 from wolfscale.proxy.cluster.consistency import Level
 from wolfscale.proxy.errors import ProxyError
+from wolfscale.proxy.execution.context import SessionContext
 from wolfscale.proxy.execution.executor import Executor
 from wolfscale.proxy.execution.prepared_requests import (
     BULK_HEAD_BYTES,
@@ -33,7 +34,6 @@ from wolfscale.proxy.execution.prepared_requests import (
     execution_of,
     prepared_id,
 )
-from wolfscale.proxy.execution.runner import Runner
 from wolfscale.proxy.execution.unparsed_reads import parsed, runnable
 from wolfscale.proxy.rules.diagnostics import Asked
 from wolfscale.proxy.rules.long_statements import shortened
@@ -56,9 +56,9 @@ class PreparedStatements:
             as it appears in a command.
     """
 
-    def __init__(self, executor: Executor, runner: Runner) -> None:
+    def __init__(self, executor: Executor, context: SessionContext) -> None:
         self._executor = executor
-        self._runner = runner
+        self._context = context
         self._statements: dict[int, Prepared] = {}
         self.passable: dict[bytes, Prepared] = {}
         self._numbers = itertools.count(1)
@@ -94,7 +94,7 @@ class PreparedStatements:
         """
         request = self.begin(statement, sql, renewal, level)
         await self._executor.execute(preparing(statement), request)
-        self.finish(request, self._runner.last)
+        self.finish(request, self._context.last)
 
     def begin(
         self, statement: Statement, sql: bytes, renewal: Renewal | None = None, level: Level | None = None
@@ -115,7 +115,7 @@ class PreparedStatements:
                 "42000",
                 f"Can't create more than {MAX_STATEMENTS} prepared statements in one session; close some",
             )
-        journal, node = self._runner.journal, self._runner.facts.node_hint
+        journal, node = self._context.journal, self._context.facts.node_hint
         return PrepareRequest(Prepared(sql, statement, self._next_handle(), journal, renewal, level, node))
 
     def finish(self, request: PrepareRequest, connection: BackendConnection) -> None:
@@ -138,8 +138,8 @@ class PreparedStatements:
     async def _maybe_parse(self, prepared: Prepared) -> None:
         """Parse a query that was prepared unparsed, if there is time now or this execution needs it."""
         # The names of an unparsed read are looked up in the session's default schema.
-        settle = runnable if prepared.schema == self._runner.journal.schema else parsed
-        statement = await settle(self._runner, prepared.statement)
+        settle = runnable if prepared.schema == self._context.journal.schema else parsed
+        statement = await settle(self._context, prepared.statement)
         if not statement.unparsed:
             digest = prepared.statement.digest
             prepared.statement = (
@@ -188,7 +188,7 @@ class PreparedStatements:
             upload: the rest of a long command, or None.
         """
         prepared = self._find(payload, "mysqld_stmt_execute")
-        self._runner.meter.begin(prepared.statement.digest, prepared.schema, monotonic())
+        self._context.meter.begin(prepared.statement.digest, prepared.schema, monotonic())
         bulk = payload[0] == Command.STMT_BULK_EXECUTE
         if not bulk and len(payload) < EXECUTE_HEAD_BYTES:
             raise RemoteProtocolError("an execution that is cut short")
@@ -223,13 +223,13 @@ class PreparedStatements:
             statement = replace(
                 statement, kind=kind, one_result=statement.one_result and not bulk, inspects=False
             )
-        consistency, facts = self._runner.consistency, self._runner.facts
+        consistency, facts = self._context.consistency, self._context.facts
         consistency.hint, facts.node_hint, facts.prepared_in = prepared.level, prepared.node, prepared.schema
         try:
             await self._execute_with_counts(statement, prepared, payload, upload, long_data)
         finally:
             consistency.hint, facts.node_hint, facts.prepared_in = None, "", None
-        prepared.cursor = self._runner.last if cursor else None
+        prepared.cursor = self._context.last if cursor else None
 
     async def _execute_with_counts(
         self,
@@ -240,12 +240,12 @@ class PreparedStatements:
         long_data: BackendConnection | None,
     ) -> None:
         """Execute a prepared statement, substituting FOUND_ROWS() and ROW_COUNT() where necessary."""
-        runner = self._runner
+        context = self._context
         sql, handle = prepared.sql, prepared.handle
-        await runner.earlier.gather(statement)
-        if runner.user_variable_reads.is_active:
-            short = await shortened(sql, runner.settings.mode, runner.settings.character_set)
-            counted = await runner.user_variable_reads.before(sql, short)
+        await context.earlier.gather(statement)
+        if context.user_variable_reads.is_active:
+            short = await shortened(sql, context.settings.mode, context.settings.character_set)
+            counted = await context.user_variable_reads.before(sql, short)
             # Long data belongs to the statement as it was prepared, so that must not be prepared again.
             prepared.sql = counted if long_data is None else sql
         if prepared.sql is sql:
@@ -283,7 +283,7 @@ class PreparedStatements:
         prepared = self._statements.get(statement_id(payload))
         if prepared is None or prepared.failure is not None:
             return
-        connections = self._runner.connections
+        connections = self._context.connections
         try:
             if prepared.renewal is not None and prepared.long_data is None:
                 await self._renew(prepared)
@@ -321,7 +321,7 @@ class PreparedStatements:
         prepared = self._statements.get(number)
         if prepared is None:
             return True
-        for connection in self._runner.connections.held:
+        for connection in self._context.connections.held:
             own = connection.statement_ids.get(prepared.handle)
             if own is None or connection.closed:
                 continue
@@ -335,7 +335,7 @@ class PreparedStatements:
 
     async def _forget(self, prepared: Prepared) -> None:
         number = prepared.handle
-        for connection in self._runner.connections.held:
+        for connection in self._context.connections.held:
             if connection.closed:
                 continue
             connection.types_sent.pop(number, None)
@@ -354,7 +354,7 @@ class PreparedStatements:
         prepared = self._find(payload, "mysqld_stmt_reset")
         prepared.long_data = None
         prepared.failure = prepared.cursor = None
-        for connection in self._runner.connections.held:
+        for connection in self._context.connections.held:
             own = connection.statement_ids.get(prepared.handle)
             if own is not None and not connection.closed:
                 with contextlib.suppress(ConnectionLost):

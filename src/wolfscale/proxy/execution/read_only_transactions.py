@@ -69,7 +69,8 @@ class LocalTransactions:
 
     def __init__(self, runner: Runner) -> None:
         self._runner = runner
-        self._transaction = runner.facts.transaction
+        self._context = context = runner.context
+        self._transaction = context.facts.transaction
         self._began = UNKNOWN, 0
         """This pair has the newest START TRANSACTION, and a GTID sequence that its snapshot includes."""
 
@@ -78,21 +79,21 @@ class LocalTransactions:
 
         Raises: see `Executor.execute`.
         """
-        runner = self._runner
-        if runner.journal.sets("COMPLETION_TYPE"):
+        context = self._context
+        if context.journal.sets("COMPLETION_TYPE"):
             return False  # Only the leader's connection knows what a COMMIT also does.
         # A statement that is not cached has a new profile each time.
         leader_users = statement.profile.leader_users or self._began[0].profile.leader_users
         if (
-            monotonic() < leader_users.get(runner.connections.user_name, 0.0)
-            and runner.views.current.writable
+            monotonic() < leader_users.get(context.connections.user_name, 0.0)
+            and context.views.current.writable
         ):
             return False
-        views, applied = runner.views, runner.views.progress.applied_sequence
-        is_local = await runner.run_locally(statement, request, sql)
+        views, applied = context.views, context.views.progress.applied_sequence
+        is_local = await self._runner.run_locally(statement, request, sql)
         if Trait.CONSISTENT_SNAPSHOT not in statement.traits:
-            applied = runner.views.progress.applied_sequence
-        elif runner.views is not views:
+            applied = context.views.progress.applied_sequence
+        elif context.views is not views:
             applied = 0  # The session has moved to another replica.
         self._began = statement, applied
         return is_local
@@ -104,11 +105,11 @@ class LocalTransactions:
 
         Raises: see `Executor.execute`.
         """
-        runner = self._runner
-        reader, state = runner.connections.reader, self._transaction.state
+        context = self._context
+        reader, state = context.connections.reader, self._transaction.state
         assert isinstance(state, ReadOnly)
         if reader is None or reader.closed:
-            await runner.connections.roll_back()
+            await context.connections.roll_back()
             if statement.rollback:
                 return False
             raise LocalTransactionLost
@@ -120,28 +121,28 @@ class LocalTransactions:
                 "Cannot execute statement in a READ ONLY transaction",
             )
         if kind is Kind.TRANSACTION and statement.begins:
-            await runner.connections.roll_back()
+            await context.connections.roll_back()
             return False
         if (
             (
                 kind is Kind.TRANSACTION
                 and (Trait.ENDS_TRANSACTION in statement.traits or not state.logs_savepoints)
             )
-            or (kind is Kind.DIAGNOSTICS and runner.earlier.who_knows(statement.asks) is reader)
+            or (kind is Kind.DIAGNOSTICS and context.earlier.who_knows(statement.asks) is reader)
             or (kind is Kind.SETTINGS and not belongs_to_leader(statement.assignments))
         ):
             await self._run_here(reader, statement, request, sql)
             return True
         uses_tables = Trait.USES_TABLES in statement.traits
-        if kind is Kind.READ and runner.route(statement).target is not Target.LEADER:
+        if kind is Kind.READ and context.route(statement).target is not Target.LEADER:
             is_fresh = state.snapshot is Snapshot.TAKEN or not uses_tables or await self._may_see(statement)
             if not is_fresh and state.snapshot is Snapshot.UNKNOWN:
                 self._transaction.on_snapshot(Snapshot.TAKEN)
                 is_fresh = True
-            is_local = is_fresh and await runner.name_checks.admit(statement)
+            is_local = is_fresh and await context.name_checks.admit(statement)
             if is_local and await self._run_here(reader, statement, request, sql, may_decline=True):
                 return True
-        can_restart = state.snapshot is Snapshot.NEXT_READ and runner.facts.isolation == _isolation(state)
+        can_restart = state.snapshot is Snapshot.NEXT_READ and context.facts.isolation == _isolation(state)
         if can_restart and _may_read_rows(statement):
             await self._move_to_leader()
             return False
@@ -150,50 +151,50 @@ class LocalTransactions:
             await self._take_equal_snapshot(state)
         elif not state.on_leader:
             await self._begin_on_leader(state)
-        await runner.run_on_leader(statement, request, sql)
+        await self._runner.run_on_leader(statement, request, sql)
         return True
 
     async def _begin_on_leader(self, state: ReadOnly, begin: bytes = _BEGIN) -> None:
         """Begin a second transaction on the leader, at the isolation level of the local one."""
         level = _isolation(state)
-        if level == self._runner.facts.isolation:
-            await self._runner.ask_leader(begin)
+        if level == self._context.facts.isolation:
+            await self._context.connections.ask_leader(begin)
         else:
             # MariaDB refuses SET TRANSACTION while an earlier part is open, which `begin` would commit too.
-            await self._runner.ask_leader(_COMMIT, level_statement(level), begin)
+            await self._context.connections.ask_leader(_COMMIT, level_statement(level), begin)
         self._transaction.on_leader_part()
 
     def _prefer_leader(self, cause: Statement) -> None:
         """Have the user's further transactions begin on the leader, so that a retry of this one succeeds."""
-        users, user = self._began[0].profile.leader_users, self._runner.connections.user_name
-        seconds = UNVOUCHED_SECONDS if self._runner.route(cause).asks_names else inf
+        users, user = self._began[0].profile.leader_users, self._context.connections.user_name
+        seconds = UNVOUCHED_SECONDS if self._context.route(cause).asks_names else inf
         users[user] = max(users.get(user, 0.0), monotonic() + seconds)
 
     async def _take_equal_snapshot(self, state: ReadOnly) -> None:
         """Have the leader take the transaction's snapshot, which it can if nothing was committed since."""
-        runner, applied = self._runner, self._began[1]
+        context, applied = self._context, self._began[1]
         if state.on_leader and state.logs_savepoints:
             raise SnapshotElsewhere  # Another START TRANSACTION would end the leader's savepoints.
         await self._begin_on_leader(state, _BEGIN + b", WITH CONSISTENT SNAPSHOT")
-        [[position]] = await runner.ask_leader(select("@@GLOBAL.gtid_binlog_pos"))
+        [[position]] = await context.connections.ask_leader(select("@@GLOBAL.gtid_binlog_pos"))
         if sequence_of((position or b"").decode()) > applied:
             raise SnapshotElsewhere
         self._transaction.on_snapshot(Snapshot.ON_LEADER)
 
     async def _may_see(self, read: Statement) -> bool:
         """Wait for the local MariaDB to apply what a new read must see, and return whether it has."""
-        runner = self._runner
-        chosen = runner.route(read)
-        if chosen.target is Target.LOCAL and await runner.freshness.before_replica(read, chosen):
+        context = self._context
+        chosen = context.route(read)
+        if chosen.target is Target.LOCAL and await context.freshness.before_replica(read, chosen):
             return True
-        await runner.freshness.before_leader(read)
+        await context.freshness.before_leader(read)
         return False
 
     async def _move_to_leader(self) -> None:
         """Restart on the leader a transaction that has not read anything locally."""
-        await self._runner.ask_leader(_BEGIN)
+        await self._context.connections.ask_leader(_BEGIN)
         self._transaction.on_begun(bytes((Command.QUERY,)) + _BEGIN, is_default=False)
-        await self._runner.connections.end_local_part()
+        await self._context.connections.end_local_part()
 
     async def _run_here(
         self,
@@ -204,22 +205,22 @@ class LocalTransactions:
         *,
         may_decline: bool = False,
     ) -> bool:
-        runner, was_on_leader = self._runner, self._transaction.state.on_leader
+        context, was_on_leader = self._context, self._transaction.state.on_leader
         try:
-            if reader.applied_settings != runner.journal.last_number:
-                await runner.connections.bring_up_to_date(reader)
-            done = await runner.run_on(reader, statement, request, sql, may_decline=may_decline)
+            if reader.applied_settings != context.journal.last_number:
+                await context.connections.bring_up_to_date(reader)
+            done = await self._runner.run_on(reader, statement, request, sql, may_decline=may_decline)
         except (ConnectionLost, RemoteProtocolError) as error:
-            await runner.connections.drop(reader)
-            await runner.connections.roll_back()
+            await context.connections.drop(reader)
+            await context.connections.roll_back()
             raise LocalTransactionLost from error
         except ServerError:
             if may_decline:
                 return False  # the statement cannot be prepared on the replica
             raise
-        writer = runner.connections.writer
+        writer = context.connections.writer
         if was_on_leader and not self._transaction.state.on_leader and writer is not None:
-            await runner.connections.roll_back_on(writer)
+            await context.connections.roll_back_on(writer)
         return done
 
 

@@ -20,8 +20,8 @@ from wolfscale.mysql.errors import ConnectionLost, RemoteProtocolError, ServerEr
 from wolfscale.mysql.own_queries import select
 from wolfscale.proxy.backend.connection import MAX_ROWS, BackendConnection
 from wolfscale.proxy.backend.tracked_variables import is_tracked
+from wolfscale.proxy.execution.context import SessionContext
 from wolfscale.proxy.execution.prepared import PreparedStatements
-from wolfscale.proxy.execution.runner import Runner
 from wolfscale.proxy.execution.sequences import Sequences
 
 _QUERY = bytes((Command.QUERY,))
@@ -53,9 +53,9 @@ _SET_BY_LOGIN = frozenset(
 class ConnectionRelease:
     """This class releases one session's connections; only the session's task may use it, between commands."""
 
-    def __init__(self, runner: Runner, prepared: PreparedStatements, sequences: Sequences) -> None:
-        self._runner = runner
-        self._connections = runner.connections
+    def __init__(self, context: SessionContext, prepared: PreparedStatements, sequences: Sequences) -> None:
+        self._context = context
+        self._connections = context.connections
         self._prepared = prepared
         self._sequences = sequences
 
@@ -65,7 +65,7 @@ class ConnectionRelease:
         Args:
             idle_since: the end of the session's last command, on the monotonic clock.
         """
-        connections, earlier = self._connections, self._runner.earlier
+        connections, earlier = self._connections, self._context.earlier
         if not self._is_possible():
             return True
         await earlier.keep_numbers()
@@ -92,7 +92,7 @@ class ConnectionRelease:
         Returns:
             Whether any of that state cannot be restored, or None if that cannot be known yet.
         """
-        journal, reads = self._runner.journal, self._runner.user_variable_reads
+        journal, reads = self._context.journal, self._context.user_variable_reads
         if not await reads.read_all() or journal.lives_on_leader:
             return True
         status, variables = writer.tracker.status, dict(writer.variables)
@@ -109,16 +109,16 @@ class ConnectionRelease:
         return created != b"0" or not all(is_tracked(name) or journal.sets(name) for name in names)
 
     def _is_possible(self) -> bool:
-        runner, facts = self._runner, self._runner.facts
+        context, facts = self._context, self._context.facts
         open_ones = self._connections.held
         return (
             bool(open_ones)
             and self._connections.credentials.reopens
             and not any(connection.closed or connection.sandboxed for connection in open_ones)
-            and runner.last in open_ones
+            and context.last in open_ones
             and facts.transaction.is_clean
             and not facts.profiles
-            and not runner.journal.lives_on_leader
-            and not runner.user_variable_reads.waits
+            and not context.journal.lives_on_leader
+            and not context.user_variable_reads.waits
             and not self._prepared.holds_connection
         )

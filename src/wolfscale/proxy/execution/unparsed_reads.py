@@ -17,6 +17,7 @@ from wolfscale.proxy.errors import (
     ProxyStopping,
     QueryInterrupted,
 )
+from wolfscale.proxy.execution.context import SessionContext
 from wolfscale.proxy.execution.runner import Runner
 from wolfscale.proxy.rules.statement import Kind, Statement
 
@@ -24,7 +25,7 @@ LEADER_SECONDS = 2.0
 """An unparsed read that gets no connection to the leader in this time waits for the parser instead."""
 
 
-async def parsed(runner: Runner, statement: Statement) -> Statement:
+async def parsed(context: SessionContext, statement: Statement) -> Statement:
     """Return a statement's final classification, after waiting for the parser if necessary.
 
     Raises:
@@ -32,25 +33,25 @@ async def parsed(runner: Runner, statement: Statement) -> Statement:
     """
     if statement.pending is None:
         return statement
-    user = runner.connections.credentials.response.user
-    runner.statistics.parser_waits += not statement.pending.is_ready(user)
-    with runner.connections.waits.interruptible("Waiting for the parser"):
+    user = context.connections.credentials.response.user
+    context.statistics.parser_waits += not statement.pending.is_ready(user)
+    with context.connections.waits.interruptible("Waiting for the parser"):
         return await statement.pending.parse(user)
 
 
-async def runnable(runner: Runner, statement: Statement) -> Statement:
+async def runnable(context: SessionContext, statement: Statement) -> Statement:
     """Return what `parsed` does, but leave a read unparsed that would wait and that the leader can run."""
     if (
         statement.pending is not None
         and statement.kind is Kind.READ
-        and not statement.pending.is_ready(runner.connections.credentials.response.user)
-        and not (runner.facts.chosen_node or runner.facts.transaction.is_read_only)
-        and _has_leader(runner.views.current)
+        and not statement.pending.is_ready(context.connections.credentials.response.user)
+        and not (context.facts.chosen_node or context.facts.transaction.is_read_only)
+        and _has_leader(context.views.current)
         # The tokens show that the query itself writes nothing, but a view might.
-        and await runner.name_checks.admit(statement)
+        and await context.name_checks.admit(statement)
     ):
         return statement
-    return await parsed(runner, statement)
+    return await parsed(context, statement)
 
 
 async def try_leader(runner: Runner, read: Statement, request: Request, sql: bytes) -> Statement | None:
@@ -59,13 +60,14 @@ async def try_leader(runner: Runner, read: Statement, request: Request, sql: byt
     Returns:
         None if the client has its response, or else the parsed read, which a replica may be able to run.
     """
+    context = runner.context
     try:
-        await runner.freshness.before_fallback(read)
-        await runner.run_on_leader(read, request, sql, _OneAttempt(runner.views))
+        await context.freshness.before_fallback(read)
+        await runner.run_on_leader(read, request, sql, _OneAttempt(context.views))
     except (QueryInterrupted, ConnectionKilled, ProxyStopping, DivergingProgram):
         raise
     except (ProxyError, ServerError):
-        return await parsed(runner, read)
+        return await parsed(context, read)
     return None
 
 

@@ -10,7 +10,7 @@ from wolfscale.proxy.backend.connection import BackendConnection
 from wolfscale.proxy.backend.requests import CommandCutShort, NotExecuted
 from wolfscale.proxy.cluster.consistency import sequence_of
 from wolfscale.proxy.errors import CutInTwo, DiagnosticsLost, OutcomeUnknown, TransactionLost, is_interruption
-from wolfscale.proxy.execution.runner import Runner
+from wolfscale.proxy.execution.context import SessionContext
 from wolfscale.proxy.failover.commit_markers import mark_commit
 from wolfscale.proxy.failover.lost_responses import LostResponses, Undecidable
 from wolfscale.proxy.failover.remedies import Loss, Remedy, remedy_for
@@ -21,22 +21,21 @@ from wolfscale.proxy.rules.statement import Kind, Statement, Trait
 class StatementRecovery:
     """This class prepares a session's statements for the loss of their leader, and acts on that loss."""
 
-    def __init__(self, runner: Runner, client: PacketStream, client_capabilities: int) -> None:
-        # Keeping the runner would form a reference cycle, which only the garbage collector frees.
-        self._facts = runner.facts
-        self._transaction = runner.facts.transaction
-        self._connections = runner.connections
-        self._consistency = runner.consistency
-        self._statistics = runner.statistics
-        self._exchange = runner.exchange
+    def __init__(self, context: SessionContext, client: PacketStream, client_capabilities: int) -> None:
+        self._facts = context.facts
+        self._transaction = context.facts.transaction
+        self._connections = context.connections
+        self._consistency = context.consistency
+        self._statistics = context.statistics
+        self._exchange = context.exchange
         self._lost_responses = LostResponses(
             client=client,
             client_capabilities=client_capabilities,
-            connections=runner.connections,
-            backends=runner.connections.backends,
-            settings=runner.settings,
-            outcomes=runner.outcomes,
-            limits=runner.limits,
+            connections=context.connections,
+            backends=context.connections.backends,
+            settings=context.settings,
+            outcomes=context.outcomes,
+            limits=context.limits,
         )
 
     async def mark_commit(self, writer: BackendConnection, statement: Statement) -> None:

@@ -13,8 +13,8 @@ from wolfscale.mysql.constants import Command, Status
 from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.mysql.lexer import Token, decode_sql, tokenize
 from wolfscale.proxy.backend.connection import ROLLBACK, BackendConnection
+from wolfscale.proxy.execution.context import SessionContext
 from wolfscale.proxy.execution.prepared_requests import ExecuteRequest, prepared_id
-from wolfscale.proxy.execution.runner import Runner
 from wolfscale.proxy.execution.settings_replay import replay_settings
 from wolfscale.proxy.failover.replay_inquiry import Inquiry, ReplayFailed
 from wolfscale.proxy.failover.replayed_ids import ReplayedIds, WrongGuess
@@ -45,8 +45,8 @@ class ReplayedSteps:
     Its methods raise `ReplayFailed`, the errors of `BackendConnection.run`, and those of a KILL.
     """
 
-    def __init__(self, runner: Runner, transaction: Record, writer: BackendConnection) -> None:
-        self._runner = runner
+    def __init__(self, context: SessionContext, transaction: Record, writer: BackendConnection) -> None:
+        self._context = context
         self._transaction = transaction
         self._writer = writer
         self._journal = self._first_settings()
@@ -57,13 +57,13 @@ class ReplayedSteps:
 
     def _first_settings(self) -> SettingsJournal:
         variables = UserVariables.of(self._transaction.variables.values)
-        return replace((self._transaction.settings or self._runner.journal).copy(), user_variables=variables)
+        return replace((self._transaction.settings or self._context.journal).copy(), user_variables=variables)
 
     async def restore_settings(self) -> None:
         """Give the connection the settings with which the transaction began."""
         if self._writer.applied_settings > self._journal.last_number:
             raise ReplayFailed("the connection has later settings")
-        await replay_settings(self._writer, self._journal, self._runner.facts)
+        await replay_settings(self._writer, self._journal, self._context.facts)
 
     async def has_written_nothing(self) -> bool:
         """Return whether the transaction has certainly only read, without running its queries.
@@ -100,7 +100,7 @@ class ReplayedSteps:
                 await self._run_steps(variables if checks_variables else None)
             except WrongGuess:
                 continue
-            is_confirmed = await self._ids.confirm(self._inquiry, self._runner.connections.waits)
+            is_confirmed = await self._ids.confirm(self._inquiry, self._context.connections.waits)
             if self._inquiry.has_cleared_warnings:
                 checks_variables = False  # the client may ask for the warnings, so the next run keeps them
             elif is_confirmed:
@@ -110,7 +110,7 @@ class ReplayedSteps:
 
     async def _start_over(self) -> None:
         """Roll the steps back, and continue on a new connection to the same leader."""
-        connections, term = self._runner.connections, self._writer.term
+        connections, term = self._context.connections, self._writer.term
         await self._writer.run((ROLLBACK,))
         if await self._writer.value("@@last_gtid") not in (None, b""):
             raise ReplayFailed("a statement has an effect outside the transaction")
@@ -126,7 +126,7 @@ class ReplayedSteps:
     async def _run_steps(self, variables: ReplayedVariables | None) -> None:
         writer, transaction = self._writer, self._transaction
         writer.may_have_run_programs = True
-        if self._runner.facts.transaction.characteristics:
+        if self._context.facts.transaction.characteristics:
             await writer.track_characteristics()
         await writer.run((_SET_IDS % transaction.last_insert_id, *transaction.opening))
         self._ids.begin_run()
@@ -170,8 +170,8 @@ class ReplayedSteps:
 
     async def _hand_over(self, checked: ReplayedVariables | None) -> None:
         """Make the connection the session's own, with the user variables that the steps were not given."""
-        runner, writer = self._runner, self._writer
-        variables = runner.journal.user_variables
+        context, writer = self._context, self._writer
+        variables = context.journal.user_variables
         if checked is not None and len(rest := variables.known(without=checked.certain)):
             statements = rest.assignments()
             if in_utf8 := rest.assignments_in_utf8():
@@ -180,10 +180,10 @@ class ReplayedSteps:
             await self._inquiry.run(*statements)
         await self._close_prepared()
         if self._inquiry.counts is not None:
-            runner.earlier.note_counts(*self._inquiry.counts)
-        runner.journal.note_applied(writer)
-        writer.profiles = runner.facts.profiles
-        runner.exchange.connection = writer
+            context.earlier.note_counts(*self._inquiry.counts)
+        context.journal.note_applied(writer)
+        writer.profiles = context.facts.profiles
+        context.exchange.connection = writer
         for step in self._transaction.steps:
             variables.on_sent(step.statement)
             # A value that the client has not seen may have come out differently.
@@ -215,7 +215,7 @@ class ReplayedSteps:
             self._writer.variables.get(b"character_set_client", b""),
             auto_is_null=False,
             escapes=not self._writer.tracker.status & Status.NO_BACKSLASH_ESCAPES,
-            server_version=self._runner.settings.mode.server_version,
+            server_version=self._context.settings.mode.server_version,
         )
         text = tokenize(decode_sql(step.sql, character_set), mode)
         return text.tokens if text.complete and not text.executable_comment else None
@@ -224,8 +224,8 @@ class ReplayedSteps:
         writer, tracker, payload = self._writer, self._writer.tracker, step.payload
         if step.prepared is not None:
             payload = await ExecuteRequest(await self._to_prepare(step), payload).payload_for(writer)
-        self._runner.connections.check_alive()
-        self._runner.connections.waits.check()
+        self._context.connections.check_alive()
+        self._context.connections.waits.check()
         writer.used = monotonic()
         tracker.begin(payload[0])
         await writer.packets.command(payload)
@@ -238,7 +238,7 @@ class ReplayedSteps:
             raise ReplayFailed("a statement has an effect outside the transaction")
         if tracker.schema is not None:
             self._journal.add_schema(tracker.schema)
-        earlier = self._runner.earlier
+        earlier = self._context.earlier
         if self._inquiry.counts is not None and earlier.found_rows is writer:
             earlier.found_rows, earlier.only = self._lost, None  # the proxy's queries have overwritten it
         self._inquiry.counts = None

@@ -12,7 +12,7 @@ from wolfscale.mysql.errors import ConnectionLost, RemoteProtocolError, ServerEr
 from wolfscale.proxy.cluster.consistency import sequence_of
 from wolfscale.proxy.consequences import Decline, decline_of
 from wolfscale.proxy.errors import ControlLost, OutcomeUnknown, ProxyError, TransactionLost
-from wolfscale.proxy.execution.runner import Runner
+from wolfscale.proxy.execution.context import SessionContext
 from wolfscale.proxy.failover.replay_inquiry import ReplayFailed
 from wolfscale.proxy.failover.replayed_steps import ReplayedSteps
 from wolfscale.proxy.rules.statement import Statement
@@ -29,11 +29,11 @@ REPLAYING = "Replaying the transaction"
 class TransactionReplay:
     """This class restores the open transaction of one session on a new leader."""
 
-    def __init__(self, runner: Runner) -> None:
-        self._runner = runner
-        self._connections = runner.connections
-        self._statistics = runner.statistics
-        self._transaction = runner.facts.transaction
+    def __init__(self, context: SessionContext) -> None:
+        self._context = context
+        self._connections = context.connections
+        self._statistics = context.statistics
+        self._transaction = context.facts.transaction
 
     @property
     def is_due(self) -> bool:
@@ -42,7 +42,7 @@ class TransactionReplay:
         return isinstance(state, Replaying) or (
             record is not None
             and state.dies_with_connection
-            and record.writer.term != self._runner.views.current.term
+            and record.writer.term != self._context.views.current.term
             and not record.only_reads
         )
 
@@ -57,7 +57,7 @@ class TransactionReplay:
         record = self._transaction.record
         if record is None or not self._transaction.state.dies_with_connection:
             return False
-        if record.writer.term == self._runner.views.current.term and record.writer.is_alive():
+        if record.writer.term == self._context.views.current.term and record.writer.is_alive():
             return False
         await self._connections.lose_transaction()
         return await self._replay(record, commits=False, rolled_back=True)
@@ -74,17 +74,17 @@ class TransactionReplay:
         if record is None or pending.asks or not isinstance(self._transaction.state, Lost):
             raise error
         # The fate of a COMMIT does not matter if there was nothing to commit.
-        is_over = record.writer.term != self._runner.views.current.term
+        is_over = record.writer.term != self._context.views.current.term
         if not (rolled_back or (pending.commit and is_over and record.only_reads)):
             raise error
         if not await self._replay(record, commits=pending.commit, rolled_back=rolled_back):
             raise error
-        self._runner.user_variable_reads.before_retry(pending)
+        self._context.user_variable_reads.before_retry(pending)
 
     async def _replay(self, record: Record, *, commits: bool, rolled_back: bool) -> bool:
         """Replay a transaction, on further leaders if need be, and return whether it has succeeded."""
-        runner, connections = self._runner, self._connections
-        if runner.journal.lives_on_leader or record.writer.tracker.asked_for_file:
+        context, connections = self._context, self._connections
+        if context.journal.lives_on_leader or record.writer.tracker.asked_for_file:
             self._transaction.on_unrecorded()
             return False
         self._transaction.on_replaying()
@@ -102,12 +102,12 @@ class TransactionReplay:
             connections.check_alive()
             return False
         self._statistics.transactions_replayed += 1
-        await runner.user_variable_reads.after_command()
+        await context.user_variable_reads.after_command()
         return True
 
     async def _attempt(self, record: Record, *, commits: bool, rolled_back: bool) -> bool:
         """Replay a transaction on the next leader; return False if that leader is lost as well."""
-        runner, connections = self._runner, self._connections
+        context, connections = self._context, self._connections
         await connections.drop_writer()
         if record.replays >= MAX_REPLAYS:
             raise ReplayFailed("it has lost too many leaders")
@@ -117,8 +117,8 @@ class TransactionReplay:
             if record.may_have_logged:
                 await self._check_nothing_logged(record)
         writer = await connections.leader()
-        steps = ReplayedSteps(runner, record, writer)
-        record.on_moved(writer, runner.views.progress.committed_sequence)
+        steps = ReplayedSteps(context, record, writer)
+        record.on_moved(writer, context.views.progress.committed_sequence)
         try:
             await steps.restore_settings()
             if commits and await steps.has_written_nothing():
@@ -133,7 +133,7 @@ class TransactionReplay:
             return False
         except (ReplayFailed, ServerError):
             writer, error = record.writer, record.writer.tracker.error
-            if error and decline_of(writer, error, runner.views.current, has_writer=True) is Decline.DEMOTED:
+            if error and decline_of(writer, error, context.views.current, has_writer=True) is Decline.DEMOTED:
                 return False
             raise
         self._transaction.on_replayed()
@@ -141,7 +141,7 @@ class TransactionReplay:
 
     async def _until_succeeded(self, term: int) -> None:
         """Wait until the leader of a later term takes writes."""
-        views, limits = self._runner.views, self._runner.limits
+        views, limits = self._context.views, self._context.limits
         with trio.move_on_after(limits.leader_seconds), views.unless_cut_off():
             # A connection may break before the view shows that its leader is gone.
             with trio.move_on_after(limits.outcome_seconds):

@@ -12,7 +12,7 @@ from wolfscale.mysql.framing import packet, read_header
 from wolfscale.mysql.results import OK_HEADER, Ok, build_ok, parse_error
 from wolfscale.mysql.session_track import SessionChanges, build_session_changes
 from wolfscale.proxy.backend.connection import BackendConnection
-from wolfscale.proxy.execution.runner import Runner
+from wolfscale.proxy.execution.context import SessionContext
 from wolfscale.proxy.failover.commit_markers import HARMLESS_ERRORS
 from wolfscale.proxy.rules.statement import Effect, Statement
 from wolfscale.proxy.sql.set_statement import Assignment, Scope
@@ -43,19 +43,19 @@ class Deferral:
 
     __slots__ = (
         "_capabilities",
+        "_context",
         "_ending",
         "_facts",
         "_journal",
-        "_runner",
         "_tracks_session",
     )
 
-    def __init__(self, runner: Runner, client_capabilities: int) -> None:
+    def __init__(self, context: SessionContext, client_capabilities: int) -> None:
         self._ending = b""
         """This command is the newest COMMIT or ROLLBACK that was deferred."""
-        self._runner = runner
-        self._facts = runner.facts
-        self._journal = runner.journal
+        self._context = context
+        self._facts = context.facts
+        self._journal = context.journal
         self._capabilities = client_capabilities
         self._tracks_session = bool(client_capabilities & Capability.SESSION_TRACK)
 
@@ -116,7 +116,7 @@ class Deferral:
 
     def _skip_replay_on_reader(self, autocommit: bool) -> None:
         """Skip the replay of autocommit on the local connection if a change that it never got is undone."""
-        reader = self._runner.connections.reader
+        reader = self._context.connections.reader
         if reader is None or bool(reader.tracker.status & _AUTOCOMMIT_BIT) is not autocommit:
             return
         known = reader.applied_settings
@@ -130,11 +130,11 @@ class Deferral:
         return [each for each in writer.deferred if each != self._ending]
 
     def _ok(self, writer: BackendConnection, session_data: bytes = b"") -> bytes:
-        self._runner.exchange.connection = writer
-        earlier = self._runner.earlier
+        self._context.exchange.connection = writer
+        earlier = self._context.earlier
         if writer is not earlier.only:
             earlier.note_unseen(writer)
-        return ok_packet(self._runner.settings.status, self._capabilities, session_data)
+        return ok_packet(self._context.settings.status, self._capabilities, session_data)
 
 
 @functools.lru_cache(maxsize=256)

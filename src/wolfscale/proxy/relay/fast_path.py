@@ -65,7 +65,7 @@ class FastPath(ResponsePath):
             client_capabilities=client_capabilities, runner=runner, prepared=prepared, statistics=statistics
         )
         self._classifier = classifier
-        self._deferral = Deferral(runner, client_capabilities)
+        self._deferral = Deferral(runner.context, client_capabilities)
         self._splits = splits
         self._pending: tuple[Steps[Route | None], Statement, _Sender] | None = None
         """These steps precede this statement, which this function then sends."""
@@ -74,9 +74,9 @@ class FastPath(ResponsePath):
 
     def take_over(self) -> None:
         """Take the session over from its task, and look up what only the task can change."""
-        runner, settings = self._runner, self._runner.settings
+        context, settings = self._context, self._context.settings
         self.connection = self._plan = None
-        self._schema, self._views = runner.journal.schema, runner.views
+        self._schema, self._views = context.journal.schema, context.views
         # No digests are cached for a character set that needs special lexing.
         self._digests: Digests | None = (
             None if settings.character_set else self._classifier.digests(settings.mode)
@@ -93,7 +93,7 @@ class FastPath(ResponsePath):
             FALL_BACK.
         """
         # A command's sequence number is 0; the session's task deals with any other.
-        if len(data) < 5 or data[3] or self._runner.connections.phase is not _OPEN:
+        if len(data) < 5 or data[3] or self._context.connections.phase is not _OPEN:
             return FALL_BACK
         code = data[4]
         if code == _QUERY and self._digests is not None:
@@ -105,7 +105,7 @@ class FastPath(ResponsePath):
         if code == _STMT_EXECUTE:
             return self._execute(data)
         if code == _STMT_PREPARE and self._digests is not None:
-            statement = self._classifier.find(sql := data[5:], self._runner.settings.mode, prepared=True)
+            statement = self._classifier.find(sql := data[5:], self._context.settings.mode, prepared=True)
             return self._text(code, statement, sql, data)
         if code == _STMT_CLOSE and len(data) == _WITH_ID.size:
             self.data = b""
@@ -125,7 +125,7 @@ class FastPath(ResponsePath):
         if isinstance(step, Await):
             self._pending = self.step = self.connection = None
             return FALL_BACK
-        self.step, self.connection = step, step.connection if isinstance(step, Run) else self._runner.last
+        self.step, self.connection = step, step.connection if isinstance(step, Run) else self._context.last
         return STEP
 
     def _text(self, code: int, statement: Statement | None, sql: bytes, data: bytes) -> Verdict:
@@ -138,8 +138,8 @@ class FastPath(ResponsePath):
             return self._begin_steps(code, statement, partial(self._send_text, code, statement, sql, data))
         if statement.kind is _TRANSACTION and code == _QUERY and self._defers(connection, statement, sql):
             return DONE
-        if statement.kind is _READ and self._runner.facts.transaction.state is IDLE:
-            self._plan = plan_for(statement, self._runner, connection)
+        if statement.kind is _READ and self._context.facts.transaction.state is IDLE:
+            self._plan = plan_for(statement, self._context, connection)
         return self._send_text(code, statement, sql, data, connection)
 
     def _send_text(
@@ -171,8 +171,8 @@ class FastPath(ResponsePath):
             return self._begin_steps(_STMT_EXECUTE, routed, partial(self._send_execution, prepared, data))
         if routed.kind is _TRANSACTION and self._defers(connection, routed, prepared.sql):
             return DONE
-        if routed.kind is _READ and self._runner.facts.transaction.state is IDLE:
-            self._plan = plan_for(routed, self._runner, connection)
+        if routed.kind is _READ and self._context.facts.transaction.state is IDLE:
+            self._plan = plan_for(routed, self._context, connection)
         return self._send_execution(prepared, data, connection)
 
     def _send_execution(self, prepared: Prepared, data: bytes, connection: BackendConnection) -> Verdict:
@@ -185,18 +185,18 @@ class FastPath(ResponsePath):
 
     def _connection_for(self, statement: Statement) -> BackendConnection | None:
         """Return the connection that can take a statement at once, or None if there is work first."""
-        runner = self._runner
-        if runner.user_variable_reads.is_active and self._keeps_diagnostics(statement):
+        context = self._context
+        if context.user_variable_reads.is_active and self._keeps_diagnostics(statement):
             return None
-        facts, views = runner.facts, self._views
+        facts, views = context.facts, self._views
         chosen = self._meter.route = route(
-            statement, facts, runner.consistency, views, runner.limits, self._schema
+            statement, facts, context.consistency, views, context.limits, self._schema
         )
         if chosen.wait is not NO_WAIT or chosen.confirms or chosen.asks_names:
             return None
         if chosen.target is not LOCAL:
             return self._writer_for(statement)
-        connections, self.exchange.plain_at = runner.connections, views.names.rebound
+        connections, self.exchange.plain_at = context.connections, views.names.rebound
         if (
             views.current.crowded
             and connections.credentials.reopens
@@ -204,19 +204,19 @@ class FastPath(ResponsePath):
         ):
             return None  # The task may move the session's reads to another node.
         connection = connections.reader if statement.kind is _READ else None
-        return connection if connection and connection.is_passable(runner.journal.last_number) else None
+        return connection if connection and connection.is_passable(context.journal.last_number) else None
 
     def _keeps_diagnostics(self, statement: Statement) -> bool:
         """Return whether the proxy holds FOUND_ROWS() or the like, which a statement reads or replaces."""
-        reads = self._runner.user_variable_reads
+        reads = self._context.user_variable_reads
         return reads.is_active and bool(
             statement.asks or not (statement.keeps_found_rows and reads.keeps_only_found_rows)
         )
 
     def _writer_for(self, statement: Statement) -> BackendConnection | None:
         """Return the leader's connection if it can take a statement at once."""
-        runner = self._runner
-        facts, connection = runner.facts, runner.connections.writer
+        context = self._context
+        facts, connection = context.facts, context.connections.writer
         if (
             connection is None
             or not (
@@ -228,20 +228,20 @@ class FastPath(ResponsePath):
             or facts.system_schema  # the task checks which of its tables a statement changes
             or connection.term != self._views.relayed_term
             or connection.variables.get(b"completion_type") == b"RELEASE"
-            or runner.head_start.delays(statement, facts)
-            or waits_for_followers(statement, facts, runner.consistency, self._views.current)
+            or context.head_start.delays(statement, facts)
+            or waits_for_followers(statement, facts, context.consistency, self._views.current)
         ):
             return None
-        return connection if connection.is_passable(runner.journal.last_number) else None
+        return connection if connection.is_passable(context.journal.last_number) else None
 
     def _begin_steps(self, code: int, statement: Statement, send: _Sender) -> Verdict:
         """Begin a confirmation or the steps of a split transaction, if a statement waits for no more."""
-        wait, reader = self._meter.route.wait, self._runner.connections.reader
+        wait, reader = self._meter.route.wait, self._context.connections.reader
         steps: Steps[Route | None]
         if self._keeps_diagnostics(statement):
             return FALL_BACK
         if self._meter.route.confirms and statement.kind is _READ:
-            steps = self._runner.freshness.confirm_at_once(statement, self._meter.route)
+            steps = self._context.freshness.confirm_at_once(statement, self._meter.route)
         elif (
             (wait is not _SPLIT and wait is not _SPLIT_END)
             or self._writer_for(statement) is None
@@ -260,15 +260,15 @@ class FastPath(ResponsePath):
 
     def _connection_after(self, statement: Statement, chosen: Route | None) -> BackendConnection | None:
         """Return the connection that takes a statement after its steps, which may have chosen its route."""
-        runner = self._runner
+        context = self._context
         if chosen is not None:
             self._meter.route = chosen
-        if runner.connections.phase is not _OPEN or (chosen is not None and chosen.confirms):
+        if context.connections.phase is not _OPEN or (chosen is not None and chosen.confirms):
             return None
         if chosen is not None and chosen.target is LOCAL:
-            reader, self.exchange.plain_at = runner.connections.reader, self._views.names.rebound
-            return reader if reader and reader.is_passable(runner.journal.last_number) else None
-        waits = wait_for_leader(statement, runner.facts, self._views.current) is not NO_WAIT
+            reader, self.exchange.plain_at = context.connections.reader, self._views.names.rebound
+            return reader if reader and reader.is_passable(context.journal.last_number) else None
+        waits = wait_for_leader(statement, context.facts, self._views.current) is not NO_WAIT
         return None if waits else self._writer_for(statement)
 
     def _send(
@@ -283,8 +283,8 @@ class FastPath(ResponsePath):
         self.begin(code, statement, connection, sql)
         self._meter.begin(statement.digest, schema, self.since)
         self.data, marks = data, None
-        if statement.commit and begin_commit(connection, self._runner.facts.transaction):
-            marks = self._runner.facts.transaction
+        if statement.commit and begin_commit(connection, self._context.facts.transaction):
+            marks = self._context.facts.transaction
             connection.deferred += (MARKER_COMMAND,)
         if connection.deferred:
             self._deferred_responses = DeferredResponses(connection, len(connection.deferred), marks=marks)
@@ -311,7 +311,7 @@ class FastPath(ResponsePath):
         writer = self._connection_for(_A_SETTING) if len(sql) < MAX_SET_BYTES else None
         if writer is None or (ok := self._deferral.set_autocommit(writer, sql)) is None:
             return FALL_BACK
-        self._respond_deferred(self._classifier.digests(self._runner.settings.mode).describe(sql), ok)
+        self._respond_deferred(self._classifier.digests(self._context.settings.mode).describe(sql), ok)
         return DONE
 
     def _respond_deferred(self, digest: DigestText | None, ok: bytes) -> None:
@@ -323,10 +323,10 @@ class FastPath(ResponsePath):
 
     def _ping(self) -> Verdict:
         """Respond to a ping, unless the session has state on the leader, whose server must respond then."""
-        runner = self._runner
-        if runner.facts.transaction.state.is_pinned or runner.journal.lives_on_leader:
+        context = self._context
+        if context.facts.transaction.state.is_pinned or context.journal.lives_on_leader:
             return FALL_BACK
-        return self._respond(ok_packet(runner.settings.status, self._capabilities))
+        return self._respond(ok_packet(context.settings.status, self._capabilities))
 
     def _respond(self, ok: bytes) -> Verdict:
         self.since = monotonic()

@@ -8,7 +8,7 @@ decides nothing itself: it admits a read only if `route` would give the same rou
 from wolfscale.mysql.constants import Status
 from wolfscale.proxy.backend.connection import BackendConnection
 from wolfscale.proxy.cluster.consistency import Level
-from wolfscale.proxy.execution.runner import Runner
+from wolfscale.proxy.execution.context import SessionContext
 from wolfscale.proxy.routing import FALLBACK, LOCAL, NO_WAIT, THIS_NODE_LEADS, wait_for_replica
 from wolfscale.proxy.rules.statement import Kind, Statement
 
@@ -34,12 +34,12 @@ class ReadPlan:
         *("connection", "route", "status"),
     )
 
-    def __init__(self, runner: Runner, connection: BackendConnection, level: Level) -> None:
-        self.route, self.connection, self._schema = runner.meter.route, connection, runner.journal.schema
-        self._views, limits = runner.views, runner.limits
-        self.status = _AUTOCOMMIT | (0 if runner.settings.mode.backslash_escapes else _NO_BACKSLASH_ESCAPES)
+    def __init__(self, context: SessionContext, connection: BackendConnection, level: Level) -> None:
+        self.route, self.connection, self._schema = context.meter.route, connection, context.journal.schema
+        self._views, limits = context.views, context.limits
+        self.status = _AUTOCOMMIT | (0 if context.settings.mode.backslash_escapes else _NO_BACKSLASH_ESCAPES)
         self._view = self._views.current
-        self._consistency = runner.consistency
+        self._consistency = context.consistency
         self._needs_lease = level is _CLUSTER and self._view.confirms_reads
         self._limits = limits if limits.max_lag or limits.staleness.max_seconds else None
 
@@ -72,19 +72,19 @@ class ReadPlan:
         )
 
 
-def plan_for(read: Statement, runner: Runner, connection: BackendConnection) -> ReadPlan | None:
+def plan_for(read: Statement, context: SessionContext, connection: BackendConnection) -> ReadPlan | None:
     """Return a plan for a read that has just been routed without a wait, or None if its route cannot be kept.
 
     Only the route to the session's own server is kept: the replica, or the primary on the leader's node.
     """
-    facts, chosen = runner.facts, runner.meter.route
+    facts, chosen = context.facts, context.meter.route
     if (
         (chosen.target is LOCAL or (chosen.target is FALLBACK and chosen.remark == THIS_NODE_LEADS))
         and facts.transaction.is_clean
         and read.relayable
         and read.one_result
-        and not runner.user_variable_reads.is_active
-        and (level := runner.consistency.now) is not _STRONG
+        and not context.user_variable_reads.is_active
+        and (level := context.consistency.now) is not _STRONG
     ):
-        return ReadPlan(runner, connection, level)
+        return ReadPlan(context, connection, level)
     return None

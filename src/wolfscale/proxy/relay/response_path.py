@@ -61,6 +61,7 @@ class ResponsePath:
 
     __slots__ = (
         "_capabilities",
+        "_context",
         "_deferred_responses",
         "_meter",
         "_plan",
@@ -86,8 +87,9 @@ class ResponsePath:
     ) -> None:
         self._capabilities = client_capabilities
         self._runner = runner
-        self.exchange = runner.exchange
-        self._meter = runner.meter
+        self._context = context = runner.context
+        self.exchange = context.exchange
+        self._meter = context.meter
         self._prepared = prepared
         self._statistics = statistics
         self._preparing: tuple[PrepareRequest, bytearray] | None = None
@@ -156,7 +158,7 @@ class ResponsePath:
         """Recheck a held response; return DONE, HOLD, or FALL_BACK if no commit can be expected."""
         writer = self.connection
         assert writer is not None
-        verdict, view = self._conclude(writer), self._runner.views.current
+        verdict, view = self._conclude(writer), self._context.views.current
         return FALL_BACK if verdict is HOLD and (writer.term != view.term or view.cut_off) else verdict
 
     def lost(self) -> Verdict:
@@ -180,7 +182,7 @@ class ResponsePath:
         """
         self.connection = None
         try:
-            await self._runner.name_checks.confirm()
+            await self._context.name_checks.confirm()
         except RemoteProtocolError:
             self.exchange.connection.closed = True
             return False
@@ -201,7 +203,7 @@ class ResponsePath:
             # The server did respond: it has aborted the command.
             await self._runner.recovery.check_nothing_committed(connection, self.exchange.statement, error)
             if self.exchange.statement.calls is not None:
-                await self._runner.connections.drop_writer()  # this rolls back a transaction that it began
+                await self._context.connections.drop_writer()  # this rolls back a transaction that it began
             return False
         lost = ConnectionLost("the leader closed the connection")
         return await self._runner.recovery.on_lost(
@@ -233,10 +235,10 @@ class ResponsePath:
             return REPLAY  # The task gets the same error, counts it, and turns to the leader.
         if self.exchange.statement.calls is not None and not self.sent:
             # A procedure may have committed something, which `report_lost` checks.
-            return FALL_BACK if self._runner.facts.transaction.state.dies_with_connection else UNKNOWN
+            return FALL_BACK if self._context.facts.transaction.state.dies_with_connection else UNKNOWN
         # Of several statements, the ones before the error may have been executed.
         is_first = self.exchange.statement.one_result or (not self.sent and self.data[4] == ERROR_HEADER)
-        if self.sent or not is_first or self._runner.facts.transaction.state.dies_with_connection:
+        if self.sent or not is_first or self._context.facts.transaction.state.dies_with_connection:
             return FALL_BACK
         assert connection.tracker.error is not None
         return UNKNOWN if is_interruption(connection.tracker.error) else REPLAY

@@ -12,6 +12,7 @@ from wolfscale.proxy.cluster.limits import SessionLimits
 from wolfscale.proxy.cluster.lock_demand import LockDemand
 from wolfscale.proxy.cluster.statement_totals import StatementTable
 from wolfscale.proxy.execution.connections import Connections
+from wolfscale.proxy.execution.context import SessionContext
 from wolfscale.proxy.execution.executor import Executor
 from wolfscale.proxy.execution.prepared import PreparedStatements
 from wolfscale.proxy.execution.runner import Runner
@@ -77,7 +78,7 @@ class SessionParts(msgspec.Struct, frozen=True, kw_only=True):
     """A session consists of these parts.
 
     Attributes:
-        runner: the object that runs a statement on a connection; it holds the connections and settings.
+        context: the session's connections and state.
         replay: the object that restores the open transaction on a new leader.
         prepared: the prepared statements of the binary protocol.
         fast_path: the object that makes the relay's decisions.
@@ -88,7 +89,7 @@ class SessionParts(msgspec.Struct, frozen=True, kw_only=True):
         activity: the session's current command, for process lists.
     """
 
-    runner: Runner
+    context: SessionContext
     replay: TransactionReplay
     prepared: PreparedStatements
     fast_path: FastPath
@@ -117,8 +118,7 @@ def assemble(
         statistics=statistics,
         pool=worker.pool,
     )
-    runner = Runner(
-        client=client,
+    context = SessionContext(
         client_capabilities=credentials.client_capabilities,
         connections=connections,
         backends=backends,
@@ -128,15 +128,15 @@ def assemble(
         statistics=statistics,
         acknowledged=worker.acknowledged,
         head_start=worker.head_start,
-        recovery=StatementRecovery,
         statements=worker.statements,
         lock_demand=worker.lock_demand,
     )
-    runner.settings.on_schema(logged_in.connection, logged_in.database)
+    context.settings.on_schema(logged_in.connection, logged_in.database)
+    runner = Runner(context, client, credentials.client_capabilities, StatementRecovery)
     splits = SplitTransactions(runner)
-    replay = TransactionReplay(runner)
+    replay = TransactionReplay(context)
     executor = Executor(runner, splits, replay)
-    prepared = PreparedStatements(executor, runner)
+    prepared = PreparedStatements(executor, context)
     fast_path = FastPath(
         client_capabilities=credentials.client_capabilities,
         runner=runner,
@@ -150,10 +150,10 @@ def assemble(
         if isinstance(client.stream, NonblockingStream)
         else None
     )
-    killing = Killing(runner=runner, backends=backends, session_id=session_id)
+    killing = Killing(context=context, backends=backends, session_id=session_id)
     process_lists = ProcessLists(runner, backends)
     proxy_responses = ProxyResponses(
-        runner=runner,
+        context=context,
         process_lists=process_lists,
         classifier=classifier,
         backends=backends,
@@ -164,7 +164,7 @@ def assemble(
         credentials.client_capabilities,
         session_id=session_id,
         executor=executor,
-        runner=runner,
+        context=context,
         prepared=prepared,
         proxy_responses=proxy_responses,
         killing=killing,
@@ -176,7 +176,7 @@ def assemble(
     commands = Commands(
         client,
         credentials.client_capabilities,
-        runner=runner,
+        context=context,
         executor=executor,
         prepared=prepared,
         queries=queries,
@@ -190,7 +190,7 @@ def assemble(
         interruption=interruption, waits=connections.waits, fast_path=fast_path, prepared=prepared
     )
     return SessionParts(
-        runner=runner,
+        context=context,
         replay=replay,
         prepared=prepared,
         fast_path=fast_path,

@@ -20,7 +20,7 @@ from wolfscale.mysql.transport import PacketStream
 from wolfscale.proxy.backend.response import ClientGone
 from wolfscale.proxy.cluster.backends import Backends
 from wolfscale.proxy.errors import ProxyError
-from wolfscale.proxy.execution.runner import Runner
+from wolfscale.proxy.execution.context import SessionContext
 
 _WITH_GTIDS = 4
 """A replica understands GTIDs if its `@mariadb_slave_capability` is at least this value."""
@@ -52,9 +52,9 @@ _MIN_HEARTBEAT_SECONDS, _MAX_HEARTBEAT_SECONDS = 0.001, 4_294_967.0
 class BinlogDump:
     """This object serves one session's requests for the binary log."""
 
-    def __init__(self, client: PacketStream, runner: Runner, backends: Backends) -> None:
+    def __init__(self, client: PacketStream, context: SessionContext, backends: Backends) -> None:
         self._client = client
-        self._runner = runner
+        self._context = context
         self._backends = backends
 
     async def register(self, payload: bytes) -> None:
@@ -63,7 +63,7 @@ class BinlogDump:
         Raises:
             ServerError: the account lacks the privilege.
         """
-        connections = self._runner.connections
+        connections = self._context.connections
         connection = connections.any or await connections.leader()
         await connection.run((payload,))
 
@@ -86,14 +86,14 @@ class BinlogDump:
             raise _refusal(f"the log cannot be reached now ({error}): connect again") from error
         async with stream:
             # The session will send the servers no further commands.
-            for connection in (self._runner.connections.writer, self._runner.connections.reader):
+            for connection in (self._context.connections.writer, self._context.connections.reader):
                 if connection is not None:
-                    await self._runner.connections.drop(connection)
+                    await self._context.connections.drop(connection)
             await self._pass_on(stream)
         raise ClientGone
 
     async def _request(self, server_id: int, file: bytes, offset: int, flags: int) -> LogRequest:
-        [row] = await self._runner.ask_leader(_SETTINGS)
+        [row] = await self._context.connections.ask_leader(_SETTINGS)
         values = [None if value is None else value.decode(errors="replace") for value in row]
         start, stop, checksum, leader_position, heartbeat, capability, semi_sync, before = values
         position, until = start or "", None

@@ -15,9 +15,9 @@ from wolfscale.proxy.backend.requests import TextRequest
 from wolfscale.proxy.backend.upload import Upload
 from wolfscale.proxy.cluster.backends import Backends
 from wolfscale.proxy.errors import ProxyError, SessionLost
+from wolfscale.proxy.execution.context import SessionContext
 from wolfscale.proxy.execution.executor import Executor
 from wolfscale.proxy.execution.prepared import PreparedStatements
-from wolfscale.proxy.execution.runner import Runner
 from wolfscale.proxy.execution.waits import RECEIVING
 from wolfscale.proxy.failover.transaction_replay import TransactionReplay
 from wolfscale.proxy.login.authentication import LoginRefused
@@ -58,7 +58,7 @@ class Commands:
         client: PacketStream,
         capabilities: int,
         *,
-        runner: Runner,
+        context: SessionContext,
         executor: Executor,
         prepared: PreparedStatements,
         queries: QueryHandler,
@@ -69,8 +69,8 @@ class Commands:
     ) -> None:
         self._client = client
         self._capabilities = capabilities
-        self._runner = runner
-        self._connections = runner.connections
+        self._context = context
+        self._connections = context.connections
         self._executor = executor
         self._prepared = prepared
         self._queries = queries
@@ -78,7 +78,7 @@ class Commands:
         self._killing = killing
         self._backends = backends
         self._statistics = statistics
-        self._binlog_dump = BinlogDump(client, runner, backends)
+        self._binlog_dump = BinlogDump(client, context, backends)
 
     async def run(self, payload: bytes) -> None:
         """Run one command, and send the client its response."""
@@ -167,7 +167,7 @@ class Commands:
             raise
 
     async def _send_ok(self) -> None:
-        await self._client.write(build_ok(Ok(status=self._runner.settings.status), self._capabilities))
+        await self._client.write(build_ok(Ok(status=self._context.settings.status), self._capabilities))
 
     async def _on_ping(self) -> None:
         """Handle COM_PING, which succeeds only if the session has lost nothing."""
@@ -189,8 +189,8 @@ class Commands:
     async def _on_set_option(self, payload: bytes) -> None:
         """Handle COM_SET_OPTION, which turns multi-statement queries on or off."""
         await self._executor.execute(_EITHER, TextRequest(payload))
-        if self._runner.last.tracker.error is None:
-            await self._connections.take_option(payload, self._runner.last)
+        if self._context.last.tracker.error is None:
+            await self._connections.take_option(payload, self._context.last)
 
     async def _on_reset(self) -> None:
         """Handle COM_RESET_CONNECTION."""
@@ -200,8 +200,8 @@ class Commands:
     async def _reset(self) -> None:
         """Reset the session and both of its connections. State lost with a leader then no longer matters."""
         self._prepared.clear()
-        self._runner.begin_anew(was_reset=True)
-        self._runner.facts.autocommit = True
+        self._context.begin_anew(was_reset=True)
+        self._context.facts.autocommit = True
         connections = self._connections
         await connections.drop_chosen()
         if connections.any is None:
@@ -219,7 +219,7 @@ class Commands:
             except (ConnectionLost, ServerError):
                 await connections.drop(connection)
             else:
-                self._runner.settings.on_new_session(connection)
+                self._context.settings.on_new_session(connection)
 
     async def _on_change_user(self, payload: bytes) -> None:
         """Handle COM_CHANGE_USER: log in again on one connection, and close the other.
@@ -248,12 +248,12 @@ class Commands:
             await self._reset()
             return
         await self._connections.keep_only(connection, credentials)
-        self._runner.facts.log_in = credentials.leader_only
+        self._context.facts.log_in = credentials.leader_only
         self._prepared.clear()
-        self._runner.begin_anew(was_reset=False)
-        self._runner.settings.on_schema(connection, credentials.response.text(command.database).encode())
+        self._context.begin_anew(was_reset=False)
+        self._context.settings.on_schema(connection, credentials.response.text(command.database).encode())
         await connection.setup()
-        self._runner.settings.on_new_session(connection)
+        self._context.settings.on_new_session(connection)
         await self._client.write(ok)
 
 

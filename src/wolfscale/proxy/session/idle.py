@@ -15,7 +15,7 @@ from typing import Protocol
 import trio
 
 from wolfscale.net.timers import sleep_aligned
-from wolfscale.proxy.execution.runner import Runner
+from wolfscale.proxy.execution.context import SessionContext
 from wolfscale.proxy.session.admin.activity import Activity
 
 STEP_SECONDS = 0.25
@@ -101,7 +101,7 @@ class Lifetime:
     """A lifetime ends one session at its idle timeout, and schedules keepalives on its connections.
 
     Args:
-        runner: the holder of the session's connections and transaction state.
+        context: the holder of the session's connections and transaction state.
         activity: the record of when the session became idle.
         idle_sessions: the timer that checks the session.
         is_sending: a function that returns whether the client has yet to take a part of a response.
@@ -111,18 +111,18 @@ class Lifetime:
     def __init__(
         self,
         *,
-        runner: Runner,
+        context: SessionContext,
         activity: Activity,
         idle_sessions: IdleSessions,
         is_sending: Callable[[], bool],
         end: Callable[[], None],
     ) -> None:
-        self._runner = runner
+        self._context = context
         self._activity = activity
         self._idle_sessions = idle_sessions
         self._is_sending = is_sending
         self._end = end
-        self._timeouts = runner.last.timeouts
+        self._timeouts = context.last.timeouts
 
     def begin(self) -> None:
         """Start the session's idle checks."""
@@ -134,7 +134,7 @@ class Lifetime:
 
     def after_command(self) -> None:
         """Reschedule the idle check if the task's last command has changed the session's timeouts."""
-        timeouts = self._runner.last.timeouts
+        timeouts = self._context.last.timeouts
         if timeouts is not self._timeouts:
             self._timeouts = timeouts
             self._idle_sessions.watch(self)
@@ -146,10 +146,10 @@ class Lifetime:
         if self._is_over(now - since):
             self._end()
             return math.inf
-        keepalive = self._runner.keepalive
+        keepalive = self._context.keepalive
         if keepalive.due(now) <= now:
             self._idle_sessions.start(self._tell)
-        return min(since + self._runner.last.timeouts.next_after(now - since), keepalive.due(now))
+        return min(since + self._context.last.timeouts.next_after(now - since), keepalive.due(now))
 
     def end_if_quiet(self, seconds: float) -> None:
         """End the session if its client has been idle for `seconds` and no transaction is open."""
@@ -160,14 +160,14 @@ class Lifetime:
     @property
     def in_transaction(self) -> bool:
         """Return whether the session has a transaction open on any server."""
-        return self._runner.facts.transaction.state.in_trans
+        return self._context.facts.transaction.state.in_trans
 
     async def _tell(self) -> None:
-        await self._runner.keepalive.tell(time.monotonic())
+        await self._context.keepalive.tell(time.monotonic())
 
     def _is_over(self, idle_seconds: float) -> bool:
-        facts, connections = self._runner.facts, self._runner.connections
-        shortest, longest = self._runner.last.timeouts.limits(in_transaction=self.in_transaction)
+        facts, connections = self._context.facts, self._context.connections
+        shortest, longest = self._context.last.timeouts.limits(in_transaction=self.in_transaction)
         if idle_seconds >= longest:
             return True
         holder = connections.writer if facts.transaction.state.on_leader else connections.reader

@@ -18,9 +18,9 @@ from wolfscale.proxy.backend.upload import LongRequest, Upload
 from wolfscale.proxy.cluster.backends import Backends
 from wolfscale.proxy.errors import ProxyError
 from wolfscale.proxy.execution.connections import Phase
+from wolfscale.proxy.execution.context import SessionContext
 from wolfscale.proxy.execution.executor import Executor
 from wolfscale.proxy.execution.prepared import PreparedStatements
-from wolfscale.proxy.execution.runner import Runner
 from wolfscale.proxy.execution.table_checks import NotAlone
 from wolfscale.proxy.execution.unparsed_reads import runnable
 from wolfscale.proxy.rewrites.dynamic_sql import answer, error_of, has_settings, question
@@ -88,7 +88,7 @@ class QueryHandler:
         *,
         session_id: int,
         executor: Executor,
-        runner: Runner,
+        context: SessionContext,
         prepared: PreparedStatements,
         proxy_responses: ProxyResponses,
         killing: Killing,
@@ -101,7 +101,7 @@ class QueryHandler:
         self._capabilities = client_capabilities
         self._session_id = session_id
         self._executor = executor
-        self._runner = runner
+        self._context = context
         self._prepared = prepared
         self._proxy_responses = proxy_responses
         self._killing = killing
@@ -119,19 +119,19 @@ class QueryHandler:
         await self._with_hinted_node(self._query, payload)
 
     async def _with_hinted_node(self, run: Callable[[bytes, bytes], Awaitable[None]], payload: bytes) -> None:
-        sql, facts = payload[1:], self._runner.facts
-        facts.node_hint = hinted_node(sql, self._runner.settings.mode)
+        sql, facts = payload[1:], self._context.facts
+        facts.node_hint = hinted_node(sql, self._context.settings.mode)
         try:
             await run(payload, sql)
         finally:
             facts.node_hint = ""
 
     async def _query(self, payload: bytes, sql: bytes) -> None:
-        self._runner.meter.begin(self._describe(sql), self._runner.journal.schema, monotonic())
+        self._context.meter.begin(self._describe(sql), self._context.journal.schema, monotonic())
         asked = asked_stream_status(sql) if self._stream_status else None
         if asked is not None and asked in self._stream_status:
             await self._send_strings(("Variable_name", "Value"), [(asked, self._stream_status[asked])])
-        elif not self._runner.facts.chosen_node and (full := self._shows_processes(sql)) is not None:
+        elif not self._context.facts.chosen_node and (full := self._shows_processes(sql)) is not None:
             await self.send_process_list(full=full)
         elif not may_address_proxy(sql):
             await self._run_query(payload, sql)
@@ -139,11 +139,11 @@ class QueryHandler:
             try:
                 await self._run_query(payload, sql)
             finally:
-                self._runner.consistency.hint = None
+                self._context.consistency.hint = None
 
     def _describe(self, sql: bytes, *, prepared: bool = False) -> DigestText:
         """Return the digest text of the client's own SQL; a rewrite may copy literals into column names."""
-        settings = self._runner.settings
+        settings = self._context.settings
         return self._classifier.digests(settings.mode, prepared=prepared).describe(
             sql, settings.character_set
         )
@@ -155,8 +155,8 @@ class QueryHandler:
             payload: the whole command.
             sql: the command's SQL.
         """
-        runner, settings, received = self._runner, self._runner.settings, sql
-        if self._process_lists.explains(sql) and not runner.facts.chosen_node:
+        context, settings, received = self._context, self._context.settings, sql
+        if self._process_lists.explains(sql) and not context.facts.chosen_node:
             explained = await self._process_lists.explain(sql)
             if explained is None:
                 return
@@ -164,15 +164,15 @@ class QueryHandler:
         has_counts = False
         read, short = sql, await shortened(sql, settings.mode, settings.character_set)
         if mentions_counts(short):
-            await runner.earlier.gather(await self._classify(sql, short))
-        if runner.user_variable_reads.is_active:
-            counted = await runner.user_variable_reads.before(sql, short)
+            await context.earlier.gather(await self._classify(sql, short))
+        if context.user_variable_reads.is_active:
+            counted = await context.user_variable_reads.before(sql, short)
             has_counts = counted is not sql
             sql = counted
         asked = sql
         sql, lists_sessions = self._with_sessions(sql)
         if mentions_ids(short):
-            with runner.connections.waits.interruptible("Waiting for ids"):
+            with context.connections.waits.interruptible("Waiting for ids"):
                 sql = await with_ids(sql, settings.mode, settings.character_set, self._backends)
         sql = _with_variables(sql, short, settings)
         to_classify = judged(sql, settings.mode) if lists_sessions else sql
@@ -181,7 +181,7 @@ class QueryHandler:
             # The query must run right after the statement that it asks about, and not wait for another
             # server.
             statement = replace(statement, kind=Kind.OTHER)
-        options = runner.connections.credentials.response.capabilities
+        options = context.connections.credentials.response.capabilities
         if statement.refusal is NESTED_KILL and options & Capability.MULTI_STATEMENTS:
             statement, sql = await self._kill_first(statement, sql)
         if statement.refusal is SOURCE_AMONG_OTHERS:
@@ -193,14 +193,14 @@ class QueryHandler:
         if statement.refusal is not None:
             self._statistics.refused_statements += 1
             raise statement.refusal.error()
-        await check_limits(runner, statement, read, short)
+        await check_limits(context, statement, read, short)
         if statement.kill:
             await self._send_ok(affected_rows=await self._killing.run(sql))
             return
         if (
             statement.sets_globals
-            and not runner.facts.chosen_node
-            and await delegate_globals(runner, statement)
+            and not context.facts.chosen_node
+            and await delegate_globals(context, statement)
         ):
             await self._send_ok()
             return
@@ -215,7 +215,7 @@ class QueryHandler:
         # A long command that is sent unchanged is not copied.
         request = TextRequest(payload if logged is received else payload[:1] + logged)
         try:
-            if step := await definer_step(runner, statement, logged):
+            if step := await definer_step(context, statement, logged):
                 await run_with_step(self._client, self._executor, statement, logged, step)
             else:
                 await self._executor.execute(statement, request, sql)
@@ -228,16 +228,16 @@ class QueryHandler:
 
     async def _run_one(self, sql: bytes) -> bool:
         """Run one statement of a multi-statement query; return false if the session ends with it."""
-        await self._runner.user_variable_reads.after_command()
+        await self._context.user_variable_reads.after_command()
         await self._run_query(_QUERY + sql, sql)
-        return self._runner.connections.phase is not Phase.RELEASED
+        return self._context.connections.phase is not Phase.RELEASED
 
     async def _kill_first(self, statement: Statement, sql: bytes) -> tuple[Statement, bytes]:
         """Execute the KILL that a multi-statement query begins with, and return the rest of the query.
 
         If the rest would be refused, nothing is executed and the query is returned unchanged.
         """
-        settings = self._runner.settings
+        settings = self._context.settings
         found = None if settings.character_set else first_kill(sql, settings.mode)
         if found is None:
             return statement, sql
@@ -254,11 +254,11 @@ class QueryHandler:
         Returns:
             The rewritten SQL, and whether it reads the process list.
         """
-        runner, mode = self._runner, self._runner.settings.mode
-        if runner.settings.character_set:
+        context, mode = self._context, self._context.settings.mode
+        if context.settings.character_set:
             return sql, False
-        lists = mentions_processes(sql) and not runner.facts.chosen_node
-        in_schema = lists and runner.journal.schema.upper() == b"INFORMATION_SCHEMA"
+        lists = mentions_processes(sql) and not context.facts.chosen_node
+        in_schema = lists and context.journal.schema.upper() == b"INFORMATION_SCHEMA"
         lists = lists and with_process_table(sql, mode, in_schema=in_schema) is not None
         sql = with_session_id(sql, mode, self._session_id, lists_sessions=lists)
         listing = with_process_table(sql, mode, in_schema=in_schema) if lists else None
@@ -266,7 +266,7 @@ class QueryHandler:
 
     def _shows_processes(self, sql: bytes) -> bool | None:
         """Return whether a SHOW PROCESSLIST has FULL, or None for any other statement."""
-        return shows_processes(sql, self._runner.settings.mode) if mentions_processes(sql) else None
+        return shows_processes(sql, self._context.settings.mode) if mentions_processes(sql) else None
 
     async def send_process_list(self, *, full: bool) -> None:
         """Send the client the result of SHOW PROCESSLIST.
@@ -282,24 +282,24 @@ class QueryHandler:
 
         A statement with a consistency hint sets that level, and is then left to a server.
         """
-        runner = self._runner
-        match parse_proxy_statement(sql, runner.settings.mode):
+        context = self._context
+        match parse_proxy_statement(sql, context.settings.mode):
             case None:
                 return False
             case Hint(level):
-                runner.consistency.hint = level
+                context.consistency.hint = level
                 return False
             case Choose(level):
-                runner.consistency.choose(level)
+                context.consistency.choose(level)
                 await self._send_ok()
             case ChooseSplits(on):
-                runner.facts.splits = on
+                context.facts.splits = on
                 await self._send_ok()
             case ChooseNode(name):
-                runner.facts.node = runner.connections.credentials.node if name is None else name
+                context.facts.node = context.connections.credentials.node if name is None else name
                 await self._send_ok()
             case ShowStatements(order, limit):
-                report = await visible_statements(runner, order, limit)
+                report = await visible_statements(context, order, limit)
                 self._process_lists.missing = report.warning
                 rows = [statement_values(row) for row in report.statements]
                 await self._send_rows(STATEMENT_COLUMNS, rows, warnings=bool(report.missing))
@@ -308,7 +308,7 @@ class QueryHandler:
         return True
 
     async def _send_ok(self, *, affected_rows: int = 0) -> None:
-        ok = Ok(affected_rows=affected_rows, status=self._runner.settings.status)
+        ok = Ok(affected_rows=affected_rows, status=self._context.settings.status)
         await self._client.write(build_ok(ok, self._capabilities))
 
     async def _send_strings(self, columns: Sequence[str], rows: Sequence[Sequence[str]]) -> None:
@@ -322,7 +322,7 @@ class QueryHandler:
     async def _send_rows(
         self, columns: Sequence[Column], rows: Sequence[Sequence[bytes | None]], *, warnings: int = 0
     ) -> None:
-        settings = self._runner.last.variables
+        settings = self._context.last.variables
         # The server reports `character_set_results` only if it was set by itself.
         character_set = settings.get(b"character_set_results", settings.get(b"character_set_client", b""))
         payloads = await own_result(
@@ -330,7 +330,7 @@ class QueryHandler:
             rows,
             self._capabilities,
             character_set=character_set.decode("latin-1"),
-            status=self._runner.settings.status,
+            status=self._context.settings.status,
             warnings=warnings,
         )
         for payload in payloads:
@@ -345,7 +345,7 @@ class QueryHandler:
             short: the result of `shortened` for the statement, if it is already known.
             prepared: the statement is being prepared; see `Classifier.classify`.
         """
-        settings = self._runner.settings
+        settings = self._context.settings
         if short is None:
             short = await shortened(sql, settings.mode, settings.character_set)
         statement = await classify(
@@ -358,7 +358,7 @@ class QueryHandler:
             character_set=settings.character_set,
             parses=False,
         )
-        return await runnable(self._runner, statement)
+        return await runnable(self._context, statement)
 
     async def _resolve(self, statement: Statement, sql: bytes) -> tuple[Statement, bytes]:
         """Evaluate the expression of a PREPARE or EXECUTE IMMEDIATE, and classify the resulting SQL.
@@ -366,18 +366,18 @@ class QueryHandler:
         The classified SQL replaces the expression as a literal, so that it cannot change before it runs.
         """
         assert statement.source is not None
-        runner = self._runner
-        mode, node_account = runner.settings.mode, self._classifier.node_account
+        context = self._context
+        mode, node_account = context.settings.mode, self._classifier.node_account
         start, end = statement.source
-        if runner.settings.character_set:
+        if context.settings.character_set:
             raise ProxyError(
                 Errno.NOT_SUPPORTED_YET,
                 "42000",
-                f"The proxy does not prepare statements from expressions in {runner.settings.character_set}",
+                f"The proxy does not prepare statements from expressions in {context.settings.character_set}",
             )
         tokens = tokenize(sql.decode("latin-1"), mode)
         try:
-            rows = await runner.ask_leader(question(sql, tokens, statement.source))
+            rows = await context.connections.ask_leader(question(sql, tokens, statement.source))
         except ServerError as error:
             raise error_of(error, tokens, statement.source) from error
         inner_sql = answer(rows)
@@ -399,10 +399,10 @@ class QueryHandler:
         if refusal is not None:
             self._statistics.refused_statements += 1
             raise refusal.error()
-        await check_limits(runner, inner, inner_sql, inner_sql)
+        await check_limits(context, inner, inner_sql, inner_sql)
         if mentions_fixed_variables(inner_sql):
             inner_sql = with_fixed_variables(inner_sql, inner_sql, mode, "")
-        inner_sql = _with_programs_and_grants(inner_sql, inner_sql, runner.settings)
+        inner_sql = _with_programs_and_grants(inner_sql, inner_sql, context.settings)
         literal = b" CONVERT(x'" + inner_sql.hex().encode() + b"' USING utf8mb4) "
         return with_dynamic_sql(replace(statement, source=None), inner), sql[:start] + literal + sql[end:]
 
@@ -414,15 +414,15 @@ class QueryHandler:
         await self._with_hinted_node(self._prepare, payload)
 
     async def _prepare(self, _payload: bytes, sql: bytes) -> None:
-        runner = self._runner
-        addressed = parse_proxy_statement(sql, runner.settings.mode) if may_address_proxy(sql) else None
+        context = self._context
+        addressed = parse_proxy_statement(sql, context.settings.mode) if may_address_proxy(sql) else None
         if addressed is not None and not isinstance(addressed, Hint):
             raise ProxyError(
                 Errno.UNSUPPORTED_PS,
                 "HY000",
                 "What is addressed to the proxy cannot be prepared: send it as text",
             )
-        settings = runner.settings
+        settings = context.settings
         read, short = sql, await shortened(sql, settings.mode, settings.character_set)
         sql, lists_sessions = self._with_sessions(sql)
         ids = id_template(sql, settings.mode, settings.character_set) if mentions_ids(short) else None
@@ -435,7 +435,7 @@ class QueryHandler:
             self._statistics.refused_statements += 1
         if statement.kill:
             raise NESTED_KILL.error()
-        await check_limits(runner, statement, read, short)
+        await check_limits(context, statement, read, short)
         # Rewrite it now, whatever sql_mode it is later executed in. No CREATE TABLE contains generated ids.
         statement, sql = _as_logged(statement, sql, settings)
         sql = _with_programs_and_grants(sql, short, settings)
@@ -449,7 +449,7 @@ class QueryHandler:
         await self._prepared.prepare(statement, sql, renewal, addressed.level if addressed else None)
 
     async def _with_new_ids(self, ids: IdTemplate) -> bytes:
-        with self._runner.connections.waits.interruptible("Waiting for ids"):
+        with self._context.connections.waits.interruptible("Waiting for ids"):
             return ids.fill(await take_ids(self._backends, ids.count))
 
     async def long_query(self, upload: Upload) -> bool:
@@ -457,10 +457,10 @@ class QueryHandler:
 
         Raises: see `Executor.execute`.
         """
-        runner, settings = self._runner, self._runner.settings
+        context, settings = self._context, self._context.settings
         sql = upload.head[1:]
-        runner.meter.begin(self._describe(sql), runner.journal.schema, monotonic())
-        if settings.character_set or runner.facts.system_schema or hinted_node(sql, settings.mode):
+        context.meter.begin(self._describe(sql), context.journal.schema, monotonic())
+        if settings.character_set or context.facts.system_schema or hinted_node(sql, settings.mode):
             return False
         scan = LongStatementScanner(settings.mode)
         for piece in text_pieces(sql):
@@ -470,8 +470,8 @@ class QueryHandler:
         short = scan.forget().encode("latin-1")
         if statement is None or mentions_ids(short):
             return False
-        if runner.user_variable_reads.is_active:
-            sql = (await runner.user_variable_reads.before(sql, short)).rjust(len(sql))
+        if context.user_variable_reads.is_active:
+            sql = (await context.user_variable_reads.before(sql, short)).rjust(len(sql))
         await self._executor.execute(statement, LongRequest(TextRequest(upload.head[:1] + sql), upload, scan))
         return True
 

@@ -62,24 +62,24 @@ class Session:
         self._client = client.packets
         self._backends = backends
         parts = assemble(client.packets, client.id, logged_in, backends, worker)
-        self._runner = parts.runner
+        self._context = parts.context
         self._replay = parts.replay
         self._statistics = worker.statistics
-        self._journal = parts.runner.journal
-        self._facts = parts.runner.facts
-        self.connections = parts.runner.connections
+        self._journal = parts.context.journal
+        self._facts = parts.context.facts
+        self.connections = parts.context.connections
         self._fast_path = parts.fast_path
         self._process_lists = parts.process_lists
         self._commands = parts.commands
         self.interruption = parts.interruption
         self._activity = parts.activity
-        self._release = ConnectionRelease(parts.runner, parts.prepared, worker.sequences)
+        self._release = ConnectionRelease(parts.context, parts.prepared, worker.sequences)
         self._held_connections = worker.held_connections
         self._relayed = parts.relayed
         self._hangups = worker.hangups
         self._departure = Departure(client.packets, parts.relayed, self.connections, parts.interruption)
         self._lifetime = Lifetime(
-            runner=self._runner,
+            context=self._context,
             activity=self._activity,
             idle_sessions=worker.idle_sessions,
             is_sending=lambda: self._relayed is not None and self._relayed.is_sending,
@@ -102,7 +102,7 @@ class Session:
         except (ConnectionLost, ClientGone, PartlySent):
             pass
         finally:
-            self._runner.meter.end(time.monotonic(), Errno.QUERY_INTERRUPTED)
+            self._context.meter.end(time.monotonic(), Errno.QUERY_INTERRUPTED)
             self._lifetime.close()
             self._held_connections.forget(self)
             self.interruption.ended.set()
@@ -117,9 +117,9 @@ class Session:
                     self._activity.begin(command.head)
                     try:
                         await self._commands.run_long(command)
-                        self._runner.meter.end(time.monotonic())
+                        self._context.meter.end(time.monotonic())
                         # A leader that steps down lets the whole upload finish, including this query.
-                        await self._runner.user_variable_reads.after_command()
+                        await self._context.user_variable_reads.after_command()
                     finally:
                         self.connections.passing_on = False
                 elif command[:1] == b"\x01":
@@ -129,21 +129,21 @@ class Session:
                         raise ProxyStopping
                     self._activity.begin(command)
                     await self._commands.run(command)
-                    self._runner.meter.end(time.monotonic())
+                    self._context.meter.end(time.monotonic())
                     if self.connections.phase is Phase.RELEASED:
                         return False
-                await self._runner.user_variable_reads.after_command()
+                await self._context.user_variable_reads.after_command()
             except ProxyError as error:
                 if isinstance(error, ConnectionKilled) and self.connections.phase is Phase.KILLED:
                     return False  # killed by another session, which MariaDB does without an error packet
                 self._statistics.transactions_lost += isinstance(error, TransactionLost)
                 self._statistics.outcomes_unknown += isinstance(error, OutcomeUnknown)
-                await self._runner.on_error(error)
+                await self._context.on_error(error)
                 await self._send_error(error.errno, error.sqlstate, str(error))
                 if error.fatal:
                     return False
             except ServerError as error:
-                await self._runner.on_error(error)
+                await self._context.on_error(error)
                 await self._send_error(error.errno, error.sqlstate, error.message)
             self._activity.end()
             self._lifetime.after_command()
@@ -197,7 +197,7 @@ class Session:
     @property
     def locks_tables(self) -> bool:
         """Return whether the session holds table locks on the leader, or runs a statement that takes some."""
-        running = self._runner.exchange.statement.effects if self._activity.is_busy else Effect.NONE
+        running = self._context.exchange.statement.effects if self._activity.is_busy else Effect.NONE
         return bool((self._facts.effects | running) & Effect.TABLE_LOCKS) and self._leader_id is not None
 
     @property
@@ -213,7 +213,7 @@ class Session:
 
     async def take_owed_locks(self) -> bool:
         """Take those locks from outside the session's task; return False if its connection is in use."""
-        state, keepalive = self._facts.transaction.state, self._runner.keepalive
+        state, keepalive = self._facts.transaction.state, self._context.keepalive
         assert isinstance(state, Split)
         writer = state.local.writer
         if not keepalive.can_lend(writer) or (self._relayed and not self._relayed.give_up(writer)):
@@ -260,7 +260,7 @@ class Session:
             **activity,
             "Connected_seconds": str(int(time.monotonic() - self._began)),
             "Leader_id": "" if leader_id is None else str(leader_id),
-            "Pinned_because": why_reads_stay(self._facts, self._runner.consistency),
+            "Pinned_because": why_reads_stay(self._facts, self._context.consistency),
             "Held_on_leader": self._journal.lost_with_leader(),
         }
         if view.elsewhere:
@@ -279,7 +279,7 @@ class Session:
             PartlySent: a response could not be completed.
             ProxyError, ServerError: a command that the relay had begun has failed with this error.
         """
-        client, relayed, while_away = self._client, self._relayed, self._runner.keepalive.while_away
+        client, relayed, while_away = self._client, self._relayed, self._context.keepalive.while_away
         while relayed is not None and not client.inside_payload:
             arrival = await while_away(relayed.relay_until_needed())
             if arrival is Arrival.COMMAND:
@@ -288,9 +288,9 @@ class Session:
                 command = relayed.take_resumed() if arrival is Arrival.RESPONSE else await client.read()
                 if not await self._finish_relayed(arrival):
                     return command
-                self._runner.meter.end(time.monotonic())
+                self._context.meter.end(time.monotonic())
                 del command  # an idle session must not hold it
-                await self._runner.user_variable_reads.after_command()
+                await self._context.user_variable_reads.after_command()
             elif arrival is Arrival.IDLE and self._replay.is_due:
                 self.connections.waits.begin_command()
                 await self._replay.catch_up()
@@ -318,7 +318,7 @@ class Session:
             return False
 
     async def _send_error(self, errno: int, sqlstate: str, message: str) -> None:
-        self._runner.meter.end(time.monotonic(), errno)
+        self._context.meter.end(time.monotonic(), errno)
         await self._client.write(build_error(errno, sqlstate, message))
 
     async def _try_error(self, errno: int, sqlstate: str, message: str) -> None:

@@ -59,10 +59,11 @@ class SplitTransactions:
 
     def __init__(self, runner: Runner) -> None:
         self._runner = runner
-        self._demand = runner.lock_demand
-        self._facts = runner.facts
-        self._transaction = runner.facts.transaction
-        self._connections = runner.connections
+        self._context = context = runner.context
+        self._demand = context.lock_demand
+        self._facts = context.facts
+        self._transaction = context.facts.transaction
+        self._connections = context.connections
 
     async def run(self, statement: Statement, request: Request, sql: bytes, chosen: Route) -> bool:
         """Run a read that may be local, and respond; return False if the caller must run the statement.
@@ -75,19 +76,19 @@ class SplitTransactions:
 
         Raises: see `Executor.execute`.
         """
-        runner = self._runner
+        context = self._context
         if chosen.wait is Wait.SPLIT_END:
             await take_steps(self.before_leader(statement, request.command))
             return False
         try:
-            runner.meter.route = await take_steps(self.before_read(statement))
+            context.meter.route = await take_steps(self.before_read(statement))
             self._connections.waits.check()
-            is_done = runner.meter.route.target is LOCAL and await self._read(statement, request, sql)
+            is_done = context.meter.route.target is LOCAL and await self._read(statement, request, sql)
         except ProxyError:
             await take_steps(self._end())
             raise
         if not is_done:
-            await runner.run_on_leader(statement, request, sql)
+            await self._runner.run_on_leader(statement, request, sql)
         return True
 
     def before_read(self, read: Statement) -> Steps[Route]:
@@ -146,8 +147,8 @@ class SplitTransactions:
 
     def _new_part(self, first: Statement) -> Steps[LocalPart]:
         """Return the local part for a transaction's first read, with both connections open."""
-        connections, runner = self._connections, self._runner
-        view, reader, writer = runner.views.current, connections.reader, connections.writer
+        connections, context = self._connections, self._context
+        view, reader, writer = context.views.current, connections.reader, connections.writer
         if view.crowded or reader is None or reader.closed or not self._is_ready(writer):
             yield Await(self._connect)
             reader, writer = connections.reader, connections.writer
@@ -157,7 +158,7 @@ class SplitTransactions:
         if writer.redefined_sequence is None:
             raise _InDoubt("the leader is of an older release")
         # `Keepalive` leaves an ambiguous timeout to the server.
-        if shortest != longest or writer.forbidden_changes or not runner.views.current.database_ready:
+        if shortest != longest or writer.forbidden_changes or not context.views.current.database_ready:
             raise _InDoubt("the session's timeouts or the local server allow no local reads")
         changes = self._changes
         changes.requests.want()
@@ -166,7 +167,7 @@ class SplitTransactions:
         return LocalPart(
             reader=reader,
             writer=writer,
-            schema=runner.journal.schema.decode(errors="replace"),
+            schema=context.journal.schema.decode(errors="replace"),
             profile=first.profile,
             is_repeatable=self._transaction.isolation(self._facts.isolation) == REPEATABLE_READ,
             floor=changes.visible,
@@ -176,8 +177,8 @@ class SplitTransactions:
         return (
             writer is not None
             and not writer.closed
-            and writer.term == self._runner.views.current.term
-            and writer.applied_settings == self._runner.journal.last_number
+            and writer.term == self._context.views.current.term
+            and writer.applied_settings == self._context.journal.last_number
         )
 
     async def _connect(self) -> None:
@@ -188,7 +189,7 @@ class SplitTransactions:
 
     def _admit(self, split: LocalPart, read: Statement) -> Steps[Route]:
         """Decide whether the local server has the leader's rows for a read, and prepare it if so."""
-        tables, reader, views = read.reads or frozenset(), split.reader, self._runner.views
+        tables, reader, views = read.reads or frozenset(), split.reader, self._context.views
         if reader.closed or reader is not self._connections.reader or not self._is_ready(split.writer):
             raise _InDoubt("one of the transaction's connections is lost")
         state = self._transaction.state
@@ -246,15 +247,15 @@ class SplitTransactions:
             if changes.are_busy(sources, pause):
                 return False
             # An unread replica is fed and polled in batches, which would keep the floor too low to read it.
-            self._runner.views.on_waits_for_server()
+            self._context.views.on_waits_for_server()
         return not changes.changed_after(sources, floor)
 
     def _redefined(self, split: LocalPart) -> int:
         """Return the newest `Progress.redefined` that the leader or this node has told."""
-        return max(split.writer.redefined_sequence or 0, self._runner.views.progress.redefined)
+        return max(split.writer.redefined_sequence or 0, self._context.views.progress.redefined)
 
     def _floor(self, split: LocalPart) -> int:
-        applied = self._runner.views.progress.applied_sequence
+        applied = self._context.views.progress.applied_sequence
         if not split.is_repeatable:
             return applied
         return split.floor if split.is_open else min(split.floor, applied)
@@ -266,11 +267,11 @@ class SplitTransactions:
             return
         if split.phase is LocalPhase.CLOSED:
             raise _InDoubt("the local transaction has ended")
-        if reader.applied_settings != self._runner.journal.last_number:
+        if reader.applied_settings != self._context.journal.last_number:
             yield Await(partial(self._connections.bring_up_to_date, reader))
         if not isinstance(transaction.state, Split):
             transaction.on_split(split)
-        self._runner.statistics.split_transactions += 1
+        self._context.statistics.split_transactions += 1
         split.on_opening(self._floor(split))
         level = level_statement(REPEATABLE_READ if split.is_repeatable else READ_COMMITTED)
         # The status of each local response tells the client whether its transaction is read-only.
@@ -280,7 +281,7 @@ class SplitTransactions:
 
     def _find_ceiling(self, split: LocalPart, tables: frozenset[TableName]) -> Steps[None]:
         """Find out which commits a read may see, and have the leader take its snapshot if it needs one."""
-        writer, views = split.writer, self._runner.views
+        writer, views = split.writer, self._context.views
         demand, known = self._demand.number, views.progress.committed_sequence
         if split.is_repeatable:
             yield Run(writer, (lock_query(tables) if split.has_snapshot else snapshot_query(tables),))
@@ -292,14 +293,14 @@ class SplitTransactions:
             raise _InDoubt("the leader has changed")
         # This node may know of more commits than a leader that is deposed, or whose own disk is slow.
         split.on_ceiling(max(writer.committed_sequence, known), demand=demand)
-        self._runner.consistency.on_position(split.ceiling)
+        self._context.consistency.on_position(split.ceiling)
 
     def _receive_commits(self) -> Steps[None]:
         """Make sure that the published changes include all that is committed now."""
-        view, lease = self._runner.views.current, self._runner.views.lease
+        view, lease = self._context.views.current, self._context.views.lease
         if lease is None or not view.confirms_reads:
             raise _InDoubt("no leader confirms this node's reads")
-        if self._runner.consistency.now is Level.STRONG or not lease.holds(view.term):
+        if self._context.consistency.now is Level.STRONG or not lease.holds(view.term):
             yield Confirm(lease, view.term)
         if not lease.tables.is_scanned:
             yield Await(lease.tables.catch_up)
@@ -315,7 +316,7 @@ class SplitTransactions:
             if state.before is not None and reader.tracker.error is None:
                 read.profile.note_first_read(found_rows=False)
         except (ConnectionLost, RemoteProtocolError):
-            self._runner.statistics.local_failures += 1
+            self._context.statistics.local_failures += 1
             reader.closed = True
         except ServerError:
             pass  # The statement cannot be prepared on the replica.

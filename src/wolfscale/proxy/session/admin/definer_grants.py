@@ -18,8 +18,8 @@ from wolfscale.proxy.backend.connection import BackendConnection
 from wolfscale.proxy.backend.requests import TextRequest
 from wolfscale.proxy.backend.response import ClientGone
 from wolfscale.proxy.errors import ProxyError
+from wolfscale.proxy.execution.context import SessionContext
 from wolfscale.proxy.execution.executor import Executor
-from wolfscale.proxy.execution.runner import Runner
 from wolfscale.proxy.rules.statement import Statement, other_statement
 from wolfscale.proxy.rules.table_definitions import qualified
 
@@ -63,11 +63,11 @@ class _Held(TextRequest):
         return b""
 
 
-async def definer_step(runner: Runner, statement: Statement, sql: bytes) -> bytes:
+async def definer_step(context: SessionContext, statement: Statement, sql: bytes) -> bytes:
     """Return the SQL that must follow a statement which is about to run, or b"" if it needs none."""
     if not statement.intent or not _mentions_definer(sql, 0, _HEAD_BYTES):
         return b""
-    mode, character_set = runner.settings.mode, runner.settings.character_set
+    mode, character_set = context.settings.mode, context.settings.character_set
     tokens = tokenize(decode_sql(sql[:_HEAD_BYTES], character_set), mode).tokens[:_HEAD_TOKENS]
     in_quotes = (TokenKind.QUOTED, TokenKind.STRING)
     words = (qualified(None, token.value) if token.kind in in_quotes else token.value for token in tokens)
@@ -77,7 +77,7 @@ async def definer_step(runner: Runner, statement: Statement, sql: bytes) -> byte
 
     async def ask(*expressions: str, rest: str = "") -> list[tuple[bytes | None, ...]]:
         query = select(*expressions, rest=rest, reads_tables=bool(rest))
-        return await runner.ask_leader(encode_sql(query.decode(), character_set))
+        return await context.connections.ask_leader(encode_sql(query.decode(), character_set))
 
     def text(value: str) -> str:
         return f"CONVERT({quoted(value, mode)} USING utf8mb4) COLLATE utf8mb4_bin"

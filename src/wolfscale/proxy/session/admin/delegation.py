@@ -5,7 +5,7 @@ from wolfscale.mysql.errors import ServerError
 from wolfscale.mysql.own_queries import select
 from wolfscale.mysql.privileges import ADMINISTRATOR_PRIVILEGES
 from wolfscale.proxy.errors import ControlLost, ProxyError
-from wolfscale.proxy.execution.runner import Runner
+from wolfscale.proxy.execution.context import SessionContext
 from wolfscale.proxy.rules.delegated_variables import DELEGATED, WITHOUT_SUPER, delegated_value
 from wolfscale.proxy.rules.statement import Statement
 from wolfscale.proxy.sql.set_statement import Scope
@@ -21,7 +21,7 @@ _ASK_PRIVILEGES = select(
 )
 
 
-async def delegate_globals(runner: Runner, statement: Statement) -> bool:
+async def delegate_globals(context: SessionContext, statement: Statement) -> bool:
     """Have the node run an administrator's SET GLOBAL; return false if the session must run it itself.
 
     Raises:
@@ -30,7 +30,7 @@ async def delegate_globals(runner: Runner, statement: Statement) -> bool:
     """
     names = {item.name.lower() for item in statement.assignments if item.scope is Scope.GLOBAL} & DELEGATED
     # A SET needs the intent mark only if it is malformed or comes with DDL; MariaDB responds to those.
-    if not names or statement.intent or not await _needs_node(runner):
+    if not names or statement.intent or not await _needs_node(context):
         return False
     values: dict[str, str] = {}
     for item in statement.assignments:
@@ -46,7 +46,7 @@ async def delegate_globals(runner: Runner, statement: Statement) -> bool:
                 f"Without SUPER, an administrator can set {min(names - WITHOUT_SUPER)} only to a constant: "
                 "send the SET GLOBAL as a statement of its own, with a literal value and no other variable",
             )
-    connections = runner.connections
+    connections = context.connections
     term, user = (await connections.leader()).term, connections.user_name
     try:
         refusal = await connections.backends.node.change_settings(term=term, values=values, user=user)
@@ -62,9 +62,9 @@ async def delegate_globals(runner: Runner, statement: Statement) -> bool:
     return True
 
 
-async def _needs_node(runner: Runner) -> bool:
+async def _needs_node(context: SessionContext) -> bool:
     """Return whether the leader's MariaDB knows the session's account as an administrator without SUPER."""
-    rows = await runner.ask_leader(_ASK_PRIVILEGES)
+    rows = await context.connections.ask_leader(_ASK_PRIVILEGES)
     held = {privilege for account, grantee, privilege in rows if grantee == _as_grantee(account or b"")}
     return b"SUPER" not in held and all(name.encode() in held for name in ADMINISTRATOR_PRIVILEGES)
 

@@ -14,7 +14,7 @@ from wolfscale.mysql.own_queries import select
 from wolfscale.proxy.cluster.backends import Backends
 from wolfscale.proxy.cluster.kill_calls import KillCall, Killed
 from wolfscale.proxy.errors import ConnectionKilled, ControlLost, ProxyError, QueryInterrupted
-from wolfscale.proxy.execution.runner import Runner
+from wolfscale.proxy.execution.context import SessionContext
 from wolfscale.proxy.rewrites.dynamic_sql import answer, error_in, value_query
 from wolfscale.proxy.session.ids import FIRST_ID, with_session_id
 from wolfscale.proxy.sql.kill_statement import Kill, parse_kill
@@ -23,8 +23,8 @@ from wolfscale.proxy.sql.kill_statement import Kill, parse_kill
 class Killing:
     """This object executes one session's KILL statements."""
 
-    def __init__(self, *, runner: Runner, backends: Backends, session_id: int) -> None:
-        self._runner = runner
+    def __init__(self, *, context: SessionContext, backends: Backends, session_id: int) -> None:
+        self._context = context
         self._backends = backends
         self._session_id = session_id
 
@@ -34,7 +34,7 @@ class Killing:
         Raises:
             ProxyError: the session does not exist, the client may not kill it, or the client killed itself.
         """
-        mode = self._runner.settings.mode
+        mode = self._context.settings.mode
         kill = parse_kill(with_session_id(sql, mode, self._session_id), mode)
         if kill is None:
             raise ProxyError(
@@ -66,14 +66,14 @@ class Killing:
         if number == self._session_id:
             self._end_itself(connection=connection)
         if number >= FIRST_ID:
-            may_be_either = not (is_listed or self._runner.facts.chosen_node)
+            may_be_either = not (is_listed or self._context.facts.chosen_node)
             killed = await self._ask(
                 KillCall(connection=connection, by=self._user, id=number, unless_ambiguous=may_be_either)
             )
             if killed.found:
                 self._check(killed, number)
                 return
-        if self._runner.facts.chosen_node:
+        if self._context.facts.chosen_node:
             # The id may be from that node's process list, and another session may have it on the leader.
             raise ProxyError(
                 Errno.NO_SUCH_THREAD,
@@ -85,7 +85,7 @@ class Killing:
 
     @property
     def _user(self) -> str:
-        return self._runner.connections.user_name
+        return self._context.connections.user_name
 
     def _end_itself(self, *, connection: bool) -> None:
         if connection:
@@ -93,7 +93,7 @@ class Killing:
         raise QueryInterrupted
 
     async def _kill_on_leader(self, kill: Kill, leader_id: int, number: int) -> None:
-        writer = self._runner.connections.writer
+        writer = self._context.connections.writer
         if writer is not None and not writer.closed and writer.connection_id == leader_id:
             self._end_itself(connection=kill.connection)
         killed = await self._ask(KillCall(connection=kill.connection, by=self._user, leader_id=leader_id))
@@ -138,7 +138,7 @@ class Killing:
     async def _ask(self, call: KillCall) -> Killed:
         """Send a kill call, and check the caller's privilege only if needed, since that costs a query."""
         killed = await self._backends_kill(call)
-        if killed.denied and await may_kill_others(self._runner):
+        if killed.denied and await may_kill_others(self._context):
             killed += await self._backends_kill(msgspec.structs.replace(call, privileged=True))
             killed = msgspec.structs.replace(killed, denied=0)
         return killed
@@ -154,7 +154,7 @@ class Killing:
     async def _evaluate(self, expression: bytes) -> int:
         # MariaDB's own KILL accepts no subqueries or stored functions either.
         try:
-            rows = await self._runner.ask_leader(value_query(expression))
+            rows = await self._context.connections.ask_leader(value_query(expression))
         except ServerError as error:
             raise error_in("KILL", error) from error
         return _number([(answer(rows),)])
@@ -184,7 +184,7 @@ def _number(rows: list[tuple[bytes | None, ...]]) -> int:
     return int(value)
 
 
-async def may_kill_others(runner: Runner) -> bool:
+async def may_kill_others(context: SessionContext) -> bool:
     """Return whether the client has the privilege to kill others (CONNECTION ADMIN, formerly SUPER).
 
     The probe is a SET GLOBAL with a value of the wrong type: MariaDB checks the privilege before the value.
@@ -192,10 +192,12 @@ async def may_kill_others(runner: Runner) -> bool:
     Raises:
         ProxyError: no server can be queried.
     """
-    return await _error_of(runner, b"SET GLOBAL slow_launch_time = 'x'") != Errno.SPECIFIC_ACCESS_DENIED_ERROR
+    return (
+        await _error_of(context, b"SET GLOBAL slow_launch_time = 'x'") != Errno.SPECIFIC_ACCESS_DENIED_ERROR
+    )
 
 
-async def may_see_others(runner: Runner) -> bool:
+async def may_see_others(context: SessionContext) -> bool:
     """Return whether the client has the PROCESS privilege, without which INNODB_CMP is empty.
 
     Raises:
@@ -203,33 +205,33 @@ async def may_see_others(runner: Runner) -> bool:
     """
     try:
         return bool(
-            await _ask(runner, select("1", rest="FROM information_schema.INNODB_CMP", reads_tables=True))
+            await _ask(context, select("1", rest="FROM information_schema.INNODB_CMP", reads_tables=True))
         )
     except ServerError:
         return False
 
 
-async def account_user(runner: Runner) -> str:
+async def account_user(context: SessionContext) -> str:
     """Return the user name of the client's account, which is empty for an anonymous account.
 
     Raises:
         ProxyError, ServerError: no server can be queried.
     """
-    [(account,)] = await _ask(runner, select("CURRENT_USER()"))
+    [(account,)] = await _ask(context, select("CURRENT_USER()"))
     return (account or b"").decode().rpartition("@")[0]
 
 
-async def _error_of(runner: Runner, query: bytes) -> int:
+async def _error_of(context: SessionContext, query: bytes) -> int:
     try:
-        await _ask(runner, query)
+        await _ask(context, query)
     except ServerError as error:
         return error.errno
     return 0
 
 
-async def _ask(runner: Runner, query: bytes) -> list[tuple[bytes | None, ...]]:
+async def _ask(context: SessionContext, query: bytes) -> list[tuple[bytes | None, ...]]:
     """Run a privilege query locally if possible: the accounts are the same there, and no leader is needed."""
-    connections = runner.connections
+    connections = context.connections
     reader = await connections.local()
     if reader is not None:
         try:
@@ -237,4 +239,4 @@ async def _ask(runner: Runner, query: bytes) -> list[tuple[bytes | None, ...]]:
             return await reader.run((bytes((Command.QUERY,)) + query,))
         except ConnectionLost:
             await connections.drop(reader)
-    return await runner.ask_leader(query)
+    return await context.connections.ask_leader(query)

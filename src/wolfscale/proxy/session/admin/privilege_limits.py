@@ -9,7 +9,7 @@ from collections.abc import Iterator, Sequence
 from wolfscale.mysql.lexer import Token, TokenKind, decode_sql, tokenize
 from wolfscale.mysql.own_queries import select
 from wolfscale.proxy.cluster.accounts import matched
-from wolfscale.proxy.execution.runner import Runner
+from wolfscale.proxy.execution.context import SessionContext
 from wolfscale.proxy.login.authentication import find_accounts
 from wolfscale.proxy.login.login_server import wait_for_accounts
 from wolfscale.proxy.rules.digest import MAX_WHOLE_BYTES
@@ -24,11 +24,11 @@ _OF_SUPERUSER = Refusal(
 )
 
 
-async def check_limits(runner: Runner, statement: Statement, sql: bytes, short: bytes) -> None:
+async def check_limits(context: SessionContext, statement: Statement, sql: bytes, short: bytes) -> None:
     """Refuse SQL that would change the nodes' own tables, or give its account a superuser's privileges.
 
     Args:
-        runner: the session's runner.
+        context: the session's context.
         statement: the classification of the SQL.
         sql: the SQL as the client sent it.
         short: the result of `shortened` for that SQL.
@@ -37,14 +37,14 @@ async def check_limits(runner: Runner, statement: Statement, sql: bytes, short: 
         RefusedStatement: the SQL is refused.
         ProxyError, ServerError: the accounts cannot be read now.
     """
-    in_system_schema = runner.facts.system_schema
+    in_system_schema = context.facts.system_schema
     if statement.kind is not Kind.OTHER and not (in_system_schema and statement.kind is Kind.WRITE):
         return
-    settings, refusal = runner.settings, None
+    settings, refusal = context.settings, None
     if in_system_schema or mentions_own_tables(short):
         schema, node_account = (
-            runner.journal.schema.decode(errors="replace"),
-            runner.views.current.node_account,
+            context.journal.schema.decode(errors="replace"),
+            context.views.current.node_account,
         )
         # Long DML is shortened to what the classification needs, which does not include its table.
         for text in {short, sql[:MAX_WHOLE_BYTES]}:
@@ -53,22 +53,22 @@ async def check_limits(runner: Runner, statement: Statement, sql: bytes, short: 
     if refusal is None and _mentions_credentials(short):
         tokens = tokenize(decode_sql(short, settings.character_set), settings.mode).tokens
         if users := set(_identified(tokens)):
-            refusal = await _credentials_refusal(runner, users)
+            refusal = await _credentials_refusal(context, users)
     if refusal is not None:
-        runner.statistics.refused_statements += 1
+        context.statistics.refused_statements += 1
         raise refusal.error()
 
 
-async def _credentials_refusal(runner: Runner, users: set[str]) -> Refusal | None:
+async def _credentials_refusal(context: SessionContext, users: set[str]) -> Refusal | None:
     """Return a refusal if one of these user names is a superuser's, and the session's account lacks SUPER.
 
     MariaDB lets every account with CREATE USER set the password of every other.
     """
-    backends = runner.connections.backends
+    backends = context.connections.backends
     await wait_for_accounts(backends.views)
     for user in users:
         if any(each.user == user and each.is_superuser for each in await find_accounts(backends, user)):
-            [[current]] = await runner.ask_leader(select("CURRENT_USER()"))
+            [[current]] = await context.connections.ask_leader(select("CURRENT_USER()"))
             name = (current or b"").decode()
             own = matched(await find_accounts(backends, name.rpartition("@")[0]), name)
             return None if any(account.has_super for account in own) else _OF_SUPERUSER

@@ -69,6 +69,7 @@ class ProcessLists:
     def __init__(self, runner: Runner, backends: Backends) -> None:
         self.missing = ""
         self._runner = runner
+        self._context = runner.context
         self._backends = backends
 
     async def shown(self, *, full: bool) -> list[list[bytes | None]]:
@@ -90,11 +91,11 @@ class ProcessLists:
             ProxyError: the node cannot list the sessions.
         """
         processes = await self._processes(described=True)
-        user = self._runner.connections.user_name
+        user = self._context.connections.user_name
         own = [session for session in processes.sessions if session["User"] == user]
         self._note_missing(processes)
         shown = await self._visible(own, processes.sessions)
-        return [session_row(session, self._runner.views.current.leader or "") for session in shown]
+        return [session_row(session, self._context.views.current.leader or "") for session in shown]
 
     async def fill(self, sql: bytes) -> bytes:
         """Fill the current process list into a statement that `with_process_table` has rewritten.
@@ -119,7 +120,7 @@ class ProcessLists:
             return sql
         node, id = place
         sql = sql[: asked.start(1)] + id.encode() + sql[asked.end(1) :]
-        view = self._runner.views.current
+        view = self._context.views.current
         if node == view.leader:
             return sql
         request = TextRequest(bytes((Command.QUERY,)) + sql)
@@ -143,14 +144,14 @@ class ProcessLists:
         """Return the process list rows of the client's user, or of all users if the client may see them."""
         processes = await self._processes()
         self._note_missing(processes)
-        return await self._visible(processes.of(self._runner.connections.user_name), processes.rows)
+        return await self._visible(processes.of(self._context.connections.user_name), processes.rows)
 
     async def _visible(self, own: list[_Row], everybodys: list[_Row]) -> list[_Row]:
         """Return the rows that the client may see, given those that have its user name."""
-        if len(everybodys) > min(1, len(own)) and await may_see_others(self._runner):
+        if len(everybodys) > min(1, len(own)) and await may_see_others(self._context):
             return everybodys
         # The client of an anonymous account may have logged in with anybody's name.
-        return own if len(own) <= 1 or await account_user(self._runner) else []
+        return own if len(own) <= 1 or await account_user(self._context) else []
 
     def _note_missing(self, processes: Processes) -> None:
         if processes.silent:
@@ -164,11 +165,11 @@ class ProcessLists:
     async def warn(self) -> None:
         """Raise a warning on the session's last connection, so that SHOW WARNINGS names the missing nodes."""
         missing, self.missing = self.missing, ""
-        last = self._runner.last
+        last = self._context.last
         signal = f"SIGNAL SQLSTATE '01000' SET MESSAGE_TEXT = {literal(missing)}, MYSQL_ERRNO = 1105"
         if not last.closed:
             try:
                 await last.run((bytes((Command.QUERY,)) + signal.encode(),))
             except (ConnectionLost, ServerError):
                 return
-            self._runner.earlier.note(last, _SIGNAL)
+            self._context.earlier.note(last, _SIGNAL)

@@ -7,7 +7,7 @@ from wolfscale.proxy.cluster.backends import Backends
 from wolfscale.proxy.cluster.node_link import NodeLink
 from wolfscale.proxy.cluster.node_names import node_name
 from wolfscale.proxy.errors import ControlLost, ProxyError
-from wolfscale.proxy.execution.runner import Runner
+from wolfscale.proxy.execution.context import SessionContext
 from wolfscale.proxy.execution.unparsed_reads import parsed
 from wolfscale.proxy.rewrites.new_ids import id_template
 from wolfscale.proxy.rewrites.process_tables import judged, mentions_processes, with_process_table
@@ -50,13 +50,13 @@ class ProxyResponses:
     def __init__(
         self,
         *,
-        runner: Runner,
+        context: SessionContext,
         process_lists: ProcessLists,
         classifier: Classifier,
         backends: Backends,
         statistics: Statistics,
     ) -> None:
-        self._runner = runner
+        self._context = context
         self._process_lists = process_lists
         self._classifier = classifier
         self._backends = backends
@@ -70,10 +70,10 @@ class ProxyResponses:
         """
         match asked:
             case Explain(sql):
-                await self._runner.connections.reselect_reader()
+                await self._context.connections.reselect_reader()
                 return await self._explain(sql)
             case ShowStatus(pattern):
-                await self._runner.connections.reselect_reader()
+                await self._context.connections.reselect_reader()
                 rows = [row for row in self._status() if pattern is None or is_like(row[0], pattern)]
                 return ("Variable_name", "Value"), rows
             case ShowMembers():
@@ -87,11 +87,11 @@ class ProxyResponses:
                 # MariaDB would list the node's own connection, as a replica at port 0.
                 return ("Server_id", "Host", "Port", "Master_id"), []
             case ShowLevel(column):
-                return (column,), [(self._runner.consistency.level.value,)]
+                return (column,), [(self._context.consistency.level.value,)]
             case ShowNode(column):
-                return (column,), [(self._runner.facts.node,)]
+                return (column,), [(self._context.facts.node,)]
             case ShowSplits(column):
-                return (column,), [("ON" if may_split(self._runner.facts, self._runner.limits) else "OFF",)]
+                return (column,), [("ON" if may_split(self._context.facts, self._context.limits) else "OFF",)]
 
     async def _table(
         self,
@@ -112,37 +112,37 @@ class ProxyResponses:
         return names, [[row.get(name, "") for name in names] for row in reported]
 
     async def _explain(self, sql: bytes) -> Rows:
-        settings = self._runner.settings
+        settings = self._context.settings
         if mentions_processes(sql) and not settings.character_set:
-            in_schema = self._runner.facts.system_schema
+            in_schema = self._context.facts.system_schema
             sql = judged(with_process_table(sql, settings.mode, in_schema=in_schema) or sql, settings.mode)
         ids = id_template(sql, settings.mode, settings.character_set)
         statement = self._classifier.classify(
             ids.example() if ids else sql, settings.mode, character_set=settings.character_set, parses=False
         )
-        statement = await parsed(self._runner, statement)
-        is_admitted = not self._runner.route(statement).asks_names or await self._runner.name_checks.admit(
+        statement = await parsed(self._context, statement)
+        is_admitted = not self._context.route(statement).asks_names or await self._context.name_checks.admit(
             statement
         )
         target, why = self._target(statement)
-        if not is_admitted and self._runner.route(statement).wait is Wait.NOTHING:
+        if not is_admitted and self._context.route(statement).wait is Wait.NOTHING:
             target, why = "leader", f"{why}, but {self._here} cannot tell now what its tables reach"
         columns = ("Runs on", "Because", "Kind", "Consistency", "Intent mark")
         kind = f"{_KINDS[statement.kind]}: {statement.reason}"
-        level = self._runner.consistency.now.value
+        level = self._context.consistency.now.value
         return columns, [(target, why, kind, level, "yes" if statement.intent else "no")]
 
     def _target(self, statement: Statement) -> tuple[str, str]:
         if statement.refusal is not None:
             return "nowhere", str(statement.refusal.error())
-        chosen, view = self._runner.route(statement), self._backends.views.whole()
+        chosen, view = self._context.route(statement), self._backends.views.whole()
         if chosen.target is Target.NOWHERE:
             return "nowhere", chosen.reason
         if chosen.target is Target.CHOSEN:
-            return self._runner.facts.chosen_node, chosen.reason
+            return self._context.facts.chosen_node, chosen.reason
         if chosen.target is Target.PREVIOUS:
-            knows = self._runner.earlier.who_knows(statement.asks)
-            if (node := self._runner.connections.chosen) is not None and knows is node.connection:
+            knows = self._context.earlier.who_knows(statement.asks)
+            if (node := self._context.connections.chosen) is not None and knows is node.connection:
                 return node.name, chosen.reason
             return ("leader" if knows.leader else self._here), chosen.reason
         if chosen.target is Target.EITHER:
@@ -150,7 +150,7 @@ class ProxyResponses:
         remark = chosen.remark.format(
             here=self._here,
             lag=view.committed_sequence - view.applied_sequence,
-            required=self._runner.consistency.bound,
+            required=self._context.consistency.bound,
         )
         return self._here if chosen.target is Target.LOCAL else "leader", chosen.reason + remark
 
@@ -161,7 +161,7 @@ class ProxyResponses:
         return node_name(view.node) if view.elsewhere else "this node"
 
     def _status(self) -> list[Sequence[str]]:
-        view, consistency = self._backends.views.whole(), self._runner.consistency
+        view, consistency = self._backends.views.whole(), self._context.consistency
         facts = {
             "Wolfscale_node": node_name(view.node),
             "Wolfscale_leader": node_name(view.leader or ""),

@@ -6,7 +6,7 @@ from wolfscale.mysql.constants import ColumnType
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.results import Column
 from wolfscale.proxy.errors import ControlLost, ProxyError
-from wolfscale.proxy.execution.runner import Runner
+from wolfscale.proxy.execution.context import SessionContext
 from wolfscale.proxy.session.admin.kill import account_user, may_see_others
 from wolfscale.proxy.session.admin.process_lists import number_column
 from wolfscale.statement_report import StatementOrder, StatementReport, StatementRow
@@ -29,16 +29,16 @@ STATEMENT_COLUMNS = (
 )
 
 
-async def visible_statements(runner: Runner, order: StatementOrder, limit: int) -> StatementReport:
+async def visible_statements(context: SessionContext, order: StatementOrder, limit: int) -> StatementReport:
     """Return the statements of the client's user, or of all users if the client has PROCESS.
 
     Raises:
         ProxyError: the node cannot list the statements.
     """
     # The client of an anonymous account may have logged in with anybody's name.
-    user = None if await may_see_others(runner) else await account_user(runner)
+    user = None if await may_see_others(context) else await account_user(context)
     try:
-        return await runner.connections.backends.node.statements(order, limit, user)
+        return await context.connections.backends.node.statements(order, limit, user)
     except ControlLost as error:
         message = f"The node cannot list the statements: {error}. Try again, or ask another node"
         raise ProxyError(Errno.UNKNOWN_ERROR, "HY000", message) from error
