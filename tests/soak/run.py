@@ -23,6 +23,7 @@ from tests.soak.workloads.histories import Orm, Transfers, Writers
 from tests.soak.workloads.programs import Batches, Calls, Reports
 from tests.soak.workloads.refills import Refills
 from tests.soak.workloads.scripted import Accounts, Exports, LongMigrations, Migrations, Orders
+from tests.soak.workloads.searches import Searches
 from tests.support.cluster.logs import assert_no_secret
 from tests.support.contents import contents
 from tests.support.mariadb import ScratchMariaDB
@@ -42,6 +43,7 @@ WORKLOADS = (
     Accounts,
     Refills,
     FreshReads,
+    Searches,
 )
 ROUND_SECONDS = 120.0
 """The faults of a round last so long. Rounds bound the histories, and the log that a restore applies."""

@@ -50,6 +50,10 @@ MIGRATIONS = {
         ["ADD `created_at` datetime(6) DEFAULT CURRENT_TIMESTAMP(6) NOT NULL, ADD `updated_at` datetime(6)"],
         ["DROP COLUMN `created_at`, DROP COLUMN `updated_at`"],
     ),
+    "add a timestamp in another time zone": (
+        ["SET STATEMENT time_zone='+11:00' FOR ALTER TABLE `notes` ADD `at` timestamp DEFAULT '2020-01-01'"],
+        ["ALTER TABLE `notes` DROP COLUMN `at`"],
+    ),
     "add a column with a default that is dropped": (
         [
             "ALTER TABLE `customers` ADD COLUMN `level` integer DEFAULT 3 NOT NULL",
