@@ -1,8 +1,7 @@
 """The benchmarks' page is rendered from saved results, and its figures agree with each other."""
 
+import re
 from pathlib import Path
-
-import pytest
 
 from bench import capacity, costs, results
 from tests.support.paths import ROOT
@@ -32,7 +31,13 @@ def test_cost_of_a_read_adds_up_both_followers() -> None:
     assert "| point select | 1.50 | 0.10 |" in capacity.figures(found)["reads"]
 
 
-@pytest.mark.skipif(not (ROOT / results.SAVED).exists(), reason="`make bench` has saved no results")
+def test_readme_has_the_capacities_of_the_page() -> None:
+    page = re.sub(r" \([\d.]+ to [\d.]+\)", "", (ROOT / results.PAGE).read_text())
+    rows = re.findall(r"(?m)^\|.* [\d.]+ \|$", (ROOT / "README.md").read_text())
+    assert rows
+    assert set(rows) <= set(page.splitlines())
+
+
 def test_page_and_chart_are_those_of_the_saved_results(tmp_path: Path) -> None:
     results.save(tmp_path, results.load(ROOT))
     results.render(tmp_path)
