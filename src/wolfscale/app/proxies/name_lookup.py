@@ -106,8 +106,9 @@ class NameLookup:
 
     async def _values(self, sql: str) -> list[str]:
         async with self._one_query:
+            # Notes count too: setting sql_notes would itself cause a warning in MariaDB 11.8.
             result = await self._query(
-                f"SET STATEMENT lock_wait_timeout=1, sql_quote_show_create=1, sql_notes=0 FOR {sql}"
+                f"SET STATEMENT lock_wait_timeout=1, sql_quote_show_create=1 FOR {sql}"
             )
         if result.warnings and not result.rows:
             raise _InDoubt  # information_schema leaves out what it cannot open
