@@ -366,6 +366,15 @@ class Rig:
             for m in self.members.values()
         )
 
+    async def set_time_zone(self, zone: str) -> None:
+        """Change the global time zone of all members between two transactions."""
+        await self.level()
+        await self.on_leader(f"SET GLOBAL time_zone = '{zone}'")
+        await self.leader.lifecycle.settings.record(["time_zone"], [], "ann")
+        await self.level()
+        for member in self.alive:
+            await member.lifecycle.settings.apply()
+
     async def on_leader(self, *statements: str) -> None:
         """Run statements as the node's account on the member that takes writes."""
         member = await self.writable()

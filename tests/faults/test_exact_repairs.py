@@ -68,6 +68,7 @@ async def test_repair_keeps_equal_definitions_and_copies_missing_ones_exactly():
     async with running_rig(members=2) as rig:
         leader, follower = rig.members.values()
         names = [identifier(name) for name in TABLES]
+        await rig.set_time_zone("+05:00")  # the repair must keep what was computed in a former zone
         for name, definition in zip(names, TABLES.values(), strict=True):
             await rig.on_leader(
                 "USE demo",
@@ -76,6 +77,7 @@ async def test_repair_keeps_equal_definitions_and_copies_missing_ones_exactly():
                 f"CREATE TRIGGER {name} BEFORE INSERT ON {name} FOR EACH ROW {BODY}",
                 f"INSERT INTO {name} (id, vote) VALUES (1, '👍'), (2, '👎')",
             )
+        await rig.set_time_zone("SYSTEM")
         await rig.on_leader(
             "ALTER TABLE demo.parent ADD instant CHAR(1) DEFAULT '🐺' AFTER id",
             "CREATE VIEW demo.a_view AS SELECT vote, '🐺' w, _binary'x' = 'X' x FROM demo.parent",

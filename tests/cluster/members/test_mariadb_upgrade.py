@@ -73,20 +73,20 @@ def define(cluster: ClusterUnderTest, number: int, prefix: str) -> None:
             cursor.execute(statement.format(prefix))
 
 
-def older_settings() -> Settings:
+def older_settings(*options: str) -> Settings:
     """The keys that have a node run the older MariaDB."""
     return {
         "database": {
             "mariadbd": str(OLDER / "sbin/mariadbd"),
-            "options": [f"--plugin-dir={OLDER / 'lib/mysql/plugin'}"],
+            "options": [f"--plugin-dir={OLDER / 'lib/mysql/plugin'}", *options],
         }
     }
 
 
 @asynccontextmanager
-async def older_cluster(nodes: int = 3) -> AsyncIterator[ClusterUnderTest]:
+async def older_cluster(nodes: int = 3, *options: str) -> AsyncIterator[ClusterUnderTest]:
     """Nodes that run the older MariaDB."""
-    settings = dict.fromkeys(range(1, nodes + 1), older_settings())
+    settings = dict.fromkeys(range(1, nodes + 1), older_settings(*options))
     cluster = ClusterUnderTest(nodes, node_settings=settings)
     try:
         await cluster.start()
@@ -176,12 +176,12 @@ async def test_only_node_that_is_killed_and_then_upgraded_has_everything_that_wa
 
 async def test_objects_that_the_older_series_has_made_are_repaired_exactly():
     names = [identifier(name) for name in TABLES]
-    async with older_cluster() as cluster:
+    # The upgrade drops this option, so the repair must keep what was computed in a former zone.
+    async with older_cluster(3, "--default-time-zone=+05:00") as cluster:
         leader = await cluster.wait_writable()
         define(cluster, leader, "before")
         for name, definition in zip(names, TABLES.values(), strict=True):
             statements = [
-                "SET time_zone = '+05:00'",
                 f"CREATE TABLE {name} {definition}",
                 f"CREATE TRIGGER {name} BEFORE INSERT ON {name} FOR EACH ROW {BODY}",
                 f"INSERT INTO {name} (id, vote) VALUES (1, '👍'), (2, '👎')",
