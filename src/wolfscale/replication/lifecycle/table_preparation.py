@@ -8,7 +8,7 @@ Such a group cannot be rolled back and tried again, so what it needs must be the
 * ANALYZE TABLE must not have the applier's size limit; see `applier_limits`.
 * DDL needs the global settings that clients have made before it, such as `innodb_default_row_format`.
 
-The replica's threads also keep the time zone of their start or of the last DDL, and compute the virtual
+The replica's threads also keep the time zone of their start or of the last DDL, and compute the generated
 columns of all later rows in it (MARIADB.md, 40.4). They restart once that may not be the global zone.
 """
 
