@@ -22,6 +22,7 @@ from wolfscale.demo.conditions import writable_node
 
 LEADER_SILENCE_SECONDS = 6.0
 """This leaves a successor time to acknowledge writes."""
+MISTYPED = "--mistyped"
 BULK_ROWS = 9000
 """So many rows of a kilobyte are more than the members keep of their log."""
 
@@ -231,7 +232,7 @@ class Faults:
                 node = cluster.node(number)
                 cluster.kill(number)
                 cluster.plan.write_node(
-                    replace(node, settings={**node.settings, "database": {"options": ["--mistyped"]}})
+                    replace(node, settings={**node.settings, "database": {"options": [MISTYPED]}})
                 )
                 cluster.launch(number)
                 await cluster.wait_listening(number)

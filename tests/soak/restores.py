@@ -15,6 +15,7 @@ import trio
 from tests.soak import damage
 from tests.soak.cluster import DATABASE
 from tests.soak.copies import differences_from
+from tests.soak.faults import MISTYPED
 from tests.soak.outside import OutsideReplica, Sample
 from tests.soak.workloads.base import Ledger, Stage
 from tests.support.cluster.commands import config_of, wolfscale
@@ -94,7 +95,8 @@ class Restores:
         has_passed = any(at >= taken_at for at in self._cluster.last_resorts())
         self._drill_met_last_resort |= has_passed and bool(failures)
         for each in failures:
-            is_outage = was_down and str(self._cluster.store) in each
+            # The drill's server gets the member's options, among which a fault may have put a wrong one.
+            is_outage = (was_down and str(self._cluster.store) in each) or f"option '{MISTYPED}'" in each
             if not is_outage and not self._is_excused(each, past_last_resort=has_passed):
                 self._timeline.problem(f"a drill has failed: {words}")
 
