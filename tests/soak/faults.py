@@ -11,6 +11,7 @@ from functools import partial
 import pymysql
 import trio
 
+from tests.soak.cluster import RECOVERY_SECONDS
 from tests.soak.damage import Damage
 from tests.soak.workloads.base import Stage, in_thread
 from tests.support.cluster.commands import run
@@ -161,7 +162,9 @@ class Faults:
     async def _wait_back(self, number: int) -> None:
         cluster = self._cluster
         await cluster.wait_for(
-            lambda found: cluster.plays_its_part(number, found[number]), f"node-{number} to join again"
+            lambda found: cluster.plays_its_part(number, found[number]),
+            f"node-{number} to join again",
+            RECOVERY_SECONDS,
         )
 
     async def damage_rows(self, chance: random.Random) -> None:
