@@ -2,11 +2,13 @@
 
 import pytest
 
-from tests.faults.fault_comparing import compared
+from tests.faults.fault_comparing import compared, repair, unlogged
 from tests.faults.fault_rig import running_rig
+from wolfscale.replication.mariadb.replica.local_changes import alter_locally
 
 pytestmark = pytest.mark.faults
 
+IN_GLOBAL_ZONE = "SET time_zone = DEFAULT"
 TABLE = "(id INT KEY, n INT, at TIMESTAMP NULL, day DATE AS (DATE(at)) VIRTUAL, KEY (day))"
 ROWS = "(id, n, at) SELECT seq, 0, '2026-01-01' + INTERVAL seq HOUR FROM demo.seq_1_to_48"
 
@@ -61,3 +63,64 @@ async def test_fact_40_stored_column_differs_only_if_it_was_written_in_another_z
             *(f"ALTER TABLE demo.{name} FORCE, ALGORITHM=COPY" for name in ("plain", "hashed")),
         )
         assert not (await compared(rig)).differences
+
+
+async def assert_same_days(rig, *tables):
+    await rig.level()
+    for table in tables:
+        for sql in (f"SELECT day FROM {table} FORCE INDEX (day) ORDER BY day", f"CHECK TABLE {table}"):
+            leader, follower = [await unlogged(member, IN_GLOBAL_ZONE, sql) for member in rig.alive]
+            assert leader == follower != [], sql
+
+
+async def test_conflicts_and_local_rebuilds_compute_in_the_global_zone():
+    stored = TABLE.replace("VIRTUAL", "STORED")
+    tables = {"indexed": TABLE, "hashed": stored.replace("n INT", "n BLOB, UNIQUE (n, id)")}
+    async with running_rig(2) as rig:
+        leader, follower = rig.members.values()
+        await rig.set_time_zone("-07:00")
+        for name, definition in tables.items():
+            await rig.on_leader(
+                IN_GLOBAL_ZONE, f"CREATE TABLE demo.{name} {definition}", f"INSERT demo.{name} {ROWS}"
+            )
+            await unlogged(leader, IN_GLOBAL_ZONE, f"INSERT {name} (id, at) VALUES (0, '2026-01-01 15:00')")
+            await rig.on_leader(IN_GLOBAL_ZONE, f"UPDATE demo.{name} SET at = at + INTERVAL 5 HOUR")
+        await assert_same_days(rig, *tables)
+        await alter_locally(follower.database, ("demo", "indexed"), "FORCE")
+        await assert_same_days(rig, "indexed")
+        assert follower.lifecycle.statistics.repairs == follower.lifecycle.statistics.clones == 0
+
+
+async def test_repair_leaves_the_leaders_indexes_even_for_the_hour_that_occurs_twice(monkeypatch):
+    monkeypatch.setenv("TZ", "EST5EDT,M3.2.0,M11.1.0")
+    options = (
+        "",
+        "ENGINE=MyISAM",
+        "ENGINE=Aria",
+        "WITH SYSTEM VERSIONING",
+        "PARTITION BY KEY () PARTITIONS 2",
+    )
+    shapes = [
+        f"{TABLE.replace('VIRTUAL', kind)} {each}" for kind in ("VIRTUAL", "STORED") for each in options
+    ]
+    shapes.remove(f"{TABLE} ENGINE=Aria")  # MariaDB refuses it
+    tables = {f"t{number}": shape for number, shape in enumerate(shapes)}
+    async with running_rig(2) as rig:
+        follower = rig.members[2]
+        await rig.on_leader(
+            "CREATE TABLE demo.hours (id INT, n INT, at TIMESTAMP NULL)",
+            f"INSERT demo.hours {ROWS.replace('01-01', '11-01')}",
+            IN_GLOBAL_ZONE,
+            *(f"CREATE TABLE demo.{name} {shape}" for name, shape in tables.items()),
+            *(f"INSERT demo.{name} (id, n, at) SELECT * FROM demo.hours" for name in tables),
+        )
+        await rig.level()
+        assert await unlogged(follower, IN_GLOBAL_ZONE, "SELECT COUNT(DISTINCT CONCAT(at)) FROM t0") == [
+            ("47",)
+        ]
+        assert not (await repair(rig, follower, *tables)).fetched_rows
+        await unlogged(follower, IN_GLOBAL_ZONE, *(f"UPDATE {name} SET n = id % 2" for name in tables))
+        await repair(rig, follower, *tables)
+        await assert_same_days(rig, *tables)
+        assert not (await compared(rig)).differences
+        assert follower.lifecycle.statistics.clones == 0

@@ -20,9 +20,12 @@ from wolfscale.demo.conditions import writable_node
 TABLE = "prices"
 """Nobody writes to this table: what a damaged leader logs would damage the outside replica for good."""
 ROWS = tuple((number, 3 * number) for number in range(1, 1001))
+_IN_GLOBAL_ZONE = "SET time_zone = DEFAULT"
 SCHEMA = (
+    _IN_GLOBAL_ZONE,
     "USE demo",
-    f"CREATE OR REPLACE TABLE {TABLE} (id INT PRIMARY KEY, cents INT NOT NULL)",
+    f"CREATE OR REPLACE TABLE {TABLE} (id INT PRIMARY KEY, cents INT NOT NULL, "
+    "since TIMESTAMP INVISIBLE NULL DEFAULT NOW(), hour INT AS (HOUR(since)) INVISIBLE, KEY (hour))",
     f"INSERT INTO {TABLE} SELECT seq, 3 * seq FROM seq_1_to_{len(ROWS)}",
 )
 DAMAGES = (
@@ -72,7 +75,9 @@ class Damage:
 
         async def is_done() -> bool:
             with suppress(*_UNREACHABLE):
-                return bool(await self._cluster.run_on(number, ["SET sql_log_bin = 0", sql], "demo"))
+                return bool(
+                    await self._cluster.run_on(number, ["SET sql_log_bin = 0", _IN_GLOBAL_ZONE, sql], "demo")
+                )
             return False
 
         await until(is_done, f"the server of node-{number}", seconds=3 * PATIENCE, every=0.5)
@@ -82,6 +87,13 @@ class Damage:
         """Compare and repair the table until it is right and equal on all members."""
         await until(self._is_repaired, f"the repair of {TABLE}", seconds=RECOVERY_SECONDS, every=1)
         self._periods.append((self._since, time.time()))
+
+    async def check_indexes(self) -> None:
+        """Check that no repair or clone has left index entries of another time zone."""
+        sums = [f"SELECT SUM(hour) FROM {TABLE} {hint} INDEX (hour)" for hint in ("FORCE", "IGNORE")]
+        for number in self._cluster.shape.servers:
+            _, indexed, computed = await self._cluster.run_on(number, [_IN_GLOBAL_ZONE, *sums], "demo")
+            assert indexed == computed, f"node-{number} has a wrong index on {TABLE}"
 
     async def _is_repaired(self) -> bool:
         cluster = self._cluster

@@ -1,6 +1,7 @@
 """A run keeps one cluster through rounds of workloads and faults, and judges all copies after each."""
 
 import itertools
+import os
 import random
 import traceback
 from contextlib import AsyncExitStack, closing
@@ -135,6 +136,7 @@ class Run:
         sequence = found[leader].applied.sequence
         for workload in workloads.values():
             await workload.check(leader)
+        await self._faults.damage.check_indexes()
         wanted = await contents(partial(cluster.run_on, leader))
         copies = {f"node-{n}": await contents(partial(cluster.run_on, n)) for n in cluster.shape.servers}
         copies["the outside replica"] = await self._outside.contents_at(sequence)
@@ -172,7 +174,9 @@ async def soak(seed: int, seconds: float) -> Restores:
     """
     chance, timeline = random.Random(seed), Timeline()
     shape = Shape.picked(chance)
-    timeline.tell("soak", f"seed {seed}: {shape}")
+    # All servers and commands inherit the zone. Release 0.4.0 repairs tables only in UTC.
+    os.environ["TZ"] = "UTC0" if seed % 2 or shape.released else "IST-5:30"
+    timeline.tell("soak", f"seed {seed}: {shape}, TZ={os.environ['TZ']}")
     async with ScratchMariaDB(tcp=True) as oracle, soak_cluster(shape) as cluster:
         stage = Stage(cluster=cluster, timeline=timeline, oracle=oracle)
         with closing(OutsideReplica(stage)) as outside:

@@ -7,13 +7,12 @@ import re
 from collections.abc import Sequence
 
 from wolfscale.mysql.catalog import TableColumn
-from wolfscale.mysql.literals import identifier
+from wolfscale.mysql.generated_columns import depending_on_zone
 
 RESTORE_ZONE = "SET STATEMENT time_zone=IF(FROM_UNIXTIME(1), @@GLOBAL.time_zone, '') FOR SAVEPOINT time_zone"
 """After a write, this statement brings outside replicas back from the time zone of DDL (MARIADB.md, 40.4)."""
 
 _USES = {
-    "time_zone": r"\b(convert_tz|from_unixtime|unix_timestamp)\(",
     "div_precision_increment": " / ",
     "lc_time_names": r"\b(date_format|dayname|from_unixtime|monthname|str_to_date)\(",
     "default_week_format": r"\bweek[( ]",
@@ -23,10 +22,8 @@ _USES = {
 
 def settings_used(columns: Sequence[TableColumn]) -> list[str]:
     """Return the variables on which the generated ones among a table's columns may depend."""
-    text = " ".join(
-        f"{identifier(each.name)} {each.expression}" for each in columns if each.expression
-    ).lower()
+    text = " ".join(each.expression for each in columns).lower()
     used = {name for name, pattern in _USES.items() if re.search(pattern, text)}
-    if any(each.type == "timestamp" and identifier(each.name).lower() in text for each in columns):
+    if depending_on_zone(columns):
         used.add("time_zone")
     return sorted(used)

@@ -126,7 +126,12 @@ async def test_ddl_of_the_log_runs_with_the_settings_that_the_cluster_had(tmp_pa
             with cluster.clients.connect(1, user="root", password="word") as connection:
                 connection.query(statement)
         await run(cluster, 1, ["CREATE EVENT purge_all ON SCHEDULE EVERY 1 DAY STARTS '2037-01-01' DO DO 1"])
+        days = "CREATE TABLE days (at TIMESTAMP, day DATE AS (DATE(at)), KEY (day)) ENGINE=MyISAM"
+        await run(cluster, 1, [days, "INSERT days (at) VALUES ('2026-01-01 00:30')"])
         before = await wait_uploaded(cluster, 1)
+        scratch = ("--directory", str(cluster.plan.directory))
+        code, _, words = await wolfscale("backup", "drill", *scratch, *config_of(cluster, 1))
+        assert code == Exit.OK, words
 
         monkeypatch.setenv("TZ", "UTC0")
         await cluster.terminate(1)

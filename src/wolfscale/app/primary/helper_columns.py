@@ -26,7 +26,7 @@ RETRY_SECONDS = 10.0
 """Each attempt on a table that is in use delays the table's other statements for up to a second."""
 
 _NO_SESSION = 0
-_SESSION = "SET SESSION sql_mode='', check_constraint_checks=0, lock_wait_timeout=1"
+_SESSION = "SET SESSION sql_mode='', check_constraint_checks=0, lock_wait_timeout=1, time_zone=DEFAULT"
 _USERS_TABLES = "table_schema NOT IN ('information_schema', 'performance_schema', 'mysql', 'sys')"
 
 

@@ -22,6 +22,7 @@ from wolfscale.backup.store.names import Suspicion, as_line, drill_name
 from wolfscale.backup.store.stored_cluster import StoredCluster
 from wolfscale.errors import InvariantError, WolfScaleError
 from wolfscale.mysql.changed_tables import TableName
+from wolfscale.mysql.generated_columns import IN_GLOBAL_ZONE
 from wolfscale.replication.comparison.reader import quoted
 from wolfscale.replication.mariadb.database import Database
 from wolfscale.replication.mariadb.server.managed import ManagedServer
@@ -152,7 +153,7 @@ class DrillRun:
         self.observer.step("checking the tables")
         names, corrupt = await database.tables(_WITH_ROWS), set()
         for name in names:
-            rows = (await database.query(f"CHECK TABLE {quoted(name)}")).rows
+            rows = (await database.query(f"{IN_GLOBAL_ZONE} CHECK TABLE {quoted(name)}")).rows
             if errors := [text or "" for _, _, kind, text in rows if (kind or "").lower() == "error"]:
                 result.failures.append(f"CHECK TABLE {name}: {errors[0]}")
                 corrupt.add(str(name))

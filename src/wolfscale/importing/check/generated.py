@@ -43,9 +43,10 @@ async def _difference(source: Connection, target: Target, variable: str, tables:
     remedy = (
         "on the cluster, run `wolfscale time-zones` and SET GLOBAL time_zone to the source's zone"
         if variable == "time_zone"
-        else f'add "--{variable.replace("_", "-")}={theirs[0][1]}" to options in [database] of every node'
+        else f'add "--{variable.replace("_", "-")}={theirs[0][1]}" to options in [database] of every node, '
+        "then restart the nodes one by one"
     )
     return Finding(
         f"the cluster has another {variable} than the source, and could compute other generated columns in",
-        f"{remedy}, then restart the nodes one by one; or drop these columns on the source",
+        f"{remedy}; or drop these columns on the source",
     ).about(tables)

@@ -8,9 +8,9 @@ to a prepared INSERT as they arrive: nothing parses or quotes them, and none can
 from dataclasses import dataclass
 
 from wolfscale.importing.copy.catalog import Name
-from wolfscale.importing.generated import settings_used
 from wolfscale.mysql.catalog import Catalog
 from wolfscale.mysql.client import Connection
+from wolfscale.mysql.generated_columns import IN_GLOBAL_ZONE, depending_on_zone
 from wolfscale.mysql.literals import identifier
 
 _STAGE = "wolfscale.import_stage"
@@ -58,7 +58,7 @@ async def transfer_of(connection: Connection, table: Name) -> Transfer:
     select = f"SELECT /*!40001 SQL_NO_CACHE */ {', '.join(read)} FROM {table.quoted} USE INDEX ()"
     listed, values = ", ".join(names), f"VALUES ({', '.join(bound)})"
     into = f"INSERT INTO {table.quoted} ({listed})"
-    if "time_zone" not in settings_used(columns):
+    if not depending_on_zone(columns):
         return Transfer(select=select, insert=f"{into} {values}")
     # Local time has an hour twice, so a TIMESTAMP arrives in UTC. From table to table it stays as it is.
     return Transfer(
@@ -66,5 +66,5 @@ async def transfer_of(connection: Connection, table: Name) -> Transfer:
         before=f"CREATE OR REPLACE TEMPORARY TABLE {_STAGE} ENGINE=InnoDB "
         f"SELECT {', '.join(identifier(each.name) for each in columns)} FROM {table.quoted} LIMIT 0",
         insert=f"INSERT INTO {_STAGE} ({listed}) {values}",
-        after=f"SET STATEMENT time_zone=DEFAULT FOR {into} SELECT {listed} FROM {_STAGE}",
+        after=f"{IN_GLOBAL_ZONE} {into} SELECT {listed} FROM {_STAGE}",
     )

@@ -139,6 +139,7 @@ class _Batch:
             return
         xid = self._xid(first) if named is not None and named.is_xa else b""
         async with self._session() as session:
+            await session.query("SET time_zone=DEFAULT")  # for generated columns (MARIADB.md, 40.3)
             await session.query(b"XA START " + xid if xid else b"BEGIN")
             await self._apply(session)
             await trio.to_thread.run_sync(self._saved.sync)

@@ -14,6 +14,7 @@ from wolfscale.replication.comparison.reader import Reader, catalog_of, quoted
 from wolfscale.replication.comparison.rows import Table, describe
 from wolfscale.replication.recovery.scope import SYSTEM_SCHEMA
 from wolfscale.replication.repair.saved_rows import SavedRows
+from wolfscale.replication.repair.zoned_indexes import wrong_in_utc
 
 SCRATCH = TableName(SYSTEM_SCHEMA, "wolfscale_conflict_log")
 """Comparisons ignore the logs of the schema `mysql`, and so a scratch table that a crash has left."""
@@ -58,6 +59,8 @@ class DisplacedRows:
         self._table = None
         if (table := await describe(self._reader, name, "")) is None:
             raise BinlogError(f"{name} has no rows of its own")
+        if any(part.is_unique for _, part in await wrong_in_utc(self._reader, name)):
+            raise BinlogError(f"a unique key of {name} depends on the time zone")
         await self._scratch.query(f"CREATE OR REPLACE TABLE {quoted(SCRATCH)} LIKE {quoted(name)}")
         keys = defaultdict(list)
         for part in (await catalog_of(self._reader).indexes([name]))[name]:

@@ -18,6 +18,7 @@ from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.client import Connection, Row
 from wolfscale.mysql.error_numbers import is_corruption
 from wolfscale.mysql.errors import ServerError
+from wolfscale.mysql.generated_columns import IN_GLOBAL_ZONE
 from wolfscale.mysql.literals import identifier
 from wolfscale.net.frames import HEADER
 from wolfscale.replication.comparison.comparison import PASSING_ERRNOS
@@ -39,12 +40,14 @@ from wolfscale.replication.mariadb.replica.local_changes import alter_locally
 from wolfscale.replication.recovery.scope import SYSTEM_SCHEMA
 from wolfscale.replication.repair.redefinition import Redefinition
 from wolfscale.replication.repair.saved_rows import SavedRows, append_with_room, as_inserts
+from wolfscale.replication.repair.zoned_indexes import wrong_in_utc
 
 BUCKETS = 4096
 """A chunk that differs is cut into this many parts by a hash of its rows, and only parts are fetched."""
 
 _WRITING = "SET SESSION sql_log_bin=0, foreign_key_checks=0, unique_checks=1, check_constraint_checks=0"
 _FOR_DEFINITIONS = "SET SESSION collation_connection=utf8mb4_general_ci, sql_mode='NO_ENGINE_SUBSTITUTION'"
+_STAGE = TableName(SYSTEM_SCHEMA, "wolfscale_repair_stage")
 
 _Step = Callable[[], Awaitable[None]]
 
@@ -151,7 +154,7 @@ class Patch:
             except ServerError as error:
                 return error.errno not in DAMAGE_ERRNOS
             return True
-        checked = await rows_of(self.local, f"CHECK TABLE {quoted(table.name)}")
+        checked = await rows_of(self.local, f"{IN_GLOBAL_ZONE} CHECK TABLE {quoted(table.name)}")
         return checked[-1][2:] == ("status", "OK")
 
     async def _for_schema(
@@ -177,7 +180,8 @@ class Patch:
             # The comparison leaves out the next value, which may be too low. An INSERT replaces the one row.
             steps.append(await self._fetch_whole(table, files))
         elif table is not None and (parts := [part async for part in self._differing_parts(table)]):
-            if table.is_versioned or table.engine == "ARCHIVE":  # DELETE does not remove their rows
+            # DELETE does not remove their rows, or misses their index entries.
+            if table.is_versioned or table.engine == "ARCHIVE" or await self._needs_global_zone(table):
                 return await self._anew(name, found, wanted, table)
             if table.engine == "MEMORY":  # TRUNCATE gives it the session's size limit
                 steps.append(partial(self._define, f"TRUNCATE TABLE {quoted(name)}"))
@@ -207,9 +211,10 @@ class Patch:
     async def _fetch_whole(self, table: Table, files: Redefinition) -> _Step:
         if table.is_versioned:
             await self._write("SET SESSION system_versioning_insert_history=1")
+        fetch = self._fetch_in_global_zone if await self._needs_global_zone(table) else self._fetch
         async for chunk, _ in table.chunks(self.leader):
             self._checks.append((table, chunk, await rows_of(self.leader, table.checksums(chunk))))
-            await self._fetch(table, chunk)
+            await fetch(table, chunk)
         return partial(self._load, files, self.spool.tell())
 
     async def _differing_parts(self, table: Table) -> AsyncIterator[str]:
@@ -276,6 +281,19 @@ class Patch:
 
     async def _fetch(self, table: Table, condition: str) -> None:
         self.fetched_rows += await as_inserts(self.leader, table, condition, self._write)
+
+    async def _needs_global_zone(self, table: Table) -> bool:
+        return any("VIRTUAL" in column.extra for column, _ in await wrong_in_utc(self.leader, table.name))
+
+    async def _fetch_in_global_zone(self, table: Table, condition: str) -> None:
+        """Fetch rows through a temporary table, since a TIMESTAMP from there stays as it is in any zone."""
+        target, stage = quoted(table.name), quoted(_STAGE)
+        names = ", ".join(identifier(column.name) for column in table.columns)
+        await self._write(
+            f"CREATE OR REPLACE TEMPORARY TABLE {stage} ENGINE=InnoDB SELECT {names} FROM {target} LIMIT 0"
+        )
+        self.fetched_rows += await as_inserts(self.leader, table, condition, self._write, into=_STAGE)
+        await self._write(f"{IN_GLOBAL_ZONE} INSERT INTO {target} ({names}) SELECT {names} FROM {stage}")
 
     async def _save(self, table: Table, condition: str) -> None:
         with self._noting_corruption(table.name):

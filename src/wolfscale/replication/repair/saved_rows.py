@@ -13,6 +13,7 @@ import trio
 
 from wolfscale import logs
 from wolfscale.host.durability import sync_directory
+from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.client import Row
 from wolfscale.mysql.errors import ServerError
 from wolfscale.mysql.literals import identifier
@@ -107,12 +108,16 @@ def _expired(directory: Path) -> list[Path]:
 
 
 async def as_inserts(
-    reader: Reader, table: Table, condition: str, write: Callable[[str], Awaitable[None]]
+    reader: Reader,
+    table: Table,
+    condition: str,
+    write: Callable[[str], Awaitable[None]],
+    *,
+    into: TableName | None = None,
 ) -> int:
     """Pass the rows that meet a condition to `write` as INSERT statements, and return their number."""
-    head = (
-        f"INSERT INTO {quoted(table.name)} ({', '.join(identifier(c.name) for c in table.columns)}) VALUES\n"
-    )
+    names = ", ".join(identifier(column.name) for column in table.columns)
+    head = f"INSERT INTO {quoted(into or table.name)} ({names}) VALUES\n"
     batch: list[str] = []
     size = count = 0
 

@@ -19,9 +19,12 @@ _LOCK_SECONDS: Final = 5
 """Clients' transactions may block the node's statement for this long before they are killed."""
 _SESSION: Final = (
     "SET SESSION sql_log_bin=0, sql_mode='', check_constraint_checks=0, max_statement_time=0, "
-    "system_versioning_alter_history=KEEP"
+    "system_versioning_alter_history=KEEP, time_zone=DEFAULT"
 )
-"""A copy of a table keeps all rows under these settings, whatever checks their writer had switched off."""
+"""A copy of a table keeps all rows under these settings, whatever checks their writer had switched off.
+
+It computes generated columns again, in the time zone of the applier (MARIADB.md, 40.3).
+"""
 
 
 async def alter_locally(database: Database, table: tuple[str, str], change: str) -> None:
