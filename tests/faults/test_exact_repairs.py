@@ -1,5 +1,7 @@
 """Comparisons and repairs go by what the server stores. The leader ran the DDL, and is the oracle."""
 
+import math
+
 import pytest
 from msgspec.structs import replace
 
@@ -188,3 +190,32 @@ async def test_member_that_knows_no_files_neither_gives_nor_takes_an_inexact_def
             assert await rows_of(reader, "SHOW CREATE TABLE demo.plain")
             with pytest.raises(ServerError, match="upgrade WolfScale"):
                 await rows_of(reader, "SHOW CREATE TABLE demo.t")
+
+
+async def test_repair_compares_many_tables_at_one_position_while_the_leader_changes_them(monkeypatch):
+    names, freezes, freeze = [f"t{number:02}" for number in range(20)], [], remote.RemoteReader.freeze
+
+    async def freeze_and_write(reader, sequence, locked):
+        freezes.append(position := await freeze(reader, sequence, locked))
+        if not locked:
+            await rig.on_leader(*(f"UPDATE demo.{name} SET n = n + 1 WHERE id = 1" for name in names))
+        if len(freezes) == 1:
+            await rig.on_leader("ALTER TABLE demo.t03 ADD more INT", "TRUNCATE demo.t04")
+        return position
+
+    async with running_rig(members=2) as rig:
+        follower = rig.members[2]
+        await rig.on_leader(
+            *(f"CREATE TABLE demo.{t} (id INT KEY) SELECT seq id, 0 n FROM demo.seq_1_to_3" for t in names),
+            "ALTER TABLE demo.t05 ENGINE=MyISAM",
+        )
+        await rig.level()
+        await unlogged(follower, *(f"DELETE FROM {name} WHERE id = 2" for name in ("t03", "t05", "t10")))
+        with monkeypatch.context() as patched:
+            patched.setattr(remote.RemoteReader, "freeze", freeze_and_write)
+            for limit in ("SHARED_SECONDS", "LOCKED_SECONDS"):
+                patched.setattr(f"wolfscale.replication.repair.repair.{limit}", math.inf)
+            outcome = await repair(rig, follower, *names)
+        # One position serves t00 and one t04, each with the tables that follow; t03 and t05 have their own.
+        assert (outcome.error, outcome.fetched_rows, len(freezes)) == ("", 3, 4)
+        await assert_equal(rig)

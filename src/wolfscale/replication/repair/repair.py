@@ -1,14 +1,14 @@
 """A repair makes the objects that are in doubt equal to the leader's, while the replica applies the log.
 
-Objects are compared in units, each at a position of its own: the leader is frozen there, and the replica is
-held there. Tables that cascading foreign keys tie together form one unit, since a wrong parent would spoil a
+Objects are compared in units, each at one position: the leader is frozen there, and the replica is held
+there. Tables that cascading foreign keys tie together form one unit, since a wrong parent would spoil a
 child that was repaired earlier. So do tables that swap their names.
 """
 
 import math
-from collections import Counter
-from collections.abc import Callable, Collection, Sequence
-from itertools import chain, pairwise
+from collections import Counter, deque
+from collections.abc import Callable, Collection, Iterable, Sequence
+from itertools import chain, groupby, pairwise
 
 import trio
 
@@ -24,7 +24,7 @@ from wolfscale.replication.comparison.definitions import (
     read_definition,
 )
 from wolfscale.replication.comparison.reader import Reader, catalog_of, on_each, rows_of
-from wolfscale.replication.comparison.rows import Table, describe
+from wolfscale.replication.comparison.rows import Table, describe_all
 from wolfscale.replication.errors import BeyondRepair
 from wolfscale.replication.recovery.boot import make_durable
 from wolfscale.replication.recovery.scope import NOTHING, Scope
@@ -43,6 +43,8 @@ MAX_FAILED_PATCHES = 5
 """The data is cloned once this many patches of an object have failed, whatever DDL the leader has run."""
 MAX_DISTURBED, BRIEF_SECONDS = 2, 5.0
 """A unit is locked on the leader once DDL has spoilt this many comparisons that were this brief."""
+SHARED_SECONDS = 5.0
+"""Further units begin at a position for this long, since the next one costs the replica's whole lag."""
 RETRY_SECONDS = 0.5
 
 Unit = Sequence[TableName]
@@ -125,11 +127,7 @@ class Repair:
             await self._resolve()
             if doubt.pending:
                 before = len(doubt.pending)
-                errors = [
-                    error
-                    for unit in units_of(doubt.pending, self._cascades, doubt.renamed)
-                    if (error := await self._try(unit))
-                ]
+                errors = await self._try_all()
                 # A table can be created only after the sequence in its default.
                 failed_passes = failed_passes + 1 if errors and len(doubt.pending) >= before else 0
                 if failed_passes >= MAX_FAILED_PASSES:
@@ -182,14 +180,24 @@ class Repair:
             if theirs != ours:
                 self._doubt.add(Scope.of([name]))
 
-    async def _try(self, unit: Unit) -> str:
+    async def _try_all(self) -> list[str]:
+        """Try each pending unit, and return the errors."""
+        doubt, errors = self._doubt, []
+        units = deque(units_of(doubt.pending, self._cascades, doubt.renamed))
+        while units:
+            unit = units.popleft()
+            if unit[0] in doubt.pending and (error := await self._try(unit, units)):
+                errors.append(error)
+        return errors
+
+    async def _try(self, unit: Unit, following: Iterable[Unit]) -> str:
         """Repair a unit unless locks or DDL are in the way; return the error if another one is."""
-        self._say(f"comparing {unit[0]}" + (f" and {len(unit) - 1} more" if len(unit) > 1 else ""))
+        self._say("applying the log")
         before = await self._leader.newest()
         await self._apply.until(before)
         began, errno, corrupt = trio.current_time(), 0, len(self._corrupt)
         try:
-            await self._repair(unit)
+            await self._repair(unit, following)
         except ServerError as error:
             errno = error.errno  # the message may quote rows, which must not reach the node's log
         await self._leader.release()
@@ -205,38 +213,55 @@ class Repair:
         return await is_redefined(self._context.cluster.log, after, await self._leader.newest(), names)
 
     async def _describe(self, unit: Unit) -> list[Table | None]:
-        return [await describe(self._leader, name, self._context.database.account.user) for name in unit]
+        found: dict[TableName, Table] = {}
+        for _, names in groupby(unit, lambda name: name.schema):
+            found |= await describe_all(self._leader, list(names), self._context.database.account.user)
+        return [found.get(name) for name in unit]
 
-    async def _repair(self, unit: Unit) -> None:
-        context, leader, doubt = self._context, self._leader, self._doubt
-        locked = []
+    async def _repair(self, unit: Unit, following: Iterable[Unit]) -> None:
+        """Repair a unit, and those of the following for which the leader's snapshot serves too."""
+        leader, locked = self._leader, []
         if self._disturbed[unit[0]] >= MAX_DISTURBED or _lack_snapshots(await self._describe(unit)):
             locked = [name for name in unit if name.name and await read_definition(leader, name)]
-        with (
-            context.feed.gate.holds.hold() as hold,
-            Patch.open(leader, self._local, context.database, self._saved, self._corrupt) as patch,
-        ):
+        with self._context.feed.gate.holds.hold() as hold:
             sequence = await leader.freeze(max(hold.limit, await self._apply.position()), locked)
             hold.move(sequence)
             if not await self._apply.until(sequence, LOCKED_SECONDS if locked else math.inf):
                 return
-            tables = await self._describe(unit)
-            if _lack_snapshots(tables) and not locked:
+            end, changed = trio.current_time() + SHARED_SECONDS, len(self.changed)
+            await self._repair_at(sequence, unit, is_locked=bool(locked))
+            if locked or unit[0] in self._doubt.pending:
                 return
+            for other in following:
+                # The snapshot is released before a patch runs.
+                if len(self.changed) > changed or trio.current_time() >= end:
+                    return
+                if other[0] in self._doubt.pending and not await self._is_redefined(other, sequence):
+                    await self._repair_at(sequence, other, is_locked=False)
+
+    async def _repair_at(self, sequence: int, unit: Unit, *, is_locked: bool) -> None:
+        """Repair a unit at the position of both servers, unless the leader cannot show it as it was there."""
+        leader, doubt = self._leader, self._doubt
+        self._say(f"comparing {unit[0]}" + (f" and {len(unit) - 1} more" if len(unit) > 1 else ""))
+        tables = await self._describe(unit)
+        if _lack_snapshots(tables) and not is_locked:
+            return
+        with Patch.open(leader, self._local, self._context.database, self._saved, self._corrupt) as patch:
             for name, table in zip(unit, tables, strict=True):
                 await patch.add(name, await read_definition(leader, name), table)
             if await self._is_redefined(unit, sequence):
                 return
-            await leader.release()
+            if is_locked or patch.changed:
+                await leader.release()
             if patch.obstacle:
                 raise BeyondRepair(patch.obstacle)
             if patch.changed:
                 await self._execute(patch)
-            # What the log has put in doubt up to here is settled too, as far as it is in the unit.
-            await self._resolve()
-            doubt.pending -= set(unit)
-            self._corrupt -= set(unit)
-            doubt.resolve(NOTHING, (), self._cascades)
+        # What the log has put in doubt up to here is settled too, as far as it is in the unit.
+        await self._resolve()
+        doubt.pending -= set(unit)
+        self._corrupt -= set(unit)
+        doubt.resolve(NOTHING, (), self._cascades)
         self.compared += len(unit)
 
     async def _execute(self, patch: Patch) -> None:
