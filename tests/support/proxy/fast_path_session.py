@@ -119,7 +119,6 @@ def following(
         head_start=HeadStart(),
         client_capabilities=client,
         connections=connections,
-        backends=backends,  # type: ignore[arg-type]
         journal=journal,
         facts=facts,
         limits=limits,

@@ -35,7 +35,7 @@ from wolfscale.proxy.statistics import Statistics
 
 
 class SessionContext:
-    """A context holds the owners of a session's state. Only the `Runner` sends a client's statements.
+    """A context holds the owners of a session's state.
 
     Attributes:
         connections: the session's two backend connections.
@@ -59,7 +59,6 @@ class SessionContext:
         *,
         client_capabilities: int,
         connections: Connections,
-        backends: Backends,
         journal: SettingsJournal,
         facts: RoutingFacts,
         limits: SessionLimits,
@@ -70,10 +69,10 @@ class SessionContext:
         lock_demand: LockDemand | None = None,
     ) -> None:
         self.connections = connections
+        self._backends = backends = connections.backends
         self.journal = journal
         self.facts = facts
         self.consistency = SessionConsistency(limits.consistency, acknowledged, backends.views)
-        self._backends = backends
         self.limits = limits
         self.statistics = statistics
         first = connections.writer or connections.reader

@@ -121,7 +121,6 @@ def assemble(
     context = SessionContext(
         client_capabilities=credentials.client_capabilities,
         connections=connections,
-        backends=backends,
         journal=journal,
         facts=facts,
         limits=limits,
