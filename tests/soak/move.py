@@ -22,6 +22,7 @@ from tests.support.waiting import PATIENCE, until
 ATTEMPTS = 12
 _DATA = (
     *(re.sub(r"\bshop\b", "moved", each) for each in SHOP),  # The workloads have a shop of their own.
+    "ALTER TABLE moved.orders MODIFY price DOUBLE",  # the dump for an outside replica would round a FLOAT
     "CREATE TABLE moved.cache (n INT)",
     "INSERT INTO moved.orders (id, price) SELECT seq, RAND() FROM moved.seq_1_to_50000",
     "INSERT INTO moved.items SELECT seq FROM moved.seq_1_to_5000",
