@@ -174,7 +174,7 @@ class RepairStep:
         needed = self._condition.doubt
         assert needed is not None
         assert needed.evidence is not None
-        if await self._source.is_awaited():
+        if await self._source.is_awaited(needed):
             await trio.sleep(POLL_SECONDS)
             return
         try:

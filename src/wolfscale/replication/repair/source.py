@@ -7,6 +7,7 @@ from wolfscale.replication.mariadb.database import Database
 from wolfscale.replication.members.cluster import Cluster, Peer, primary_of
 from wolfscale.replication.members.notice import Soundness
 from wolfscale.replication.members.steps import DatabaseState
+from wolfscale.replication.recovery.decision import CloneNeeded
 
 LOG_SECONDS = 5.0
 """A repair waits this long for the leader's notice, or for its whole log."""
@@ -25,6 +26,7 @@ class RepairSource:
     def __init__(self, cluster: Cluster, database: Database) -> None:
         self._cluster = cluster
         self._database = database
+        self._doubt: CloneNeeded | None = None
         self._voter_due: float | None = None
 
     def leader(self) -> Peer | None:
@@ -40,8 +42,10 @@ class RepairSource:
         with trio.move_on_after(LOG_SECONDS):
             await cluster.changes.wait_until(lambda: cluster.is_leader or self.leader() is not None)
 
-    async def is_awaited(self) -> bool:
+    async def is_awaited(self, doubt: CloneNeeded) -> bool:
         """Return whether a source, or a better one, may still come, so that no repair or clone begins yet."""
+        if doubt is not self._doubt:  # a last resort may have ended the earlier doubt during the wait
+            self._doubt, self._voter_due = doubt, None
         # Without a majority a clone would help nobody, and the voters that return may have good data.
         lacks_majority = self.leader() is None and not await self.has_whole_log()
         return lacks_majority or self._awaits_leader() or self._awaits_voter()
