@@ -20,6 +20,9 @@ from tests.support.network import host_address
 from tests.support.waiting import PATIENCE, until
 
 ATTEMPTS = 12
+KILLED_ATTEMPTS = 4
+TRUNCATED_AT = frozenset(50 * n * n for n in range(1, 20))
+"""The copy gives way to DDL on the source, so that gets rarer until even a busy machine fits in between."""
 _DATA = (
     *(re.sub(r"\bshop\b", "moved", each) for each in SHOP),  # The workloads have a shop of their own.
     "ALTER TABLE moved.orders MODIFY price DOUBLE",  # the dump for an outside replica would round a FLOAT
@@ -68,7 +71,7 @@ class Move(ScratchMariaDB):
     async def _write(self, over: trio.Event) -> None:
         restart = self._chance.randrange(50, 300)
         for key in itertools.takewhile(lambda _: not over.is_set(), itertools.count(1)):
-            cache = f"INSERT INTO moved.cache VALUES ({key})" if key % 50 else "TRUNCATE moved.cache"
+            cache = "TRUNCATE moved.cache" if key in TRUNCATED_AT else f"INSERT moved.cache VALUES ({key})"
             await run_on_plain(self, [f"CALL moved.buy({-key})", cache])
             if key == restart:
                 await in_thread(self.restart)
@@ -79,7 +82,8 @@ class Move(ScratchMariaDB):
         (password := self.directory / "password").write_text(PASSWORD)
         source = f"{USER}@{host_address(self._host)}:{self.port}", "moved", "--password-file", str(password)
         for attempt in range(1, ATTEMPTS):
-            with trio.move_on_after(attempt * self._chance.uniform(5, 15)):
+            killed_after = attempt * self._chance.uniform(5, 15)
+            with trio.move_on_after(killed_after if attempt <= KILLED_ATTEMPTS else 3 * PATIENCE):
                 code, said = await self._import("start", *source)
                 if "under way: run `wolfscale import resume`" in said:
                     code, said = await self._import("resume")
