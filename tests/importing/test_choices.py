@@ -15,6 +15,7 @@ from wolfscale.importing.errors import ImportFailed
 from wolfscale.importing.follow.statements import Query, Scope, Verdict, judge
 from wolfscale.importing.records import Phase, Plan, State
 from wolfscale.mysql.changed_tables import TableName
+from wolfscale.proxy.errors import ControlLost
 from wolfscale.replication.members.notice import MemberNotice
 
 CHOICES = choices_of(["app"], ["app.cache", "app.2024_old", "app.7"], ["app.late"])
@@ -88,3 +89,14 @@ async def test_member_of_release_0_4_allows_an_import_but_not_the_options(monkey
     await mixed.check_closable(["app"])
     with pytest.raises(ImportFailed, match="on db2 knows neither"):
         await mixed.check_choices()
+
+
+@pytest.mark.parametrize(
+    ("said", "advice"), [("knows no request", "upgrade"), ("did not answer", "try again")]
+)
+async def test_unknown_releases_call_for_an_upgrade_only_if_the_node_is_old(monkeypatch, said, advice):
+    monkeypatch.setattr(target, "leader_address", AsyncMock())
+    sessions = AsyncMock()
+    sessions.cluster.control.releases.side_effect = ControlLost(f"the node {said}")
+    with pytest.raises(ImportFailed, match=advice):
+        await target.ClusterTarget(sessions, account=None).check_closable(["app"])

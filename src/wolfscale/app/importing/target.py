@@ -20,6 +20,7 @@ from wolfscale.importing.errors import ImportFailed
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.client import Connection
 from wolfscale.node.peers.dialer import Dialer
+from wolfscale.proxy.cluster.declared_calls import UNKNOWN_REQUEST
 from wolfscale.replication.mariadb.server.process import Account
 
 OUTAGE_SECONDS = 1800.0
@@ -107,6 +108,7 @@ class ClusterTarget:
         try:
             releases = await self._cluster.control.releases()
         except WolfScaleError as error:
+            advice = advice if UNKNOWN_REQUEST in str(error) else "try again"
             raise ImportFailed(f"the members' releases are not known ({error}); {advice}") from error
         if older := sorted(name for name, release in releases.items() if release.startswith(series)):
             raise ImportFailed(f"the older release on {', '.join(older)} {reason}; {advice}")
