@@ -124,3 +124,19 @@ async def test_repair_leaves_the_leaders_indexes_even_for_the_hour_that_occurs_t
         await assert_same_days(rig, *tables)
         assert not (await compared(rig)).differences
         assert follower.lifecycle.statistics.clones == 0
+
+
+async def test_conflict_on_a_key_that_depends_on_the_zone_overwrites_no_row():
+    async with running_rig(2) as rig:
+        leader, follower = rig.members.values()
+        await rig.set_time_zone("-07:00")
+        await rig.on_leader(
+            IN_GLOBAL_ZONE,
+            f"CREATE TABLE demo.t {TABLE.replace('KEY (day)', 'UNIQUE (day)')}",
+            "INSERT demo.t (id, at) VALUES (1, '2026-01-01 10:00')",
+        )
+        await unlogged(leader, IN_GLOBAL_ZONE, "DELETE FROM t")
+        await rig.on_leader(IN_GLOBAL_ZONE, "INSERT demo.t (id, at) VALUES (2, '2026-01-01 22:00')")
+        await rig.level()
+        assert await unlogged(follower, "SELECT id FROM t") == [("1",)]
+        assert "omission" in {each.cause for each in follower.lifecycle.concerns.current}

@@ -139,7 +139,8 @@ class _Batch:
             return
         xid = self._xid(first) if named is not None and named.is_xa else b""
         async with self._session() as session:
-            await session.query("SET time_zone=DEFAULT")  # for generated columns (MARIADB.md, 40.3)
+            # Generated columns need the zone (MARIADB.md, 40.3), and the names of savepoints the mode.
+            await session.query("SET time_zone=DEFAULT, sql_mode=CONCAT(@@sql_mode, ',ANSI_QUOTES')")
             await session.query(b"XA START " + xid if xid else b"BEGIN")
             await self._apply(session)
             await trio.to_thread.run_sync(self._saved.sync)
@@ -198,7 +199,7 @@ class _Batch:
             for statement in (
                 ROW_SESSION,
                 lift_limits(),
-                "SET SESSION sql_log_bin=0, sql_mode=CONCAT(@@sql_mode, ',ANSI_QUOTES')",  # for savepoints
+                "SET SESSION sql_log_bin=0, sql_quote_show_create=1",
                 "SET SESSION TRANSACTION ISOLATION LEVEL READ UNCOMMITTED",
             ):
                 await connection.query(statement)
