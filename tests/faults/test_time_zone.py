@@ -13,16 +13,20 @@ TABLE = "(id INT KEY, n INT, at TIMESTAMP NULL, day DATE AS (DATE(at)) VIRTUAL, 
 ROWS = "(id, n, at) SELECT seq, 0, '2026-01-01' + INTERVAL seq HOUR FROM demo.seq_1_to_48"
 
 
+async def assert_same_days(rig, *tables):
+    await rig.level()
+    for table in tables:
+        for sql in (f"SELECT day FROM {table} FORCE INDEX (day) ORDER BY day", f"CHECK TABLE {table}"):
+            leader, follower = [await unlogged(member, IN_GLOBAL_ZONE, sql) for member in rig.alive]
+            assert leader == follower != [], sql
+
+
 async def test_fact_40_index_on_a_virtual_column_stays_right_after_ddl_in_another_zone():
     async with running_rig(2) as rig:
 
         async def assert_equal_after_update():
             await rig.on_leader("SET time_zone = DEFAULT", "UPDATE demo.t SET at = at + INTERVAL 5 HOUR")
-            await rig.level()
-            for sql in ("SELECT day, id FROM demo.t FORCE INDEX (day)", "CHECK TABLE demo.t"):
-                sql = f"SET STATEMENT time_zone = @@GLOBAL.time_zone FOR {sql}"
-                first, second = [(await member.database.query(sql)).rows for member in rig.alive]
-                assert first == second
+            await assert_same_days(rig, "t")
             # A clone or an error would also give the follower new threads.
             assert feed.statistics.dumps == dumps
 
@@ -63,14 +67,6 @@ async def test_fact_40_stored_column_differs_only_if_it_was_written_in_another_z
             *(f"ALTER TABLE demo.{name} FORCE, ALGORITHM=COPY" for name in ("plain", "hashed")),
         )
         assert not (await compared(rig)).differences
-
-
-async def assert_same_days(rig, *tables):
-    await rig.level()
-    for table in tables:
-        for sql in (f"SELECT day FROM {table} FORCE INDEX (day) ORDER BY day", f"CHECK TABLE {table}"):
-            leader, follower = [await unlogged(member, IN_GLOBAL_ZONE, sql) for member in rig.alive]
-            assert leader == follower != [], sql
 
 
 async def test_conflicts_and_local_rebuilds_compute_in_the_global_zone():
@@ -124,6 +120,19 @@ async def test_repair_leaves_the_leaders_indexes_even_for_the_hour_that_occurs_t
         await assert_same_days(rig, *tables)
         assert not (await compared(rig)).differences
         assert follower.lifecycle.statistics.clones == 0
+
+
+async def test_repair_leaves_the_leaders_indexes_in_a_zone_that_has_not_always_been_utc(monkeypatch):
+    monkeypatch.setenv("TZ", "Africa/Sao_Tome")  # an hour ahead in 2018 only
+    async with running_rig(2) as rig:
+        follower = rig.members[2]
+        rows = ROWS.replace("2026-01", "2018-06")
+        await rig.on_leader(IN_GLOBAL_ZONE, f"CREATE TABLE demo.t {TABLE}", f"INSERT demo.t {rows}")
+        await rig.level()
+        assert await unlogged(follower, "SELECT HOUR(MIN(at)) FROM t") == [("0",)]
+        await unlogged(follower, IN_GLOBAL_ZONE, "DELETE FROM t")
+        await repair(rig, follower, "t")
+        await assert_same_days(rig, "t")
 
 
 async def test_conflict_on_a_key_that_depends_on_the_zone_overwrites_no_row():

@@ -1,4 +1,4 @@
-"""This module tells which generated columns may depend on the session's time zone (pure)."""
+"""This module finds the generated columns that may depend on the time zone, and writes their rows (pure)."""
 
 import re
 from collections.abc import Sequence
@@ -25,6 +25,22 @@ def depending_on_zone(columns: Sequence[TableColumn]) -> list[TableColumn]:
         if uses or column.type == "timestamp" or _CONVERTS.search(text):
             found.append(column)
     return found
+
+
+def staging(target: str, stage: str, names: str) -> tuple[str, str]:
+    """Return the statements that create a temporary table, and copy its rows in the global time zone.
+
+    Local time has an hour twice, so a TIMESTAMP arrives in UTC. From table to table it stays as it is.
+
+    Args:
+        target: the quoted name of the table for which the rows are meant.
+        stage: the quoted name of the temporary table.
+        names: the list of the columns that are written, as SQL.
+    """
+    return (
+        f"CREATE OR REPLACE TEMPORARY TABLE {stage} ENGINE=InnoDB SELECT {names} FROM {target} LIMIT 0",
+        f"{IN_GLOBAL_ZONE} INSERT INTO {target} ({names}) SELECT {names} FROM {stage}",
+    )
 
 
 def _name(column: TableColumn) -> str:

@@ -7,6 +7,7 @@ import pytest
 import trio
 
 from tests.support.cluster.under_test import ClusterUnderTest
+from tests.support.leftovers import HELPER_COLUMNS
 from tests.support.waiting import PATIENCE, until, until_equal
 from wolfscale.demo import Part
 
@@ -40,3 +41,29 @@ async def test_interrupted_alter_leaves_no_helper_column(cluster: ClusterUnderTe
     await cluster.wait_level()
     for number in cluster.numbers:
         await until_equal(partial(cluster.query, number, COLUMNS), (("i",),))
+
+
+async def test_dropping_helper_columns_keeps_values_that_depend_on_the_time_zone(cluster):
+    await cluster.on_writable(["GRANT ALL ON *.* TO zone_admin@'%' IDENTIFIED BY 'secret'"])
+    leader = await cluster.wait_writable()
+
+    def run(*statements):
+        with cluster.clients.connect(leader, user="zone_admin", password="secret") as client:
+            for statement in statements:
+                client.query(statement)
+
+    try:
+        run(
+            "SET GLOBAL time_zone = '-07:00'",
+            "SET time_zone = '-07:00'",
+            # Only an ALTER that copies the table computes the column again.
+            "CREATE OR REPLACE TABLE halted (i TIMESTAMP NULL, h INT AS (HOUR(i)) STORED) ENGINE=Aria",
+            "INSERT halted (i) VALUES ('2026-01-01 10:00')",
+            f"ALTER TABLE halted {HELPER_COLUMNS}",
+        )
+        await cluster.wait_level()
+        for number in cluster.numbers:
+            await until_equal(partial(cluster.query, number, f"{COLUMNS} ORDER BY 1"), (("h",), ("i",)))
+            assert await cluster.query(number, "SELECT h FROM demo.halted") == ((10,),)
+    finally:
+        run("SET GLOBAL time_zone = DEFAULT", "DROP USER zone_admin")

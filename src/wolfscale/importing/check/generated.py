@@ -3,13 +3,13 @@
 from collections.abc import Sequence
 
 from wolfscale.importing.check.finding import Finding
-from wolfscale.importing.check.servers import UTC_OFFSETS
 from wolfscale.importing.generated import settings_used
 from wolfscale.importing.target import Target, on_leader
 from wolfscale.mysql.catalog import Catalog
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.literals import identifier, literal
+from wolfscale.mysql.time_zones import UTC_OFFSETS
 
 
 async def generated_findings(source: Connection, databases: Sequence[str], target: Target) -> list[Finding]:
@@ -41,7 +41,8 @@ async def _difference(source: Connection, target: Target, variable: str, tables:
     if not theirs or theirs == (await on_leader(target, lambda leader: leader.query(query))).rows:
         return None
     remedy = (
-        "on the cluster, run `wolfscale time-zones` and SET GLOBAL time_zone to the source's zone"
+        "on the cluster, run `wolfscale time-zones` and SET GLOBAL time_zone to the source's zone, "
+        "then restart any node that still runs 0.4.0"
         if variable == "time_zone"
         else f'add "--{variable.replace("_", "-")}={theirs[0][1]}" to options in [database] of every node, '
         "then restart the nodes one by one"

@@ -7,6 +7,7 @@ from wolfscale.importing.source import is_mysql
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.errors import ServerError
 from wolfscale.mysql.literals import identifier, literal
+from wolfscale.mysql.time_zones import UTC_OFFSETS
 
 _DEFAULTS = (
     "SELECT LOWER(variable_name), IF(global_value_origin IN ('COMPILE-TIME', 'AUTO'), global_value, "
@@ -22,12 +23,6 @@ _FUNCTIONS = (
     "SELECT name, IF(type = 'aggregate', 'AGGREGATE FUNCTION', 'FUNCTION'), "
     "ELT(ret + 1, 'STRING', 'REAL', 'INTEGER', '', 'DECIMAL'), dl FROM mysql.func"
 )
-UTC_OFFSETS = (
-    "SELECT TIMESTAMPDIFF(MINUTE, t, CONVERT_TZ(t, '+00:00', @@GLOBAL.time_zone)) FROM (SELECT "
-    f"TIMESTAMP'1970-01-07 00:00:00' + INTERVAL n WEEK AS t FROM JSON_TABLE('{list(range(3500))}', '$[*]' "
-    "COLUMNS (n INT PATH '$')) AS weeks) AS times ORDER BY t"
-)
-"""A time zone has many names, and SYSTEM is none, so this query reads its clock for each week."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

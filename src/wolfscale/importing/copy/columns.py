@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from wolfscale.importing.copy.catalog import Name
 from wolfscale.mysql.catalog import Catalog
 from wolfscale.mysql.client import Connection
-from wolfscale.mysql.generated_columns import IN_GLOBAL_ZONE, depending_on_zone
+from wolfscale.mysql.generated_columns import depending_on_zone, staging
 from wolfscale.mysql.literals import identifier
 
 _STAGE = "wolfscale.import_stage"
@@ -56,15 +56,9 @@ async def transfer_of(connection: Connection, table: Name) -> Transfer:
         bound.append(f"IF(?, NULL, {parameter})" if column.is_nullable else parameter)
     # An index on a virtual column could hide rows from a session in another time zone.
     select = f"SELECT /*!40001 SQL_NO_CACHE */ {', '.join(read)} FROM {table.quoted} USE INDEX ()"
-    listed, values = ", ".join(names), f"VALUES ({', '.join(bound)})"
-    into = f"INSERT INTO {table.quoted} ({listed})"
+    listed = ", ".join(names)
+    values = f"({listed}) VALUES ({', '.join(bound)})"
     if not depending_on_zone(columns):
-        return Transfer(select=select, insert=f"{into} {values}")
-    # Local time has an hour twice, so a TIMESTAMP arrives in UTC. From table to table it stays as it is.
-    return Transfer(
-        select=select,
-        before=f"CREATE OR REPLACE TEMPORARY TABLE {_STAGE} ENGINE=InnoDB "
-        f"SELECT {', '.join(identifier(each.name) for each in columns)} FROM {table.quoted} LIMIT 0",
-        insert=f"INSERT INTO {_STAGE} ({listed}) {values}",
-        after=f"{IN_GLOBAL_ZONE} {into} SELECT {listed} FROM {_STAGE}",
-    )
+        return Transfer(select=select, insert=f"INSERT INTO {table.quoted} {values}")
+    create, copy = staging(table.quoted, _STAGE, listed)
+    return Transfer(select=select, before=create, insert=f"INSERT INTO {_STAGE} {values}", after=copy)

@@ -13,12 +13,15 @@ from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.client import Row
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ServerError
+from wolfscale.mysql.generated_columns import depending_on_zone
 from wolfscale.mysql.literals import identifier, literal
 from wolfscale.replication.comparison.reader import Scanner, catalog_of, quoted, rows_of
 from wolfscale.replication.recovery.scope import SYSTEM_SCHEMA
 
 CHUNK_BYTES = 4 << 20
 MAX_CHUNK_ROWS, MIN_CHUNK_ROWS = 20_000, 16
+
+IndexedColumns = tuple[tuple[TableColumn, IndexPart], ...]
 
 _WITHOUT_OWN_ROWS = frozenset({"MRG_MyISAM", "BLACKHOLE", "FEDERATED", "SPIDER", "CONNECT", "S3"})
 _NUMBERS = frozenset({"tinyint", "smallint", "mediumint", "int", "bigint", "decimal"})
@@ -95,6 +98,7 @@ class Table:
         columns: the columns that are stored.
         key: the columns by whose ranges the table is cut into chunks; without any it is one chunk.
         avoided: the indexes that might not find every row, and are not used.
+        zoned: the indexed columns whose values may depend on the time zone.
         row_bytes: the average length of a row.
         data_bytes: the estimated size of all rows.
         where: the condition for the rows that are compared.
@@ -106,6 +110,7 @@ class Table:
     columns: tuple[Column, ...]
     key: tuple[Column, ...]
     avoided: tuple[str, ...]
+    zoned: IndexedColumns
     row_bytes: int
     data_bytes: int
     where: str = "TRUE"
@@ -264,6 +269,9 @@ def _table(
     ]
     if status.type == "SYSTEM VERSIONED" and not any(each.expression in _PERIOD for each in listed):
         columns += [Column(name=hidden, type="timestamp") for hidden in ("row_start", "row_end")]
+    zoned = [
+        (each, part) for each in depending_on_zone(listed) for part in indexed if part.column == each.name
+    ]
     indexed = [part for part in indexed if not part.is_ignored and part.key != "wolfscale_row_search"]
     avoided = _unreliable(indexed, columns, status.engine)
     return Table(
@@ -273,6 +281,7 @@ def _table(
         columns=tuple(columns),
         key=_key([part for part in indexed if part.key not in avoided], columns),
         avoided=avoided,
+        zoned=tuple(zoned),
         row_bytes=status.row_bytes,
         data_bytes=status.data_bytes,
         where=f"User <> {literal(node_user)}" if name == (SYSTEM_SCHEMA, "global_priv") else "TRUE",

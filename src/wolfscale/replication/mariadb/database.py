@@ -25,6 +25,8 @@ from wolfscale.mysql.client import Connection, Result
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.mysql.literals import identifier, literal
+from wolfscale.mysql.time_zones import QUESTION as TIME_ZONE
+from wolfscale.mysql.time_zones import time_zone
 from wolfscale.replication.log.file_names import BINLOG_PREFIX
 from wolfscale.replication.log.gtid_position import parse_position
 from wolfscale.replication.mariadb.binlog_files import BinlogPosition
@@ -36,8 +38,6 @@ from wolfscale.replication.mariadb.schema import MARKER_TABLE, POSITION_TABLE, S
 from wolfscale.replication.mariadb.server.password_rules import exempt_from_expiry
 from wolfscale.replication.mariadb.server.process import Account, Server, open_connection, program_version
 from wolfscale.replication.mariadb.settings import Boot
-from wolfscale.replication.mariadb.time_zones import QUESTION as TIME_ZONE
-from wolfscale.replication.mariadb.time_zones import time_zone
 from wolfscale.replication.mariadb.waits import Waits
 
 log = logs.logger("wolfscale.replication.database")

@@ -59,7 +59,7 @@ class DisplacedRows:
         self._table = None
         if (table := await describe(self._reader, name, "")) is None:
             raise BinlogError(f"{name} has no rows of its own")
-        if any(part.is_unique for _, part in await wrong_in_utc(self._reader, name)):
+        if any(part.is_unique for _, part in await wrong_in_utc(self._reader, table)):
             raise BinlogError(f"a unique key of {name} depends on the time zone")
         await self._scratch.query(f"CREATE OR REPLACE TABLE {quoted(SCRATCH)} LIKE {quoted(name)}")
         keys = defaultdict(list)

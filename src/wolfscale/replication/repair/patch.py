@@ -18,7 +18,7 @@ from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.client import Connection, Row
 from wolfscale.mysql.error_numbers import is_corruption
 from wolfscale.mysql.errors import ServerError
-from wolfscale.mysql.generated_columns import IN_GLOBAL_ZONE
+from wolfscale.mysql.generated_columns import IN_GLOBAL_ZONE, staging
 from wolfscale.mysql.literals import identifier
 from wolfscale.net.frames import HEADER
 from wolfscale.replication.comparison.comparison import PASSING_ERRNOS
@@ -283,17 +283,14 @@ class Patch:
         self.fetched_rows += await as_inserts(self.leader, table, condition, self._write)
 
     async def _needs_global_zone(self, table: Table) -> bool:
-        return any("VIRTUAL" in column.extra for column, _ in await wrong_in_utc(self.leader, table.name))
+        return any("VIRTUAL" in column.extra for column, _ in await wrong_in_utc(self.leader, table))
 
     async def _fetch_in_global_zone(self, table: Table, condition: str) -> None:
-        """Fetch rows through a temporary table, since a TIMESTAMP from there stays as it is in any zone."""
-        target, stage = quoted(table.name), quoted(_STAGE)
         names = ", ".join(identifier(column.name) for column in table.columns)
-        await self._write(
-            f"CREATE OR REPLACE TEMPORARY TABLE {stage} ENGINE=InnoDB SELECT {names} FROM {target} LIMIT 0"
-        )
+        create, copy = staging(quoted(table.name), quoted(_STAGE), names)
+        await self._write(create)
         self.fetched_rows += await as_inserts(self.leader, table, condition, self._write, into=_STAGE)
-        await self._write(f"{IN_GLOBAL_ZONE} INSERT INTO {target} ({names}) SELECT {names} FROM {stage}")
+        await self._write(copy)
 
     async def _save(self, table: Table, condition: str) -> None:
         with self._noting_corruption(table.name):

@@ -3,18 +3,13 @@
 The index entries of generated columns are those of the global time zone (MARIADB.md, 40.3).
 """
 
-from wolfscale.mysql.catalog import IndexPart, TableColumn
-from wolfscale.mysql.changed_tables import TableName
-from wolfscale.mysql.generated_columns import depending_on_zone
-from wolfscale.replication.comparison.reader import Reader, catalog_of, rows_of
-from wolfscale.replication.mariadb.time_zones import QUESTION
+from wolfscale.mysql.time_zones import UTC_OFFSETS
+from wolfscale.replication.comparison.reader import Reader, rows_of
+from wolfscale.replication.comparison.rows import IndexedColumns, Table
 
 
-async def wrong_in_utc(reader: Reader, table: TableName) -> list[tuple[TableColumn, IndexPart]]:
+async def wrong_in_utc(reader: Reader, table: Table) -> IndexedColumns:
     """Return the indexed columns of a table for which a session in UTC may compute other values."""
-    [(_, *offsets)] = await rows_of(reader, QUESTION)
-    if set(offsets) == {"00:00:00"}:
-        return []
-    catalog = catalog_of(reader)
-    columns, parts = (await catalog.columns([table]))[table], (await catalog.indexes([table]))[table]
-    return [(each, part) for each in depending_on_zone(columns) for part in parts if part.column == each.name]
+    if table.zoned and any(minutes != "0" for (minutes,) in await rows_of(reader, UTC_OFFSETS)):
+        return table.zoned
+    return ()

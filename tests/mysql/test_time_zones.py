@@ -2,7 +2,7 @@
 
 import pytest
 
-from wolfscale.replication.mariadb.time_zones import time_zone
+from wolfscale.mysql.time_zones import time_zone
 
 
 @pytest.mark.parametrize(
