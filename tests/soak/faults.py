@@ -26,6 +26,9 @@ LEADER_SILENCE_SECONDS = 6.0
 MISTYPED = "--mistyped"
 BULK_ROWS = 9000
 """So many rows of a kilobyte are more than the members keep of their log."""
+SLOW_WRITE_SECONDS = 5
+"""Meanwhile the leader takes checkpoints that are later than the statement's first row."""
+PAUSED_TABLE = "CREATE OR REPLACE TABLE demo.paused ENGINE=MyISAM SELECT seq id, 0 n FROM demo.seq_0_to_1"
 
 
 class Faults:
@@ -106,11 +109,22 @@ class Faults:
     # Processes
 
     async def kill(self, chance: random.Random) -> None:
-        async with self._taking(chance, self._mortal(list(self._cluster.numbers))) as number:
+        mortal = self._mortal(list(self._cluster.numbers))
+        async with trio.open_nursery() as nursery, self._taking(chance, mortal) as number:
             part = chance.choice(list(Part) if number in self._shape.servers else [Part.NODE])
+            # Release 0.4.0 would keep the first half of that statement.
+            if chance.random() < 0.3 and not self._shape.released:
+                nursery.start_soon(self._write_slowly, chance.choice(self._shape.entrances))
+                await trio.sleep(SLOW_WRITE_SECONDS - 1)
             self._tell(f"kill node-{number}: {part.value}")
             self._cluster.kill(number, part)
             await _a_while(chance)
+
+    async def _write_slowly(self, number: int) -> None:
+        self._tell(f"write slowly to a MyISAM table through node-{number}")
+        update = f"UPDATE paused SET n = n + 1 + SLEEP(id * {SLOW_WRITE_SECONDS}) ORDER BY id"
+        with suppress(pymysql.MySQLError):
+            await run(self._cluster, number, [update])
 
     async def freeze(self, chance: random.Random) -> None:
         async with self._taking(chance, list(self._cluster.numbers)) as number:

@@ -12,7 +12,7 @@ import trio
 from tests.soak import damage, node_logs, resources
 from tests.soak.cluster import soak_cluster
 from tests.soak.copies import differences_from
-from tests.soak.faults import Faults
+from tests.soak.faults import PAUSED_TABLE, Faults
 from tests.soak.move import Move
 from tests.soak.outside import OutsideReplica, Sample
 from tests.soak.restores import Restores
@@ -73,7 +73,7 @@ class Run:
     async def go(self, seconds: float) -> None:
         """Run rounds until the time is over, or one has had a problem."""
         await self._cluster.start()
-        await self._cluster.on_writable(damage.SCHEMA)
+        await self._cluster.on_writable([*damage.SCHEMA, PAUSED_TABLE])
         await self._outside.start()
         end = trio.current_time() + seconds
         async with trio.open_nursery() as nursery:

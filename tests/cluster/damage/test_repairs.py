@@ -11,7 +11,7 @@ import trio
 from tests.support.cluster.comparing import assert_identical
 from tests.support.cluster.writing import assert_nothing_lost, writers_running
 from tests.support.seeds import CHAOS, chance_from
-from tests.support.waiting import PATIENCE
+from tests.support.waiting import PATIENCE, until
 
 pytestmark = pytest.mark.cluster
 
@@ -114,6 +114,27 @@ async def test_nodes_killed_during_statements_without_transactions_are_repaired(
             await cluster.wait_serving()
         await assert_identical(cluster)
     assert any(map(cluster.doubts, cluster.numbers))
+
+
+async def test_leader_killed_long_after_the_first_row_of_a_statement_does_not_keep_it(cluster):
+    await cluster.on_writable(["INSERT doubted.MyISAM VALUES (0), (1)"])
+    leader = await cluster.wait_writable()
+    sleeping = "SELECT id FROM information_schema.processlist WHERE state = 'User sleep'"
+
+    def update():
+        with cluster.clients.connect(leader, database="doubted") as client, pytest.raises(pymysql.Error):
+            client.query("UPDATE MyISAM SET a = 7 + SLEEP(a * 1000) ORDER BY a")
+
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(trio.to_thread.run_sync, update)
+        await until(lambda: cluster.query(leader, sleeping), "the second row")
+        async with repeating(cluster, leader, ["INSERT one (a) VALUES (1)"]):
+            for _ in range(2):
+                await cluster.wait_settled(leader, (await cluster.status_of(leader)).applied.index + 1)
+        cluster.kill(leader)
+    cluster.launch(leader)
+    await assert_identical(cluster)
+    assert await cluster.query(leader, "SELECT a FROM doubted.MyISAM ORDER BY a") == ((0,), (1,))
 
 
 async def test_leader_frozen_during_ddl_is_repaired(cluster):

@@ -3,7 +3,7 @@
 import pytest
 import trio
 
-from tests.support.single_server import Node, Primary, fresh_node, run_until_killed
+from tests.support.single_server import Node, Primary, fresh_node
 from tests.support.waiting import until
 from wolfscale.replication.mariadb.binlog_files import delete_files
 from wolfscale.replication.mariadb.settings import Boot
@@ -387,40 +387,6 @@ async def test_fact_22_statement_of_an_administrator_on_a_replica_is_divergence_
         recovery = await node.crash()
         assert recovery.tail.own_change == ("" if harmless else str(own))
         assert _reason(node.decide(recovery)) is (None if harmless else CloneReason.DIVERGED)
-
-
-@pytest.mark.parametrize(("engine", "ended"), [("MyISAM", False), ("MyISAM", True), ("CSV", False)])
-async def test_change_without_a_transaction_asks_for_a_clone_only_if_it_was_killed(
-    engine: str, ended: bool
-) -> None:
-    async def sleeps() -> bool:
-        rows = (await node.database.query("SHOW PROCESSLIST")).mappings()
-        return any(row["State"] == "User sleep" for row in rows)
-
-    async with fresh_node() as node:
-        await node.boot()
-        async with node.primary(5) as primary:
-            await _set_up(primary)
-            await primary.execute(
-                f"CREATE TABLE app.visits (id INT NOT NULL, n INT NOT NULL) ENGINE={engine}",
-                "INSERT INTO app.visits VALUES (1, 0)",
-                "INSERT INTO app.t VALUES (2)",
-            )
-            last = node.log.newest()
-            await primary.settler.settle_now(last.sequence)
-            if not ended:
-                client = await primary.client()
-                insert = "INSERT INTO app.visits VALUES (2, 0), (3, SLEEP(1000))"
-                primary.nursery.start_soon(run_until_killed, client, insert)
-                await until(sleeps)
-            recovery = await node.crash()
-        outcome = node.decide(recovery)
-        if ended:
-            assert isinstance(outcome, Position), outcome
-            assert outcome.gtid == last
-        else:
-            assert isinstance(outcome, CloneNeeded), outcome
-            assert "app.visits" in outcome.detail
 
 
 async def test_intent_mark_alone_asks_for_a_clone_until_it_is_lifted() -> None:

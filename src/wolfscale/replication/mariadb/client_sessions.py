@@ -158,6 +158,15 @@ class ClientSessions:
         rows = (await self._query("SELECT id FROM information_schema.processlist")).rows
         return {int(row[0] or 0) for row in rows}
 
+    async def busy_ids(self) -> set[int]:
+        """Return the connection ids of all sessions and events that are running a statement."""
+        sql = "SHOW PROCESSLIST"  # information_schema would need a temporary table on disk
+        return {
+            int(row["Id"] or 0)
+            for row in (await self._query(sql)).mappings()
+            if row["Command"] not in {"Sleep", "Binlog Dump", "Daemon"} and row["Info"] != sql
+        }
+
     async def kill_all(self) -> None:
         """Kill every client session; no commit may be waiting for its ACK."""
         for session in await self.present():

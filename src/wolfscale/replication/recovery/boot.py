@@ -152,7 +152,10 @@ async def _recover_unclean(database: Database, store: RecordStore, number: int) 
     traces = Traces()
     if store.current.tenure is not None:
         # The boot has redone what a power cut took from the files.
-        traces = await trio.to_thread.run_sync(find_traces, directory, store.current.settled_at)
+        record = store.current
+        traces = await trio.to_thread.run_sync(
+            find_traces, directory, record.settled_at, record.running_seconds
+        )
     await drop_alter_leftovers(database)
     recovery = Recovery(
         last_binlog=store.current.last_binlog,
@@ -261,6 +264,7 @@ async def begin_tenure(
     await store.update(
         tenure=Tenure(term=term, binlog=end, start=str(start) if start else ""),
         settled_at=time.time(),
+        running_seconds=0.0,
         last_binlog=None,
     )
 

@@ -162,7 +162,8 @@ class NodeRecord(msgspec.Struct, frozen=True, kw_only=True):
         tail: the evidence from the server's own binlog.
         settled: the newest position that survives a power cut.
         settled_at: the Unix time at which `settled` was read, or a later term as primary began. All earlier
-            changes, by any statement, are in the log.
+            changes are in the log, except those of DML that was still running.
+        running_seconds: how long before `settled_at` such DML may have begun.
         unsettled: the group that a replica may have half executed.
         intent: the reason why a non-transactional statement may be running on this primary, or empty.
         intent_scope: what such statements may change; None if the intent mark asks for a clone.
@@ -186,6 +187,7 @@ class NodeRecord(msgspec.Struct, frozen=True, kw_only=True):
     tail: TailEvidence = TailEvidence()
     settled: Settled = Settled()
     settled_at: float = 0.0
+    running_seconds: float = 0.0
     unsettled: Unsettled | None = None
     intent: str = ""
     intent_scope: IntentScope | None = None

@@ -16,7 +16,7 @@ from wolfscale.replication.log.group_tables import XA_FLAGS
 from wolfscale.replication.mariadb.binlog_files import order
 from wolfscale.replication.mariadb.settings import RESERVED_SERVER_ID
 from wolfscale.replication.recovery.node_record import NodeRecord, TailEvidence
-from wolfscale.replication.recovery.scope import CLOCK_SECONDS, EVERYTHING, SYSTEM_SCHEMA, Scope
+from wolfscale.replication.recovery.scope import CLOCK_SECONDS, EVERYTHING, Scope, may_be_half_changed
 
 _BINLOG_FILE = re.compile(re.escape(BINLOG_PREFIX) + r"\w+\.\d+")
 
@@ -27,8 +27,6 @@ _HARMLESS = re.compile(
 """A read-only server may log these statements, by itself or for an administrator, without changing data."""
 
 
-_CHANGED_AT_ONCE = (".MYD", ".CSV", ".ARZ")
-"""MyISAM, CSV and ARCHIVE write changed rows straight into files with these suffixes."""
 _DDL_LOG = "ddl_recovery.log"
 """MariaDB notes DDL in this file before it runs it, also DROP DATABASE, which leaves no other file behind."""
 
@@ -97,7 +95,7 @@ def _statements_scope(groups: list[ScannedGroup]) -> Scope:
 
 
 def _half_changed(directory: Path, record: NodeRecord) -> str:
-    """Return a non-transactional table that a primary changed after the settled position, or "".
+    """Return a non-transactional table that an unsettled statement of a primary may have changed, or "".
 
     Engines that write straight into their files keep the rows that a statement changed before it was killed.
     The statement reaches the binlog only when it ends, so the file's modification time is the only evidence.
@@ -105,11 +103,7 @@ def _half_changed(directory: Path, record: NodeRecord) -> str:
     if record.tenure is None or not record.settled_at:
         return ""
     for path in directory.glob("*/*"):
-        if (
-            path.suffix in _CHANGED_AT_ONCE
-            and path.parent.name != SYSTEM_SCHEMA  # its CSV tables are each server's own logs
-            and path.stat().st_mtime >= record.settled_at
-        ):
+        if may_be_half_changed(path, record.settled_at - record.running_seconds):
             return f"{path.parent.name}.{path.stem}"
     return ""
 

@@ -5,6 +5,7 @@ case, and with each run of unusual characters as one question mark. A key may co
 never one too few.
 """
 
+import contextlib
 import re
 from collections.abc import Iterable
 from dataclasses import dataclass
@@ -23,6 +24,10 @@ _ENCODED = re.compile(r"@[0-9a-f]{4}|@..")
 """MariaDB writes an unusual character of a file name in one of these forms (`my_wc_mb_filename`)."""
 _NON_TRANSACTIONAL = frozenset({".MYD", ".MYI", ".MAD", ".CSV", ".ARZ"})
 """Aria's index files are left out, since its recovery rewrites the header of each table that was open."""
+_CHANGED_AT_ONCE = frozenset({".MYD", ".CSV", ".ARZ"})
+"""MyISAM, CSV and ARCHIVE write changed rows straight into files with these suffixes."""
+_ARIA_BASE_POSITION, _ARIA_BORN_TRANSACTIONAL = 12, 106
+"""These are offsets in the header of Aria's index file, and in its base section (`_ma_base_info_write`)."""
 
 
 class Scope(msgspec.Struct, frozen=True, kw_only=True):
@@ -80,13 +85,35 @@ class Traces:
     moved: Scope = NOTHING
 
 
-def find_traces(directory: Path, since: float) -> Traces:
-    """Return the traces in a data directory since a Unix time. This call blocks.
+def may_be_half_changed(path: Path, since: float) -> bool:
+    """Return whether a file has rows that were written since a Unix time, and that no recovery undoes.
+
+    Raises:
+        OSError: the file cannot be read.
+    """
+    # The CSV tables of the system schema are each server's own logs.
+    if path.suffix not in _NON_TRANSACTIONAL or path.parent.name == SYSTEM_SCHEMA:
+        return False
+    if path.stat().st_mtime < since - CLOCK_SECONDS:
+        return False
+    return not _is_crash_safe(path) if path.suffix == ".MAD" else path.suffix in _CHANGED_AT_ONCE
+
+
+def _is_crash_safe(aria_data: Path) -> bool:
+    with contextlib.suppress(FileNotFoundError), aria_data.with_suffix(".MAI").open("rb") as index:
+        index.seek(_ARIA_BASE_POSITION)
+        index.seek(int.from_bytes(index.read(2)) + _ARIA_BORN_TRANSACTIONAL)
+        return index.read(1) == b"\x01"
+    return False
+
+
+def find_traces(directory: Path, settled_at: float, running_seconds: float) -> Traces:
+    """Return the traces in a data directory since the times of a `NodeRecord`. This call blocks.
 
     Raises:
         OSError: a directory cannot be read.
     """
-    since -= CLOCK_SECONDS
+    since = settled_at - CLOCK_SECONDS
     written, moved, definitions = [], [], False
     for schema in directory.iterdir():
         if not schema.is_dir() or schema.name.startswith(("#", ".", "lost+found")):
@@ -97,7 +124,8 @@ def find_traces(directory: Path, since: float) -> Traces:
             status = path.stat()
             table = TableName(*(_ENCODED.sub("?", name) for name in (schema.name, path.stem.split("#")[0])))
             is_log = path.suffix == ".CSV" and schema.name == SYSTEM_SCHEMA
-            if path.suffix in _NON_TRANSACTIONAL and status.st_mtime >= since and not is_log:
+            is_written = path.suffix in _NON_TRANSACTIONAL and status.st_mtime >= since and not is_log
+            if is_written or may_be_half_changed(path, settled_at - running_seconds):
                 written.append(table)
             elif has_ddl and status.st_ctime >= since:
                 moved.append(table)

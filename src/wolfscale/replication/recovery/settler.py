@@ -24,6 +24,7 @@ from wolfscale.replication.mariadb.filesystem import sync_file_system
 from wolfscale.replication.mariadb.primary_position import EngineCommits
 from wolfscale.replication.recovery.durable_intent_mark import DurableIntentMark
 from wolfscale.replication.recovery.node_record import RecordStore, Settled, Unsettled
+from wolfscale.replication.recovery.running_statements import RunningStatements
 
 ROUND_SECONDS = 1.0
 FIRST_POLL_SECONDS, LAST_POLL_SECONDS = 0.005, 0.05
@@ -56,7 +57,8 @@ class Settler:
         self._read = read
         self._lock = trio.Lock()
         self._previous: Settled | None = None
-        self._previous_at = 0.0
+        self._previous_times: dict[str, float] = {}
+        self._running = RunningStatements(database)
         self._first_kept_file = ""
         self._lost: WritebackLost | None = None
 
@@ -126,25 +128,31 @@ class Settler:
         """Settle the previous round's position, the current one (`at_once`), or a given group (`alone`)."""
         async with self._lock:
             liftable = self._intent_mark.liftable()
-            at = self._intent_mark.quiet_until()
+            times = await self._times()
             position = await self._read()
-            settled, settled_at = (position, at) if at_once else (self._previous, self._previous_at)
+            settled, settled_times = (position, times) if at_once else (self._previous, self._previous_times)
             if settled is not None and _sequence(settled) <= _sequence(self._store.current.settled):
                 settled = None
             if alone is None and settled is None and liftable is None and position == self._previous:
                 return
             await self._database.flush_engine_logs()
             await self._sync()
-            self._previous, self._previous_at = position, at
+            self._previous, self._previous_times = position, times
             if alone is not None:
                 await self._store.update(settled=alone, unsettled=None)
             elif settled is not None:
                 # A promoted replica may leave its mark behind; the group that it marked is settled now.
                 left = {"unsettled": None} if settled.binlog is not None else {}
-                await self._store.update(settled=settled, settled_at=settled_at, **left)
+                await self._store.update(settled=settled, **settled_times, **left)
                 await self._purge(settled.binlog)
             if liftable is not None:
                 await self._intent_mark.lift(liftable)
+
+    async def _times(self) -> dict[str, float]:
+        """Return the node record's times for the position that is read next."""
+        at = self._intent_mark.quiet_until()
+        since = at if self._store.current.tenure is None else await self._running.since()
+        return {"settled_at": at, "running_seconds": max(0.0, at - since)}
 
     async def _sync(self) -> None:
         """Sync the data directory; after lost writes never retry, since a retry would falsely succeed."""
