@@ -16,7 +16,11 @@ ROWS = "(id, n, at) SELECT seq, 0, '2026-01-01' + INTERVAL seq HOUR FROM demo.se
 async def assert_same_days(rig, *tables):
     await rig.level()
     for table in tables:
-        for sql in (f"SELECT day FROM {table} FORCE INDEX (day) ORDER BY day", f"CHECK TABLE {table}"):
+        for sql in (
+            f"SELECT day FROM {table} FORCE INDEX (day) ORDER BY day",
+            f"SELECT day, id FROM {table} FORCE INDEX (day) ORDER BY day, id",
+            f"CHECK TABLE {table}",
+        ):
             leader, follower = [await unlogged(member, IN_GLOBAL_ZONE, sql) for member in rig.alive]
             assert leader == follower != [], sql
 
