@@ -21,7 +21,7 @@ from tests.soak.timeline import Timeline, log_events
 from tests.soak.workloads.base import Stage, Workload
 from tests.soak.workloads.fresh_reads import FreshReads
 from tests.soak.workloads.histories import Orm, Transfers, Writers
-from tests.soak.workloads.programs import Batches, Calls, Reports
+from tests.soak.workloads.programs import Batches, Calls, Reports, Visits
 from tests.soak.workloads.refills import Refills
 from tests.soak.workloads.scripted import Accounts, Exports, LongMigrations, Migrations, Orders
 from tests.soak.workloads.searches import Searches
@@ -45,6 +45,7 @@ WORKLOADS = (
     Refills,
     FreshReads,
     Searches,
+    Visits,
 )
 ROUND_SECONDS = 120.0
 """The faults of a round last so long. Rounds bound the histories, and the log that a restore applies."""

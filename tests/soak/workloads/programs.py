@@ -1,4 +1,4 @@
-"""These workloads call a procedure, run batch jobs, and read their results through a view."""
+"""These workloads call a procedure, run batch jobs, read their results through a view, and log visits."""
 
 import random
 
@@ -90,3 +90,15 @@ class Reports(Workload):
         summed = rows(client, "SELECT batch, total FROM sums ORDER BY batch")
         rows(client, "COMMIT")
         assert declared == summed, f"one transaction saw {declared} and {summed}"
+
+
+class Visits(Workload):
+    """Rows go into an Aria table without a key, where a copy can lack or repeat one without any error."""
+
+    SCHEMA = ("CREATE TABLE IF NOT EXISTS demo.visits (page INT) ENGINE=Aria",)
+    PAUSE_SECONDS = 1.0
+
+    def step(self, client: Client, chance: random.Random) -> None:
+        # The clones and backups of release 0.4.0 have that fault.
+        if not self.stage.cluster.shape.released:
+            rows(client, f"INSERT INTO visits VALUES ({chance.randrange(10)})")

@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from wolfscale.host.durability import sync_file
+from wolfscale.mysql.catalog import Query
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.client import Row
 from wolfscale.mysql.literals import literal
@@ -88,6 +89,15 @@ async def file_stems(query: Callable[[str], Awaitable[list[Row]]], names: Sequen
         [row] = await query(f"SELECT {', '.join(encoded)}")
         parts.update(zip(unusual, (value or "" for value in row), strict=True))
     return [f"{parts[name.schema]}/{parts[name.name]}" for name in names]
+
+
+async def table_of_file(query: Query, path: Path) -> TableName:
+    """Return the name of the table to which a file in the data directory belongs."""
+    # A partition's file is named table#P#partition.
+    encoded = [name.removesuffix("@@@") for name in (path.parent.name, path.stem.partition("#")[0])]
+    names = ", ".join(f"CONVERT(_filename {literal(name.encode())} USING utf8mb4)" for name in encoded)
+    [(schema, name)] = (await query(f"SELECT {names}")).rows
+    return TableName(schema or "", name or "")
 
 
 def read_file(directory: Path, path: str) -> bytes:

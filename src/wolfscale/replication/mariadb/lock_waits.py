@@ -30,8 +30,14 @@ _WAITING_BACKUPS = (
     "WHERE state = 'Waiting for backup lock' AND info REGEXP '^[[:space:]]*(BACKUP|FLUSH)[[:space:]]'"
 )
 """The query finds backups that wait for another backup; they block all DDL and setting `gtid_slave_pos`."""
-_BLOCKING_BACKUP = "l.lock_mode REGEXP '^MDL_BACKUP_(FTWRL|FLUSH|WAIT)'"
-"""The condition finds backups past BACKUP STAGE START, in which InnoDB's files are copied; they block DDL."""
+_BLOCKING_BACKUP = (
+    "(l.lock_mode REGEXP '^MDL_BACKUP_(FTWRL|FLUSH|WAIT)' "
+    "OR l.lock_mode = 'MDL_SHARED_NO_WRITE' AND l.table_schema = 'mysql' AND l.table_name = 'global_priv')"
+)
+"""The condition finds backups past BACKUP STAGE START, in which InnoDB's files are copied; they block DDL.
+
+It also finds the second session of a backup, which locks the accounts and other Aria tables.
+"""
 _ACCOUNTS = (
     "l.lock_mode = 'MDL_SHARED_WRITE' AND l.table_schema = 'mysql' AND l.table_name IN "
     "('global_priv', 'db', 'tables_priv', 'columns_priv', 'procs_priv', 'proxies_priv', 'roles_mapping')"

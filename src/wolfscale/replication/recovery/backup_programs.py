@@ -5,6 +5,7 @@ import fcntl
 import os
 import re
 import subprocess
+import threading
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
@@ -19,6 +20,7 @@ from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.replication.mariadb.server.children import Owner, run_to_end, spawn
 from wolfscale.replication.mariadb.server.managed import find_program
 from wolfscale.replication.mariadb.server.process import Account, excerpt, open_connection
+from wolfscale.replication.recovery.backup_aria import AriaLock
 from wolfscale.replication.recovery.backup_ddl import DdlLog
 from wolfscale.replication.recovery.backup_flow import PIPE_BYTES, Flow, log_interval_seconds
 from wolfscale.replication.recovery.backup_messages import Messages
@@ -55,10 +57,40 @@ class RunningServer:
     program: Path | None = None
 
 
-class _Stages:
-    """This class acts on the stages of a backup: it hurries the flow, and follows the server's DDL."""
+class _Pause:
+    """The relay's thread pauses for a coroutine that runs in a task of the backup, and so ends with it."""
 
-    def __init__(self, ddl: DdlLog, flow: Flow) -> None:
+    def __init__(self, step: Callable[[], Awaitable[None]]) -> None:
+        self._step = step
+        self._token = trio.lowlevel.current_trio_token()
+        self._reached = trio.Event()
+        self._over = threading.Event()
+
+    def wait(self) -> None:
+        """Have the coroutine run, and block until it has ended or the backup has."""
+        with contextlib.suppress(trio.RunFinishedError):
+            self._token.run_sync_soon(self._reached.set)
+            self._over.wait()
+
+    async def serve(self) -> None:
+        """Run the coroutine when the thread asks for it."""
+        try:
+            await self._reached.wait()
+            await self._step()
+        finally:
+            self._over.set()
+
+
+class _Stages:
+    """This class acts on the stages of a backup: it hurries the flow, follows DDL, and locks Aria's tables.
+
+    Attributes:
+        tasks: the coroutines that must run while the backup does.
+    """
+
+    def __init__(self, ddl: DdlLog, flow: Flow, aria: AriaLock) -> None:
+        self._before, self._after = _Pause(aria.acquire), _Pause(aria.wait_committed)
+        self.tasks = (self._watch, self._before.serve, self._after.serve)
         self._ddl = ddl
         self._flow = flow
         self._token = trio.lowlevel.current_trio_token()
@@ -75,7 +107,15 @@ class _Stages:
             self._token.run_sync_soon(self._flow.hurry)
         self._ddl.find_files_at_risk()
 
-    async def watch(self) -> None:
+    def blocking_commits(self) -> None:
+        """Wait for the lock on Aria's tables."""
+        self._before.wait()
+
+    def commits_blocked(self) -> None:
+        """Wait for Aria's last commits."""
+        self._after.wait()
+
+    async def _watch(self) -> None:
         """Read and check the log until cancelled."""
         while True:
             await trio.sleep(DDL_SECONDS)
@@ -114,8 +154,14 @@ async def send_files(server: RunningServer, send: Callable[[bytes], Awaitable[No
 
         async def back_up() -> None:
             nonlocal position
-            async with _turn(server.data_directory), _session(server) as connection:
-                position = await _run(program, server, connection, flow)
+            async with (
+                _turn(server.data_directory),
+                _session(server) as connection,
+                _session(server) as locker,
+            ):
+                aria = AriaLock(locker, server.data_directory)
+                position = await _run(program, server, connection, flow, aria)
+                await aria.release()
             flow.complete()
 
         async with beside(back_up, flow.watch_disk):
@@ -172,12 +218,14 @@ async def _session(server: RunningServer) -> AsyncIterator[Connection]:
         raise CloneFailed(f"MariaDB stopped, or refused the backup's session: {error}") from error
 
 
-async def _run(program: Path, server: RunningServer, connection: Connection, flow: Flow) -> str:
+async def _run(
+    program: Path, server: RunningServer, connection: Connection, flow: Flow, aria: AriaLock
+) -> str:
     """Run mariadb-backup to its end, with its output going into a flow; return the backup's GTID."""
     [(size,)] = (await connection.query("SELECT @@innodb_log_file_size")).rows
     log_bytes = int(size or 0)
     ddl = DdlLog(server.data_directory)
-    stages = _Stages(ddl, flow)
+    stages = _Stages(ddl, flow, aria)
     with (
         private_options_file(server.account.user, server.owner) as (options, socket),
         joined_stages(server.socket_path, socket, server.owner, stages),
@@ -212,7 +260,7 @@ async def _run(program: Path, server: RunningServer, connection: Connection, flo
             watch_log = partial(flow.watch_log, messages, connection, log_bytes)
             async with (
                 trio.lowlevel.FdStream(os.dup(child.stdout.fileno())) as source,
-                beside(partial(flow.follow, messages), watch_log, stages.watch),
+                beside(partial(flow.follow, messages), watch_log, *stages.tasks),
             ):
                 await flow.read(source)
                 code = await child.wait()

@@ -28,10 +28,12 @@ from wolfscale.replication.mariadb.server.children import Owner
 
 CHUNK_BYTES = 1 << 16
 """The relay reads this many bytes at a time, which is more than any command of mariadb-backup."""
-_START, _FLUSH, _BLOCK_DDL = (
-    packet(b"%cBACKUP STAGE %b" % (Command.QUERY, stage), 0) for stage in (b"START", b"FLUSH", b"BLOCK_DDL")
+_START, _FLUSH, _BLOCK_DDL, _BLOCK_COMMIT = (
+    packet(b"%cBACKUP STAGE %b" % (Command.QUERY, stage), 0)
+    for stage in (b"START", b"FLUSH", b"BLOCK_DDL", b"BLOCK_COMMIT")
 )
 _LOCKING = re.compile(rb"BACKUP STAGE (FLUSH|BLOCK_)", re.IGNORECASE)
+_TABLE_LOCK = re.compile(rb"(\x03BACKUP LOCK) `(.+?)`\.`(.+)`", re.DOTALL)
 
 
 class Stages(Protocol):
@@ -42,6 +44,12 @@ class Stages(Protocol):
 
     def locking(self) -> None:
         """Note that a stage that blocks writes is about to be sent to the server."""
+
+    def blocking_commits(self) -> None:
+        """Prepare for BACKUP STAGE BLOCK_COMMIT; DDL is blocked."""
+
+    def commits_blocked(self) -> None:
+        """Prepare for the copy of the last files; the server has responded to BLOCK_COMMIT."""
 
 
 @contextlib.contextmanager
@@ -113,17 +121,42 @@ def _relay(program: socket.socket, server: str, stages: Stages) -> None:
                         stages.started()
                     program.sendall(data)
                 elif data.upper() == _FLUSH:
-                    database.sendall(data)
-                    response = database.recv(CHUNK_BYTES)
-                    if response[4:5] == bytes((OK_HEADER,)):
-                        database.sendall(_BLOCK_DDL)
-                        response = joined = database.recv(CHUNK_BYTES)
+                    if _is_ok(response := _exchange(database, data)):
+                        response = joined = _exchange(database, _BLOCK_DDL)
                     program.sendall(response)
                 elif data.upper() == _BLOCK_DDL and joined:
                     program.sendall(joined)
+                elif data.upper() == _BLOCK_COMMIT:
+                    program.sendall(_block_commits(database, stages, joined))
                 else:
                     command = data.upper()
-                    database.sendall(data)
+                    database.sendall(_quoted(data))
+
+
+def _block_commits(database: socket.socket, stages: Stages, joined: bytes) -> bytes:
+    """Return the response to BLOCK_COMMIT, which an older mariadb-backup sends right after START."""
+    if _is_ok(response := joined or _exchange(database, _BLOCK_DDL)):
+        stages.blocking_commits()
+        response = _exchange(database, _BLOCK_COMMIT)
+        stages.commits_blocked()
+    return response
+
+
+def _exchange(database: socket.socket, command: bytes) -> bytes:
+    database.sendall(command)
+    return database.recv(CHUNK_BYTES)
+
+
+def _is_ok(response: bytes) -> bool:
+    return response[4:5] == bytes((OK_HEADER,))
+
+
+def _quoted(command: bytes) -> bytes:
+    """Double the backticks within the names of a BACKUP LOCK, where mariadb-backup has not."""
+    found = _TABLE_LOCK.fullmatch(command, 4)
+    if found is None or not any(b"`" in name.replace(b"``", b"") for name in found.groups()):
+        return command
+    return packet(b"%b `%b`.`%b`" % tuple(part.replace(b"`", b"``") for part in found.groups()), 0)
 
 
 def _without_tls(first: bytes) -> bytes:

@@ -16,8 +16,8 @@ from wolfscale.errors import InvariantError, WolfScaleError
 from wolfscale.mysql.catalog import is_table
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.errors import ServerError
-from wolfscale.mysql.literals import literal
 from wolfscale.replication.mariadb.database import Database
+from wolfscale.replication.mariadb.definition_files import table_of_file
 from wolfscale.replication.recovery.backup_programs import RunningServer, send_files
 from wolfscale.replication.recovery.clone_frames import RESUME_SECONDS, End, Frame, Header, Request, Role
 from wolfscale.replication.recovery.clone_outbox import Outbox
@@ -211,9 +211,5 @@ async def _table_in(database: Database, path: Path) -> TableName | None:
     """Return the table that an InnoDB file holds; None for shared tablespaces and FULLTEXT indexes."""
     if path.suffix != ".ibd":
         return None
-    # A partition's file is named table#P#partition.
-    encoded = path.parent.name, path.stem.partition("#")[0]
-    names = ", ".join(f"CONVERT(_filename {literal(name.encode())} USING utf8mb4)" for name in encoded)
-    [(schema, name)] = (await database.query(f"SELECT {names}")).rows
-    table = TableName(schema or "", name or "")
+    table = await table_of_file(database.query, path)
     return table if await database.tables(is_table(table)) else None
