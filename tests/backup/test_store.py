@@ -16,6 +16,7 @@ from tests.backup.sample_store import START, backup, listing, log
 from tests.support.object_store import ENVIRONMENT
 from tests.support.requirements import Requirement
 from tests.support.waiting import until
+from wolfscale.backup.archive import WrittenFile
 from wolfscale.backup.errors import StoreFailed
 from wolfscale.backup.keeper import spool
 from wolfscale.backup.keeper.directory import ClusterDirectory
@@ -25,7 +26,7 @@ from wolfscale.backup.keeper.parts import uploading
 from wolfscale.backup.store import download
 from wolfscale.backup.store.clusters import own_directory, read_catalog
 from wolfscale.backup.store.expiry import expired
-from wolfscale.backup.store.names import TermMark, as_line, manifest_name
+from wolfscale.backup.store.names import Suspicion, TermMark, as_line, manifest_name
 from wolfscale.backup.store.rclone import Remote
 from wolfscale.cli.commands import main
 
@@ -122,6 +123,28 @@ async def test_directory_whose_marks_the_store_has_deleted_is_marked_again(
     (place / OURS[-1].name).rename(place / "other")
     await directory.refresh(OURS, now=True)
     assert own_directory(store, OURS) == store.within(place.name)
+
+
+async def test_changes_fail_while_the_directory_is_gone_and_work_when_it_is_back(store, tmp_path):
+    directory = ClusterDirectory(store, tmp_path)
+    place = Path((await directory.make(OURS)).path)
+    (tmp_path / "log").touch()
+    changes = (
+        (directory.add_log, WrittenFile(path=tmp_path / "log", after=backup(1).last, last=backup(4).last)),
+        (directory.add_suspicion, Suspicion(id="a", reason="", backups=())),
+        (directory.delete, ["old"]),
+    )
+    away = await trio.Path(place).rename(tmp_path / "away")
+    await directory.refresh(OURS, now=True)
+    for change, argument in changes:
+        with pytest.raises(StoreFailed, match="has disappeared"):
+            await change(argument)
+    await away.rename(place)
+    await directory.refresh(OURS)
+    for change, argument in changes:
+        await change(argument)
+    stored = read_catalog(store.within(place.name))
+    assert (len(stored.files), len(stored.suspicions)) == (1, 1)
 
 
 @pytest.mark.parametrize("has_bucket", [True, False])

@@ -10,6 +10,7 @@ from typing import Final
 import trio
 
 from wolfscale.backup.archive import WrittenFile, compress
+from wolfscale.backup.errors import StoreFailed
 from wolfscale.backup.store.catalog import Catalog
 from wolfscale.backup.store.clusters import own_directory, read_catalog
 from wolfscale.backup.store.names import (
@@ -82,13 +83,12 @@ class ClusterDirectory:
 
     async def add_log(self, written: WrittenFile) -> None:
         """Compress and upload a file of the log's archive."""
-        assert self.remote is not None
         assert written.after is not None
         path = await trio.to_thread.run_sync(compress, written.path)
         size = path.stat().st_size
         file = LogFile(after=written.after.sequence, last=written.last, time=written.time, size=size)
         async with self._changing:
-            await trio.to_thread.run_sync(self.remote.put, path, file.name)
+            await trio.to_thread.run_sync(self._found().put, path, file.name)
             self.catalog.add_file(file)
 
     async def add_backup(self, directory: Remote, backup: Manifest) -> None:
@@ -99,19 +99,26 @@ class ClusterDirectory:
 
     async def add_suspicion(self, suspicion: Suspicion) -> None:
         """Upload a suspicion."""
-        assert self.remote is not None
         async with self._changing:
             await trio.to_thread.run_sync(
-                self.remote.put_bytes, as_line(suspicion), suspicion.name, self._spool
+                self._found().put_bytes, as_line(suspicion), suspicion.name, self._spool
             )
             self.catalog.suspicions.append(suspicion)
 
     async def delete(self, names: Sequence[str]) -> None:
         """Delete files; manifests go first, so that no backup counts without its parts."""
-        assert self.remote is not None
+        remote = self._found()
         manifests = [name for name in names if name.startswith(MANIFESTS)]
-        await trio.to_thread.run_sync(self.remote.delete, manifests)
-        await trio.to_thread.run_sync(self.remote.delete, sorted(set(names).difference(manifests)))
+        await trio.to_thread.run_sync(remote.delete, manifests)
+        await trio.to_thread.run_sync(remote.delete, sorted(set(names).difference(manifests)))
+
+    def _found(self) -> Remote:
+        """Return the directory, which another task's listing may have missed since the caller has seen it."""
+        if self.remote is None:
+            raise StoreFailed(
+                f"the cluster's directory has disappeared from {self._target.path}: is it mounted?"
+            )
+        return self.remote
 
     async def _mark(self, directory: Remote, mark: TermMark) -> None:
         if mark.name not in self.catalog.sizes:
