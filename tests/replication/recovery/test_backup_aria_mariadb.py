@@ -24,6 +24,8 @@ SCHEMA = (
     "CREATE TABLE app.`a ü` (n INT) ENGINE=Aria",
     "CREATE TABLE app.con (n INT) ENGINE=Aria PARTITION BY HASH (n) PARTITIONS 2",
     "CREATE TABLE app.watched (n INT) ENGINE=Aria",
+    "CREATE SEQUENCE app.numbers ENGINE=Aria",
+    "CREATE TABLE app.unsafe (n INT) ENGINE=Aria TRANSACTIONAL=0 WITH SYSTEM VERSIONING",
     "CREATE TABLE app.old (n INT) ENGINE=MyISAM",
     "CREATE TRIGGER app.watch AFTER INSERT ON app.watched FOR EACH ROW INSERT INTO app.old VALUES (NEW.n)",
 )

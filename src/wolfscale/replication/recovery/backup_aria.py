@@ -53,7 +53,7 @@ class AriaLock:
         is_replica = (
             int((await self._connection.query("SELECT @@server_id")).value or 0) >= RESERVED_SERVER_ID
         )
-        # A primary logs its other tables' rows as it commits, and their writers could starve the lock.
+        # A primary logs its other tables' rows as it commits, so their writers need not wait.
         files = await trio.to_thread.run_sync(self._files, "*" if is_replica else "mysql")
         if tables := {await table_of_file(self._connection.query, file) for file in files} - _LOG_TABLES:
             await self._lock(tables, is_replica=is_replica)
