@@ -55,11 +55,7 @@ class Damage:
 
     def may_be_unseen_in(self, backup: Manifest) -> bool:
         """Return whether a backup may have damage that a clone has ended, or spread, before any verdict."""
-        # The verdicts of a leader of 0.4.0 make no backup suspect (docs/upgrades.md).
-        logs = [
-            each for each in self._cluster.logs().items() if each[0] != f"node-{self._cluster.shape.released}"
-        ]
-        lines = [line for name, path in logs for line in log_events(name, path)]
+        lines = [line for name, path in self._cluster.logs().items() for line in log_events(name, path)]
         against = re.compile(rf"the members' data differs.* members=(\"[^\"]*)?\b{backup.member}\b")
         verdicts = [line.at for line in lines if against.search(line.text)]
         return any(

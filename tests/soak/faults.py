@@ -112,8 +112,7 @@ class Faults:
         mortal = self._mortal(list(self._cluster.numbers))
         async with trio.open_nursery() as nursery, self._taking(chance, mortal) as number:
             part = chance.choice(list(Part) if number in self._shape.servers else [Part.NODE])
-            # Release 0.4.0 would keep the first half of that statement.
-            if chance.random() < 0.3 and not self._shape.released:
+            if chance.random() < 0.3:
                 nursery.start_soon(self._write_slowly, chance.choice(self._shape.entrances))
                 await trio.sleep(SLOW_WRITE_SECONDS - 1)
             self._tell(f"kill node-{number}: {part.value}")

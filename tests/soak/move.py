@@ -94,7 +94,7 @@ class Move(ScratchMariaDB):
 
     async def _is_ready(self) -> bool:
         code, said = await self._import("status")
-        # A full disk stops an import, as does a TRUNCATE that a leader of 0.4.0 has in doubt.
+        # A full disk stops an import.
         if "stopped:" in said:
             await self._import("resume")
         return code == 0

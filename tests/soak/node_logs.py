@@ -11,7 +11,7 @@ _NEEDS = (
     "too far behind",
     ".*cannot be repaired: .*the log no longer",
     ".*no voter has good data",
-    ".*no leader has its versions",  # a member of 0.4.0 says this when it hears of no voter
+    ".*no leader has its versions",  # a repair needs a leader of the same release
 )
 _WRONG = {
     "a traceback": r"Traceback \(most recent call last\)| traceback=",

@@ -175,8 +175,8 @@ async def soak(seed: int, seconds: float) -> Restores:
     """
     chance, timeline = random.Random(seed), Timeline()
     shape = Shape.picked(chance)
-    # All servers and commands inherit the zone. Release 0.4.0 repairs tables only in UTC.
-    os.environ["TZ"] = "UTC0" if seed % 2 or shape.released else "IST-5:30"
+    # All servers and commands inherit the zone.
+    os.environ["TZ"] = "UTC0" if seed % 2 else "IST-5:30"
     timeline.tell("soak", f"seed {seed}: {shape}, TZ={os.environ['TZ']}")
     async with ScratchMariaDB(tcp=True) as oracle, soak_cluster(shape) as cluster:
         stage = Stage(cluster=cluster, timeline=timeline, oracle=oracle)

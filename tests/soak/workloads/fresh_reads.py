@@ -63,7 +63,7 @@ class FreshReads(Workload):
         def lacking() -> list[str]:
             served = {read.node for read in self._reads[before:]}
             found = [f"a read through node-{node}" for node in self._nodes if node not in served]
-            if found or self._shape.released:
+            if found:
                 return found
             for node in self._nodes:
                 if any(period.ended == math.inf for period in freshness.unconfirmed(self._events(node))):
@@ -90,8 +90,6 @@ class FreshReads(Workload):
         return f"fresh reads {self._verdict()}"
 
     def _verdict(self) -> Verdict:
-        if self._shape.released:
-            return Verdict(excused=list(self._reads))
         # The reads are copied first, so that the logs have all that excuses them.
         reads = list(self._reads)
         events = {node: self._events(node) for node in self._nodes}
@@ -112,7 +110,7 @@ class FreshReads(Workload):
                 self.stopping.wait(2 * chance.random() * len(self._nodes) / WRITES_A_SECOND)
             return
         # The veteran tests the default. Another voter may lose its disk, and its vote with it.
-        if number not in (self._shape.veteran, self._shape.released):
+        if number != self._shape.veteran:
             rows(client, "SET wolfscale_consistency = 'cluster'")
         statement_id = _prepare(client, _SELECT.format("parents"))
         while not self.stopping.is_set():

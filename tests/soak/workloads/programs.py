@@ -99,6 +99,4 @@ class Visits(Workload):
     PAUSE_SECONDS = 1.0
 
     def step(self, client: Client, chance: random.Random) -> None:
-        # The clones and backups of release 0.4.0 have that fault.
-        if not self.stage.cluster.shape.released:
-            rows(client, f"INSERT INTO visits VALUES ({chance.randrange(10)})")
+        rows(client, f"INSERT INTO visits VALUES ({chance.randrange(10)})")

@@ -16,7 +16,7 @@ class Refills(Workload):
     """Each refill first leaves one row with its negated number, which tells a reader whose work it has seen.
 
     A refill that fails stays half done, as on one MariaDB. Nothing is promised to a node that reaches no
-    leader, or beside a member of a release that does not announce locks.
+    leader.
     """
 
     SCHEMA = ("CREATE OR REPLACE TABLE demo.refilled (id INT PRIMARY KEY, refill INT) SELECT 1 id, 0 refill",)
@@ -46,7 +46,7 @@ class Refills(Workload):
 
     async def check(self, leader: int) -> None:
         passed = self._seen_half_done & self._finished
-        assert self.stage.cluster.shape.released or not passed, f"reads have passed these locks: {passed}"
+        assert not passed, f"reads have passed these locks: {passed}"
 
     def _term(self, client: Client) -> str:
         """Return the term of the client's node, or "" if it may reach no leader."""
