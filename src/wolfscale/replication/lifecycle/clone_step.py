@@ -1,28 +1,19 @@
 """The clone step replaces unusable data, or continues with it if no member has better data."""
 
-import functools
 from collections.abc import Awaitable, Callable
 
 import trio
 
-from wolfscale import logs
-from wolfscale.replication.errors import DatabaseUnavailable
 from wolfscale.replication.lifecycle.clone_need import Cloning
 from wolfscale.replication.lifecycle.condition import Condition
 from wolfscale.replication.lifecycle.context import DatabaseContext
-from wolfscale.replication.lifecycle.replica import Replica
-from wolfscale.replication.lifecycle.settings_keeper import SettingsKeeper
+from wolfscale.replication.lifecycle.last_resort_step import LastResortStep
 from wolfscale.replication.lifecycle.version_rules import VersionRules
 from wolfscale.replication.members.candidates import sounder_than
 from wolfscale.replication.members.cluster import Peer
-from wolfscale.replication.members.notice import Doubt
 from wolfscale.replication.members.steps import DatabaseState
-from wolfscale.replication.recovery.boot import move, recover, settle_recovery
-from wolfscale.replication.recovery.decision import CloneNeeded, CloneReason, latest
-from wolfscale.replication.recovery.system_tables import upgrade_tables
-from wolfscale.replication.repair.last_resort import LastResort, best_placed, replay_tolerantly, standpoint
-
-log = logs.logger("wolfscale.replication.lifecycle")
+from wolfscale.replication.recovery.decision import CloneReason
+from wolfscale.replication.repair.last_resort import LastResort, best_placed
 
 RETRY_SECONDS = 1.0
 NOTICE_SECONDS = 3.0
@@ -39,8 +30,7 @@ class CloneStep:
         *,
         need: Cloning,
         versions: VersionRules,
-        replica: Replica,
-        settings: SettingsKeeper,
+        last_resort: LastResortStep,
         pause: Callable[[float], Awaitable[None]],
     ) -> None:
         """Set up the clone step without running it.
@@ -50,16 +40,14 @@ class CloneStep:
             condition: the database's current state.
             need: the reason for the clone, and the means to run it.
             versions: the rules for which donors' data this server can open.
-            replica: makes the server apply the groups that its own data lacks.
-            settings: the keeper of the server's global variables.
+            last_resort: continues with this member's data.
             pause: waits for a number of seconds, or until another step is due.
         """
         self._context = context
         self._condition = condition
         self._need = need
         self._versions = versions
-        self._replica = replica
-        self._settings = settings
+        self._last_resort = last_resort
         self._pause = pause
         self._notices_due: float | None = None
 
@@ -138,59 +126,4 @@ class CloneStep:
                 cluster.transfer_leadership(best.id if best else None)
                 await self._pause(RETRY_SECONDS)
             case LastResort.REPLAY if needed is not None:
-                await self._replay_unless_needless(needed)
-
-    async def _replay_unless_needless(self, needed: CloneNeeded) -> None:
-        """Replay the log on doubtful data, but abort if a returning member with good data is elected."""
-        cluster, condition = self._context.cluster, self._condition
-
-        async def end_at_another_primary() -> None:
-            await cluster.changes.wait_until(
-                lambda: not cluster.is_leader and any(peer.notice.writable for peer in cluster.peers())
-            )
-            raise DatabaseUnavailable("another member leads with good data; the node copies that instead")
-
-        condition.replaying = True
-        try:
-            async with trio.open_nursery() as nursery:
-                nursery.start_soon(end_at_another_primary)
-                await self._replay_doubtful(needed)
-                nursery.cancel_scope.cancel()
-        finally:
-            condition.replaying = False
-
-    async def _replay_doubtful(self, needed: CloneNeeded) -> None:
-        """Continue with this member's doubtful data, and apply every acknowledged group to it."""
-        context, condition = self._context, self._condition
-        cluster, database, records = context.cluster, context.database, context.records
-        log.warning(
-            "nobody's data is beyond doubt: replaying here", position=needed.position, reason=str(needed)
-        )
-        condition.become(
-            DatabaseState.RECOVERING,
-            f"replaying what may have been half done, since nobody has better: {needed}",
-        )
-        term, until = cluster.term, condition.committed.value
-        owes_incident = records.current.owes_incident or self._need.worth.doubt is not Doubt.NAMED
-        recovery = await recover(database, records, number=cluster.number)
-        context.settings.on_start()
-        context.emptied_tables.on_start()
-        # If the server is killed from here on, its data is in doubt again.
-        await records.update(taken=True, repair=None)
-        start = standpoint(latest(needed.position, recovery.replicated), cluster.log)
-        await settle_recovery(database, records, start)
-        await upgrade_tables(database)
-        with context.feed.one_by_one():
-            await self._replica.start()
-            async with self._replica.running(watch=False, parallel=False):
-                await replay_tolerantly(
-                    database,
-                    cluster.log,
-                    until,
-                    place=functools.partial(move, database, records),
-                    force=needed.conflicts,
-                )
-        await records.update(taken=False, differs="", lineage=term, owes_incident=owes_incident)
-        await self._settings.apply()
-        condition.become(DatabaseState.REPLICA)
-        log.warning("the cluster goes on with this member's data", position=await database.position())
+                await self._last_resort.run(needed)

@@ -32,6 +32,7 @@ from wolfscale.replication.lifecycle.failures import FailureHandler
 from wolfscale.replication.lifecycle.fencing import fence
 from wolfscale.replication.lifecycle.first_database import Application
 from wolfscale.replication.lifecycle.global_settings import GlobalSettings
+from wolfscale.replication.lifecycle.last_resort_step import LastResortStep
 from wolfscale.replication.lifecycle.leader_choice import LeaderChoice
 from wolfscale.replication.lifecycle.leadership_transfer import LeadershipTransfer
 from wolfscale.replication.lifecycle.log_need import LogNeed
@@ -226,8 +227,7 @@ class Lifecycle:
             condition,
             need=clone_need,
             versions=versions,
-            replica=self._replica,
-            settings=settings,
+            last_resort=LastResortStep(context, condition, self._replica, settings),
             pause=self._choice.pause,
         )
         self._primary = PrimaryStep(

@@ -210,6 +210,8 @@ class Cause(StrEnum):
     """The server has found the table's files corrupt."""
     FAILED_STATEMENT = "failed statement"
     """A statement has failed on the primary that MariaDB may have logged incompletely."""
+    SKIPPED = "skipped"
+    """A last resort has left a change out, or cannot show that it was made exactly once."""
     COPY = "copy"
     """A clone or a repair took the table from another member, so the two are not independent."""
 
