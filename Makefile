@@ -16,7 +16,7 @@ SOAK_SECONDS ?= 3600
 RELEASE = $$($(BIN)/python -c 'from tests.support.releases import RELEASED; print(RELEASED[-1])')
 PARTS = gate test-all compat debian13 mysql-test image-test kubernetes-test
 
-.PHONY: help setup packages browser-packages container-packages fault-packages test-packages older-mariadb newer-rclone fmt lint types imports check gate test test-all test-fast upgrade-test soak release-check durations deb docs image-test kubernetes-test compat mysql-test chaos debian12 debian13 lowest fuzz fuzz-api bench demo tour screenshots reference clean
+.PHONY: help setup packages browser-packages container-packages fault-packages test-packages older-mariadb newer-rclone fmt lint types imports check gate test test-all test-fast upgrade-test soak crash-points release-check durations deb docs image-test kubernetes-test compat mysql-test chaos debian12 debian13 lowest fuzz fuzz-api bench demo tour screenshots reference clean
 
 help: ## Show this list
 	@grep -hE '^[a-z0-9-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 17
@@ -31,7 +31,7 @@ container-packages:
 	@docker/install-packages docker-compose podman buildah runc conmon netavark aardvark-dns iptables nftables debootstrap
 
 fault-packages:
-	@docker/install-packages e2fsprogs nftables
+	@docker/install-packages e2fsprogs nftables strace
 
 older-mariadb:
 	@docker/older-mariadb
@@ -80,7 +80,7 @@ newer-rclone:
 	@touch $@
 
 test-packages: older-mariadb newer-rclone .venv/wheels/complete
-	@docker/install-packages chromium docker-compose dpkg-dev e2fsprogs haproxy lintian nftables percona-toolkit sysbench systemd
+	@docker/install-packages chromium docker-compose dpkg-dev e2fsprogs haproxy lintian nftables percona-toolkit strace sysbench systemd
 
 # The import contracts are among the fast tests.
 check: export WOLFSCALE_HYPOTHESIS ?= brief
@@ -110,6 +110,12 @@ upgrade-test: setup ## A rolling upgrade under writers from the last release (RE
 
 soak: fault-packages setup ## All workloads under overlapping faults (SOAK_SECONDS=3600; SEED=7 repeats the run that printed it)
 	@WOLFSCALE_SEED=$(SEED) WOLFSCALE_SOAK_SECONDS=$(SOAK_SECONDS) $(BIN)/pytest -q -s --tb=short --no-skips -m soak tests/soak
+
+crash-points: fault-packages setup ## Crash at every rename, unlink and sync of some migrations; many hours (POINTS=50 SEED=7 ARGS="-k alone")
+	@docker/install-packages xfsprogs
+	@WOLFSCALE_SEED=$(or $(SEED),$(WOLFSCALE_SEED)) WOLFSCALE_CRASH_POINTS=$(or $(POINTS),$(WOLFSCALE_CRASH_POINTS),all) \
+		$(BIN)/pytest -q -s --tb=short --no-skips \
+		tests/faults/test_crash_points.py::test_crash_at_any_point_leaves_what_a_plain_server_has $(ARGS)
 
 durations: setup test-packages build/compiled ## Run the tests of test and test-all, and merge their times into tests/durations.json (ARGS)
 	@$(PYTEST) --durations=10 -m "($(SLOW) or not (image or compat)) and not soak" --store-durations $(ARGS)

@@ -35,19 +35,21 @@ LOG_LINES = 60
 
 
 class DiskCluster:
-    """Three nodes, the data of each on its own disk; configuration and log files are elsewhere.
+    """Nodes, the data of each on its own disk; configuration and log files are elsewhere.
 
     Attributes:
         cluster: the nodes' processes.
         disks: by node number.
     """
 
-    def __init__(self, directory: Path) -> None:
-        plan = ClusterPlan.with_free_ports(directory, settings=SETTINGS)
+    def __init__(self, directory: Path, nodes: int, file_system: str) -> None:
+        plan = ClusterPlan.with_free_ports(directory, nodes, settings=SETTINGS)
         self.cluster = ForkedCluster(plan)
         self.disks: dict[int, LoopDisk] = {}
         for node in plan.nodes:
-            self.disks[node.number] = LoopDisk(directory / f"{node.name}.img", node.data_dir, size_mb=DISK_MB)
+            self.disks[node.number] = LoopDisk(
+                directory / f"{node.name}.img", node.data_dir, size_mb=DISK_MB, file_system=file_system
+            )
 
     async def start(self) -> None:
         """Bring all nodes up."""
@@ -121,12 +123,12 @@ class DiskCluster:
 
 
 @asynccontextmanager
-async def disk_cluster() -> AsyncIterator[DiskCluster]:
+async def disk_cluster(nodes: int = 3, file_system: str = "ext4") -> AsyncIterator[DiskCluster]:
     """A started cluster on disks of its own; nothing of it is left afterwards."""
     directory = scratch("wsf-")
     disks: DiskCluster | None = None
     try:
-        disks = DiskCluster(directory)
+        disks = DiskCluster(directory, nodes, file_system)
         await disks.start()
         yield disks
     except BaseException:

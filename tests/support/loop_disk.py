@@ -1,4 +1,4 @@
-"""A disk of a node's own that can lose power: an ext4 file system in an image, mounted on a loop device.
+"""A disk of a node's own that can lose power: a file system in an image, mounted on a loop device.
 
 A power cut is `FS_IOC_SHUTDOWN` without flushing the journal: from then on each write and each fsync fails
 with EIO, and after unmounting and mounting again only what was synced is there. The same call without
@@ -25,6 +25,7 @@ _WITHOUT_FLUSHING_THE_JOURNAL = 2
 _UNMOUNT_SECONDS = 30.0
 _LARGEST_PIECE_BYTES = 64 << 20
 _BLOCK_BYTES = 4096
+_MKFS_OPTIONS = {"ext4": ("-F", "-m", "0", "-E", "lazy_itable_init=1,nodiscard"), "xfs": ("-K",)}
 
 
 class LoopDiskError(WolfScaleError):
@@ -39,13 +40,16 @@ class LoopDisk:
         mount_point: where it is mounted; an empty directory while it is not.
     """
 
-    def __init__(self, image: Path, mount_point: Path, *, size_mb: int = 1024) -> None:
+    def __init__(
+        self, image: Path, mount_point: Path, *, size_mb: int = 1024, file_system: str = "ext4"
+    ) -> None:
         """Make the image and mount it.
 
         Args:
             image: must not exist; takes as much room as is written to it.
             mount_point: made if it is missing.
             size_mb: size of the file system in MiB.
+            file_system: "ext4" or "xfs".
 
         Raises:
             LoopDiskError: it cannot be made or mounted.
@@ -56,7 +60,7 @@ class LoopDisk:
         with image.open("xb") as file:
             file.truncate(size_mb << 20)
         mount_point.mkdir(parents=True, exist_ok=True)
-        _run("mkfs.ext4", "-q", "-F", "-m", "0", "-E", "lazy_itable_init=1,nodiscard", str(image))
+        _run(f"mkfs.{file_system}", "-q", *_MKFS_OPTIONS[file_system], str(image))
         # A run that ends without its cleanup must leave nothing mounted.
         atexit.register(self.remove)
         try:

@@ -1,0 +1,85 @@
+"""After a crash of all members at any point of a migration, each holds what a plain MariaDB would.
+
+CONTRIBUTING.md lists the variables that select the points.
+"""
+
+import os
+import random
+import time
+from collections import deque
+from pathlib import Path
+
+import pymysql
+import pytest
+import trio
+
+from tests.faults.crash_oracle import plain_states
+from tests.faults.crash_points import Place, Point, Selection
+from tests.faults.crash_trials import Trials
+from tests.faults.fault_cluster import disk_cluster
+from tests.support.loop_disk import why_unavailable
+from tests.support.seeds import chance_from
+from wolfscale.errors import WolfScaleError, leaves
+
+pytestmark = pytest.mark.faults
+
+SEED = int(os.environ.get("WOLFSCALE_SEED") or 1)
+FILE_SYSTEM = os.environ.get("WOLFSCALE_CRASH_FILE_SYSTEM") or "ext4"
+FEW = {Place.ALONE: 5, Place.FOLLOWERS: 2}
+MORE = {Place.ALONE: 16, Place.LEADER: 5, Place.FOLLOWERS: 5}
+
+
+@pytest.fixture(autouse=True)
+def needs_disks(tmp_path: Path) -> None:
+    if reason := why_unavailable(tmp_path):
+        pytest.skip(reason)
+
+
+@pytest.mark.parametrize("place", FEW)
+async def test_crash_in_a_change_of_a_table_leaves_what_a_plain_server_has(place: Place) -> None:
+    await _try_points(place, Selection(count=FEW[place], statements="ALTER TABLE|RENAME TABLE"))
+
+
+# All points take hours, and an async test has a fixed time limit. Each wait of a trial has its own.
+@pytest.mark.timeout(0 if os.environ.get("WOLFSCALE_CRASH_POINTS") else None, method="thread")
+@pytest.mark.parametrize("place", MORE)
+def test_crash_at_any_point_leaves_what_a_plain_server_has(place: Place) -> None:
+    trio.run(_try_points, place, Selection.from_environment(MORE[place]))
+
+
+async def _try_points(place: Place, selection: Selection) -> None:
+    chance = random.Random(f"{chance_from(SEED).random()} {place}")
+    await trio.to_thread.run_sync(plain_states)
+    due: deque[Point] | None = None
+    failures, reached = [], []
+    while due is None or due:
+        async with disk_cluster(1 if place is Place.ALONE else 3, FILE_SYSTEM) as disks:
+            trials = Trials(disks, place)
+            if due is None:
+                due = deque(selection.points(await trials.survey(selection.steps(chance)), chance))
+                assert due, f"no point matches {selection}"
+                print(f"\n{place}: {len(due)} points on {FILE_SYSTEM}")
+            while due:
+                failure = await _failure_at(trials, point := due.popleft())
+                if point.call:
+                    reached.append(bool(trials.stops))
+                if failure:
+                    failures.append(failure)
+                    break  # the next point must not inherit the damage
+    if failures:
+        pytest.fail("\n\n".join([f"{place}: {len(failures)} points have failed", *failures]), pytrace=False)
+    # A background thread need not repeat a call of the survey, but the statement's own thread does.
+    assert reached.count(False) <= 2 + len(reached) // 2, "the servers were not stopped at most of the calls"
+
+
+async def _failure_at(trials: Trials, point: Point) -> str | None:
+    """Try a point, print the outcome, and return the description of a failure."""
+    started, failure = time.monotonic(), None
+    try:
+        outcome = "kept" if await trials.attempt(point) else "undone"
+    except* (AssertionError, WolfScaleError, pymysql.MySQLError) as errors:
+        outcome = "FAILED"
+        failure = "\n".join(map(str, [point, *trials.stops, *leaves(errors), *trials.warnings()]))
+    missed = " (call not made, crashed after the OK)" if point.call and not trials.stops else ""
+    print(f"{outcome}{missed}, {time.monotonic() - started:.1f} s: {failure or point}", flush=True)
+    return failure
