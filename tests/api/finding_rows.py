@@ -77,6 +77,13 @@ ROWS: list[Row] = [
         "compares",
     ),
     (
+        "renames are not synced",
+        with_member(2, database=DatabaseStatus(state=DatabaseState.REPLICA, unsynced_file_system="xfs")),
+        INFO,
+        "node-2: a power cut during DDL can damage that statement's tables on xfs",
+        "dirsync",
+    ),
+    (
         "an error repeats",
         with_member(2, database=DatabaseStatus(state=DatabaseState.REPLICA, reason="full", apply_retries=3)),
         ERROR,

@@ -10,7 +10,8 @@ from tests.faults.fault_rig import Member, Rig, running_rig
 from tests.support.hold import Stage
 from tests.support.waiting import until
 from wolfscale.errors import WolfScaleError
-from wolfscale.replication.lifecycle import clone_step, recovery_step
+from wolfscale.replication.lifecycle import recovery_step
+from wolfscale.replication.lifecycle.last_resort_step import LastResortStep
 from wolfscale.replication.recovery.node_record import DataState
 
 pytestmark = pytest.mark.faults
@@ -128,7 +129,7 @@ async def test_member_killed_while_its_doubtful_data_is_taken_is_in_doubt_again(
             await trio.sleep_forever()
 
         with monkeypatch.context() as patch:
-            patch.setattr(clone_step, "replay_tolerantly", stay)
+            patch.setattr(LastResortStep, "_apply", stay)
             member.start()
             rig.log.elect(member.number)
             with trio.fail_after(60):

@@ -11,7 +11,8 @@ from tests.faults.fault_rig import Member, Rig, running_rig
 from tests.support.hold import Stage
 from tests.support.seeds import CHAOS, chance_from
 from wolfscale.errors import WolfScaleError
-from wolfscale.replication.lifecycle import clone_need, clone_step
+from wolfscale.replication.lifecycle import clone_need
+from wolfscale.replication.lifecycle.last_resort_step import LastResortStep
 from wolfscale.replication.recovery.node_record import RecordStore, Settled
 
 pytestmark = pytest.mark.faults
@@ -95,7 +96,7 @@ async def test_replay_is_given_up_when_a_member_with_good_data_returns_and_is_el
         await trio.sleep_forever()
 
     monkeypatch.setattr(clone_need, "TIMEOUT_SECONDS", 0.0)
-    monkeypatch.setattr(clone_step, "replay_tolerantly", replay_for_hours)
+    monkeypatch.setattr(LastResortStep, "_apply", replay_for_hours)
     async with running_rig(members=2) as rig:
         await rig.on_leader(*SETUP)
         await rig.level()

@@ -110,6 +110,8 @@ class DatabaseStatus(Shown):
         process_id: the server's process id; 0 when it does not run.
         lock: the session whose lock blocks the server's writes (on a follower, the replicated ones); None if
             there is none.
+        unsynced_file_system: the type of the file system with MariaDB's data, if a power cut may take
+            renames from it; otherwise empty.
         apply_retries: the times in a row that the server has failed to apply the same transaction.
         data: "sound"; "disputed" if a table differs from another member's and nobody can tell which is
             right; "damaged" if a table is shown to be wrong, or lacks a change.
@@ -126,6 +128,7 @@ class DatabaseStatus(Shown):
     time_zone: str = ""
     process_id: int = 0
     lock: LockStatus | None = None
+    unsynced_file_system: str = ""
     apply_retries: int = 0
     data: str = "sound"
     concerns: tuple[ConcernStatus, ...] = ()

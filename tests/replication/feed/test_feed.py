@@ -295,10 +295,10 @@ async def test_group_that_is_not_plain_is_served_between_its_hooks() -> None:
     assert feed.statistics.not_plain == 2
 
 
-async def test_groups_that_are_not_plain_are_settled_together_with_what_is_between_them() -> None:
+async def test_rows_without_transactions_are_settled_together_and_each_statement_alone() -> None:
     log = MemoryLog()
-    plain, definitions = {1, 3, 6}, {4, 5}
-    for sequence in range(1, 7):
+    plain, definitions = {1, 3, 7}, {5, 6}
+    for sequence in range(1, 8):
         if sequence in definitions:
             append_group(log, sequence, plain=False)
         else:
@@ -313,14 +313,17 @@ async def test_groups_that_are_not_plain_are_settled_together_with_what_is_betwe
         assert await client.data_events(3) == events(1, 5)
         assert await client.data_events(3) == events(2, 5, plain=False)
         assert await client.data_events(3) == events(3, 5)
-        assert await client.data_events(4) == events(4, plain=False) + events(5, plain=False)
-        with trio.fail_after(LIMIT_SECONDS):
-            await hooks.called.wait()
-        assert hooks.calls == ["before 0-7-5 at 5", "after 0-7-5 at 5"]
-        hooks.settle(5)
-        assert await client.data_events(3) == events(6, 5)
-    assert hooks.calls[2:] == ["settled 0-7-5"]
-    assert feed.statistics.not_plain == 3
+        assert await client.data_events(3) == events(4, 5, plain=False)
+        for sequence in (4, 5, 6):
+            await until(lambda: hooks.calls[-1].startswith("after"), every=0.001)
+            assert hooks.calls[-2:] == [
+                f"{hook} 0-7-{sequence} at {sequence}" for hook in ("before", "after")
+            ]
+            hooks.settle(sequence)
+            following = events(7, 5) if sequence == 6 else events(sequence + 1, plain=False)
+            assert await client.data_events(len(following)) == following
+    assert len(hooks.calls) == 9
+    assert feed.statistics.not_plain == 4
 
 
 async def test_replica_that_reconnects_gets_nothing_until_what_it_was_sent_is_settled() -> None:
@@ -470,13 +473,13 @@ async def test_what_is_committed_while_a_definition_is_settled_has_the_next_turn
         feed.demand.renew()
         await client.data_events(2)
         await until(lambda: not feed.demand.lasts)
-        append_group(log, 3, plain=False)
+        append_group(log, 3, 5, plain=False)
         log.commit()
         hooks.settle(2)
         await trio.testing.wait_all_tasks_blocked()
         assert hooks.calls[-1] == "settled 0-7-2"
-        append_group(log, 4, plain=False)
+        append_group(log, 4, 5, plain=False)
         log.commit()
         feed.demand.renew()
-        assert await client.data_events(4) == events(3, plain=False) + events(4, plain=False)
+        assert await client.data_events(6) == events(3, 5, plain=False) + events(4, 5, plain=False)
     assert hooks.calls[3] == "before 0-7-4 at 4"

@@ -5,16 +5,17 @@ import dataclasses
 import msgspec
 import pytest
 
+from wolfscale.mysql.binlog.gtid import Gtid
 from wolfscale.replication.members.candidates import are_stranded
 from wolfscale.replication.members.cluster import Peer
 from wolfscale.replication.members.notice import Doubt, MemberNotice, Salvage
 from wolfscale.replication.members.steps import DatabaseState
+from wolfscale.replication.recovery.decision import CloneNeeded, CloneReason
+from wolfscale.replication.recovery.node_record import NodeRecord, Unsettled
 from wolfscale.replication.repair.last_resort import (
-    ALREADY_DONE,
     LastResort,
     Worth,
     best_placed,
-    created_object,
     judge,
 )
 
@@ -144,26 +145,12 @@ def test_judge_of_a_cluster_of_one_replays_at_once() -> None:
     assert judge(Worth(UNNAMED, sequence=OWN), [], 0, patient=True) is LastResort.REPLAY
 
 
-@pytest.mark.parametrize(
-    ("database", "query", "created"),
-    [
-        ("app", "CREATE TABLE made (id INT)", ("app", "made")),
-        ("app", "create sequence  `made` start 1", ("app", "made")),
-        ("", "CREATE TABLE other.made (id INT)", ("other", "made")),
-        ("app", "CREATE TABLE IF NOT EXISTS `oth``er` . `ma de` (id INT)", ("oth`er", "ma de")),
-        ("app", "CREATE TABLE `copied` (\n  `id` int(11)\n)", ("app", "copied")),
-        ("app", "CREATE VIEW made AS SELECT 1", None),
-        ("app", "RENAME TABLE old TO made", None),
-        ("app", "ALTER TABLE old RENAME made", None),
-    ],
-)
-def test_created_object_is_read_from_the_replicas_error(
-    database: str, query: str, created: tuple[str, str] | None
-) -> None:
-    message = f"Error 'Table 'x' already exists' on query. Default database: '{database}'. Query: '{query}'"
-    assert created_object(message) == created
+def test_replica_whose_renames_may_be_lost_is_worth_less_than_a_primary_that_is_behind() -> None:
+    def worth_at(sequence: int, **record: object) -> Worth:
+        position = Gtid(domain=0, server_id=1, sequence=sequence)
+        needed = CloneNeeded(reason=CloneReason.UNSETTLED, detail="", position=position)
+        return Worth.of(needed, NodeRecord(**record))
 
-
-@pytest.mark.parametrize("errno", [1032, 1054, 1064, 1205, 1213, 1236, 1942, 1950])
-def test_error_that_means_a_difference_is_not_stepped_over(errno: int) -> None:
-    assert errno not in ALREADY_DONE
+    torn, whole = (Unsettled(gtid="0-1-9", index=9, may_be_torn=each) for each in (True, False))
+    assert worth_at(9, unsettled=torn) < worth_at(5, intent="DDL") < worth_at(1, unsettled=whole)
+    assert worth_at(9, unsettled=torn).usable

@@ -46,6 +46,7 @@ CHECKS: tuple[Callable[[Seen], Iterator[Finding]], ...] = (
     machines.held_logs,
     machines.no_room_for_clone,
     machines.unsynced_logs,
+    machines.unsynced_renames,
     machines.failed_tasks,
     backups.failing_uploads,
     backups.mixed_targets,

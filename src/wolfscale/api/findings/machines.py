@@ -80,6 +80,16 @@ def unsynced_logs(seen: Seen) -> Iterator[Finding]:
         )
 
 
+def unsynced_renames(seen: Seen) -> Iterator[Finding]:
+    """Report the members whose file system cannot be made to sync the renames of MariaDB's files."""
+    for kind in sorted({member.database.unsynced_file_system for member in seen.alive} - {""}):
+        members = [member.name for member in seen.alive if member.database.unsynced_file_system == kind]
+        yield info(
+            f"{names(members)}: a power cut during DDL can damage that statement's tables on {kind}",
+            "keep MariaDB's data on ext4, or on XFS with the mount option dirsync",
+        )
+
+
 def failed_tasks(seen: Seen) -> Iterator[Finding]:
     """Report each side task that has failed lately."""
     for member in seen.alive:

@@ -242,6 +242,7 @@ def _database(notice: MemberNotice) -> DatabaseStatus:
         password_rules=None if notice.hardening is None else password_rules(notice.hardening),
         time_zone=notice.time_zone,
         process_id=notice.process_id,
+        unsynced_file_system=notice.unsynced_file_system,
         apply_retries=notice.apply_retries,
         data=notice.soundness.name.lower(),
         concerns=tuple(

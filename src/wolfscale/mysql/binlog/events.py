@@ -75,6 +75,11 @@ NOT_PLAIN_FLAGS = GroupFlag.STANDALONE | GroupFlag.DDL | GroupFlag.PREPARED_XA |
 """A group with any of these flags counts as non-transactional."""
 
 
+def is_statement(flags2: int) -> bool:
+    """Return whether a group with these flags is DDL or another logged statement, apart from those of XA."""
+    return bool(flags2 & (GroupFlag.STANDALONE | GroupFlag.DDL)) and not flags2 & GroupFlag.COMPLETED_XA
+
+
 class GtidEvent(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     """A Gtid event begins an event group.
 
@@ -291,12 +296,17 @@ def query_text(event: bytes | bytearray | memoryview, end: int) -> bytes:
 
 def query_time_zone(event: bytes) -> str | None:
     """Return the time zone that a Query event, or its start, logs: "" for none, and None if unreadable."""
+    variables = query_variables(event)
+    return None if variables is None else variables.get(Variable.TIME_ZONE, b"")[1:].decode(errors="replace")
+
+
+def query_variables(event: bytes) -> dict[int, bytes] | None:
+    """Return the status variables of a Query event, or of its start; None if they are unreadable."""
     try:
         body = PacketBuffer(event[HEADER_BYTES:])
-        variables = status_variables(body.take(QUERY_HEADER.unpack(body.take(QUERY_HEADER.size))[-1]))
+        return status_variables(body.take(QUERY_HEADER.unpack(body.take(QUERY_HEADER.size))[-1]))
     except RemoteProtocolError:
         return None
-    return None if variables is None else variables.get(Variable.TIME_ZONE, b"")[1:].decode(errors="replace")
 
 
 def _query_parts(event: bytes | bytearray | memoryview, end: int) -> tuple[bytes, int]:

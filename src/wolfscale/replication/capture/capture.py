@@ -95,6 +95,7 @@ class Capture:
         unpersisted_limit_bytes: int = UNPERSISTED_LIMIT_BYTES,
         statistics: CaptureStatistics | None = None,
         flow_control: FlowControl | None = None,
+        sync: Callable[[], Awaitable[None]] | None = None,
     ) -> None:
         """Set up the capture without connecting to the primary.
 
@@ -111,6 +112,7 @@ class Capture:
             unpersisted_limit_bytes: the number of bytes that may wait for the node's disk.
             statistics: the counters of earlier captures, which this capture continues.
             flow_control: decides when a group may be proposed; with None, groups are proposed at once.
+            sync: makes the effect of a statement durable before flow control lets it into the log.
         """
         self.changes = Changes()
         self.statistics = statistics or CaptureStatistics()
@@ -122,6 +124,7 @@ class Capture:
         self._after_not_plain = after_not_plain
         self._unpersisted_limit_bytes = unpersisted_limit_bytes
         self._flow_control = flow_control
+        self._sync = sync
         self._captured = start
         self._proposed_end: GroupEnd | Checkpoint | None = None
         self._acknowledged = start
@@ -225,7 +228,7 @@ class Capture:
         reader = PrimaryDump()
         decoder, assembler = reader.decoder, reader.assembler
         by_flag = self.statistics.ends_by_flag
-        gate = Gate(self._flow_control, self.statistics)
+        gate = Gate(self._flow_control, self.statistics, self._sync)
 
         def propose() -> None:
             if slices := gate.take():

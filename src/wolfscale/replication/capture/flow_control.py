@@ -15,11 +15,13 @@ This module does no I/O.
 
 import math
 import time
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 
 import trio
 
+from wolfscale.mysql.binlog.events import is_statement
 from wolfscale.mysql.binlog.groups import GroupSlice
+from wolfscale.mysql.binlog.gtid import Gtid
 from wolfscale.mysql.binlog.primary_dump import Checkpoint
 from wolfscale.pacing import Pacing
 from wolfscale.replication.capture.follower_speed import GROUP_WORK, Follower, FollowerSpeed, WorkHistory
@@ -161,16 +163,25 @@ class FlowControl:
 class Gate:
     """A gate holds back one dump's slices until flow control lets them into the log.
 
-    A group waits only before its first slice, because followers apply whole groups.
+    A group waits only before its first slice, because followers apply whole groups. The last slice of a
+    statement also waits for `sync`, so that the primary's files keep whatever DDL the log has.
 
     Attributes:
         read_at: the time at which the pieces were read, by `time.perf_counter`.
     """
 
-    def __init__(self, flow_control: FlowControl | None, statistics: CaptureStatistics) -> None:
+    def __init__(
+        self,
+        flow_control: FlowControl | None,
+        statistics: CaptureStatistics,
+        sync: Callable[[], Awaitable[None]] | None = None,
+    ) -> None:
         self.read_at = 0.0
         self._flow_control = flow_control
         self._statistics = statistics
+        self._sync = sync
+        self._unsynced: Gtid | None = None
+        self._synced: Gtid | None = None
         self._pieces: list[Piece] = []
         self._group_bytes = 0
         self._wait_seconds = 0.0
@@ -192,10 +203,17 @@ class Gate:
         return pieces[:passed]
 
     async def wait(self) -> None:
-        """Sleep until it is worth calling `take` again."""
+        """Wait until it is worth calling `take` again; errors of `sync` propagate."""
+        if self._sync is not None and self._unsynced != self._synced:
+            await self._sync()
+            self._synced = self._unsynced
+            return
         began = trio.current_time()
         await trio.sleep(max(self._wait_seconds, MIN_WAIT_SECONDS))
         self._statistics.held_seconds += trio.current_time() - began
+
+    def _needs_sync(self, last: GroupSlice) -> bool:
+        return self._sync is not None and is_statement(last.flags2) and last.gtid != self._synced
 
     def _pass(self) -> int:
         """Count the groups that may pass the gate now, and return the number of pieces that pass."""
@@ -205,6 +223,9 @@ class Gate:
             for place, piece in enumerate(self._pieces):
                 if isinstance(piece, Checkpoint):
                     continue
+                if piece.end is not None and not piece.end.plain and self._needs_sync(piece):
+                    self._unsynced = piece.gtid
+                    return place
                 if piece.number == 0:
                     self._group_bytes, self._wait_seconds = 0, flow_control.wait_seconds(now)
                     if self._wait_seconds:

@@ -11,6 +11,7 @@ from wolfscale.changes import Changes
 from wolfscale.mysql.binlog.gtid import Gtid
 from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.replication.errors import WritebackLost
+from wolfscale.replication.feed.session import ReplicaGone
 from wolfscale.replication.mariadb.filesystem import describe_fault
 
 log = logs.logger("wolfscale.replication.served_groups")
@@ -58,9 +59,15 @@ class FeedBarriers:
         """Make the mark durable before the feed serves a non-transactional group.
 
         The group is not served while a full disk keeps the mark from being written.
+
+        Raises:
+            ReplicaGone: the replica's server refused a query, or is gone.
         """
         await self._changes.wait_until(lambda: not self._ddl_held)
-        await self._until_written(lambda settler: settler.before_not_plain(gtid, index))
+        try:
+            await self._until_written(lambda settler: settler.before_not_plain(gtid, index))
+        except (ServerError, ConnectionLost) as error:
+            raise ReplicaGone(str(error)) from error
 
     async def after_not_plain(self, gtid: Gtid, index: int) -> None:
         """Wait until a non-transactional group that the feed has served is applied and settled."""

@@ -17,6 +17,7 @@ from wolfscale.mysql.binlog.events import build_gtid_list
 from wolfscale.mysql.binlog.format import BinlogFormat, build_format_description
 from wolfscale.mysql.binlog.gtid import Gtid
 from wolfscale.mysql.binlog.header import parse_header
+from wolfscale.mysql.binlog.repetition import repeatable_events
 from wolfscale.mysql.binlog.two_phase_alter import build_dummy
 from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.mysql.results import Eof, build_eof, build_error
@@ -29,6 +30,7 @@ from wolfscale.replication.feed.session import FEED_SERVER_ID, FEED_VERSION, Rep
 from wolfscale.replication.feed.until import UntilCondition
 from wolfscale.replication.log.group_reader import GroupSource, LoggedGroup
 from wolfscale.replication.mariadb.replica.applier import Applier
+from wolfscale.replication.recovery.node_record import Resumption
 
 HEARTBEAT_SECONDS = 10.0
 """The feed sends an idle replica a heartbeat this often, unless the replica sets its own period."""
@@ -84,6 +86,7 @@ class Gate:
         changes: notified when `waits_for_sql_thread` becomes true.
         holds: the holds that keep groups of any kind back.
         alters: commits the ALTER that the replica has begun beside the leader.
+        resumption: names the groups that a replica in doubt has already, or may have.
     """
 
     def __init__(self, before: NotPlainHook | None, after: NotPlainHook | None) -> None:
@@ -94,6 +97,7 @@ class Gate:
         self.changes = Changes()
         self.holds = Holds()
         self.alters: BegunAlters | None = None
+        self.resumption: Resumption | None = None
         self._before = before
         self._after = after
         self._entering = False
@@ -283,6 +287,8 @@ class FeedDump:
             await self._send_heartbeat()
 
     async def _send_groups(self, groups: list[LoggedGroup]) -> None:
+        if (resumption := self._gate.resumption) is not None:
+            groups = [_dummy(each) if resumption.has_run(each.gtid.sequence) else each for each in groups]
         max_bytes = self._joined_bytes() if len(groups) > 1 else 0
         for part in _parts(list(joined(groups, max_bytes)) if max_bytes else groups):
             first, last = part[0], part[-1]
@@ -299,10 +305,16 @@ class FeedDump:
             before, self._last_plain = self._last_plain, None
             if before is not None:
                 self._on_served(before)
+            if last.is_statement:
+                await self._prepare(last)  # it may change the definitions that the mark describes
             await self._with_heartbeats(partial(self._gate.enter, last.gtid, last.index, before))
             for group in part:
-                await self._prepare(group)
-                await self._send_group(await self._unless_begun(group))
+                if group.is_statement:
+                    is_repeated = resumption is not None and group.gtid.sequence in resumption.again
+                    await self._send_group(await self._unless_begun(group), is_repeated=is_repeated)
+                else:
+                    await self._prepare(group)
+                    await self._send_group(group)
             await self._flush()
             self._statistics.not_plain += sum(not group.plain for group in part)
             self._on_served(last.gtid)
@@ -325,21 +337,21 @@ class FeedDump:
     async def _unless_begun(self, group: LoggedGroup) -> LoggedGroup:
         """Return the group to send, which is a dummy if the replica has committed the ALTER that it began."""
         alters = self._gate.alters
-        if alters is None or group.alter is None or group.plain or not alters.end(group.alter.start):
+        if alters is None or group.alter is None or not alters.end(group.alter.start):
             return group
         await self._flush()
         if await self._with_heartbeats(partial(alters.commit, group, self._last_sent)):
-            return msgspec.structs.replace(group, bodies=(build_dummy(group.gtid),))
+            return _dummy(group)
         return group
 
-    async def _send_group(self, group: LoggedGroup) -> None:
+    async def _send_group(self, group: LoggedGroup, *, is_repeated: bool = False) -> None:
         self._last_sent = group.gtid
         if self._format is None and self._position is None:
             # The file that the replica has named comes first, even if this group is in the next one.
             self._begin_file(None, group)
         self._begin(group)
         size = 0
-        for body in self._select(group):
+        for body in repeatable_events(self._select(group)) if is_repeated else self._select(group):
             size += len(body)
             self._queue(self._encoder.encode(body))
             if self._out_bytes >= SEND_BYTES or not body:
@@ -451,18 +463,23 @@ class FeedDump:
             raise ReplicaGone(str(error)) from error
 
 
+def _dummy(group: LoggedGroup) -> LoggedGroup:
+    return msgspec.structs.replace(group, bodies=(build_dummy(group.gtid),), alter=None)
+
+
 def _parts(groups: list[LoggedGroup]) -> Iterator[list[LoggedGroup]]:
-    """Split groups into batches: one transactional group, or a run that is marked and settled together.
+    """Split groups into batches: one transaction, one statement, or a run that is marked as a whole.
 
     A run reaches from the first to the last non-transactional group of one format, because the leader
-    produces such groups faster than a replica can sync its disk for each.
+    produces such groups faster than a replica can sync its disk for each. It has no statement, since a
+    recovery can tell of only one whether it has run.
     """
     start = 0
     while start < len(groups):
         end = start + 1
-        if not groups[start].plain:
+        if not (groups[start].plain or groups[start].is_statement):
             for index in range(end, len(groups)):
-                if groups[index].format != groups[start].format:
+                if groups[index].format != groups[start].format or groups[index].is_statement:
                     break
                 if not groups[index].plain:
                     end = index + 1

@@ -186,6 +186,7 @@ class Condition:
             time_zone=database.time_zone,
             process_id=process_id,
             lock=context.held_up.notice(),
+            unsynced_file_system=context.database.unsynced_file_system,
             apply_retries=context.retries.count,
             schema_changes=context.schema_changes.notice(),
             verification=context.findings.current,

@@ -1,25 +1,38 @@
 """The last resort applies the log to this member's doubtful data, since no member has better data."""
 
-import functools
+from collections.abc import Collection
+from dataclasses import replace
 
 import trio
 
 from wolfscale import logs
+from wolfscale.mysql.changed_tables import TableName
 from wolfscale.replication.errors import DatabaseUnavailable
 from wolfscale.replication.lifecycle.condition import Condition
 from wolfscale.replication.lifecycle.context import DatabaseContext
 from wolfscale.replication.lifecycle.replica import Replica
 from wolfscale.replication.lifecycle.settings_keeper import SettingsKeeper
-from wolfscale.replication.members.notice import Doubt
+from wolfscale.replication.mariadb.replica.replica_errors import ReplicaBroken
+from wolfscale.replication.mariadb.replica.replica_threads import ReplicaStatus, failure
+from wolfscale.replication.members.damage import DEFINITIONS
+from wolfscale.replication.members.notice import Cause, Doubt
 from wolfscale.replication.members.steps import DatabaseState
-from wolfscale.replication.recovery.boot import move, recover, settle_recovery
-from wolfscale.replication.recovery.decision import CloneNeeded, latest
-from wolfscale.replication.recovery.system_tables import upgrade_tables
-from wolfscale.replication.repair.last_resort import (
-    Worth,
-    replay_tolerantly,
-    standpoint,
+from wolfscale.replication.recovery.boot import make_durable, recover
+from wolfscale.replication.recovery.decision import (
+    CloneNeeded,
+    CloneReason,
+    Position,
+    Recovery,
+    decide,
+    latest,
 )
+from wolfscale.replication.recovery.log_evidence import CommittedLog
+from wolfscale.replication.recovery.node_record import Resumption
+from wolfscale.replication.recovery.resumption import resume, standpoint
+from wolfscale.replication.recovery.system_tables import upgrade_tables
+from wolfscale.replication.recovery.torn_tables import is_torn
+from wolfscale.replication.repair.conflicts import Conflicts
+from wolfscale.replication.repair.last_resort import Worth
 
 log = logs.logger("wolfscale.replication.lifecycle")
 
@@ -72,22 +85,63 @@ class LastResortStep:
         recovery = await recover(database, records, number=cluster.number)
         context.settings.on_start()
         context.emptied_tables.on_start()
-        # If the server is killed from here on, its data is in doubt again.
-        await records.update(taken=True, repair=None)
-        start = standpoint(latest(needed.position, recovery.replicated), cluster.log)
-        await settle_recovery(database, records, start)
+        start = await self._find_position(needed, recovery)
+        resumption = await resume(database, records, cluster.log, start, None)
+        await self._report(resumption.uncertain, resumption.through)
         await upgrade_tables(database)
-        with context.feed.one_by_one():
-            await self._replica.start()
-            async with self._replica.running(watch=False, parallel=False):
-                await replay_tolerantly(
-                    database,
-                    cluster.log,
-                    until,
-                    place=functools.partial(move, database, records),
-                    force=needed.conflicts,
-                )
-        await records.update(taken=False, differs="", lineage=term, owes_incident=owes_incident)
+        await self._apply(until, resumption)
+        torn = [table for table in sorted(resumption.redefined) if await is_torn(database, table)]
+        await self._report(torn, resumption.through)
+        await make_durable(database)
+        await records.update(
+            taken=False, resumption=Resumption(), differs="", lineage=term, owes_incident=owes_incident
+        )
         await self._settings.apply()
         condition.become(DatabaseState.REPLICA)
         log.warning("the cluster goes on with this member's data", position=await database.position())
+
+    async def _find_position(self, needed: CloneNeeded, recovery: Recovery) -> Position:
+        """Return the data's position by the whole log, and report what was wrong with it before."""
+        context, record = self._context, self._context.records.current
+        decided = decide(recovery, record, CommittedLog(context.cluster.log, complete=True))
+        needed = decided if isinstance(decided, CloneNeeded) else needed
+        start = standpoint(latest(needed.position, recovery.replicated), context.cluster.log)
+        sequence = start.gtid.sequence if start.gtid else 0
+        is_known = needed.exact or record.taken or recovery.tail.own_change
+        if needed.reason is CloneReason.UNSETTLED and not is_known:
+            await self._report(None, sequence)
+        elif record.differs and record.repair is not None:
+            # A repair has left changes out, and has not fetched their tables.
+            scope, tables = record.repair.scope, await context.database.tables("TRUE")
+            named = [table for table in tables if scope.covers(table)] or [DEFINITIONS]
+            await self._report(None if scope.everything else named, sequence)
+        return start
+
+    async def _apply(self, until: int, resumption: Resumption) -> None:
+        """Apply the log up to a GTID sequence number, and of a group that fails as much as can be applied."""
+        context = self._context
+
+        async def report(cause: Cause, tables: Collection[TableName] | None, sequence: int) -> None:
+            # Rows that are applied again meet themselves, and end up as the log has them.
+            if not (cause is Cause.CONFLICT and sequence in resumption.again):
+                emptied = await context.emptied_tables.current()
+                await self._report(None if tables is None else set(tables) - set(emptied), sequence)
+
+        conflicts = Conflicts(replace(context.for_conflicts(), report=report))
+
+        async def get_past(status: ReplicaStatus, position: int) -> bool:
+            if not await context.retries.retry(status, position):
+                await conflicts.get_past(ReplicaBroken(*failure(status)))
+            return True
+
+        with context.feed.one_by_one():
+            await self._replica.start()
+            async with self._replica.running(watch=False, parallel=False):
+                await context.database.applier.apply_until(until, get_past, demand=context.feed.demand)
+
+    async def _report(self, tables: Collection[TableName] | None, sequence: int) -> None:
+        """Record for the operator that tables, or any, may not be what the log has made of them."""
+        if tables is None or tables:
+            names = ", ".join(sorted(str(table) or "definitions" for table in tables or ())) or "all"
+            log.error("the last resort cannot vouch for some data", tables=names, sequence=sequence)
+            await self._context.concerns.add(Cause.SKIPPED, tables, sequence)

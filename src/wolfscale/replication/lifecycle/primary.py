@@ -29,6 +29,7 @@ from wolfscale.replication.log.group_reader import short_group
 from wolfscale.replication.log.heavy_groups import heavy_groups
 from wolfscale.replication.mariadb.binlog_files import BinlogPosition
 from wolfscale.replication.mariadb.client_sessions import OpenTransaction
+from wolfscale.replication.mariadb.directory_sync import SchemaSync
 from wolfscale.replication.mariadb.primary_position import EngineCommits
 from wolfscale.replication.mariadb.scheduled_events import ScheduledEvents
 from wolfscale.replication.mariadb.watchdog import Progress
@@ -150,6 +151,7 @@ class PrimaryRole:
                 after_not_plain=self._after_not_plain,
                 statistics=context.statistics.capture,
                 flow_control=self._flow_control,
+                sync=SchemaSync(context.database.data_directory).sync,
             )
             nursery.start_soon(self._capture.run)
             nursery.start_soon(self._pace, self._flow_control, self._capture)

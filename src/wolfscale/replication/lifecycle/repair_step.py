@@ -27,15 +27,15 @@ from wolfscale.replication.members.candidates import newest_lineage
 from wolfscale.replication.members.cluster import Peer
 from wolfscale.replication.members.notice import Cause, Soundness
 from wolfscale.replication.members.steps import DatabaseState
-from wolfscale.replication.recovery.boot import make_durable, settle_recovery
+from wolfscale.replication.recovery.boot import make_durable
 from wolfscale.replication.recovery.decision import CloneNeeded, Recovery, decide
 from wolfscale.replication.recovery.doubt import may_be_repaired, scope_of
 from wolfscale.replication.recovery.log_evidence import CommittedLog
-from wolfscale.replication.recovery.node_record import Placed, Repairing
+from wolfscale.replication.recovery.node_record import Repairing, Resumption
+from wolfscale.replication.recovery.resumption import resume, standpoint
 from wolfscale.replication.recovery.scope import EVERYTHING, Scope
 from wolfscale.replication.recovery.system_tables import upgrade_tables
 from wolfscale.replication.repair.doubt_keeper import DoubtKeeper
-from wolfscale.replication.repair.last_resort import standpoint
 from wolfscale.replication.repair.repair import Repair
 from wolfscale.replication.repair.repair_orders import RepairOrders
 from wolfscale.replication.repair.saved_rows import SavedRows
@@ -216,10 +216,7 @@ class RepairStep:
         repairing = record.repair or Repairing(since=_sequence(start.gtid))
         repairing = Repairing(scope=scope, since=repairing.since, half_done=repairing.half_done)
         self._condition.become(DatabaseState.RECOVERING, "repairing")
-        await make_durable(database)
-        # The scope must be on disk before the evidence is discarded.
-        await records.update(taken=True, repair=repairing, placed=Placed(gtid=str(start.gtid or "")))
-        await settle_recovery(database, records, start)
+        await resume(database, records, cluster.log, start, repairing)
         await upgrade_tables(database)
         await self._repair(repairing)
         await records.update(lineage=max(lineage, record.lineage))
@@ -261,7 +258,7 @@ class RepairStep:
         await context.concerns.add(Cause.OMISSION, doubt.withheld, repairing.since)
         if context.records.current.repair is not None:
             await make_durable(context.database)
-            await context.records.update(taken=False, differs="", repair=None)
+            await context.records.update(taken=False, resumption=Resumption(), differs="", repair=None)
         context.emptied_tables.on_refilled()
         context.retries.on_repaired()
         seconds = round(trio.current_time() - started, 3)

@@ -2,6 +2,7 @@
 
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
+from functools import partial
 
 import trio
 
@@ -16,6 +17,7 @@ from wolfscale.replication.lifecycle.context import DatabaseContext
 from wolfscale.replication.lifecycle.follower import Follower
 from wolfscale.replication.lifecycle.replica_health import watch_responses
 from wolfscale.replication.lifecycle.settings_keeper import SettingsKeeper
+from wolfscale.replication.log.group_tables import statement_at
 from wolfscale.replication.mariadb.lock_waits import lock_holders
 from wolfscale.replication.mariadb.replica.applied import AppliedTracker
 from wolfscale.replication.mariadb.settings import RESERVED_SERVER_ID
@@ -76,7 +78,8 @@ class Replica:
         Raises:
             ServerError, ConnectionLost: the server refused a step, or is gone.
         """
-        context = self._context
+        context, record = self._context, self._context.records.current
+        context.feed.gate.resumption = record.resumption if record.taken else None
         # The ranking uses a replica's very first status, so its position must be known by then.
         self._condition.tracker = await self._follower.new_tracker()
         await context.database.set_server_id(RESERVED_SERVER_ID + context.cluster.number)
@@ -115,7 +118,9 @@ class ReplicaRole:
         cluster, database = context.cluster, context.database
         self.tracker = tracker
         reader = replica_position(database, cluster.log.find_sequence)
-        self.settler = Settler(database, context.records, context.intent_mark, reader)
+        self.settler = Settler(
+            database, context.records, context.intent_mark, reader, partial(statement_at, cluster.log)
+        )
         self._cluster = cluster
         self._records = context.records
         self._database = database

@@ -10,7 +10,7 @@ from typing import Protocol
 import msgspec
 
 from wolfscale.errors import InvariantError
-from wolfscale.mysql.binlog.events import GroupFlag
+from wolfscale.mysql.binlog.events import GroupFlag, is_statement
 from wolfscale.mysql.binlog.format import BinlogFormat
 from wolfscale.mysql.binlog.groups import is_transactional
 from wolfscale.mysql.binlog.gtid import Gtid
@@ -21,7 +21,7 @@ from wolfscale.replication.log.interface import EVENTS, LogEntry, ReplicatedLog
 READ_BYTES = 1 << 20
 KEPT_BYTES = 4 << 20
 """A group of several fragments is kept in memory up to this size, and read on demand beyond it."""
-_STANDALONE = int(GroupFlag.STANDALONE)
+_MAY_BE_STATEMENT = int(GroupFlag.STANDALONE | GroupFlag.DDL)
 
 
 class LoggedGroup(msgspec.Struct, frozen=True, kw_only=True, gc=False):
@@ -37,6 +37,7 @@ class LoggedGroup(msgspec.Struct, frozen=True, kw_only=True, gc=False):
         file: the primary's binlog file; empty if unknown.
         end_position: the group's end offset in that file.
         alter: the phase of an ALTER that the group was logged as, if any.
+        is_statement: true if the group is DDL or another non-transactional statement, apart from those of XA.
     """
 
     gtid: Gtid
@@ -48,6 +49,7 @@ class LoggedGroup(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     file: str = ""
     end_position: int = 0
     alter: LoggedAlter | None = None
+    is_statement: bool = False
 
 
 class GroupSource(Protocol):
@@ -182,10 +184,12 @@ class GroupReader:
             file=fragment.file,
             end_position=fragment.end_position,
         )
-        if fragment.flags2 & _STANDALONE and (alter := read_alter(self.bodies(group))) is not None:
+        if not (fragment.flags2 & _MAY_BE_STATEMENT and is_statement(fragment.flags2)):
+            return group
+        if fragment.flags2 & GroupFlag.STANDALONE and (alter := read_alter(self.bodies(group))) is not None:
             plain = alter.phase is not Phase.COMMIT
-            return msgspec.structs.replace(group, plain=plain, bodies=(alter.in_one_phase,), alter=alter)
-        return group
+            group = msgspec.structs.replace(group, plain=plain, bodies=(alter.in_one_phase,), alter=alter)
+        return msgspec.structs.replace(group, is_statement=not group.plain)
 
     def _add(self, index: int, fragment: Fragment) -> _Open:
         """Add a fragment to a group that consists of several fragments, and return the open group."""

@@ -20,7 +20,7 @@ from wolfscale.mysql.binlog.selection import whole_events
 from wolfscale.mysql.binlog.two_phase_alter import is_dummy
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.replication.errors import ReplicationError
-from wolfscale.replication.log.group_reader import GroupReader
+from wolfscale.replication.log.group_reader import GroupReader, LoggedGroup, short_group
 from wolfscale.replication.log.interface import ReplicatedLog
 
 XA_FLAGS = GroupFlag.PREPARED_XA | GroupFlag.COMPLETED_XA
@@ -70,6 +70,18 @@ async def visit_groups(
     Raises:
         GroupsDropped: the log no longer begins early enough.
     """
+
+    def visit_tables(reader: GroupReader, group: LoggedGroup) -> None:
+        if plain or not group.plain:
+            visit(group_tables(group.gtid, reader.bodies(group)))
+
+    await walk_groups(log, after, until, visit_tables)
+
+
+async def walk_groups(
+    log: ReplicatedLog, after: int, until: int, visit: Callable[[GroupReader, LoggedGroup], None]
+) -> None:
+    """Call `visit` with each group between two GTID sequence numbers; see `visit_groups`."""
     if until <= after:
         return
     reader = GroupReader(log, (log.find_sequence(after) or 0) + 1)
@@ -79,8 +91,8 @@ async def visit_groups(
         for group in reader.read():
             if group.gtid.sequence > until:
                 return
-            if group.gtid.sequence > after and (plain or not group.plain):
-                visit(group_tables(group.gtid, reader.bodies(group)))
+            if group.gtid.sequence > after:
+                visit(reader, group)
         await trio.lowlevel.checkpoint()
 
 
@@ -120,6 +132,12 @@ def group_statements(slices: Iterable[bytes | memoryview]) -> list[Statement]:
     """Return the statements among a group's events. It raises as `group_tables` does."""
     kinds = (EventType.QUERY, EventType.QUERY_COMPRESSED)
     return [_statement(event) for event in whole_events(slices, kinds, 2 * MAX_STATEMENT_BYTES)]
+
+
+def statement_at(log: ReplicatedLog, sequence: int) -> Statement | None:
+    """Return the statement of a committed group of one fragment, unless it changes rows or belongs to XA."""
+    group = short_group(log, sequence)
+    return next(iter(group_statements(group.bodies or ())), None) if group and group.is_statement else None
 
 
 def _statement(event: bytes) -> Statement:

@@ -24,13 +24,14 @@ from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.client import Connection, Result
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ConnectionLost, ServerError
-from wolfscale.mysql.literals import identifier, literal
+from wolfscale.mysql.literals import literal
 from wolfscale.mysql.time_zones import QUESTION as TIME_ZONE
 from wolfscale.mysql.time_zones import time_zone
 from wolfscale.replication.log.file_names import BINLOG_PREFIX
 from wolfscale.replication.log.gtid_position import parse_position
 from wolfscale.replication.mariadb.binlog_files import BinlogPosition
 from wolfscale.replication.mariadb.client_sessions import ClientSessions, make_room
+from wolfscale.replication.mariadb.directory_sync import make_synchronous
 from wolfscale.replication.mariadb.replica.applier import Applier
 from wolfscale.replication.mariadb.replica.replica_threads import ReplicaThreads, Source
 from wolfscale.replication.mariadb.scheduled_events import ScheduledEvents
@@ -89,6 +90,8 @@ class Database:
         self.time_zone = ""
         """The global time zone is kept in a form that is equal for equal zones; it is empty when unknown."""
         self.time_zone_name = ""
+        self.unsynced_file_system = ""
+        """This is the type of the data's file system, if that may lose renames in a power cut."""
         self.sessions = ClientSessions(self.query, own_user=server.account.user)
         """The node inspects and kills the server's client sessions through this object."""
         self.replica = ReplicaThreads(self.query)
@@ -137,6 +140,7 @@ class Database:
         """Start the server as a replica with its replica threads stopped; see `Server.start`."""
         self.applier.forget()
         await self._drop_idle()
+        self.unsynced_file_system = await trio.to_thread.run_sync(make_synchronous, self.data_directory)
         await self.server.start(boot)
         await exempt_from_expiry(self.query, self.account.user)
         version = await self.value("SELECT VERSION()") or ""
@@ -403,12 +407,6 @@ class Database:
     async def tables(self, condition: str) -> list[TableName]:
         """Return the schema and name of each table that meets a condition on information_schema.tables."""
         return await Catalog(self.query).names(condition)
-
-    async def drop_leftover(self, schema: str, name: str) -> None:
-        """Drop a table or sequence that a crash may have left half created, without logging the DROP."""
-        async with await self.connect() as connection:
-            await connection.query("SET SESSION sql_log_bin=0, foreign_key_checks=0")
-            await connection.query(f"DROP TABLE IF EXISTS {identifier(schema)}.{identifier(name)}")
 
     async def create_schema(self) -> None:
         """Create the schema `wolfscale` on an adopted external server, without writing to the binlog."""

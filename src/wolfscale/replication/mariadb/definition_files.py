@@ -5,20 +5,20 @@ These files are exact, while SHOW CREATE and information_schema are not (MARIADB
 
 import os
 import re
-import tempfile
 from collections.abc import Awaitable, Callable, Hashable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from wolfscale.host.durability import sync_file
 from wolfscale.mysql.catalog import Query
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.client import Row
 from wolfscale.mysql.literals import literal
+from wolfscale.replication.mariadb.filesystem import replace_servers_file
 from wolfscale.replication.mariadb.frm import Frm, FrmUnreadable, parse_frm
 
 _PATH = re.compile(r"[\w@]+/[\w@]+\.(?:frm|TRG|TRN)", re.ASCII)
-_PLAIN_NAME = re.compile(r"\w*", re.ASCII)
+_LETTER = re.compile(r"[\u00c0-\u05ff\u1e00-\u1fff\u2160-\u217f\u24b0-\u24ef\uff20-\uff5f]")
+"""MariaDB encodes these characters of a file name by tables, and others by number (`my_wc_mb_filename`)."""
 _DEVICE_NAME = re.compile(r"CON|PRN|AUX|NUL|(?:COM|LPT)[1-9]", re.IGNORECASE)
 """MariaDB appends @@@ to these file names on every system (`tablename_to_filename`)."""
 _QUOTED = re.compile(rb"'((?:[^'\\]|\\.)*+)'")
@@ -81,10 +81,18 @@ def trigger_name_file(table: str) -> bytes:
     return f"TYPE=TRIGGERNAME\ntrigger_table={table.translate(_ESCAPES)}\n".encode()
 
 
+def file_name(name: str) -> str:
+    """Return a name as files have it, or nothing if it has a letter that only a server can encode."""
+    if _LETTER.search(name):
+        return ""
+    encoded = re.sub(r"\W", lambda found: f"@{ord(found[0]):04x}", name, flags=re.ASCII)
+    return encoded + "@@@" * bool(_DEVICE_NAME.fullmatch(name))
+
+
 async def file_stems(query: Callable[[str], Awaitable[list[Row]]], names: Sequence[TableName]) -> list[str]:
     """Return the paths, without a suffix, that tables, views or triggers have in the data directory."""
-    parts = {part: part + "@@@" * bool(_DEVICE_NAME.fullmatch(part)) for name in names for part in name}
-    if unusual := [part for part in parts if not _PLAIN_NAME.fullmatch(part)]:
+    parts = {part: file_name(part) for name in names for part in name}
+    if unusual := [part for part in parts if _LETTER.search(part)]:
         encoded = (f"BINARY CONVERT(_utf8mb4{literal(part)} USING filename)" for part in unusual)
         [row] = await query(f"SELECT {', '.join(encoded)}")
         parts.update(zip(unusual, (value or "" for value in row), strict=True))
@@ -123,20 +131,7 @@ def write_file(directory: Path, path: str, data: bytes) -> None:
     if not data:
         target.unlink(missing_ok=True)
         return
-    # DROP DATABASE removes a file with this suffix if a crash leaves it, and would fail on any other.
-    descriptor, draft = tempfile.mkstemp(suffix=".BAK", dir=target.parent)
-    try:
-        with open(descriptor, "wb") as file:
-            if os.geteuid() == 0:
-                owner = target.parent.stat()
-                os.fchown(descriptor, owner.st_uid, owner.st_gid)
-            os.fchmod(descriptor, 0o660)
-            file.write(data)
-            file.flush()
-            sync_file(descriptor)
-        Path(draft).replace(target)
-    finally:
-        Path(draft).unlink(missing_ok=True)
+    replace_servers_file(target, data)
 
 
 def _checked(directory: Path, path: str) -> Path:

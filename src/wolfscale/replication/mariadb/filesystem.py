@@ -5,11 +5,17 @@ import ctypes
 import errno
 import os
 import shutil
+import tempfile
 from pathlib import Path
 
 import trio
 
+from wolfscale.host.durability import sync_directory, sync_file
+
 _libc = ctypes.CDLL(None, use_errno=True)
+
+CLOCK_SECONDS = 0.05
+"""Files get their times from a clock that may be one tick of the kernel behind."""
 
 _FULL_BYTES = 1 << 30
 
@@ -81,6 +87,29 @@ async def write_unnamed_file(directory: Path) -> None:
                 os.close(descriptor)
 
     await trio.to_thread.run_sync(write, abandon_on_cancel=True)
+
+
+def replace_servers_file(target: Path, data: bytes) -> None:
+    """Replace a small file in a data directory atomically, for the directory's owner. This call blocks.
+
+    Raises:
+        OSError: the file cannot be written.
+    """
+    # DROP DATABASE removes a file with this suffix if a crash leaves it, and would fail on any other.
+    descriptor, draft = tempfile.mkstemp(suffix=".BAK", dir=target.parent)
+    try:
+        with open(descriptor, "wb") as file:
+            if os.geteuid() == 0:
+                owner = target.parent.stat()
+                os.fchown(descriptor, owner.st_uid, owner.st_gid)
+            os.fchmod(descriptor, 0o660)
+            file.write(data)
+            file.flush()
+            sync_file(descriptor)
+        Path(draft).replace(target)
+    finally:
+        Path(draft).unlink(missing_ok=True)
+    sync_directory(target.parent)
 
 
 def give_tree(path: Path, uid: int, gid: int) -> None:

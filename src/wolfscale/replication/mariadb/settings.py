@@ -12,6 +12,7 @@ from enum import Enum
 
 from wolfscale.mariadb_versions import NOT_EVERYWHERE, OLDEST, Version, parse_version, shown
 from wolfscale.replication.log.file_names import BINLOG_BASE
+from wolfscale.replication.mariadb.ddl_log import DDL_LOG
 from wolfscale.replication.server_errors import ServerUnsupported, SettingsRefused
 
 RESERVED_SERVER_ID = 0x80000000
@@ -315,15 +316,18 @@ class Boot:
 
     Attributes:
         server_id: the reserved id under which the server starts.
+        ddl_log: the name of the DDL log, which the server deletes when it exits.
     """
 
     server_id: int = RESERVED_SERVER_ID
+    ddl_log: str = DDL_LOG
 
 
 def boot_settings(boot: Boot) -> tuple[tuple[str, str | None], ...]:
     """Return the option names and values for one start, as a read-only replica with its threads stopped."""
     return (
         ("log-bin", BINLOG_BASE),
+        ("log-ddl-recovery", boot.ddl_log),
         ("server-id", str(boot.server_id)),
         ("read-only", "1"),
         ("skip-slave-start", None),

@@ -45,6 +45,8 @@ class Doubt(IntEnum):
 class Salvage(IntEnum):
     """Hopeless data is graded further, in case every member's data is hopeless; higher is better."""
 
+    TORN = -1
+    """The data is not hopeless, but its file system may have lost some renames of a statement."""
     NOTHING = 0
     """The data is missing, the server does not start on it, or the log lacks the next group."""
     CONFLICTS = 1
@@ -341,6 +343,8 @@ class MemberNotice(msgspec.Struct, frozen=True, kw_only=True):
         process_id: MariaDB's process id; 0 when it does not run.
         lock: the session whose lock blocks the server's writes, or on a replica its applier; None if no
             session does.
+        unsynced_file_system: the type of the file system with MariaDB's data, if a power cut may take
+            renames from it; otherwise empty.
         apply_retries: the times in a row that the replica has failed to apply the same group.
         schema_changes: the running schema changes, oldest first; None if an old version does not report them.
         verification: the findings of the comparisons; None for a witness, and for an old version, which
@@ -394,6 +398,7 @@ class MemberNotice(msgspec.Struct, frozen=True, kw_only=True):
     time_zone: str = ""
     process_id: int = 0
     lock: LockNotice | None = None
+    unsynced_file_system: str = ""
     apply_retries: int = 0
     schema_changes: tuple[SchemaChange, ...] | None = None
     verification: Verification | None = None

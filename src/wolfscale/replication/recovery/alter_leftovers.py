@@ -1,11 +1,10 @@
-"""This module drops the copies of tables that a killed server, or the donor of a clone, was altering.
+"""This module drops the copies of tables that an ALTER was filling, and that no DDL log has removed.
 
-MariaDB would drop them from its DDL log, but the boot with `--tc-heuristic-recover` deletes that log unread.
-Such a copy may be as large as its table, and has its foreign keys. It never holds the only rows: the old
-table is kept, under another name, until the copy has taken its place. A clone has no files of the copy,
-but InnoDB's dictionary still has it.
+A clone has no files of such a copy, but InnoDB's dictionary still has it, with its foreign keys. A copy stays
+if its ALTER may have begun to rename files, since it may then have the only rows or the only definition.
 """
 
+from collections.abc import Sequence
 from pathlib import Path
 
 import trio
@@ -35,6 +34,9 @@ async def drop_alter_leftovers(database: Database) -> None:
         copies.setdefault((directory, name), [])
     for (directory, name), paths in copies.items():
         shown = database.data_directory / directory / name
+        if await trio.to_thread.run_sync(_may_be_needed, shown, paths):
+            log.warning("keeping the files of an ALTER that was interrupted at its end", path=shown)
+            continue
         log.info("dropping the copy of an ALTER that did not finish", path=shown)
         async with await database.connect() as connection:
             # A prepared XA transaction may hold a lock on a table that a foreign key refers to.
@@ -52,6 +54,13 @@ async def drop_alter_leftovers(database: Database) -> None:
         if not await database.value(f"SELECT 1 FROM information_schema.innodb_sys_tables WHERE {known}"):
             for path in paths:
                 await trio.Path(path).unlink(missing_ok=True)
+
+
+def _may_be_needed(copy: Path, paths: Sequence[Path]) -> bool:
+    """Return whether the old table has been set aside, or the copy has lost its definition or its rows."""
+    backup = copy.name.replace("#sql-alter-", "#sql-backup-")
+    suffixes = {path.suffix for path in paths} - {".par"}
+    return any(copy.parent.glob(f"{backup}[.#]*")) or (".frm" in suffixes) != bool(suffixes - {".frm"})
 
 
 def _copies(directory: Path) -> dict[tuple[str, str], list[Path]]:

@@ -4,6 +4,7 @@ A server's own binlog cannot be trusted: after a power cut InnoDB is usually ahe
 and a boot that trusts it comes up at a wrong position without any error. So the binlog is scanned for
 evidence and deleted. The server is then started once with `--tc-heuristic-recover=ROLLBACK`, which rolls back
 the transactions that waited for their ACK, logs where InnoDB's last committed group ended, and exits.
+The next boot executes the DDL log, once `interrupted_ddl` has corrected it.
 
 Recovery may be killed at any point and then starts over. InnoDB's position is logged by the first boot only,
 so it is written to the node record at once.
@@ -18,6 +19,7 @@ The module also records promotions, demotions, clean stops and newly created or 
 
 import re
 import time
+from collections.abc import Collection
 
 import msgspec
 import trio
@@ -35,16 +37,19 @@ from wolfscale.replication.mariadb.binlog_files import (
     delete_files,
 )
 from wolfscale.replication.mariadb.database import Database
-from wolfscale.replication.mariadb.filesystem import sync_file_system
+from wolfscale.replication.mariadb.filesystem import replace_servers_file, sync_file_system
+from wolfscale.replication.mariadb.par_files import restore_par_files
 from wolfscale.replication.mariadb.schema import SCHEMA
 from wolfscale.replication.mariadb.server.running_servers import remove_orphans
 from wolfscale.replication.mariadb.settings import RESERVED_SERVER_ID, Boot
 from wolfscale.replication.recovery.alter_leftovers import drop_alter_leftovers
 from wolfscale.replication.recovery.clone_files import CLONE_DIRECTORY, discard, empty, move_in
 from wolfscale.replication.recovery.decision import Position, Recovery
+from wolfscale.replication.recovery.interrupted_ddl import correct_ddl_log, interrupted_statements
 from wolfscale.replication.recovery.node_record import (
     CleanStop,
     DataState,
+    InterruptedDdl,
     NodeRecord,
     Placed,
     RecordStore,
@@ -54,6 +59,7 @@ from wolfscale.replication.recovery.node_record import (
 )
 from wolfscale.replication.recovery.old_binlog import scan_tail
 from wolfscale.replication.recovery.scope import Traces, find_traces
+from wolfscale.replication.recovery.torn_tables import is_torn, stem_of
 
 log = logs.logger("wolfscale.replication.recovery")
 
@@ -131,8 +137,11 @@ async def _recover_unclean(database: Database, store: RecordStore, number: int) 
         tail = await trio.to_thread.run_sync(scan_tail, directory, store.current)
         # The evidence must outlive the binlog: after a kill, recovery starts over without the binlog.
         await store.update(recovering=True, last_binlog=None, tail=tail)
-    text = await _roll_back(database, number, keep_log=not first_try)
-    last = last_binlog(text)
+    if interrupted := await trio.to_thread.run_sync(interrupted_statements, directory):
+        await _add_evidence(store, interrupted=store.current.tail.interrupted | interrupted)
+    last = last_binlog(await _roll_back(database, number, keep_log=not first_try))
+    await trio.to_thread.run_sync(restore_par_files, directory)
+    await trio.to_thread.run_sync(correct_ddl_log, directory)
     if last is None and store.current.last_binlog is None and store.current.tenure is not None:
         # InnoDB logs the position only if it has something to recover. So it logs none after a clean
         # shutdown, or when a server from 11.0 on takes over an older version's data.
@@ -148,7 +157,10 @@ async def _recover_unclean(database: Database, store: RecordStore, number: int) 
     await _boot(database, number)
     await remove_orphans(database)
     if (boot_group := await database.binlog_position()) is not None:
-        await store.update(tail=msgspec.structs.replace(store.current.tail, boot_group=str(boot_group)))
+        await _add_evidence(store, boot_group=str(boot_group))
+        await database.query("RESET MASTER")
+    if store.current.tail.interrupted:
+        await _finish_ddl(database, store.current.tail.interrupted, number)
     traces = Traces()
     if store.current.tenure is not None:
         # The boot has redone what a power cut took from the files.
@@ -170,10 +182,38 @@ async def _recover_unclean(database: Database, store: RecordStore, number: int) 
     return recovery
 
 
+async def _add_evidence(store: RecordStore, **changes: object) -> None:
+    await store.update(tail=msgspec.structs.replace(store.current.tail, **changes))
+
+
+async def _finish_ddl(database: Database, interrupted: Collection[InterruptedDdl], number: int) -> None:
+    """Do what the boot has left of interrupted statements on partitioned tables (MARIADB.md, 16.12)."""
+    directory = database.data_directory
+    # A .par file may only now have the name of its .frm file.
+    await trio.to_thread.run_sync(restore_par_files, directory)
+    for each in interrupted:
+        draft = trio.Path(directory / each.draft)
+        if not (each.draft and await draft.exists()):
+            continue
+        frm = directory / f"{await stem_of(database, each.tables[0])}.frm"
+        # If the new definition does not fit either, the table keeps the old one.
+        for definition in (await draft.read_bytes(), await trio.Path(frm).read_bytes()):
+            if not await is_torn(database, each.tables[0]):
+                await draft.with_suffix(".par").unlink(missing_ok=True)
+                await draft.unlink()
+                break
+            # InnoDB refuses a table that it has once opened with another definition.
+            await database.kill()
+            await trio.to_thread.run_sync(replace_servers_file, frm, definition)
+            await trio.to_thread.run_sync(delete_files, directory, BINLOG_FILES)
+            await _boot(database, number)
+
+
 async def _roll_back(database: Database, number: int, *, keep_log: bool) -> str:
     """Roll back the transactions that wait for an ACK, ignoring the binlog; return the error log."""
     await trio.to_thread.run_sync(delete_files, database.data_directory, REPLICATION_FILES + BINLOG_FILES)
-    boot = Boot(server_id=RESERVED_SERVER_ID + number)
+    # This boot deletes its DDL log without executing it.
+    boot = Boot(server_id=RESERVED_SERVER_ID + number, ddl_log="ddl_unused.log")
     return await database.server.start_once(boot, ROLLBACK, keep_log=keep_log)
 
 

@@ -24,6 +24,16 @@ def may_be_repaired(needed: CloneNeeded, recovery: Recovery, record: NodeRecord,
     )
 
 
+def unsettled_range(record: NodeRecord, log: ReplicatedLog) -> tuple[int, int]:
+    """Return the GTID sequence numbers of the settled group, and of the last one that may be half done."""
+    settled = parse_gtid(record.settled.gtid).sequence if record.settled.gtid else 0
+    until = parse_gtid(record.unsettled.gtid).sequence if record.unsettled is not None else 0
+    if record.tenure is not None:
+        own = CommittedLog(log, complete=True).tenure_groups(record.tenure.term, record.settled.index)
+        until = max([until, *(group.gtid.sequence for group in own)])
+    return settled, until
+
+
 async def scope_of(
     needed: CloneNeeded, recovery: Recovery, record: NodeRecord, log: ReplicatedLog
 ) -> Scope | None:
@@ -36,28 +46,22 @@ async def scope_of(
         log: the log, which has committed all that the server was given or may have written.
     """
     groups: list[GroupTables] = []
-    settled = parse_gtid(record.settled.gtid).sequence if record.settled.gtid else 0
-    until = parse_gtid(record.unsettled.gtid).sequence if record.unsettled is not None else 0
-    if record.tenure is not None:
-        own = CommittedLog(log, complete=True).tenure_groups(record.tenure.term, record.settled.index)
-        until = max([until, *(group.gtid.sequence for group in own)])
     try:
-        await visit_groups(log, settled, until, groups.append)
+        await visit_groups(log, *unsettled_range(record, log), groups.append)
     except GroupsDropped:
         return None
     if any(group.is_xa for group in groups):
         return None
-    # A replica finishes at boot only the DDL of its mark; anything else was somebody's own statement.
-    unexplained = recovery.boot_group is not None and record.tenure is None and record.unsettled is None
-    if not needed.exact or (unexplained and record.repair is None):
+    is_explained = record.tenure or record.unsettled or record.repair or recovery.tail.interrupted
+    if not needed.exact or (recovery.boot_group is not None and not is_explained):
         return EVERYTHING
     scope = record.repair.scope if record.repair is not None else Scope()
     for group in groups:
         scope |= Scope.of(group.tables, definitions=group.is_statement)
-    scope |= recovery.tail.scope | recovery.traces.written
+    scope |= recovery.tail.scope | recovery.traces.written | Scope.of(recovery.tail.interrupted_tables)
     intent = record.intent_scope if record.intent else None
     if intent is not None:
         scope |= intent.named
-    if (intent is not None and intent.opaque) or recovery.boot_group is not None:
+    if (intent is not None and intent.opaque) or (recovery.boot_group and not recovery.tail.interrupted):
         scope |= recovery.traces.moved | Scope(definitions=True)
-    return scope
+    return scope | Scope(definitions=bool(recovery.tail.interrupted))

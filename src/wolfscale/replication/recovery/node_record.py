@@ -14,6 +14,7 @@ import msgspec
 import trio
 
 from wolfscale.host.durability import replace_file
+from wolfscale.mysql.changed_tables import TableName
 from wolfscale.replication.mariadb.binlog_files import BinlogPosition
 from wolfscale.replication.members.notice import Concern
 from wolfscale.replication.recovery.scope import Scope
@@ -90,10 +91,55 @@ class Swap(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Unsettled(msgspec.Struct, frozen=True, kw_only=True):
-    """A non-transactional group is being served to this replica, and may be half done until it is settled."""
+    """A non-transactional group is being served to this replica, and may be half done until it is settled.
+
+    Attributes:
+        gtid: the group's GTID; that of the last, if several groups of rows share the mark.
+        index: the log index of that group's last fragment.
+        fingerprint: the fingerprint before a statement that must not run twice; otherwise empty.
+        may_be_torn: true if the group is a statement whose renames the file system does not sync.
+    """
 
     gtid: str
     index: int
+    fingerprint: str = ""
+    may_be_torn: bool = False
+
+
+class InterruptedDdl(msgspec.Struct, frozen=True, kw_only=True):
+    """MariaDB's DDL log named this statement after a crash.
+
+    Attributes:
+        tables: the statement's tables; an ALTER has the table's old name first.
+        xid: the statement's number in the binlog; 0 if it has none, or is an ALTER that the boot finishes.
+        draft: the path of an ALTER's new .frm file, if only InnoDB's dictionary shows whether that is valid.
+    """
+
+    tables: tuple[TableName, ...]
+    xid: int = 0
+    draft: str = ""
+
+
+class Resumption(msgspec.Struct, frozen=True, kw_only=True):
+    """A recovery has decided which groups of the log the data has, by their GTID sequence numbers.
+
+    Attributes:
+        through: the data has all groups up to this one, except for those in `again`.
+        ran: the later groups that the data has.
+        again: the groups that must be applied, although the data may have them wholly or in part.
+        uncertain: the tables for which that may not be exact.
+        redefined: the tables that the unsettled statements name.
+    """
+
+    through: int = 0
+    ran: frozenset[int] = frozenset()
+    again: frozenset[int] = frozenset()
+    uncertain: frozenset[TableName] = frozenset()
+    redefined: frozenset[TableName] = frozenset()
+
+    def has_run(self, sequence: int) -> bool:
+        """Return whether the data has a group, which therefore must not be applied."""
+        return sequence in self.ran or (sequence <= self.through and sequence not in self.again)
 
 
 class IntentScope(msgspec.Struct, frozen=True, kw_only=True):
@@ -136,6 +182,7 @@ class TailEvidence(msgspec.Struct, frozen=True, kw_only=True):
         has_xa: true if a group prepares or ends an XA transaction.
         has_ddl: true if the server's own DDL log was written after the settled position.
         boot_group: the GTID of a group that the server wrote by itself while it booted, or empty.
+        interrupted: the statements that the DDL log named.
     """
 
     groups: int = 0
@@ -147,6 +194,12 @@ class TailEvidence(msgspec.Struct, frozen=True, kw_only=True):
     has_xa: bool = False
     has_ddl: bool = False
     boot_group: str = ""
+    interrupted: frozenset[InterruptedDdl] = frozenset()
+
+    @property
+    def interrupted_tables(self) -> frozenset[TableName]:
+        """Return the tables of the statements that the DDL log named."""
+        return frozenset(table for each in self.interrupted for table in each.tables)
 
 
 class NodeRecord(msgspec.Struct, frozen=True, kw_only=True):
@@ -174,6 +227,7 @@ class NodeRecord(msgspec.Struct, frozen=True, kw_only=True):
         differs: a description of how a replica's data differs from the cluster's; empty if it does not.
         taken: true while the log is applied to doubtful data, in a repair or as a last resort.
         repair: the scope of `differs` and `taken`; None if it is unknown.
+        resumption: how the log is applied to that data; valid only while `taken`.
         swap: the progress of swapping in a clone; the data is `UNFINISHED` meanwhile.
         lineage: the term of the last choice of doubtful data from which this data descends; 0 if none.
         owes_incident: true if the chosen data may have changes that the log lacks, until the log says so.
@@ -197,6 +251,7 @@ class NodeRecord(msgspec.Struct, frozen=True, kw_only=True):
     differs: str = ""
     taken: bool = False
     repair: Repairing | None = None
+    resumption: Resumption = Resumption()
     swap: Swap | None = None
     lineage: int = 0
     owes_incident: bool = False

@@ -14,9 +14,11 @@ from wolfscale.mysql.binlog.files import ScannedGroup, scan_file
 from wolfscale.replication.log.file_names import BINLOG_PREFIX
 from wolfscale.replication.log.group_tables import XA_FLAGS
 from wolfscale.replication.mariadb.binlog_files import order
+from wolfscale.replication.mariadb.ddl_log import DDL_LOG
+from wolfscale.replication.mariadb.filesystem import CLOCK_SECONDS
 from wolfscale.replication.mariadb.settings import RESERVED_SERVER_ID
 from wolfscale.replication.recovery.node_record import NodeRecord, TailEvidence
-from wolfscale.replication.recovery.scope import CLOCK_SECONDS, EVERYTHING, Scope, may_be_half_changed
+from wolfscale.replication.recovery.scope import EVERYTHING, Scope, may_be_half_changed
 
 _BINLOG_FILE = re.compile(re.escape(BINLOG_PREFIX) + r"\w+\.\d+")
 
@@ -25,10 +27,6 @@ _HARMLESS = re.compile(
     re.IGNORECASE | re.DOTALL,
 )
 """A read-only server may log these statements, by itself or for an administrator, without changing data."""
-
-
-_DDL_LOG = "ddl_recovery.log"
-"""MariaDB notes DDL in this file before it runs it, also DROP DATABASE, which leaves no other file behind."""
 
 
 def scan_tail(directory: Path, record: NodeRecord) -> TailEvidence:
@@ -70,7 +68,8 @@ def scan_tail(directory: Path, record: NodeRecord) -> TailEvidence:
                 last_sequence = group.gtid.sequence
             if not group.plain:
                 not_plain.append(group)
-    ddl_log = directory / _DDL_LOG
+    # MariaDB notes DDL there before it runs it, also DROP DATABASE, which leaves no other file behind.
+    ddl_log = directory / DDL_LOG
     return TailEvidence(
         groups=groups,
         first_not_plain=str(not_plain[0].gtid) if not_plain else "",

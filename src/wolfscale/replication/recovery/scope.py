@@ -14,10 +14,9 @@ from pathlib import Path
 import msgspec
 
 from wolfscale.mysql.changed_tables import TableName
+from wolfscale.replication.mariadb.filesystem import CLOCK_SECONDS
 
 SYSTEM_SCHEMA = "mysql"
-CLOCK_SECONDS = 0.05
-"""Files get their times from a clock that may be one tick of the kernel behind."""
 
 _UNUSUAL = re.compile(r"[^0-9A-Za-z_]+")
 _ENCODED = re.compile(r"@[0-9a-f]{4}|@..")

@@ -6,8 +6,8 @@ earlier: a position read just before `syncfs` was too high in one of twenty powe
 none.
 
 A non-transactional group (DDL, accounts, sequences, Aria, XA) is complete only once it is settled. A replica
-is given such groups separately, with a mark on disk. On a primary the intent mark is on disk before the
-statement is sent, and the first round that begins after the statement has ended clears it.
+is given such groups with a mark on disk, and each statement among them alone. On a primary the intent mark is
+on disk before the statement is sent, and the first round that begins after the statement has ended clears it.
 """
 
 import errno
@@ -15,6 +15,7 @@ from collections.abc import Awaitable, Callable
 
 import trio
 
+from wolfscale.mysql.binlog.events import Statement
 from wolfscale.mysql.binlog.gtid import Gtid
 from wolfscale.net.timers import sleep_aligned
 from wolfscale.replication.errors import WritebackLost
@@ -23,6 +24,7 @@ from wolfscale.replication.mariadb.database import Database
 from wolfscale.replication.mariadb.filesystem import sync_file_system
 from wolfscale.replication.mariadb.primary_position import EngineCommits
 from wolfscale.replication.recovery.durable_intent_mark import DurableIntentMark
+from wolfscale.replication.recovery.fingerprint import fingerprint
 from wolfscale.replication.recovery.node_record import RecordStore, Settled, Unsettled
 from wolfscale.replication.recovery.running_statements import RunningStatements
 
@@ -41,7 +43,12 @@ class Settler:
     """A settler makes one server's positions durable while the server has one role. Any task may call it."""
 
     def __init__(
-        self, database: Database, store: RecordStore, intent_mark: DurableIntentMark, read: PositionReader
+        self,
+        database: Database,
+        store: RecordStore,
+        intent_mark: DurableIntentMark,
+        read: PositionReader,
+        statement_at: Callable[[int], Statement | None] = lambda _sequence: None,
     ) -> None:
         """Set up the settler without starting it.
 
@@ -50,11 +57,13 @@ class Settler:
             store: the node record.
             intent_mark: the node's intent mark.
             read: the position reader for the role: `replica_position` or `primary_position`.
+            statement_at: returns the statement that a replica gets with a GTID sequence number, if any.
         """
         self._database = database
         self._store = store
         self._intent_mark = intent_mark
         self._read = read
+        self._statement_at = statement_at
         self._lock = trio.Lock()
         self._previous: Settled | None = None
         self._previous_times: dict[str, float] = {}
@@ -99,9 +108,17 @@ class Settler:
         """Record durably that this replica is about to be sent non-transactional groups up to this GTID.
 
         Raises:
+            ServerError, ConnectionLost: the server refused or is gone.
             OSError: the mark cannot be written.
         """
-        await self._store.update(unsettled=Unsettled(gtid=str(gtid), index=index))
+        database, statement = self._database, self._statement_at(gtid.sequence)
+        mark = Unsettled(
+            gtid=str(gtid),
+            index=index,
+            fingerprint=await fingerprint(database, statement) if statement else "",
+            may_be_torn=bool(statement and database.unsynced_file_system),
+        )
+        await self._store.update(unsettled=mark)
 
     async def after_not_plain(self, gtid: Gtid, index: int) -> None:
         """Wait until a non-transactional group is applied, then settle it and clear the replica's mark.

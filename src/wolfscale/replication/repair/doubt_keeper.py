@@ -79,7 +79,7 @@ class DoubtKeeper:
 
         Args:
             groups: the groups.
-            difference: the error that shows the data to differ; empty if it means "already done".
+            difference: the error that shows the data to differ.
         """
         for group in groups:
             self.add(Scope.of(group.tables, definitions=group.is_statement))

@@ -22,7 +22,6 @@ from wolfscale.replication.recovery.boot import move
 from wolfscale.replication.repair.conflicts import Conflicts
 from wolfscale.replication.repair.context import RepairContext
 from wolfscale.replication.repair.doubt_keeper import DoubtKeeper
-from wolfscale.replication.repair.last_resort import ALREADY_DONE
 
 log = logs.logger("wolfscale.replication.repair")
 
@@ -123,8 +122,7 @@ class DoubtfulApply:
             raise BeyondRepair(f"more than {MAX_SKIPPED} transactions cannot be applied")
         log.info("a transaction is left out, and its tables are compared", gtid=group.gtid, errno=stop.errno)
         async with self._applier.stopped():
-            done = group.is_statement and stop.errno in ALREADY_DONE
-            await self._doubt.add_failed([group], difference="" if done else str(stop))
+            await self._doubt.add_failed([group], difference=str(stop))
             await move(self._database, self._context.records, group.gtid)
 
     async def _groups(self, after: int, until: int) -> list[GroupTables]:

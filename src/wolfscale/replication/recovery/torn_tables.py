@@ -1,0 +1,105 @@
+"""A table is torn if a crash has left its .frm file and InnoDB's dictionary at different statements."""
+
+import re
+from collections.abc import Sequence
+
+import trio
+
+from wolfscale.mysql.catalog import Catalog
+from wolfscale.mysql.changed_tables import TableName
+from wolfscale.mysql.client import Row
+from wolfscale.mysql.errors import ServerError
+from wolfscale.mysql.literals import identifier, literal
+from wolfscale.replication.mariadb.database import Database
+from wolfscale.replication.mariadb.definition_files import DefinitionFiles, file_stems, read_file
+
+_NOT_NULL, _VIRTUAL = 0x100, 0x2000
+"""These are bits of a column's `prtype` (MariaDB storage/innobase/include/data0type.h)."""
+_UNIQUE = 2
+"""This is a bit of an index's type (dict0mem.h)."""
+_UNFINISHED = "?"
+"""The name of an index whose ALTER has not committed is shown with this prefix."""
+_HIDDEN = re.compile(r"row_start|row_end|fts_doc_id", re.IGNORECASE)
+"""The server may add columns of these names, which information_schema does not show."""
+
+
+async def is_torn(database: Database, table: TableName) -> bool:
+    """Return whether a table cannot be opened as InnoDB has it; one that does not exist at all is not torn.
+
+    Raises:
+        ServerError, ConnectionLost: the server refused a query, or is gone.
+        OSError: a file cannot be read.
+    """
+    stem = await stem_of(database, table)
+    frm = await trio.to_thread.run_sync(read_file, database.data_directory, f"{stem}.frm")
+    ids = await table_ids(database, stem)
+    if not frm or DefinitionFiles(frm=frm).is_view:
+        return bool(ids)
+    try:
+        await database.query(f"SELECT 1 FROM {identifier(table.schema)}.{identifier(table.name)} LIMIT 0")
+    except ServerError:
+        return True
+    return bool(ids) and not (
+        await _has_columns(database, table, ids[0]) and await _has_indexes(database, table, ids[0])
+    )
+
+
+async def stem_of(database: Database, table: TableName) -> str:
+    """Return the path of a table's files without a suffix, which is also its name in InnoDB's dictionary."""
+    if str(table) != str(table).lower() and await database.value("SELECT @@lower_case_table_names") == "1":
+        table = TableName(table.schema.lower(), table.name.lower())
+    [stem] = await file_stems(lambda sql: _rows(database, sql), [table])
+    return stem
+
+
+async def table_ids(database: Database, stem: str) -> Sequence[int]:
+    """Return InnoDB's ids of a table, or of its partitions."""
+    condition = f"BINARY SUBSTRING_INDEX(name, '#P#', 1) = {literal(stem)}"
+    sql = f"SELECT table_id FROM information_schema.innodb_sys_tables WHERE {condition} ORDER BY name"
+    return [int(number or 0) for (number,) in await _rows(database, sql)]
+
+
+async def _has_columns(database: Database, table: TableName, table_id: int) -> bool:
+    rows = await _rows(
+        database,
+        f"SELECT name, prtype, len FROM information_schema.innodb_sys_columns "
+        f"WHERE table_id = {table_id} AND NOT prtype & {_VIRTUAL} ORDER BY pos",
+    )
+    stored = [row for row in rows if not _HIDDEN.fullmatch(row[0] or "")]
+    columns = (await Catalog(database.query).columns([table]))[table]
+    defined = [each for each in columns if not ("VIRTUAL" in each.extra or _HIDDEN.fullmatch(each.name))]
+    return len(stored) == len(defined) and all(
+        (name or "").lower() == column.name.lower()
+        and column.is_nullable != bool(int(flags or 0) & _NOT_NULL)
+        # A compressed column has one more byte.
+        and (not re.fullmatch(r"var\w+\(\d+\)", column.full_type) or int(size or 0) == column.max_bytes)
+        for (name, flags, size), column in zip(stored, defined, strict=True)
+    )
+
+
+async def _has_indexes(database: Database, table: TableName, table_id: int) -> bool:
+    rows = await _rows(
+        database,
+        f"SELECT i.name, f.name, i.type & {_UNIQUE} FROM information_schema.innodb_sys_indexes i "
+        "JOIN information_schema.innodb_sys_fields f USING (index_id) "
+        f"WHERE table_id = {table_id} ORDER BY pos",
+    )
+    parts = (await Catalog(database.query).indexes([table]))[table]
+    stored = [(key or "", column or "", unique != "0") for key, column, unique in rows]
+    defined = [(each.key, each.column, each.is_unique) for each in parts if each.type != "VECTOR"]
+    hashed = {each.key for each in parts if each.type == "HASH"}
+
+    def by_index(found: Sequence[tuple[str, str, bool]]) -> dict[str, list[tuple[str, bool]]]:
+        indexes: dict[str, list[tuple[str, bool]]] = {}
+        for key, column, is_unique in found:
+            if key in hashed:  # InnoDB knows such an index only by a hidden column
+                indexes[key.lower()] = []
+            elif not (_HIDDEN.fullmatch(column) or key.startswith(_UNFINISHED)):
+                indexes.setdefault(key.lower(), []).append((column.lower(), is_unique))
+        return indexes
+
+    return by_index(stored) == by_index(defined)
+
+
+async def _rows(database: Database, sql: str) -> list[Row]:
+    return (await database.query(sql)).rows
