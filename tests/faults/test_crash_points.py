@@ -26,7 +26,9 @@ pytestmark = pytest.mark.faults
 SEED = int(os.environ.get("WOLFSCALE_SEED") or 1)
 FILE_SYSTEM = os.environ.get("WOLFSCALE_CRASH_FILE_SYSTEM") or "ext4"
 FEW = {Place.ALONE: 5, Place.FOLLOWERS: 2}
-MORE = {Place.ALONE: 16, Place.LEADER: 5, Place.FOLLOWERS: 5}
+DELICATE = "django.*(ADD COLUMN|RENAME|MODIFY `points`)|swaps.*RENAME TABLE"
+"""The few points lie in these statements, where a wrong recovery costs a table, a column or a foreign key."""
+MORE = {Place.ALONE: 16, Place.LEADER: 6, Place.FOLLOWERS: 6}
 
 
 @pytest.fixture(autouse=True)
@@ -37,7 +39,9 @@ def needs_disks(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("place", FEW)
 async def test_crash_in_a_change_of_a_table_leaves_what_a_plain_server_has(place: Place) -> None:
-    await _try_points(place, Selection(count=FEW[place], statements="ALTER TABLE|RENAME TABLE"))
+    await _try_points(
+        place, Selection(count=FEW[place], statements=DELICATE, moments="rename|after the OK")
+    )
 
 
 # All points take hours, and an async test has a fixed time limit. Each wait of a trial has its own.

@@ -1,4 +1,7 @@
-"""Everybody dies while nobody's data is beyond doubt: the cluster comes back by itself, and identical."""
+"""Everybody dies while nobody's data is beyond doubt: the cluster comes back by itself, and identical.
+
+test_crash_points.py covers the DDL of tables and procedures, and compares with a plain MariaDB.
+"""
 
 import random
 from functools import partial
@@ -19,6 +22,14 @@ pytestmark = pytest.mark.faults
 
 SEED = 6
 MAX_APPLY_SECONDS = 0.01
+IN_MIGRATIONS = {"CREATE TABLE", "ALTER TABLE", "DROP TABLE", "TRUNCATE", "CREATE SELECT", "CREATE PROCEDURE"}
+OUTCOMES = {
+    "CREATE USER": "SELECT COUNT(*) FROM mysql.global_priv WHERE user = 'writer'",
+    "GRANT": "SELECT COUNT(*) FROM mysql.db WHERE user = 'reader'",
+    "CREATE SEQUENCE": "SELECT next_not_cached_value FROM app.s",
+    "XA COMMIT": "SELECT COUNT(*) FROM app.prepared WHERE id = 60",
+}
+"""Each of these queries returns 1 once its kind has run."""
 
 
 async def test_members_that_all_die_when_only_the_primary_has_done_each_kind_come_back_identical() -> None:
@@ -26,7 +37,7 @@ async def test_members_that_all_die_when_only_the_primary_has_done_each_kind_com
 
 
 async def test_members_that_all_die_while_they_apply_each_kind_come_back_identical() -> None:
-    await _die_and_come_back(TRIED if CHAOS else ["ALTER TABLE", "XA COMMIT"], sent=True)
+    await _die_and_come_back(TRIED if CHAOS else ["XA COMMIT"], sent=True)
 
 
 async def _die_and_come_back(kinds: list[str], *, sent: bool) -> None:
@@ -34,7 +45,7 @@ async def _die_and_come_back(kinds: list[str], *, sent: bool) -> None:
     async with running_rig() as rig:
         await rig.on_leader(*SETUP)
         await rig.level()
-        for kind in kinds:
+        for kind in (each for each in kinds if each not in IN_MIGRATIONS):
             old = await _die_during(rig, KINDS[kind], chance, sent=sent)
             for member in rig.members.values():
                 member.start()
@@ -42,8 +53,8 @@ async def _die_and_come_back(kinds: list[str], *, sent: bool) -> None:
             rig.log.elect(chance.choice([*rig.members]) if sent else old.number)
             await rig.level()
             assert await rig.differences() == [], kind
-            if kind == "CREATE SELECT":
-                assert await rig.leader.database.value("SELECT COUNT(*) FROM app.copied") == "2"
+            if kind in OUTCOMES:
+                assert await rig.leader.database.value(OUTCOMES[kind]) == "1", kind
             # Otherwise there was somebody to clone from.
             doubted = [bool(member.clone_reasons) for member in rig.members.values()]
             assert all(doubted), f"{kind}: {[m.clone_reasons for m in rig.members.values()]}"
@@ -55,18 +66,16 @@ async def test_member_that_is_alone_comes_back_with_what_it_had_half_done() -> N
     async with running_rig(members=1) as rig:
         await rig.on_leader(*SETUP)
         [member] = rig.members.values()
-        for kind, statements in KINDS.items():
-            await _die_during(rig, statements, chance_from(SEED), sent=False)
+        for kind in (each for each in KINDS if each not in IN_MIGRATIONS):
+            await _die_during(rig, KINDS[kind], chance_from(SEED), sent=False)
             member.start()
             rig.log.elect(member.number)
             await rig.level()
             assert member.clone_reasons, kind
             member.clone_reasons.clear()
             assert await rig.differences() == [], kind
-            if kind == "CREATE SELECT":
-                assert await member.database.value("SELECT COUNT(*) FROM app.copied") == "2"
-            if kind == "CREATE SEQUENCE":
-                assert await member.database.value("SELECT next_not_cached_value FROM app.s") == "1"
+            if kind in OUTCOMES:
+                assert await member.database.value(OUTCOMES[kind]) == "1", kind
 
 
 async def test_leader_whose_data_diverged_yields_to_one_whose_data_is_only_in_doubt() -> None:
