@@ -3,6 +3,7 @@
 import itertools
 import random
 import shutil
+import signal
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import asynccontextmanager, suppress
 from dataclasses import replace
@@ -12,6 +13,7 @@ import pymysql
 import trio
 
 from tests.soak.cluster import RECOVERY_SECONDS
+from tests.soak.cut_migration import CutMigration
 from tests.soak.damage import Damage
 from tests.soak.workloads.base import Stage, in_thread
 from tests.support.cluster.commands import run
@@ -20,6 +22,7 @@ from wolfscale.api.client import switch_over
 from wolfscale.api.errors import ApiError
 from wolfscale.demo.cluster import Part
 from wolfscale.demo.conditions import writable_node
+from wolfscale.demo.processes import send_signal
 
 LEADER_SILENCE_SECONDS = 6.0
 """This leaves a successor time to acknowledge writes."""
@@ -72,6 +75,26 @@ class Faults:
         else:
             isolate = partial(self._cluster.network.isolate, number)
             await self._partition(number, f"isolate node-{number}", isolate, seconds)
+
+    async def cut_all_power(self, chance: random.Random, migration: CutMigration) -> None:
+        """Cut the power of all machines, in a migration or just after it; no wave is under way."""
+        cluster = self._cluster
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(migration.run, at_last_statement := trio.Event())
+            pids = [pid for number in cluster.numbers for pid in cluster.process_ids(number)]
+            await at_last_statement.wait()
+            await trio.sleep(chance.choice((0.02, 0.1, 1)) * chance.random())
+            # The search for a node's processes takes longer than most statements.
+            send_signal(pids, signal.SIGSTOP)
+            self._tell("cut the power of all machines")
+            cluster.check_processes()
+            self._switch_off(*cluster.numbers)
+        for disk in cluster.disks.values():
+            await in_thread(disk.remount)
+        for number in chance.sample(cluster.numbers, len(cluster.numbers)):
+            await trio.sleep(chance.choice((0, 3)) * chance.random())
+            self._tell(f"start node-{number}")
+            cluster.launch(number)
 
     def _dealt(self) -> Iterator[Callable]:
         """Yield the whole list in a random order, again and again, so that a short run has every kind."""
@@ -143,11 +166,17 @@ class Faults:
     async def cut_power(self, chance: random.Random) -> None:
         async with self._taking(chance, self._mortal(self._shape.members)) as number:
             self._tell(f"cut the power of node-{number}")
-            self._cluster.pause(number)  # so that nothing reacts to the disk's errors
-            self._cluster.disks[number].fail()
-            self._cluster.kill(number)
+            self._switch_off(number)
             await _a_while(chance)
             await in_thread(self._cluster.disks[number].remount)
+
+    def _switch_off(self, *numbers: int) -> None:
+        for number in numbers:
+            self._cluster.pause(number)  # so that nothing reacts to the disk's errors
+            if disk := self._cluster.disks.get(number):
+                disk.fail()
+        for number in numbers:
+            self._cluster.kill(number)
 
     async def fill_disk(self, chance: random.Random) -> None:
         async with self._taking(chance, self._shape.members) as number:

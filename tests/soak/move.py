@@ -33,7 +33,7 @@ _DATA = (
 
 
 class Move(ScratchMariaDB):
-    """The source and the commands run on the host of the member that is never ended."""
+    """The source and the commands run on the host of the member that is never ended alone."""
 
     def __init__(self, stage: Stage, chance: random.Random) -> None:
         super().__init__(arguments=[*SOURCE_ARGUMENTS, "--innodb-use-native-aio=OFF"], tcp=True)

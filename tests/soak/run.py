@@ -12,6 +12,7 @@ import trio
 from tests.soak import damage, node_logs, resources
 from tests.soak.cluster import soak_cluster
 from tests.soak.copies import differences_from
+from tests.soak.cut_migration import CutMigration
 from tests.soak.faults import PAUSED_TABLE, Faults
 from tests.soak.move import Move
 from tests.soak.outside import OutsideReplica, Sample
@@ -49,6 +50,8 @@ WORKLOADS = (
 )
 ROUND_SECONDS = 120.0
 """The faults of a round last so long. Rounds bound the histories, and the log that a restore applies."""
+POWER_CUT_SHARE = 1 / 3
+"""All machines lose power in each round that begins in this first part of a run. The rest shows leaks."""
 WARM_UP_SECONDS = 8.0
 SHOWN_EVENTS = 600
 
@@ -77,20 +80,25 @@ class Run:
         await self._cluster.on_writable([*damage.SCHEMA, PAUSED_TABLE])
         await self._outside.start()
         end = trio.current_time() + seconds
+        cuts_end = trio.current_time() + POWER_CUT_SHARE * seconds
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._outside.keep_following)
             for number in itertools.count(1):
                 self._timeline.tell("soak", f"round {number}")
-                await self._round(number, min(trio.current_time() + ROUND_SECONDS, end))
+                now = trio.current_time()
+                await self._round(number, min(now + ROUND_SECONDS, end), cuts_power=now < cuts_end)
                 if self._timeline.problems or trio.current_time() >= end:
                     break
             nursery.cancel_scope.cancel()
 
-    async def _round(self, number: int, end: float) -> None:
+    async def _round(self, number: int, end: float, *, cuts_power: bool) -> None:
         chance = random.Random(self._chance.getrandbits(64))
         workloads = {kind: kind(self._stage, random.Random(chance.getrandbits(64))) for kind in WORKLOADS}
         for workload in workloads.values():
             await workload.prepare()
+        cut_chance = random.Random(repr(chance.getstate()))  # it leaves the seed its other faults
+        migration = CutMigration(self._stage, cut_chance)
+        await migration.prepare()
         await self._cluster.wait_at_rest()
         async with AsyncExitStack() as running:
             for workload in workloads.values():
@@ -109,17 +117,24 @@ class Run:
             for leads, is_freeze in ((False, True), (False, False), (True, number % 2 == 1)):
                 await workloads[FreshReads].wait_served()
                 await self._faults.silence(chance, leads=leads, is_freeze=is_freeze)
+            # In turns, the waves meet the recovery from a power cut, or it follows them.
+            if cuts_power and number % 2 == 0:
+                await self._wait_served(workloads)
+                await self._faults.cut_all_power(cut_chance, migration)
             while trio.current_time() < end and not self._timeline.problems:
                 await self._faults.wave()
                 # Otherwise the next wave meets a cluster that is still recovering.
                 if chance.random() < 0.6:
                     await self._wait_served(workloads)
             await self._wait_served(workloads)
+            if cuts_power and number % 2 == 1 and not self._timeline.problems:
+                await self._faults.cut_all_power(cut_chance, migration)
+                await self._wait_served(workloads)
             for workload in workloads.values():
                 workload.stopping.set()
         self._timeline.tell("soak", ", ".join(workload.summary() for workload in workloads.values()))
         if not self._timeline.problems:
-            await self._judge(workloads)
+            await self._judge(workloads, migration)
         self._judge_logs()
 
     async def _wait_served(self, workloads: dict[type, Workload]) -> None:
@@ -129,7 +144,7 @@ class Run:
                 nursery.start_soon(workload.wait_served)
         self._timeline.tell("soak", "all clients are served")
 
-    async def _judge(self, workloads: dict[type, Workload]) -> None:
+    async def _judge(self, workloads: dict[type, Workload], migration: CutMigration) -> None:
         """Check the histories against the leader, and every other copy against that."""
         cluster, problem = self._cluster, self._timeline.problem
         found = await cluster.wait_at_rest()
@@ -137,6 +152,7 @@ class Run:
         sequence = found[leader].applied.sequence
         for workload in workloads.values():
             await workload.check(leader)
+        await migration.check(leader)
         await self._faults.damage.check_indexes()
         wanted = await contents(partial(cluster.run_on, leader))
         copies = {f"node-{n}": await contents(partial(cluster.run_on, n)) for n in cluster.shape.servers}

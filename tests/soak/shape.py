@@ -14,7 +14,7 @@ class Shape:
         learner: This member has no vote.
         proxy: This node is a standalone proxy, and no member.
         released: This member runs the last release.
-        veteran: This member's processes are never ended, so that a leak has time to show.
+        veteran: Only a power cut of all machines ends this member, so that a leak has time to show.
         workers: Each member has this many proxy workers.
     """
 
@@ -65,7 +65,7 @@ class Shape:
             "has no vote": self.learner,
             "is a standalone proxy": self.proxy,
             "runs the last release": self.released,
-            "is never ended": self.veteran,
+            "is never ended alone": self.veteran,
         }
         named = "".join(f", node-{number} {what}" for what, number in parts.items() if number)
         return f"{self.voters} voters, workers = {self.workers}{named}"
