@@ -15,6 +15,7 @@ PROMISES = {
     "A difference is found and repaired": ["cluster/damage/test_verify.py::test_each_kind"],
     "A repair destroys no good data": ["faults/test_conflicts.py"],
     "No acknowledged commit is lost": ["faults/test_power_cuts.py::test_power_cuts_of_leader_and_follower"],
+    "No crash loses what a plain MariaDB would keep": ["faults/test_crash_points.py::test_crash_in_a_change"],
     "An open transaction outlives its leader": ["proxy/failover/test_transaction_replay.py"],
     "A transaction behaves as on one MariaDB": [
         "differential/test_transactions.py::test_generated_programs_run_as_on_one_mariadb[plans",
