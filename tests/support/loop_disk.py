@@ -72,6 +72,11 @@ class LoopDisk:
     @property
     def mounted(self) -> bool:
         """Whether it is mounted."""
+        try:
+            self.mount_point.stat()
+        except OSError as error:
+            # An XFS that is shut down fails even this, which `ismount` takes for no mount.
+            return error.errno == errno.EIO
         return os.path.ismount(self.mount_point)
 
     def mount(self) -> None:
