@@ -45,6 +45,10 @@ groups:
         expr: max(wolfscale_verify_differing_tables) > 0
         annotations:
           summary: 'The members'' data differs: wolfscale verify shows where, and repairs it.'
+      - alert: WolfScaleChangesSkipped
+        expr: max(wolfscale_last_resorts_unaccepted) > 0
+        annotations:
+          summary: 'A last resort may have skipped changes: wolfscale status names the tables.'
       - alert: WolfScaleDataDamaged
         expr: wolfscale_mariadb_data_sound == 0
         annotations:

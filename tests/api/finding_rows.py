@@ -84,6 +84,25 @@ ROWS: list[Row] = [
         "dirsync",
     ),
     (
+        "a copy is kept",
+        with_member(
+            2,
+            database=DatabaseStatus(
+                state=DatabaseState.REPLICA, concerns=[{"name": "a.b", "cause": "omission", "kept": True}]
+            ),
+        ),
+        ERROR,
+        "node-2 keeps its own copy of a.b, since the leader's may be wrong",
+        "--from MEMBER",
+    ),
+    (
+        "a last resort has skipped changes",
+        node(verification=VerificationStatus(skipped=[{"id": "a", "member": "node-2", "sequence": 7}])),
+        ERROR,
+        "a last resort on node-2 may have skipped changes of any table, from sequence 7 on",
+        "wolfscale accept-skipped",
+    ),
+    (
         "an error repeats",
         with_member(2, database=DatabaseStatus(state=DatabaseState.REPLICA, reason="full", apply_retries=3)),
         ERROR,

@@ -39,9 +39,7 @@ def needs_disks(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("place", FEW)
 async def test_crash_in_a_change_of_a_table_leaves_what_a_plain_server_has(place: Place) -> None:
-    await _try_points(
-        place, Selection(count=FEW[place], statements=DELICATE, moments="rename|after the OK")
-    )
+    await _try_points(place, Selection(count=FEW[place], statements=DELICATE, moments="rename|after the OK"))
 
 
 # All points take hours, and an async test has a fixed time limit. Each wait of a trial has its own.

@@ -33,7 +33,7 @@ DAMAGES = (
     f"UPDATE {TABLE} SET cents = 0 WHERE id % 100 = 7",
     f"REPLACE INTO {TABLE} VALUES (0, 1)",
 )
-_REPLACED = re.compile(rf"cloning: cloned |made equal to the leader's .*\bdemo\.{TABLE}\b")
+_REPLACED = re.compile(rf"cloning: cloned |without a third member's confirmation .*\bdemo\.{TABLE}\b")
 _UNREACHABLE = (pymysql.MySQLError, OSError, ApiError)
 
 
@@ -114,11 +114,11 @@ class Damage:
         return report.is_equal and right == cluster.shape.servers
 
     async def _enter_anew(self) -> None:
-        """Write the rows again. A crash's repair or a clone takes damage over that is not known yet."""
+        """Write the rows again. A clone takes unknown damage over, as may a repair with nobody to ask."""
         for number in set(self._cluster.shape.servers) - {self._victim}:
             lines = log_events(f"node-{number}", self._cluster.node(number).log_path)
             assert any(line.at > self._since and _REPLACED.search(line.text) for line in lines), (
-                f"node-{number} has the wrong rows of {TABLE}, without a repair or a clone"
+                f"node-{number} has the wrong rows of {TABLE}, although it could ask a third member"
             )
         self._timeline.tell("operator", f"all members have taken the damage over: {TABLE} is entered anew")
         await self._cluster.on_writable(SCHEMA)

@@ -88,10 +88,12 @@ class ConcernStatus(Shown):
         name: the table or database; empty if any may be meant.
         cause: "conflict" if a change of the log did not fit, "omission" or "fault" if it was left out, or
             "corruption".
+        kept: true if the "omission" is that of a repair, which has not taken the leader's copy.
     """
 
     name: str
     cause: str
+    kept: bool = False
 
 
 class DatabaseStatus(Shown):
@@ -333,6 +335,31 @@ class DifferingStatus(Shown):
     sound: tuple[str, ...] = ()
 
 
+class SkippedStatus(Shown):
+    """A last resort has skipped changes, or cannot show that it has made them exactly once.
+
+    Attributes:
+        id: the name by which `POST /cluster/accept-skipped` clears this entry.
+        member: the member with whose data the cluster has gone on.
+        sequence: the GTID sequence number of the first such change.
+        tables: the tables that may be wrong, by their names at that time; None if any may be.
+        definitions: true if any definition, stored program or account may be wrong too.
+    """
+
+    id: str
+    member: str
+    sequence: int
+    tables: tuple[str, ...] | None = None
+    definitions: bool = False
+
+    def __str__(self) -> str:
+        named = [*(self.tables or ()), *(["definitions or accounts"] if self.definitions else [])]
+        return (
+            f"a last resort on {self.member} may have skipped changes of {', '.join(named) or 'any table'}, "
+            f"from sequence {self.sequence} on"
+        )
+
+
 class VerificationStatus(Shown):
     """This status shows what the comparisons of the members' data have found.
 
@@ -340,10 +367,12 @@ class VerificationStatus(Shown):
         equal_at: the start of the last comparison that found all data equal, in seconds since 1970; None if
             there was none.
         differing: the first objects that differed when they were last compared.
+        skipped: what last resorts have skipped, until an operator accepts it.
     """
 
     equal_at: float | None = None
     differing: tuple[DifferingStatus, ...] = ()
+    skipped: tuple[SkippedStatus, ...] = ()
 
 
 class SchemaProgressStatus(Shown):

@@ -58,6 +58,20 @@ class RepairRequest(BaseModel):
     tables: Annotated[list[Named], Field(min_length=1, max_length=MAX_TABLES)]
 
 
+class AcceptRequest(BaseModel):
+    """This request names the entries of `verification.skipped` in the status that are to be cleared."""
+
+    model_config = ConfigDict(extra="forbid")
+
+    ids: Annotated[list[_Name], Field(max_length=MAX_TABLES)]
+
+
+class AcceptReport(Shown):
+    """This report has the ids of the entries that a request has cleared; it has ignored any others."""
+
+    accepted: tuple[str, ...]
+
+
 class DataDifference(Shown):
     """The members disagree about the rows or the definition (`kind`) of a table, or about a database.
 
@@ -136,3 +150,6 @@ class DataVerifier(Protocol):
 
     async def repair_report(self, member: str) -> RepairReport:
         """Return the report of a member's newest repair."""
+
+    async def accept(self, request: AcceptRequest) -> AcceptReport:
+        """Have the leader clear the errors about what last resorts have skipped."""

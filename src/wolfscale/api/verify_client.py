@@ -10,8 +10,11 @@ import trio
 from pydantic import BaseModel
 
 from wolfscale.api.client import Access, ask_verifier, fetch_status, switch_over
+from wolfscale.api.models import SkippedStatus
 from wolfscale.api.switching import NOT_SOUND, SwitchOverFailed
 from wolfscale.api.verification import (
+    AcceptReport,
+    AcceptRequest,
     Named,
     RepairReport,
     RepairRequest,
@@ -24,7 +27,7 @@ _POLL_SECONDS = 0.2
 _SWITCH_SECONDS = 60.0
 _NO_MAJORITY = "no member is in a majority of complete and independent copies for every difference"
 
-_Report = TypeVar("_Report", VerifyReport, RepairReport)
+_Report = TypeVar("_Report", VerifyReport, RepairReport, AcceptReport)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -101,6 +104,13 @@ class VerifyClient:
                 continue
             saved = f"; the rows that it replaced are in its {report.saved_in}" if report.saved_in else ""
             say(f"{member} is repaired from {source}, rows fetched: {report.fetched_rows}{saved}")
+
+    async def accept_skipped(self) -> list[SkippedStatus]:
+        """Clear the errors about last resorts that the node's status shows, and return them."""
+        known = (await fetch_status(self._endpoint, access=self._access)).verification
+        shown = {each.id: each for each in (known.skipped if known else ())}
+        report = await self._ask(AcceptReport, "/cluster/accept-skipped", AcceptRequest(ids=list(shown)))
+        return [shown[each] for each in report.accepted]
 
     async def _lead_by(self, sources: Sequence[str], say: Callable[[str], None]) -> str:
         """Return the leader, after a switchover if it is not among the members that are right."""

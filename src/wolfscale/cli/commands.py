@@ -27,6 +27,7 @@ COMMANDS: Final = {
     "status": "Show the cluster's members.",
     "top": "Show the statements that load the cluster.",
     "verify": "Compare the members' data, and repair it.",
+    "accept-skipped": "Clear the error about what a last resort has skipped.",
     "switch-over": "Hand leadership to another member.",
     "move-votes": "Make other members the voters.",
     "take-over": "Make the survivors a cluster, after a majority is lost.",

@@ -26,6 +26,7 @@ CHECKS: tuple[Callable[[Seen], Iterator[Finding]], ...] = (
     machines.log_cannot_be_written,
     databases.outdated_servers,
     databases.not_serving,
+    databases.skipped_changes,
     databases.differing_data,
     databases.damaged_tables,
     failover.no_successor,

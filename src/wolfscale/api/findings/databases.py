@@ -11,6 +11,7 @@ from wolfscale.api.findings.wording import (
     error,
     info,
     names,
+    printable,
     schema_tables,
     warning,
 )
@@ -85,6 +86,16 @@ def _database(member: MemberStatus) -> Finding | None:
     return None
 
 
+def skipped_changes(seen: Seen) -> Iterator[Finding]:
+    """Report each last resort that has skipped changes, until an operator accepts that."""
+    for skipped in seen.status.verification.skipped if seen.status.verification else ():
+        yield error(
+            printable(str(skipped)),
+            "check that data; any other member keeps its copy, which `wolfscale verify --repair --from "
+            "MEMBER` gives to all. Then clear this with `wolfscale accept-skipped`",
+        )
+
+
 def differing_data(seen: Seen) -> Iterator[Finding]:
     """Report each table or database that a comparison has found to differ between members."""
     for differing in seen.status.verification.differing if seen.status.verification else ():
@@ -106,11 +117,17 @@ def damaged_tables(seen: Seen) -> Iterator[Finding]:
                 f"{member.name} has corrupt files of {names(sorted(corrupt))}",
                 "it fetches these tables once a member with a sound copy leads; check its disk and memory",
             )
-        elif failed := {each.name or "the definitions" for each in concerns}:
+        elif failed := {each.name or "the definitions" for each in concerns if not each.kept}:
             yield error(
                 f"a change of {names(sorted(failed))} did not fit the data on {member.name}",
                 "the leader compares all copies, and a member that is shown to be wrong is repaired; start "
                 "any member that is down",
+            )
+        elif kept := {each.name or "more" for each in concerns}:
+            yield error(
+                f"{member.name} keeps its own copy of {names(sorted(kept))}, since the leader's may be wrong",
+                "the leader compares all copies; start any member that is down, or decide with "
+                "`wolfscale verify --repair --from MEMBER`",
             )
 
 

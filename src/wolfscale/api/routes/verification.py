@@ -10,6 +10,8 @@ from wolfscale.api.problems import Problem, ProblemBody, change_problem
 from wolfscale.api.services import Services
 from wolfscale.api.serving.json_body import StrictJsonRoute
 from wolfscale.api.verification import (
+    AcceptReport,
+    AcceptRequest,
     DataVerifier,
     RepairReport,
     RepairRequest,
@@ -64,5 +66,11 @@ def router(services: Services) -> APIRouter:
         """Return what a member's newest repair did."""
         with asking() as verifier:
             return await verifier.repair_report(member)
+
+    @routes.post("/cluster/accept-skipped")
+    async def accept_skipped(body: AcceptRequest) -> AcceptReport:
+        """Clear the error about what a last resort has skipped; other copies may then be replaced again."""
+        with asking() as verifier:
+            return await verifier.accept(body)
 
     return routes

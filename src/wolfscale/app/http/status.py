@@ -2,7 +2,7 @@
 
 import os
 import time
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from pathlib import Path
 
 from msgspec.structs import asdict
@@ -28,6 +28,7 @@ from wolfscale.api.models import (
     ProcessStatus,
     ProxyStatus,
     RaftRole,
+    SkippedStatus,
     VerificationStatus,
 )
 from wolfscale.app.http.backups import backup_status
@@ -39,7 +40,8 @@ from wolfscale.node.node import Node
 from wolfscale.raft.types import NodeId, Role, Suffrage
 from wolfscale.replication.mariadb.hardening import password_rules
 from wolfscale.replication.members.cluster import Peer
-from wolfscale.replication.members.damage import INCOMPLETE, UNEXPLAINED
+from wolfscale.replication.members.damage import DEFINITIONS, INCOMPLETE, UNEXPLAINED
+from wolfscale.replication.members.last_resorts import ChosenData, merged
 from wolfscale.replication.members.notice import HostNotice, MemberNotice, Verification, decode_notice
 from wolfscale.replication.members.ranking import ranked, seconds_to_writable
 
@@ -172,7 +174,7 @@ def failover_status(
     )
 
 
-def _verification(notices: Iterable[MemberNotice]) -> VerificationStatus | None:
+def _verification(notices: Collection[MemberNotice]) -> VerificationStatus | None:
     known = [notice.verification for notice in notices if notice.verification is not None]
     if not known:
         return None
@@ -183,6 +185,18 @@ def _verification(notices: Iterable[MemberNotice]) -> VerificationStatus | None:
             DifferingStatus(name=str(one.name), members=one.members, sound=one.sound)
             for one in newest.differing[:MAX_DIFFERING]
         ),
+        skipped=tuple(map(_skipped, merged(notice.last_resorts for notice in notices).unaccepted)),
+    )
+
+
+def _skipped(choice: ChosenData) -> SkippedStatus:
+    names = choice.skipped
+    return SkippedStatus(
+        id=choice.id,
+        member=choice.member,
+        sequence=choice.skipped_at,
+        tables=None if names is None else tuple(str(name) for name in names if name != DEFINITIONS),
+        definitions=DEFINITIONS in (names or ()),
     )
 
 
@@ -246,7 +260,7 @@ def _database(notice: MemberNotice) -> DatabaseStatus:
         apply_retries=notice.apply_retries,
         data=notice.soundness.name.lower(),
         concerns=tuple(
-            ConcernStatus(name=str(each.table or ""), cause=each.cause)
+            ConcernStatus(name=str(each.table or ""), cause=each.cause, kept=each.is_kept)
             for each in notice.concerns
             if each.cause in INCOMPLETE | UNEXPLAINED
         ),

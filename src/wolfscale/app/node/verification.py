@@ -5,7 +5,15 @@ from typing import TypeVar
 
 import msgspec
 
-from wolfscale.api.verification import RepairReport, RepairRequest, VerifyFailed, VerifyReport, VerifyRequest
+from wolfscale.api.verification import (
+    AcceptReport,
+    AcceptRequest,
+    RepairReport,
+    RepairRequest,
+    VerifyFailed,
+    VerifyReport,
+    VerifyRequest,
+)
 from wolfscale.app.node.leader_change import ask_leader, named_member
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.node.errors import RpcFailed, RpcUnavailable, RpcUncertain
@@ -16,9 +24,10 @@ from wolfscale.replication.lifecycle.lifecycle import Lifecycle
 
 VERIFY = "data.verify"
 OVERRULE = "data.overrule"
+ACCEPT = "data.accept"
 CALL_SECONDS = 15.0
 
-_Report = TypeVar("_Report", VerifyReport, RepairReport)
+_Report = TypeVar("_Report", VerifyReport, RepairReport, AcceptReport)
 
 
 class _Start(msgspec.Struct, frozen=True, tag="start"):
@@ -37,6 +46,10 @@ class _Repair(msgspec.Struct, frozen=True, tag="repair"):
     tables: tuple[TableName, ...] = ()
 
 
+class _Accept(msgspec.Struct, frozen=True):
+    ids: list[str]
+
+
 class Verifications:
     """This class is both client and server of the RPC, and must be created before the node runs.
 
@@ -48,6 +61,7 @@ class Verifications:
         self._lifecycle = lifecycle
         node.handle_rpc(VERIFY, self._on_call)
         node.handle_rpc(OVERRULE, self._on_overrule)
+        node.handle_rpc(ACCEPT, self._on_accept)
 
     async def start(self, request: VerifyRequest) -> VerifyReport:
         """Have the leader begin a comparison."""
@@ -66,6 +80,18 @@ class Verifications:
     async def repair_report(self, member: str) -> RepairReport:
         """Return the report of a member's newest repair."""
         return await self._ask_member(member, _Repair())
+
+    async def accept(self, request: AcceptRequest) -> AcceptReport:
+        """Have the leader clear the errors about what last resorts have skipped."""
+        response = await ask_leader(
+            self._node,
+            ACCEPT,
+            _Accept(request.ids),
+            timeout=CALL_SECONDS,
+            failure=VerifyFailed,
+            uncertain="the leader did not respond, ask again",
+        )
+        return _decoded(AcceptReport, response)
 
     async def _ask_leader(self, call: _Start | _Ask) -> VerifyReport:
         response = await ask_leader(
@@ -103,6 +129,17 @@ class Verifications:
         if self._lifecycle is not None and call.source == self._node.name:
             overrule(self._lifecycle.findings, call.source, call.tables)
         return b""
+
+    async def _on_accept(self, payload: bytes) -> bytes:
+        lifecycle, call = self._lifecycle, msgspec.msgpack.decode(payload, type=_Accept)
+        if lifecycle is None:
+            return msgspec.msgpack.encode("a witness leads for the moment: ask again")
+        try:
+            ended = await lifecycle.concerns.last_resorts.accept(call.ids)
+        except OSError as error:
+            return msgspec.msgpack.encode(f"{self._node.name} cannot record it, so check its disk: {error}")
+        lifecycle.notify_peers()
+        return msgspec.msgpack.encode({"accepted": [each.id for each in ended]})
 
     async def _respond(self, call: _Start | _Ask | _Repair) -> msgspec.Struct:
         lifecycle = self._lifecycle

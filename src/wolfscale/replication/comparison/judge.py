@@ -11,7 +11,7 @@ from wolfscale.replication.comparison.findings import Findings
 from wolfscale.replication.comparison.report import Difference
 from wolfscale.replication.comparison.verdict import Evidence, right_group
 from wolfscale.replication.log.table_history import is_created_after
-from wolfscale.replication.members.cluster import Cluster
+from wolfscale.replication.members.cluster import Cluster, last_resorts_of
 from wolfscale.replication.members.damage import UNEXPLAINED, covers
 from wolfscale.replication.members.notice import Cause, Concern, Differing
 
@@ -137,6 +137,7 @@ class Judge:
             concerns=concerns,
             corrupt={member for each in found for member in each.corrupt},
             trusted=set(earlier.sound if earlier else ()),
+            awaits_operator=bool(last_resorts_of(self._cluster).unaccepted),
         )
 
 

@@ -20,12 +20,14 @@ class Evidence:
         concerns: each member's concerns that apply to the object.
         corrupt: the members whose servers called the object corrupt during the comparison.
         trusted: the members that an earlier verdict, or an operator, has found to be right.
+        awaits_operator: whether a last resort has skipped a change, so that no majority decides.
     """
 
     members: Set[str]
     concerns: Mapping[str, Sequence[Concern]]
     corrupt: Set[str] = frozenset()
     trusted: Set[str] = frozenset()
+    awaits_operator: bool = False
 
     def having(self, causes: Set[str]) -> set[str]:
         """Return the members that have a concern with one of these causes."""
@@ -54,7 +56,7 @@ def right_group(groups: Sequence[Sequence[str]], evidence: Evidence, *, votes: b
     for group in candidates:
         is_unopposed = evidence.members <= group | broken
         is_majority = 2 * _independent(group, compared - group, evidence) > len(evidence.members)
-        if is_unopposed or (votes and is_majority):
+        if is_unopposed or (votes and is_majority and not evidence.awaits_operator):
             return group
     return set()
 

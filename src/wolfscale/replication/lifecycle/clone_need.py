@@ -124,7 +124,7 @@ class Cloning:
                 # An old version does not report its lineage, which is then that of its leader.
                 reported = giver.notice.lineage
                 lineage = newest_lineage(context.cluster.peers()) if reported is None else reported
-                await context.records.update(lineage=lineage)
+                await context.concerns.last_resorts.set_lineage(lineage)
                 await self._note_origin(giver)
                 nursery.cancel_scope.cancel()
         except Exception:
@@ -144,7 +144,7 @@ class Cloning:
     async def _note_origin(self, giver: Peer) -> None:
         """Record that the data shares any damage of the donor's tables, unless there are none yet."""
         context = self._context
-        has_tables = await trio.to_thread.run_sync(_has_tables, context.database.data_directory)
+        has_tables = await trio.to_thread.run_sync(holds_tables, context.database.data_directory)
         await context.concerns.remove(lambda each: each.source != giver.name or not has_tables)
         # The donor may have left a change out during the clone.
         for each in context.findings.concerns().get(giver.name, giver.notice.concerns):
@@ -223,7 +223,7 @@ class Cloning:
         )
 
 
-def _has_tables(directory: Path) -> bool:
+def holds_tables(directory: Path) -> bool:
     """Return whether a data directory has any table of an application. This call blocks."""
     own = {"mysql", "performance_schema", "sys", SCHEMA}
     return any(path.parent.name not in own for path in directory.glob("*/*.frm"))

@@ -4,7 +4,7 @@ from collections.abc import Awaitable, Callable
 
 import trio
 
-from wolfscale.replication.lifecycle.clone_need import Cloning
+from wolfscale.replication.lifecycle.clone_need import Cloning, holds_tables
 from wolfscale.replication.lifecycle.condition import Condition
 from wolfscale.replication.lifecycle.context import DatabaseContext
 from wolfscale.replication.lifecycle.last_resort_step import LastResortStep
@@ -13,6 +13,8 @@ from wolfscale.replication.members.candidates import sounder_than
 from wolfscale.replication.members.cluster import Peer
 from wolfscale.replication.members.steps import DatabaseState
 from wolfscale.replication.recovery.decision import CloneReason
+from wolfscale.replication.recovery.node_record import DataState
+from wolfscale.replication.repair.crash_doubt import doubt_of_chosen
 from wolfscale.replication.repair.last_resort import LastResort, best_placed
 
 RETRY_SECONDS = 1.0
@@ -68,7 +70,7 @@ class CloneStep:
             need.end()
             condition.become(DatabaseState.STOPPED, condition.reported_reason)
             return
-        if harm := self._harm_of_clone(donor):
+        if harm := await self._harm_after_last_resort() or self._harm_of_clone(donor):
             condition.become(DatabaseState.CLONE_NEEDED, f"{needed}; {harm}")
         if harm or need.backs_off:
             await self._pause(RETRY_SECONDS)
@@ -84,6 +86,20 @@ class CloneStep:
                 condition.become(DatabaseState.CLONE_NEEDED, condition.reason)
         need.end()
         condition.become(DatabaseState.STOPPED)
+
+    async def _harm_after_last_resort(self) -> str:
+        """Return why a clone must wait, if it would end tables that may have what a last resort skipped."""
+        concerns, directory = self._context.concerns, self._context.database.data_directory
+        if (
+            (concerns.last_resorts.unaccepted_since_own_data or concerns.kept_for_operator)
+            and self._context.records.current.data is DataState.PRESENT
+            and await trio.to_thread.run_sync(holds_tables, directory)
+        ):
+            return (
+                "its data may have what a last resort has skipped, so the clone waits for "
+                f"`wolfscale accept-skipped`, or until you stop the node and move {directory} away"
+            )
+        return ""
 
     def _harm_of_clone(self, donor: Peer) -> str:
         """Return why a clone must wait, if it would spread damage or end a copy that may be right."""
@@ -126,4 +142,8 @@ class CloneStep:
                 cluster.transfer_leadership(best.id if best else None)
                 await self._pause(RETRY_SECONDS)
             case LastResort.REPLAY if needed is not None:
-                await self._last_resort.run(needed)
+                doubt = await doubt_of_chosen(needed, self._context.records.current, cluster.log)
+                async with self._context.concerns.last_resorts.attempting(doubt, need.worth.sequence):
+                    # Leadership may have moved while the attempt was recorded.
+                    if need.last_resort() is LastResort.REPLAY:
+                        await self._last_resort.run(needed)

@@ -192,6 +192,7 @@ class Condition:
             verification=context.findings.current,
             concerns=context.concerns.reported,
             soundness=context.concerns.soundness,
+            last_resorts=context.concerns.last_resorts.reported,
             heir=self.transfer.unsound_heir,
             two_phase_alter=database.two_phase_alter,
             open_alters=context.open_alters.announced,

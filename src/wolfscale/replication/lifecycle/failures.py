@@ -136,8 +136,8 @@ class FailureHandler:
         gap = has_gap(position, CommittedLog(self._context.cluster.log, complete=False))
         if gap and isinstance(error, ReplicaBroken) and error.errno == POSITION_ERRNO:
             return  # nothing is wrong with the data, and the recovery finds it too far behind
-        # The repair meets the failing group again, and takes its scope from there.
-        is_scoped = isinstance(error, ReplicaBroken) and not records.current.taken
+        # The repair meets the failing group again, and takes its scope from there or from the last resort.
+        is_scoped = not records.current.taken
         repair = Repairing(since=position.sequence if position else 0) if is_scoped else None
         with contextlib.suppress(OSError):
             await records.update(differs=difference, repair=repair)

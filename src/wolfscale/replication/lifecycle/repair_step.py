@@ -35,7 +35,10 @@ from wolfscale.replication.recovery.node_record import Repairing, Resumption
 from wolfscale.replication.recovery.resumption import resume, standpoint
 from wolfscale.replication.recovery.scope import EVERYTHING, Scope
 from wolfscale.replication.recovery.system_tables import upgrade_tables
+from wolfscale.replication.repair.crash_doubt import doubt_between, explains_rows
 from wolfscale.replication.repair.doubt_keeper import DoubtKeeper
+from wolfscale.replication.repair.own_copies import OwnCopies
+from wolfscale.replication.repair.patch import Keeps
 from wolfscale.replication.repair.repair import Repair
 from wolfscale.replication.repair.repair_orders import RepairOrders
 from wolfscale.replication.repair.saved_rows import SavedRows
@@ -80,8 +83,8 @@ class RepairStep:
         self._refill_failed_in = 0
         self._retry_at = -math.inf
         self._failures: Counter[int] = Counter()
-        self._given_up_at = -1
-        """No repair is tried while the node has made this many clones."""
+        self._given_up_at: tuple[int, int] | None = None
+        """No repair is tried while `_origins` has this value."""
         self._outcome = RepairOutcome()
 
     @property
@@ -90,6 +93,12 @@ class RepairStep:
         return msgspec.structs.replace(
             self._outcome, running=bool(self._orders.requested) or not self._condition.serving
         )
+
+    @property
+    def _origins(self) -> tuple[int, int]:
+        """Return a value that changes with each clone of this member, and each last resort of any."""
+        cluster = self._context.cluster
+        return self._context.statistics.clones, newest_lineage([cluster.own, *cluster.peers()])
 
     async def request(self, names: Collection[TableName], source: str) -> None:
         """Have objects of this replica made equal to those of the leader, whose name must be `source`.
@@ -156,9 +165,10 @@ class RepairStep:
     async def _give_up(self, error: BeyondRepair, repairing: Repairing) -> None:
         """Have damaged data cloned, unless that could replace the only right copy of a table."""
         context, leader = self._context, self._source.leader()
-        is_wrong = context.concerns.soundness is Soundness.DAMAGED and not context.concerns.undecided
+        may_be_right = context.concerns.undecided or context.concerns.kept_for_operator
+        is_wrong = context.concerns.soundness is Soundness.DAMAGED and not may_be_right
         if is_wrong and leader is not None and leader.notice.soundness is Soundness.SOUND:
-            self._given_up_at, self._outcome = context.statistics.clones, RepairOutcome(error=str(error))
+            self._given_up_at, self._outcome = self._origins, RepairOutcome(error=str(error))
             repair = context.records.current.repair or repairing
             await context.records.update(differs="some of its tables are shown to be wrong", repair=repair)
         else:
@@ -178,7 +188,7 @@ class RepairStep:
             await trio.sleep(POLL_SECONDS)
             return
         try:
-            if self._given_up_at == context.statistics.clones or self._failures[term] >= MAX_FAILURES:
+            if self._given_up_at == self._origins or self._failures[term] >= MAX_FAILURES:
                 raise BeyondRepair(self._outcome.error or f"{MAX_FAILURES} attempts have failed")
             if self._source.leader() is None:
                 raise BeyondRepair(self._source.why_none())
@@ -188,7 +198,7 @@ class RepairStep:
                 await self._serve()
         except BeyondRepair as error:
             self._failures.clear()
-            self._given_up_at, self._outcome = context.statistics.clones, RepairOutcome(error=str(error))
+            self._given_up_at, self._outcome = self._origins, RepairOutcome(error=str(error))
             await context.database.kill()
             if self._condition.state is DatabaseState.CLONE_NEEDED:
                 detail = f"{needed.detail}; it cannot be repaired: {error}"
@@ -211,15 +221,19 @@ class RepairStep:
             raise BeyondRepair("an XA transaction may be half done, or the log no longer shows what is")
         start = standpoint(needed.position, cluster.log)
         lineage = newest_lineage(cluster.peers())
-        if lineage > record.lineage or start.gtid != needed.position:
+        last_resorts = context.concerns.last_resorts
+        if lineage > record.lineage:
+            scope |= await doubt_between(record.lineage, lineage, last_resorts.current, cluster.log)
+        if start.gtid != needed.position:
             scope = EVERYTHING
+        explained = scope.everything or lineage > record.lineage or await explains_rows(record, cluster.log)
         repairing = record.repair or Repairing(since=_sequence(start.gtid))
         repairing = Repairing(scope=scope, since=repairing.since, half_done=repairing.half_done)
         self._condition.become(DatabaseState.RECOVERING, "repairing")
         await resume(database, records, cluster.log, start, repairing)
         await upgrade_tables(database)
-        await self._repair(repairing)
-        await records.update(lineage=max(lineage, record.lineage))
+        await self._repair(repairing, after_crash=True, explained=explained)
+        await last_resorts.set_lineage(max(lineage, record.lineage))
 
     async def _serve(self) -> None:
         await self._settings.apply()
@@ -227,9 +241,23 @@ class RepairStep:
         self._condition.become(DatabaseState.REPLICA)
 
     async def _repair(
-        self, repairing: Repairing, names: Collection[TableName] = (), requested: Collection[TableName] = ()
+        self,
+        repairing: Repairing,
+        names: Collection[TableName] = (),
+        requested: Collection[TableName] = (),
+        *,
+        after_crash: bool = False,
+        explained: bool = True,
     ) -> None:
-        """Repair a scope; `names` are the objects that gave rise to it, `requested` those of an operator."""
+        """Repair a scope.
+
+        Args:
+            repairing: the scope.
+            names: the objects that gave rise to it.
+            requested: those of them that an operator has named.
+            after_crash: whether the scope is only in doubt, and not shown to be wrong.
+            explained: whether the crash may explain wrong rows; see `explains_rows`.
+        """
         context, started = self._context, trio.current_time()
         await self._replica.start()
         if (leader := self._source.leader()) is None:
@@ -240,13 +268,15 @@ class RepairStep:
 
         emptied = await context.emptied_tables.current()
         doubt = DoubtKeeper(context, repairing, emptied, source=leader.name, may_replace=may_replace)
+        doubt.explains_rows = explained
+        keeps = OwnCopies(context, doubt, leader).keeps if after_crash else None
         corrupt = set(filter(may_replace, context.concerns.tables({Cause.CORRUPTION})))
         saved = SavedRows.beside(context.records.directory)
         failure: BeyondRepair | ReaderLost | None = None
         async with self._replica.running(watch=False):
             self._condition.repairing = True
             try:
-                repair, received_bytes = await self._with_leader(leader, doubt, saved, corrupt)
+                repair, received_bytes = await self._with_leader(leader, doubt, saved, corrupt, keeps)
             except (BeyondRepair, ReaderLost) as error:
                 failure = error  # the role's nursery would wrap it
             finally:
@@ -255,7 +285,7 @@ class RepairStep:
             raise failure
         still_corrupt = context.concerns.tables({Cause.CORRUPTION}) - corrupt
         await self._orders.on_repaired({*names, *doubt.accepted} - doubt.withheld - still_corrupt)
-        await context.concerns.add(Cause.OMISSION, doubt.withheld, repairing.since)
+        await context.concerns.add(Cause.OMISSION, doubt.withheld, repairing.since, leader.name)
         if context.records.current.repair is not None:
             await make_durable(context.database)
             await context.records.update(taken=False, resumption=Resumption(), differs="", repair=None)
@@ -281,7 +311,12 @@ class RepairStep:
         )
 
     async def _with_leader(
-        self, leader: Peer, doubt: DoubtKeeper, saved: SavedRows, corrupt: Collection[TableName]
+        self,
+        leader: Peer,
+        doubt: DoubtKeeper,
+        saved: SavedRows,
+        corrupt: Collection[TableName],
+        keeps: Keeps | None,
     ) -> tuple[Repair, int]:
         """Run a repair for as long as one leader lasts, and return it with the bytes that the leader sent."""
         context, cluster = self._context, self._context.cluster
@@ -293,7 +328,9 @@ class RepairStep:
             RemoteReader.open(cluster, leader) as remote,
             LocalReader.open(context.database, cluster.log, context.feed) as local,
         ):
-            repair = Repair(context, doubt, leader=remote, local=local, saved=saved, say=say, corrupt=corrupt)
+            repair = Repair(
+                context, doubt, leader=remote, local=local, saved=saved, say=say, corrupt=corrupt, keeps=keeps
+            )
             await repair.run()
             return repair, remote.received_bytes
 

@@ -30,6 +30,13 @@ _CREATES = re.compile(
     r"\s*CREATE\s+(?:OR\s+REPLACE\s+)?TABLE\s+(?:`?(\w+)`?\.)?`?(\w+)`?\s*(?:\(|\sLIKE\s)",
     re.IGNORECASE | re.ASCII,
 )
+_ALTERS = re.compile(
+    r"(?:\s|/\*(?![!M]).*?\*/)*+(?:ALTER\s+(?:ONLINE\s+)?TABLE|OPTIMIZE|(?:CREATE|DROP)\s+(?:\w+\s+)?INDEX)\b",
+    re.IGNORECASE | re.DOTALL,
+)
+_MOVES_ROWS = re.compile(
+    r"PARTITION|TABLESPACE|VERSIONING|\bENGINE\b|\bRENAME\b(?!\s+(?:COLUMN|INDEX|KEY)\b)", re.IGNORECASE
+)
 
 
 class GroupsDropped(ReplicationError):
@@ -46,6 +53,7 @@ class GroupTables:
         is_statement: whether the group is DDL or another statement, which may change any definition.
         is_xa: whether the group prepares or ends an XA transaction.
         created: the table that the group certainly creates, if any.
+        keeps_rows: whether the group certainly leaves each row in its table, as most ALTER statements do.
     """
 
     gtid: Gtid
@@ -53,6 +61,7 @@ class GroupTables:
     is_statement: bool
     is_xa: bool
     created: TableName | None = None
+    keeps_rows: bool = False
 
 
 async def visit_groups(
@@ -103,7 +112,7 @@ def group_tables(gtid: Gtid, slices: Iterable[bytes | memoryview]) -> GroupTable
         BinlogError: the slices do not hold valid events.
     """
     tables: set[TableName] = set()
-    flags, known, created = 0, True, None
+    flags, known, created, keeps_rows = 0, True, None, False
     for event in whole_events(slices, _NAMING, 2 * MAX_STATEMENT_BYTES):
         header = parse_header(event)
         if header.type == EventType.GTID:
@@ -113,10 +122,13 @@ def group_tables(gtid: Gtid, slices: Iterable[bytes | memoryview]) -> GroupTable
         else:
             statement = _statement(event)
             if is_dummy(statement.sql.encode()):
-                return GroupTables(gtid=gtid, tables=frozenset(), is_statement=False, is_xa=False)
+                return GroupTables(
+                    gtid=gtid, tables=frozenset(), is_statement=False, is_xa=False, keeps_rows=True
+                )
             named = statement.changed_tables
             known &= named is not None
             tables.update(name for name in named or () if name.is_valid)
+            keeps_rows = bool(_ALTERS.match(statement.sql)) and not _MOVES_ROWS.search(statement.sql)
             if found := _CREATES.match(statement.sql):
                 created = TableName(found[1] or statement.database, found[2])
     return GroupTables(
@@ -125,6 +137,7 @@ def group_tables(gtid: Gtid, slices: Iterable[bytes | memoryview]) -> GroupTable
         is_statement=bool(flags & (GroupFlag.STANDALONE | GroupFlag.DDL)),
         is_xa=bool(flags & XA_FLAGS),
         created=created,
+        keeps_rows=known and (keeps_rows or not tables),
     )
 
 

@@ -8,6 +8,7 @@ import trio
 
 from wolfscale.changes import Changes
 from wolfscale.replication.log.interface import ReplicatedLog
+from wolfscale.replication.members.last_resorts import LastResorts, merged
 from wolfscale.replication.members.notice import MemberNotice
 
 
@@ -118,3 +119,8 @@ def primary_of(cluster: Cluster) -> Peer | None:
     """Return the peer that takes writes in this node's current term, or None."""
     writable = (peer for peer in cluster.peers() if peer.notice.writable)
     return next((peer for peer in writable if peer.notice.term == cluster.term), None)
+
+
+def last_resorts_of(cluster: Cluster) -> LastResorts:
+    """Return what this member and its peers have published about last resorts."""
+    return merged(member.notice.last_resorts for member in (cluster.own, *cluster.peers()))

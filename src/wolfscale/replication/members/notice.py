@@ -9,6 +9,7 @@ from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.redaction import shorten
 from wolfscale.pacing import Pacing
 from wolfscale.replication.members.backups import BackupNotice, WrongData
+from wolfscale.replication.members.last_resorts import LastResorts
 from wolfscale.replication.members.steps import DatabaseState
 from wolfscale.side_tasks import FailedTask
 
@@ -226,7 +227,7 @@ class Concern(msgspec.Struct, frozen=True, kw_only=True):
         cause: a `Cause`; later releases may have others.
         table: the table, or `damage.DEFINITIONS`; None for all data.
         sequence: the GTID sequence number at which the concern arose; 0 if it is not known.
-        source: the name of the member that a copy was taken from.
+        source: the name of the member that a copy was taken from, or that a repair did not take it from.
     """
 
     id: int
@@ -239,6 +240,11 @@ class Concern(msgspec.Struct, frozen=True, kw_only=True):
     def is_clone(self) -> bool:
         """Return whether the concern is that all data was taken from another member."""
         return self.cause == Cause.COPY and self.table is None
+
+    @property
+    def is_kept(self) -> bool:
+        """Return whether a repair has left the table in doubt, since the leader's may be the wrong one."""
+        return self.cause == Cause.OMISSION and bool(self.source)
 
 
 class Differing(msgspec.Struct, frozen=True, kw_only=True):
@@ -368,6 +374,7 @@ class MemberNotice(msgspec.Struct, frozen=True, kw_only=True):
         locked_until: the GTID sequence that a replica must have applied to show no half-done work of
             `LOCK TABLES ... WRITE` in `term`; beyond any while such a lock is held.
         locks_first: whether the member's transactions owe the leader no metadata locks, and incur none.
+        last_resorts: what the member knows of last resorts; None for a witness, and for an old version.
     """
 
     state: DatabaseState = DatabaseState.STOPPED
@@ -419,6 +426,7 @@ class MemberNotice(msgspec.Struct, frozen=True, kw_only=True):
     import_state: bytes = b""
     locked_until: int = 0
     locks_first: bool = False
+    last_resorts: LastResorts | None = None
 
 
 _MAX_BYTES = 64 * 1024

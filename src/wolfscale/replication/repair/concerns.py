@@ -17,6 +17,7 @@ from wolfscale.replication.members.cluster import Cluster
 from wolfscale.replication.members.damage import soundness, undecided
 from wolfscale.replication.members.notice import Cause, Concern, Soundness
 from wolfscale.replication.recovery.node_record import RecordStore
+from wolfscale.replication.repair.last_resort_store import LastResortStore
 
 MAX_REPORTED = 30
 """A notice names no more concerns than this; the others follow when these are cleared."""
@@ -28,10 +29,12 @@ class Concerns:
 
     Attributes:
         changes: notified when the concerns have changed.
+        last_resorts: keeps what a last resort skips, which concerns all members until an operator accepts it.
     """
 
     def __init__(self, cluster: Cluster, records: RecordStore, findings: Findings) -> None:
         self.changes = Changes()
+        self.last_resorts = LastResortStore(cluster, records, findings)
         self._cluster = cluster
         self._records = records
         self._findings = findings
@@ -62,6 +65,12 @@ class Concerns:
         """Return the objects of which this member may have the only right copy."""
         return undecided(self._cluster.name, self.current, self._findings.current)
 
+    @property
+    def kept_for_operator(self) -> set[TableName]:
+        """Return the objects that only an operator may replace, since a last resort has skipped a change."""
+        kept = {each.table for each in self.current if each.table and each.is_kept}
+        return kept if kept and self.last_resorts.current.unaccepted else set()
+
     def tables(self, causes: Collection[str]) -> set[TableName]:
         """Return the tables that have a concern with one of these causes."""
         return {each.table for each in self.current if each.table and each.cause in causes}
@@ -70,6 +79,9 @@ class Concerns:
         self, cause: Cause, tables: Iterable[TableName] | None, sequence: int, source: str = ""
     ) -> None:
         """Record a concern about each table, or one about everything; see `Concern` for the arguments."""
+        if cause is Cause.SKIPPED:
+            await self.last_resorts.skip(tables, sequence)
+            return
         names = [None] if tables is None else tables
         await self._change(
             Concern(id=0, cause=cause, table=name, sequence=sequence, source=source) for name in names
@@ -83,8 +95,9 @@ class Concerns:
         """Pass concerns on to the new names of their tables, and remove the cleared ones, until cancelled."""
         while True:
             await sleep_aligned(_POLL_SECONDS)
-            if self.current:
-                with suppress(OSError):  # a full disk has an alert of its own
+            with suppress(OSError):  # a full disk has an alert of its own
+                await self.last_resorts.refresh()
+                if self.current:
                     await self._update(self._findings.current.cleared)
 
     async def _update(self, cleared: Collection[int]) -> None:

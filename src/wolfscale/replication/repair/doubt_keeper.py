@@ -34,6 +34,8 @@ class DoubtKeeper:
         renamed: the tables between which DDL has passed the doubt on.
         accepted: the objects that have been pending, and equal the source's once the repair has ended.
         withheld: the objects that stay in doubt, since the source's may be the wrong ones.
+        cascades: the cascading foreign keys of both servers, as pairs of parent and child.
+        explains_rows: whether the doubt may explain wrong rows in an InnoDB table with the right definition.
     """
 
     def __init__(
@@ -51,6 +53,8 @@ class DoubtKeeper:
         self.renamed = NOTHING
         self.accepted: set[TableName] = set()
         self.withheld: set[TableName] = set()
+        self.cascades: Collection[tuple[TableName, TableName]] = ()
+        self.explains_rows = True
         self._records = context.records
         self._concerns = context.concerns
         self._log = context.cluster.log
@@ -83,6 +87,7 @@ class DoubtKeeper:
         """
         for group in groups:
             self.add(Scope.of(group.tables, definitions=group.is_statement))
+            self.explains_rows |= not group.keeps_rows
         if any(
             group.is_statement or group.tables is None or group.tables - self._emptied for group in groups
         ):
@@ -131,16 +136,18 @@ class DoubtKeeper:
             self.add(EVERYTHING)
         self._followed = applied
 
-    def resolve(
-        self, scope: Scope, objects: Iterable[TableName], cascades: Collection[tuple[TableName, TableName]]
-    ) -> None:
+    def resolve(self, scope: Scope, objects: Iterable[TableName]) -> None:
         """Make the objects in a scope pending, with the tables that their foreign keys' cascades reach."""
         self.pending |= {name for name in objects if scope.covers(name)}
         if scope.definitions:
             self.pending |= STATEMENT_TABLES
-        if reached := reached_by_cascades(self.pending, cascades) - self.pending:
+        if reached := reached_by_cascades(self.pending, self.cascades) - self.pending:
             self.pending |= reached
             self._repairing = replace(self._repairing, scope=self._repairing.scope | Scope.of(reached))
-        self.withheld |= {name for name in self.pending if not self._may_replace(name)}
+        self.withhold({name for name in self.pending if not self._may_replace(name)})
+
+    def withhold(self, names: Collection[TableName]) -> None:
+        """Leave objects as they are, and in doubt."""
+        self.withheld.update(names)
         self.pending -= self.withheld
         self.accepted = (self.accepted | self.pending) - self.withheld

@@ -50,6 +50,8 @@ _FOR_DEFINITIONS = "SET SESSION collation_connection=utf8mb4_general_ci, sql_mod
 _STAGE = TableName(SYSTEM_SCHEMA, "wolfscale_repair_stage")
 
 _Step = Callable[[], Awaitable[None]]
+Keeps = Callable[[TableName, Table | None, Sequence[str]], Awaitable[bool]]
+"""Such a function returns whether an object that differs stays as it is; see `OwnCopies.keeps`."""
 
 
 @dataclass(slots=True, kw_only=True)
@@ -64,6 +66,8 @@ class Patch:
         spool: the temporary file.
         corrupt: the tables that are replaced without a comparison. One that turns out to be corrupt on this
             server is added, and its error is raised.
+        keeps: is asked before anything is fetched; None if all that differs is replaced.
+        kept: the objects that differ, and stay as they are.
         changed: the objects that the patch changes.
         redefined: whether the patch changes a definition.
         fetched_rows: the number of the leader's rows in the patch.
@@ -76,6 +80,8 @@ class Patch:
     saved: SavedRows
     spool: IO[bytes]
     corrupt: set[TableName]
+    keeps: Keeps | None = None
+    kept: list[TableName] = field(default_factory=list)
     changed: list[TableName] = field(default_factory=list)
     redefined: bool = False
     fetched_rows: int = 0
@@ -87,12 +93,24 @@ class Patch:
     @classmethod
     @contextlib.contextmanager
     def open(
-        cls, leader: Reader, local: Reader, database: Database, saved: SavedRows, corrupt: set[TableName]
+        cls,
+        leader: Reader,
+        local: Reader,
+        database: Database,
+        saved: SavedRows,
+        corrupt: set[TableName],
+        keeps: Keeps | None,
     ) -> Iterator["Patch"]:
         """Yield an empty patch, whose file is on the server's file system and vanishes afterwards."""
         with tempfile.TemporaryFile(dir=database.data_directory) as spool:
             yield cls(
-                leader=leader, local=local, database=database, saved=saved, spool=spool, corrupt=corrupt
+                leader=leader,
+                local=local,
+                database=database,
+                saved=saved,
+                spool=spool,
+                corrupt=corrupt,
+                keeps=keeps,
             )
 
     async def add(self, name: TableName, wanted: Definition | None, table: Table | None) -> None:
@@ -111,6 +129,8 @@ class Patch:
             steps = await self._for_differences(name, known, wanted, table)
         elif found and wanted and wanted.is_view and found.files == wanted.files:
             steps = []  # a view is shown in other words while its tables are missing
+        elif (found or wanted) and await self._is_kept(name):
+            steps = []
         else:
             steps = await self._anew(name, found, wanted, table)
         if steps:
@@ -119,6 +139,13 @@ class Patch:
             self._steps[name] = steps
             if wanted is None or not wanted.is_view:
                 self._definitions[name] = wanted
+
+    async def _is_kept(self, name: TableName, table: Table | None = None, parts: Sequence[str] = ()) -> bool:
+        if self.keeps is None or not await self.keeps(name, table, parts):
+            return False
+        self.kept.append(name)
+        self._checks = [check for check in self._checks if check[0].name != name]
+        return True
 
     @contextlib.contextmanager
     def _noting_corruption(self, name: TableName) -> Iterator[None]:
@@ -160,7 +187,7 @@ class Patch:
     async def _for_schema(
         self, name: TableName, found: Definition | None, wanted: Definition | None
     ) -> list[_Step]:
-        if comparable(found) == comparable(wanted):
+        if comparable(found) == comparable(wanted) or await self._is_kept(name):
             return []
         if wanted is None:
             for table in sorted(await list_objects(self.local, name) - {name}):
@@ -174,12 +201,16 @@ class Patch:
     async def _for_differences(
         self, name: TableName, found: Definition, wanted: Definition, table: Table | None
     ) -> list[_Step]:
+        if found.actions != wanted.actions and await self._is_kept(name):
+            return []
         files = await self._redefinition(name)
         steps: list[_Step] = []
         if table is not None and table.is_sequence:
             # The comparison leaves out the next value, which may be too low. An INSERT replaces the one row.
             steps.append(await self._fetch_whole(table, files))
         elif table is not None and (parts := [part async for part in self._differing_parts(table)]):
+            if await self._is_kept(name, table, parts):
+                return []
             # DELETE does not remove their rows, or misses their index entries.
             if table.is_versioned or table.engine == "ARCHIVE" or await self._needs_global_zone(table):
                 return await self._anew(name, found, wanted, table)

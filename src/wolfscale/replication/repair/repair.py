@@ -31,7 +31,7 @@ from wolfscale.replication.recovery.scope import NOTHING, Scope
 from wolfscale.replication.repair.context import RepairContext
 from wolfscale.replication.repair.doubt_keeper import DoubtKeeper
 from wolfscale.replication.repair.doubtful_apply import DoubtfulApply
-from wolfscale.replication.repair.patch import Patch
+from wolfscale.replication.repair.patch import Keeps, Patch
 from wolfscale.replication.repair.saved_rows import SavedRows
 
 log = logs.logger("wolfscale.replication.repair")
@@ -74,6 +74,7 @@ class Repair:
         saved: receives the rows that are replaced.
         say: shows what the repair is doing.
         corrupt: the tables to replace without comparing them; a scan does not read secondary indexes.
+        keeps: returns whether an object that differs stays as it is; None if none does.
 
     Attributes:
         compared: the number of objects compared so far.
@@ -91,6 +92,7 @@ class Repair:
         saved: SavedRows,
         say: Callable[[str], None],
         corrupt: Collection[TableName] = (),
+        keeps: Keeps | None = None,
     ) -> None:
         self.compared = self.fetched_rows = 0
         self.changed: list[TableName] = []
@@ -101,7 +103,7 @@ class Repair:
         self._saved = saved
         self._say = say
         self._apply = DoubtfulApply(context, doubt)
-        self._cascades: _Cascades = ()
+        self._keeps = keeps
         self._disturbed: Counter[TableName] = Counter()
         self._failed_patches: Counter[TableName] = Counter()
         self._corrupt = set(corrupt)
@@ -153,11 +155,11 @@ class Repair:
             return
         objects = await self._objects()
         theirs, ours = await on_each((self._leader, self._local), lambda each: catalog_of(each).cascades())
-        self._cascades = theirs | ours
+        doubt.cascades = theirs | ours
         scope, doubt.unresolved = doubt.unresolved, NOTHING
         # DDL that was applied before the listing must still meet the doubt under its old names.
         await doubt.follow(await self._apply.position(), scope)
-        doubt.resolve(scope, objects, self._cascades)
+        doubt.resolve(scope, objects)
 
     async def _compare_definitions(self) -> None:
         """Make the objects pending whose definitions seem to differ; DDL under way may be the reason."""
@@ -183,7 +185,7 @@ class Repair:
     async def _try_all(self) -> list[str]:
         """Try each pending unit, and return the errors."""
         doubt, errors = self._doubt, []
-        units = deque(units_of(doubt.pending, self._cascades, doubt.renamed))
+        units = deque(units_of(doubt.pending, doubt.cascades, doubt.renamed))
         while units:
             unit = units.popleft()
             if unit[0] in doubt.pending and (error := await self._try(unit, units)):
@@ -206,7 +208,12 @@ class Repair:
         if await self._is_redefined(unit, before):
             self._disturbed[unit[0]] += trio.current_time() < began + BRIEF_SECONDS
             return ""
-        return f"{unit[0]} gives error {errno}" if errno and errno not in PASSING_ERRNOS else ""
+        if not errno or errno in PASSING_ERRNOS:
+            return ""
+        if self._keeps is not None and not any(self._failed_patches[name] for name in unit):
+            # A last resort may have left the leader with a table that does not even open.
+            self._doubt.withhold([name for name in unit if await self._keeps(name, None, ())])
+        return f"{unit[0]} gives error {errno}"
 
     async def _is_redefined(self, unit: Unit, after: int) -> bool:
         names = unit if all(name.name for name in unit) else None
@@ -246,11 +253,14 @@ class Repair:
         tables = await self._describe(unit)
         if _lack_snapshots(tables) and not is_locked:
             return
-        with Patch.open(leader, self._local, self._context.database, self._saved, self._corrupt) as patch:
+        with Patch.open(
+            leader, self._local, self._context.database, self._saved, self._corrupt, self._keeps
+        ) as patch:
             for name, table in zip(unit, tables, strict=True):
                 await patch.add(name, await read_definition(leader, name), table)
             if await self._is_redefined(unit, sequence):
                 return
+            doubt.withhold(patch.kept)
             if is_locked or patch.changed:
                 await leader.release()
             if patch.obstacle:
@@ -261,7 +271,7 @@ class Repair:
         await self._resolve()
         doubt.pending -= set(unit)
         self._corrupt -= set(unit)
-        doubt.resolve(NOTHING, (), self._cascades)
+        doubt.resolve(NOTHING, ())
         self.compared += len(unit)
 
     async def _execute(self, patch: Patch) -> None:

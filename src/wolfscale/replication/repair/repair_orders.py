@@ -53,6 +53,8 @@ class RepairOrders:
     def may_replace(self, name: TableName, leader: Peer) -> bool:
         """Return whether an object may be made equal to the leader's without an operator."""
         context, known = self._context, self._context.findings.current
+        if name in context.concerns.kept_for_operator:
+            return False
         theirs = context.findings.concerns().get(leader.name, leader.notice.concerns)
         return may_be_source(name, leader.name, theirs, known) and not may_be_right(
             name, context.cluster.name, context.concerns.current, known

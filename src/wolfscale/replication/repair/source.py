@@ -4,6 +4,7 @@ import trio
 
 from wolfscale.mariadb_versions import series_of
 from wolfscale.replication.mariadb.database import Database
+from wolfscale.replication.members.candidates import are_stranded
 from wolfscale.replication.members.cluster import Cluster, Peer, primary_of
 from wolfscale.replication.members.notice import Soundness
 from wolfscale.replication.members.steps import DatabaseState
@@ -48,7 +49,9 @@ class RepairSource:
             self._doubt, self._voter_due = doubt, None
         # Without a majority a clone would help nobody, and the voters that return may have good data.
         lacks_majority = self.leader() is None and not await self.has_whole_log()
-        return lacks_majority or self._awaits_leader() or self._awaits_voter()
+        # The donor may have fallen into doubt meanwhile, and a last resort then brings a source.
+        is_stranded = are_stranded(self._cluster.peers())
+        return lacks_majority or is_stranded or self._awaits_leader() or self._awaits_voter()
 
     async def has_whole_log(self) -> bool:
         """Return whether this node gets the leader's whole log within `LOG_SECONDS`."""

@@ -39,6 +39,7 @@ REPAIR_BYTES = counter("repair_bytes", "Bytes received from the leader in repair
 REPAIR_SECONDS = counter("repair_seconds", "Seconds that all repairs took.")
 EQUAL_AT = gauge("verify_equal_timestamp_seconds", "When all members' data was last found equal; 0 if never.")
 DIFFERING = gauge("verify_differing_tables", "Tables and databases that differ between members, up to 20.")
+SKIPPED = gauge("last_resorts_unaccepted", "Last resorts that have skipped changes, and await an operator.")
 SOUND = gauge("mariadb_data_sound", "1 unless a table of this server is corrupt, wrong or disputed.")
 FAILURES = counter(
     "mariadb_role_failures", "Recoveries, clones, promotions and other database tasks that failed."
@@ -48,7 +49,7 @@ METRICS = (
     *(UP, STATE, VERSION, WRITABLE, APPLIED, APPLIED_INDEX, COMMITTED, LAG, LAG_SECONDS, SETTLED),
     *(PROMOTIONS, PROMOTION_SECONDS, DEMOTIONS, RECOVERIES, RECOVERY_SECONDS),
     *(CLONES, CLONE_BYTES, CLONE_SECONDS, CLONES_FAILED, CLONES_GIVEN, FAILURES),
-    *(REPAIRS, REPAIR_BYTES, REPAIR_SECONDS, EQUAL_AT, DIFFERING, SOUND),
+    *(REPAIRS, REPAIR_BYTES, REPAIR_SECONDS, EQUAL_AT, DIFFERING, SOUND, SKIPPED),
 )
 
 
@@ -59,6 +60,7 @@ def database_samples(notice: MemberNotice, lag_seconds: float | None) -> Samples
     if notice.server_version:
         yield Sample(VERSION, {"version": notice.server_version})
     yield Sample(SOUND, notice.soundness is Soundness.SOUND)
+    yield Sample(SKIPPED, len(notice.last_resorts.unaccepted) if notice.last_resorts else 0)
     yield Sample(WRITABLE, notice.writable)
     yield Sample(APPLIED, notice.applied_sequence)
     yield Sample(APPLIED_INDEX, notice.applied_index)

@@ -1,0 +1,31 @@
+"""`wolfscale accept-skipped` clears the error about the changes that a last resort has skipped."""
+
+import typer
+
+from wolfscale.api.verify_client import VerifyClient
+from wolfscale.cli.common.configuration import ConfigOption
+from wolfscale.cli.common.endpoint import (
+    AuthorityOption,
+    EndpointOption,
+    TokenFileOption,
+    ask_for_change,
+    target,
+)
+from wolfscale.cli.common.transfer import printable
+
+
+def command(
+    endpoint: EndpointOption = None,
+    token_file: TokenFileOption = None,
+    ca_file: AuthorityOption = None,
+    config: ConfigOption = None,
+) -> None:
+    """Clear the error about what a last resort has skipped, once you have checked those tables.
+
+    Afterwards repairs and clones may replace the other members' copies again. So choose the right copy first,
+    with `wolfscale verify --repair --from MEMBER`.
+    """
+    client = VerifyClient(*target(endpoint, config, token_file, ca_file, right="admin"))
+    accepted = ask_for_change(client.accept_skipped)
+    for line in [f"accepted: {each}" for each in accepted] or ["there is nothing to accept"]:
+        typer.echo(printable(line))
