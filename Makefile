@@ -80,7 +80,7 @@ newer-rclone:
 	@touch $@
 
 test-packages: older-mariadb newer-rclone .venv/wheels/complete
-	@docker/install-packages chromium docker-compose dpkg-dev e2fsprogs haproxy lintian nftables percona-toolkit strace sysbench systemd
+	@docker/install-packages chromium docker-compose dpkg-dev e2fsprogs haproxy lintian nftables percona-toolkit strace sysbench systemd xfsprogs
 
 # The import contracts are among the fast tests.
 check: export WOLFSCALE_HYPOTHESIS ?= brief

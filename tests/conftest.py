@@ -65,6 +65,7 @@ SLOWEST_FIRST = ("faults", "cluster", "browser", "mariadb")
 MOUNTING = (
     "tests/containers/",
     "tests/faults/test_crash_points.py",
+    "tests/faults/test_directory_sync.py",
     "tests/faults/test_faulty_disks.py",
     "tests/faults/test_intent_marks.py",
     "tests/faults/test_loop_disk.py",

@@ -51,6 +51,7 @@ async def _die_and_come_back(kinds: list[str], *, sent: bool) -> None:
                 member.start()
             # Where the replicas were not sent it, nobody stands later than the primary, which has done it.
             rig.log.elect(chance.choice([*rig.members]) if sent else old.number)
+            await _accept_keyless_table(rig, kind)
             await rig.level()
             assert await rig.differences() == [], kind
             if kind in OUTCOMES:
@@ -70,6 +71,7 @@ async def test_member_that_is_alone_comes_back_with_what_it_had_half_done() -> N
             await _die_during(rig, KINDS[kind], chance_from(SEED), sent=False)
             member.start()
             rig.log.elect(member.number)
+            await _accept_keyless_table(rig, kind)
             await rig.level()
             assert member.clone_reasons, kind
             member.clone_reasons.clear()
@@ -122,6 +124,16 @@ async def test_replay_is_given_up_when_a_member_with_good_data_returns_and_is_el
         assert await rig.differences() == []
         assert not good.clone_reasons
         assert doubtful.records.current.lineage == good.records.current.lineage == 0
+
+
+async def _accept_keyless_table(rig: Rig, kind: str) -> None:
+    """Check that the last resort names a table without key and transactions and no other, and clear that."""
+    store = (await rig.writable()).lifecycle.concerns.last_resorts
+    choices = store.current.unaccepted
+    assert [str(name) for each in choices for name in each.skipped] == ["app.keyless"] * ("Aria" in kind), (
+        kind
+    )
+    await store.accept([each.id for each in choices])
 
 
 async def _die_during(rig: Rig, statements: tuple[str, ...], chance: random.Random, *, sent: bool) -> Member:

@@ -30,7 +30,7 @@ class TableTraits:
     """These traits of a table without transactions decide whether its rows are certain after a crash.
 
     Attributes:
-        is_crash_safe: whether each statement's rows are on disk before the statement is logged.
+        is_crash_safe: whether a crash leaves all or none of each statement's rows, and all after its end.
         has_key: whether a key identifies each row, so that a change can be made twice.
     """
 
@@ -132,13 +132,17 @@ def _of_system_table(group: UnsettledGroup, later: Sequence[UnsettledGroup]) -> 
 def _of_rows(group: UnsettledGroup, later: Sequence[UnsettledGroup], found: Found) -> _Outcome:
     traits = {table: found.traits[table] for table in group.tables or () if table in found.traits}
     unsafe = [table for table, each in traits.items() if not each.is_crash_safe]
-    keyless = [table for table, each in traits.items() if not each.has_key]
-    if group.sequence <= found.position:
+    is_passed = group.sequence <= found.position
+    if is_passed and not found.was_primary:
         return _Outcome(True, unsafe)
-    is_written = keyless or (traits and not unsafe) or _is_redefined(group, later)
-    if found.was_primary and not group.commits and is_written:
-        return _Outcome(True, unsafe)
-    return _Outcome(False, unsafe + keyless)
+    if group.commits:
+        return _Outcome(is_passed, traits)
+    if found.was_primary and _is_redefined(group, later):
+        return _Outcome(True, traits)
+    if not all(each.has_key for each in traits.values()):
+        return _Outcome(found.was_primary, traits)
+    # Aria commits after the ACK, so a primary's later transactions may overtake it.
+    return _Outcome(is_passed and not traits, unsafe)
 
 
 def _of_xa(group: UnsettledGroup, same: Sequence[UnsettledGroup], found: Found) -> _Outcome:

@@ -119,15 +119,18 @@ class RowApplier:
             await self._report(Cause.OMISSION, await self._children(table))
         if insertion is not None:
             await self._displaced.save(insertion)
-        await self._session.query("SAVEPOINT wolfscale_row")
+        # Aria refuses savepoints.
+        if can_roll_back := (await self._traits_of(table)).has_transactions:
+            await self._session.query("SAVEPOINT wolfscale_row")
         try:
             if deletion is not None:
                 await self._fits(deletion, {Errno.KEY_NOT_FOUND})
             if insertion is not None and not await self._fits(insertion, _DUPLICATES):
                 await self._overwrite(insertion)
         except ServerError:
-            with suppress(ServerError):
-                await self._session.query("ROLLBACK TO SAVEPOINT wolfscale_row")
+            if can_roll_back:
+                with suppress(ServerError):
+                    await self._session.query("ROLLBACK TO SAVEPOINT wolfscale_row")
             raise
 
     async def _overwrite(self, insertion: RowChange) -> None:
