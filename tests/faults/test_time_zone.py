@@ -49,6 +49,24 @@ async def test_fact_40_index_on_a_virtual_column_stays_right_after_ddl_in_anothe
         await assert_equal_after_update()
 
 
+async def test_fact_40_commit_and_savepoint_leave_no_zone_behind():
+    insert = "INSERT demo.{} SELECT '2020-01-01' FROM demo.seq_1_to_{}".format
+    block = "BEGIN NOT ATOMIC START TRANSACTION; {0}; SAVEPOINT s; {0}; COMMIT; END".format
+    async with running_rig(2) as rig:
+        await rig.on_leader(
+            IN_GLOBAL_ZONE,
+            "CREATE TABLE demo.t (at TIMESTAMP NULL, hour INT AS (HOUR(at)) STORED, u BLOB UNIQUE)",
+            "CREATE TABLE demo.heap (at TIMESTAMP NULL) ENGINE=MyISAM",
+            "CREATE TABLE demo.other (at TIMESTAMP NULL)",
+        )
+        for sql in (insert("heap", 1), block(insert("other", 1)), block(insert("other", 60_000))):
+            # Each worker thread has a zone of its own.
+            await rig.on_leader("SET time_zone = '+11:07'", sql, IN_GLOBAL_ZONE, *[insert("t (at)", 1)] * 8)
+            await rig.level()
+            leader, follower = [await unlogged(member, "SELECT DISTINCT hour FROM t") for member in rig.alive]
+            assert leader == follower
+
+
 async def test_fact_40_stored_column_differs_only_if_it_was_written_in_another_zone():
     columns = "id INT KEY, n INT, at TIMESTAMP NULL, day DATE AS (DATE(at)) STORED"
     async with running_rig(2) as rig:

@@ -28,6 +28,7 @@ from wolfscale.net.streams import NonblockingStream
 from wolfscale.replication.feed.dump import FeedDump, FeedStatistics, Gate, NotPlainHook
 from wolfscale.replication.feed.joining import JOINED_BYTES, PARALLEL_JOINED_BYTES, without_marker
 from wolfscale.replication.feed.session import FeedSession, ReplicaGone
+from wolfscale.replication.feed.stray_zones import without_stray_zones
 from wolfscale.replication.log.fragments import MAX_SLICE_BYTES
 from wolfscale.replication.log.group_reader import GroupReader
 from wolfscale.replication.log.interface import ReplicatedLog
@@ -223,7 +224,7 @@ class Feed:
                 may_serve=self._may_serve,
                 heartbeat_seconds=queries.heartbeat_seconds,
                 non_blocking=bool(request.flags & request.NON_BLOCKING),
-                select=lambda group: reader.bodies(without_marker(group)),
+                select=lambda group: without_stray_zones(without_marker(group), reader.bodies),
                 joined_bytes=self._joined_bytes,
             )
             try:
