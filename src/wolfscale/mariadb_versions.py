@@ -106,6 +106,8 @@ Later versions report only one of the variables that share their storage: `autoc
 10.11 does not. The versions in between were not tested, but querying a variable that was already reported
 does no harm.
 """
+COMPUTES_ALL_COLUMNS = Trait(since=(11, 0))
+"""A replica computes all generated columns of a row event again. 11.8 does, and 10.11 does not."""
 LOGS_CONNECTION_ID = Trait(since=(11, 5))
 """Each Gtid event names the connection that wrote its group."""
 SNAPSHOT_ISOLATION = Trait(since=(11, 6))

@@ -26,6 +26,7 @@ from tests.soak.workloads.programs import Batches, Calls, Reports, Visits
 from tests.soak.workloads.refills import Refills
 from tests.soak.workloads.scripted import Accounts, Exports, LongMigrations, Migrations, Orders
 from tests.soak.workloads.searches import Searches
+from tests.soak.workloads.zones import Zones
 from tests.support.cluster.logs import assert_no_secret
 from tests.support.contents import contents
 from tests.support.mariadb import ScratchMariaDB
@@ -47,6 +48,7 @@ WORKLOADS = (
     FreshReads,
     Searches,
     Visits,
+    Zones,
 )
 ROUND_SECONDS = 120.0
 """The faults of a round last so long. Rounds bound the histories, and the log that a restore applies."""

@@ -59,6 +59,7 @@ from wolfscale.app.proxies.statement_calls import StatementCalls
 from wolfscale.app.proxies.views import ViewPublisher
 from wolfscale.app.proxies.workers import Workers, bind_clients
 from wolfscale.app.proxies.write_locks import WriteLockCalls
+from wolfscale.app.proxies.zone_calls import ZoneCalls
 from wolfscale.app.sites.calls import RestartNeeded, SiteCalls
 from wolfscale.app.sites.takeover_watch import TakeoverWatch
 from wolfscale.config import Config, parse_address
@@ -217,6 +218,7 @@ class _Member:
         self._is_told_to_stop = False
         self._verifications = Verifications(node, parts.lifecycle if parts else None)
         server = (parts.database, parts.lifecycle) if parts else None
+        self._zones = ZoneCalls(node, publisher.views.progress, server)
         self._backups = BackupDuty(config, secret, node, announcement, server)
         self._imports: ImportDuty | None = None
         self._statements = StatementCalls(node, callers)
@@ -229,6 +231,7 @@ class _Member:
             acknowledged=Acknowledged(numbers),
             intents=intents,
             errors=errors,
+            zones=self._zones,
             account=self._api_account,
             default_database=config.database.database,
             node_account=config.database.user,
@@ -258,6 +261,7 @@ class _Member:
                     accounts=accounts,
                     intents=intents,
                     procedures=procedures,
+                    zones=self._zones,
                     errors=errors,
                     settings=GlobalSettingCalls(node, parts.lifecycle),
                     sessions=SessionCalls(node, parts.lifecycle, parts.database.sessions, callers),
@@ -424,7 +428,10 @@ class _Member:
         start("removal of helper columns", HelperColumns(database, lifecycle, self._gateway).run)
         start("rotation of the error log", partial(keep_error_log_short, database))
         start("account for HTTP", partial(keep_account, database, lifecycle, self._api_account))
-        start("scan of stored programs", partial(watch_programs, database, lifecycle, config.database.user))
+        start(
+            "scan of stored programs",
+            partial(watch_programs, database, lifecycle, self._zones, config.database.user),
+        )
 
     async def _serve_http(
         self, services: Services, http: sockets.socket, task_status: trio.TaskStatus[None]

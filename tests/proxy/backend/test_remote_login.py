@@ -85,6 +85,8 @@ async def errno(client: RawClient) -> int:
 
 async def test_connect_and_write_takes_one_exchange_with_the_leader(servers: Pair) -> None:
     async with tapped(servers) as (proxy, _, back), raw_client(proxy) as client:
+        # A worker's first write in another zone asks the leader's node.
+        proxy.zones.global_zones(proxy.views.current).add("+05:00")
         back.is_open = False
         await client.query("SET NAMES latin1")
         await client.query("SET time_zone = '+05:00'")

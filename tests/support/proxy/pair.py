@@ -37,9 +37,11 @@ from wolfscale.net.streams import NonblockingStream, open_unix_stream
 from wolfscale.proxy.backend.session_relay import log_in_and_relay
 from wolfscale.proxy.cluster.accounts import Account, parse_accounts
 from wolfscale.proxy.cluster.confirmed_socket import ConfirmedChannel
+from wolfscale.proxy.cluster.declared_calls import UNKNOWN_REQUEST
 from wolfscale.proxy.cluster.kill_calls import KillCall, Killed
 from wolfscale.proxy.cluster.limits import SessionLimits
 from wolfscale.proxy.cluster.node_calls import NodeCalls
+from wolfscale.proxy.cluster.node_link import NodeLink
 from wolfscale.proxy.cluster.processes import NodeProcesses, Processes, merged
 from wolfscale.proxy.cluster.statement_rows import statement_rows
 from wolfscale.proxy.cluster.statement_totals import Entry
@@ -183,6 +185,10 @@ async def _without_log(name: str, **_arguments: object) -> None:
     raise ControlLost(f"a pair has no log for {name}")
 
 
+async def _knows_no_request(name: str, **_arguments: object) -> None:
+    raise ControlLost(f"this node {UNKNOWN_REQUEST} {name!r}")
+
+
 class Cluster:
     """`Backends` and `NodeLink` over a `Pair`: the node beside the replica, or beside the primary."""
 
@@ -209,6 +215,7 @@ class Cluster:
                 is_leader=leads,
                 database_ready=True,
                 node_account="wolfscale",
+                time_zone="SYSTEM",
             )
         )
         self.listener = Listener(
@@ -219,6 +226,7 @@ class Cluster:
             reuse_connections=reuse_connections,
         )
         self.tables = TableChanges(NodeCalls(_without_log))
+        self.zones = NodeLink(_knows_no_request, None).zones
         self.rebindings = Rebindings()
         """No log fills this index, so a name that a proxy has found plain stays so."""
         self.plain_names = NameLookup(self._query_local, self.rebindings, self.views).plain_names

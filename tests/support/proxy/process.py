@@ -30,7 +30,7 @@ class OneServer:
 
     def __init__(self, path: str) -> None:
         self.views = Views()
-        self.views.update(View(term=1, writable=True, database_ready=True))
+        self.views.update(View(term=1, writable=True, database_ready=True, time_zone="SYSTEM"))
         self._path = path
 
     @property

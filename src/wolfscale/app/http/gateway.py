@@ -13,6 +13,7 @@ from wolfscale.app.http.ddl_checks import checked_ddl
 from wolfscale.app.proxies.error_calls import ErrorCalls
 from wolfscale.app.proxies.intent_calls import IntentCalls
 from wolfscale.app.proxies.leader_links import LeaderLinks
+from wolfscale.app.proxies.zone_calls import ZoneCalls
 from wolfscale.errors import WolfScaleError
 from wolfscale.mysql.binlog.gtid import parse_gtid_position
 from wolfscale.mysql.changed_tables import TableName
@@ -21,6 +22,7 @@ from wolfscale.mysql.constants import Capability
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ConnectionLost, RemoteProtocolError, ServerError
 from wolfscale.mysql.lexer import LexerMode, tokenize
+from wolfscale.mysql.writes import WriteFinder
 from wolfscale.node.errors import NodeError, RpcError
 from wolfscale.node.node import Node
 from wolfscale.proxy.cluster.acknowledged import Acknowledged
@@ -28,6 +30,7 @@ from wolfscale.proxy.cluster.error_reports import ErrorReport
 from wolfscale.proxy.cluster.node_backends import open_in_term
 from wolfscale.proxy.cluster.staleness import Staleness
 from wolfscale.proxy.cluster.view import View, Views
+from wolfscale.proxy.cluster.zone_verdicts import ZoneVerdicts
 from wolfscale.proxy.errors import ClosedDatabase
 from wolfscale.proxy.rules.summary import StatementSummary, summarize
 from wolfscale.proxy.sql.database_names import named_databases
@@ -46,13 +49,14 @@ RETRY_SECONDS = 0.05
 OPEN_SECONDS = 3.0
 """Connecting and logging in time out after this long, which only a hung server should reach."""
 LOCK_SECONDS = 10
+_UTC = "+00:00"
 
 # The server marks JSON and UUID columns only for clients that identify as MariaDB clients.
 _CAPABILITIES = int(DEFAULT_CAPABILITIES) & ~int(Capability.MYSQL) | int(Capability.MARIADB_EXTENDED_METADATA)
 _SESSION = (
     "SET SESSION sql_mode='STRICT_ALL_TABLES,ERROR_FOR_DIVISION_BY_ZERO,NO_ENGINE_SUBSTITUTION', "
     "character_set_client=utf8mb4, character_set_results=utf8mb4, collation_connection=utf8mb4_general_ci, "
-    "time_zone='+00:00', autocommit=1, foreign_key_checks=1, unique_checks=1, sql_select_limit=DEFAULT, "
+    f"time_zone='{_UTC}', autocommit=1, foreign_key_checks=1, unique_checks=1, sql_select_limit=DEFAULT, "
     f"lock_wait_timeout={LOCK_SECONDS}, innodb_lock_wait_timeout={LOCK_SECONDS}, "
     "session_track_system_variables='last_gtid', "
 )
@@ -80,6 +84,7 @@ class GatewaySession:
         views: Views,
         acknowledged: Acknowledged,
         intents: IntentCalls,
+        zones: ZoneVerdicts,
         wait: float,
     ) -> None:
         self.connection = connection
@@ -87,6 +92,7 @@ class GatewaySession:
         self._term = term
         self._views = views
         self._intents = intents
+        self._zones = zones
         self._wait = wait
 
     async def wait_committed(self, gtid: str) -> bool:
@@ -109,6 +115,23 @@ class GatewaySession:
         for name in (database or "", *named_databases(tokenize(ddl, LexerMode()).tokens, LexerMode())):
             if name.lower() in closed:
                 raise Problem(403, "read_only", str(ClosedDatabase(name)))
+
+    async def check_zone(self, sql: str, database: str | None) -> None:
+        """Check that replicas compute the same generated columns for a statement, which runs in UTC."""
+        views = self._views
+        if _UTC in self._zones.global_zones(views.current):
+            return
+        finder = WriteFinder(database or "", _UTC, LexerMode())
+        writes = list(finder.writes_of_client(tokenize(sql, LexerMode()).tokens))
+        try:
+            with views.while_term_lasts(), views.unless_cut_off():
+                if reason := await self._zones.refusal(writes, views.current, views.progress.redefined):
+                    raise Problem(403, "refused", f"HTTP writes in UTC, unlike the MySQL port: {reason}")
+                return
+        except NodeError as error:
+            log.debug("the leader did not check a write's time zone", reason=str(error))
+        await self.connection.aclose_forcefully()
+        raise ConnectionLost("the leader did not check the write's time zone")
 
     @asynccontextmanager
     async def definition(self, tables: Collection[TableName] | None = None) -> AsyncIterator[None]:
@@ -147,6 +170,7 @@ class Gateway:
         acknowledged: the record of the commits that were acknowledged to clients.
         intents: the RPCs that set and clear the leader's intent mark.
         errors: the RPC that reports errors which may show damage.
+        zones: the RPC that checks writes outside the global time zone.
         account: the account that the gateway logs in with on every server.
         default_database: the database of unqualified table names.
         node_account: the name of the node's own account.
@@ -163,6 +187,7 @@ class Gateway:
         acknowledged: Acknowledged,
         intents: IntentCalls,
         errors: ErrorCalls,
+        zones: ZoneCalls,
         account: Account,
         default_database: str | None,
         node_account: str,
@@ -179,6 +204,7 @@ class Gateway:
         self._acknowledged = acknowledged
         self._intents = intents
         self._errors = errors
+        self._zones = ZoneVerdicts(zones.check)
         self._account = account
         self._node_account = node_account
         self._committed = CommittedSequence(node.log)
@@ -239,6 +265,7 @@ class Gateway:
                 views=self._views,
                 acknowledged=self._acknowledged,
                 intents=self._intents,
+                zones=self._zones,
                 wait=self.write_wait_seconds,
             )
             async with pool.using(connection), self._reporting(database, leader=True):

@@ -11,6 +11,8 @@ from collections.abc import Mapping
 import trio
 
 from wolfscale import logs
+from wolfscale.app.primary.zoned_programs import zoned_programs
+from wolfscale.app.proxies.zone_calls import ZoneCalls
 from wolfscale.errors import WolfScaleError
 from wolfscale.mysql.client import Result
 from wolfscale.mysql.lexer import LexerMode, tokenize
@@ -34,7 +36,9 @@ _SOURCES = (
 )
 
 
-async def watch_programs(database: Database, lifecycle: Lifecycle, node_account: str) -> None:
+async def watch_programs(
+    database: Database, lifecycle: Lifecycle, zones: ZoneCalls, node_account: str
+) -> None:
     """Log each forbidden stored program that appears or disappears while this node is primary.
 
     The task runs until it is cancelled.
@@ -42,18 +46,22 @@ async def watch_programs(database: Database, lifecycle: Lifecycle, node_account:
     Args:
         database: the node's MariaDB.
         lifecycle: the lifecycle that determines the server's role.
+        zones: the search for writes that diverge because of their time zone.
         node_account: the name of the node's own account.
     """
     known: Mapping[str, str] = {}
+    forbidden: dict[str, str] = {}
     seen: Result | None = None
     while True:
         await lifecycle.changes.wait_until(lambda: lifecycle.writable)
         try:
             newest = await _state(database)
             if seen is None or newest.rows != seen.rows:
-                found = await forbidden_programs(database, node_account)
-                _tell(known, found)
-                known, seen = found, newest
+                forbidden, seen = await forbidden_programs(database, node_account), newest
+            async with zones.search() as search:
+                found = await zoned_programs(search) | forbidden
+            _tell(known, found)
+            known = found
         except (WolfScaleError, OSError) as error:
             log.debug("the stored programs cannot be looked at now", reason=str(error))
         with trio.move_on_after(POLL_SECONDS):

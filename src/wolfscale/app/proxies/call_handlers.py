@@ -12,6 +12,7 @@ from wolfscale.app.proxies.session_calls import SessionCalls
 from wolfscale.app.proxies.split.lock_calls import LockCalls
 from wolfscale.app.proxies.split.table_watch import TableWatch
 from wolfscale.app.proxies.write_locks import WriteLockCalls
+from wolfscale.app.proxies.zone_calls import ZoneCalls
 from wolfscale.proxy.cluster.declared_calls import Handlers
 from wolfscale.proxy.cluster.node_calls import NodeCalls
 from wolfscale.proxy.cluster.view import Views
@@ -25,6 +26,7 @@ def call_handlers(
     accounts: AccountLookup,
     intents: IntentCalls,
     procedures: ProcedureCalls,
+    zones: ZoneCalls,
     errors: ErrorCalls,
     settings: GlobalSettingCalls,
     sessions: SessionCalls,
@@ -51,6 +53,7 @@ def call_handlers(
     handlers.add(NodeCalls.set_mark, intents.begin)
     handlers.add(NodeCalls.clear_mark, intents.end)
     handlers.add(NodeCalls.is_stateless, procedures.is_stateless)
+    handlers.add(NodeCalls.check_zones, zones.check)
     handlers.add(NodeCalls.report_table_locks, locks.lock_tables)
     handlers.add(NodeCalls.report_write_locks, write_locks.report)
     handlers.add(NodeCalls.is_overtaken, locks.is_overtaken)

@@ -92,6 +92,8 @@ class ViewPublisher:
         """Update the views after each change of their inputs, and at no other time, until cancelled."""
         sources = [self._node.changes, self._isolation_changes, self.leases.changes]
         moving = [self._node.log.changes]
+        if self._database is not None:
+            sources.append(self._database.time_zone_changes)
         if self._lifecycle is not None:
             sources.append(self._lifecycle.changes)
             moving.append(self._lifecycle.applied_changes)
@@ -239,6 +241,7 @@ class ViewPublisher:
             inspectable=lifecycle.serving,
             database_socket=database.socket_path,
             node_account=database.account.user,
+            time_zone=database.time_zone_name,
             readable=lifecycle.is_trusted and member is not None and member.suffrage is Suffrage.VOTER,
         )
 

@@ -55,7 +55,7 @@ _ENGINE_UNTIL = STORAGE_ENGINE.until[0] if STORAGE_ENGINE.until else ""
 _ISOLATION_SINCE = ".".join(map(str, TRANSACTION_VARIABLES.since))
 KEEP_TRACKING = (
     "SET SESSION session_track_system_variables=IF(@@session_track_system_variables='*','*',"
-    f"CONCAT_WS(',',NULLIF(@@session_track_system_variables,''),'character_set_client,{_OURS}',"
+    f"CONCAT_WS(',',NULLIF(@@session_track_system_variables,''),'character_set_client,time_zone,{_OURS}',"
     f"IF(VERSION()<'{_ENGINE_UNTIL}','storage_engine',NULL),"
     f"IF(CONCAT(@@read_only) IN ('0','OFF'),NULL,CONCAT_WS(',','tx_read_only',"
     f"IF(VERSION()<'{_ISOLATION_SINCE}',NULL,'transaction_read_only'))),"
@@ -84,7 +84,7 @@ def setup_statement(version: Version, *, read_only: bool, has_galera: bool) -> b
     # The server reports only changes, so set these variables to themselves to have them reported once.
     sql = (
         f"SET SESSION session_track_system_variables='{tracked}', "
-        "sql_mode=@@sql_mode, character_set_client=@@character_set_client, "
+        "sql_mode=@@sql_mode, character_set_client=@@character_set_client, time_zone=@@time_zone, "
         "sql_auto_is_null=@@sql_auto_is_null, default_storage_engine=@@default_storage_engine, "
         f"{prefix}_isolation=@@{prefix}_isolation, "
         + ", ".join(f"{name}=@@{name}" for name in TIMEOUT_VARIABLES)

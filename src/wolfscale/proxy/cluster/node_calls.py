@@ -8,6 +8,7 @@ import msgspec
 
 from wolfscale.mysql.binlog.rows import WrittenGroup
 from wolfscale.mysql.changed_tables import TableName
+from wolfscale.mysql.writes import Write
 from wolfscale.proxy.cluster.declared_calls import OnNewTerm, call
 from wolfscale.proxy.cluster.error_reports import ErrorReport
 from wolfscale.proxy.cluster.kill_calls import KillCall, Killed
@@ -41,6 +42,18 @@ class Sources(msgspec.Struct, frozen=True, kw_only=True):
 
     barrier: int
     slots: list[Slots]
+
+
+class ZoneVerdict(msgspec.Struct, frozen=True, kw_only=True):
+    """A verdict is the leader's response about the writes of one statement.
+
+    Attributes:
+        global_zones: those of their zones that differ from the global one at most in name.
+        refusal: why replicas would get another result, or "" if they would not.
+    """
+
+    global_zones: Sequence[str] = ()
+    refusal: str = ""
 
 
 class NodeCalls:
@@ -108,6 +121,10 @@ class NodeCalls:
     @call("is_stateless")
     async def is_stateless(self, *, term: int, procedure: TableName) -> bool:
         """Return whether the leader of a term finds a procedure stateless by the present definitions."""
+
+    @call("check_zones", needs_leader=True, on_new_term=OnNewTerm.FAIL)
+    async def check_zones(self, *, term: int, writes: Sequence[Write]) -> ZoneVerdict:
+        """Return whether replicas would compute other generated columns for some writes than the leader."""
 
     @call("lock_tables", needs_leader=True, on_new_term=OnNewTerm.FAIL)
     async def report_table_locks(self, *, term: int, begins: bool) -> None:

@@ -6,15 +6,17 @@ import msgspec
 
 from wolfscale.mysql.binlog.rows import WrittenGroup
 from wolfscale.mysql.changed_tables import TableName
+from wolfscale.mysql.writes import Write
 from wolfscale.proxy.cluster.accounts import Account, parse_accounts
 from wolfscale.proxy.cluster.declared_calls import UNKNOWN_REQUEST
 from wolfscale.proxy.cluster.id_requests import IdRequests
-from wolfscale.proxy.cluster.node_calls import Ask, NodeCalls
+from wolfscale.proxy.cluster.node_calls import Ask, NodeCalls, ZoneVerdict
 from wolfscale.proxy.cluster.processes import SPARE, Processes
 from wolfscale.proxy.cluster.shared_numbers import SharedNumbers
 from wolfscale.proxy.cluster.standing_marks import StandingMarks
 from wolfscale.proxy.cluster.stateless_procedures import StatelessProcedures
 from wolfscale.proxy.cluster.table_changes import TableChanges
+from wolfscale.proxy.cluster.zone_verdicts import ZoneVerdicts, unchecked
 from wolfscale.proxy.errors import ControlLost
 
 
@@ -25,6 +27,7 @@ class NodeLink(NodeCalls):
         tables: what the node publishes of the changes of tables.
         marks: the intent marks that `intent_begin` has set, and that are still on the leader's disk.
         procedures: what the leader's node has said about procedures.
+        zones: what it has said about writes outside the global time zone.
     """
 
     def __init__(self, ask: Ask, numbers: SharedNumbers | None) -> None:
@@ -32,6 +35,7 @@ class NodeLink(NodeCalls):
         self.tables = TableChanges(self, numbers)
         self.marks = StandingMarks(self)
         self.procedures = StatelessProcedures(self)
+        self.zones = ZoneVerdicts(self._check_zones)
         self._id_requests = IdRequests(self.ids)
 
     async def accounts(self, user: str) -> Sequence[Account]:
@@ -59,6 +63,14 @@ class NodeLink(NodeCalls):
     async def write_locks(self, *, term: int, holder: int, holds: bool) -> None:
         """Send `report_write_locks`, unless the node is of a release that lacks it."""
         await _unless_unknown(self.report_write_locks(term=term, holder=holder, holds=holds))
+
+    async def _check_zones(self, *, term: int, writes: Sequence[Write]) -> ZoneVerdict:
+        try:
+            return await self.check_zones(term=term, writes=writes)
+        except ControlLost as error:
+            if UNKNOWN_REQUEST not in str(error):
+                raise
+            return unchecked(writes)
 
     async def processes(self, *, described: bool = False) -> Processes:
         """Return the `process_list`, or as much of it as a node of an older release can describe."""

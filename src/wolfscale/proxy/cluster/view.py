@@ -52,6 +52,7 @@ class View(msgspec.Struct, frozen=True, kw_only=True):
         election_seconds: the node's election timeout; the default if an older node does not report it.
         confirms_reads: all members know read leases, and a leader is expected to confirm this node's reads.
         closed: the databases that an import closes to clients' writes.
+        time_zone: the name of the global time zone of this node's MariaDB; empty when unknown.
         locks_first: transactions must owe no locks, since the leader may not ask this node for them.
         locked_until: see `Progress.locked_until`; 0 if `Views.progress` is shared with the node.
     """
@@ -88,6 +89,7 @@ class View(msgspec.Struct, frozen=True, kw_only=True):
     closed: tuple[str, ...] = ()
     locks_first: bool = False
     locked_until: int = 0
+    time_zone: str = ""
 
     @property
     def alters_wait(self) -> bool:

@@ -25,6 +25,7 @@ from wolfscale.proxy.execution.services import WriteDelay
 from wolfscale.proxy.execution.statement_meter import StatementMeter
 from wolfscale.proxy.execution.table_checks import TableChecks
 from wolfscale.proxy.execution.user_variable_reads import UserVariableReads
+from wolfscale.proxy.execution.zone_checks import ZoneChecks
 from wolfscale.proxy.routing import Route, route
 from wolfscale.proxy.rules.statement import Statement
 from wolfscale.proxy.state.facts import RoutingFacts
@@ -42,6 +43,7 @@ class SessionContext:
         journal: the settings that the session has made.
         facts: the session state that routing depends on.
         settings: the tracker that updates the journal and the facts, and knows the session's dialect.
+        zone_checks: the checker for writes outside the global time zone.
         earlier: the diagnostics of earlier statements, which the next statement may read.
         user_variable_reads: the reader of the session's user variables.
         outcomes: the object that applies the leader's responses to the session.
@@ -81,6 +83,7 @@ class SessionContext:
         self.lock_demand = lock_demand or LockDemand()
         self.meter = StatementMeter(statements or StatementTable(), connections, facts)
         self.settings = SettingsTracker(journal, facts, self.consistency, first)
+        self.zone_checks = ZoneChecks(backends, self.settings)
         self.earlier = Diagnostics(first, connections, facts)
         self.user_variable_reads = UserVariableReads(connections, journal, self.settings, self.earlier)
         self.settings.on_counts = self.earlier.note_counts
@@ -136,6 +139,7 @@ class SessionContext:
         """Clear the session's state, except for its login and the settings that survive a reset."""
         self.user_variable_reads.clear()
         self.table_checks.clear()
+        self.zone_checks = ZoneChecks(self._backends, self.settings)
         self.consistency.choose(None)
         self.connections.forget_insert_id()
         self.journal.clear(was_reset=was_reset)

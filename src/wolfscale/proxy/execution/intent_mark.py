@@ -58,7 +58,7 @@ class IntentMark:
         waits.check()
         term, tables = writer.term, None if request.once else self._tables(writer, payload)
         with waits.named("Writing the intent mark"):
-            await self._ask(lambda: self._backends.node.intent_begin(number, term=term, tables=tables), term)
+            await self.ask(lambda: self._backends.node.intent_begin(number, term=term, tables=tables), term)
         finished = True
         try:
             # If the session was killed meanwhile, the statement is not sent and the mark is removed.
@@ -89,10 +89,10 @@ class IntentMark:
         with demand.write_locks.locking() if writes else contextlib.nullcontext(0) as holder:
             with waits.named("Waiting for table metadata lock"):
                 if writes:
-                    await self._ask(
+                    await self.ask(
                         lambda: backends.node.write_locks(term=term, holder=holder, holds=True), term
                     )
-                await self._ask(lambda: backends.node.lock_tables(term=term, begins=True), term)
+                await self.ask(lambda: backends.node.lock_tables(term=term, begins=True), term)
             waits.check()
             demand.on_lock_tables()
             yield
@@ -112,7 +112,8 @@ class IntentMark:
             server_version=settings.mode.server_version,
         )
 
-    async def _ask(self, request: Callable[[], Awaitable[None]], term: int) -> None:
+    async def ask(self, request: Callable[[], Awaitable[None]], term: int) -> None:
+        """Make a call to the leader's node that must precede a statement. It raises as `around` does."""
         try:
             # A KILL has to wait, because a half-written mark could not be removed.
             with trio.CancelScope(shield=True):

@@ -145,6 +145,9 @@ class Runner:
             statement = replace(statement, may_write=True)
         exchange, transaction = self.context.exchange, self._facts.transaction
         pipelined = read is None and not exchange.runs_again and may_follow_login(statement, request)
+        # A connection reports its time zone only when its login has ended.
+        zones = self.context.zone_checks
+        pipelined = pipelined and zones.admits(statement, self.context.last, self.context.journal.schema)
         while True:
             if waits_for_switchover(statement, self._facts, self._views.current):
                 await self._connections.wait_for_switchover()
@@ -173,8 +176,14 @@ class Runner:
                 if writer.forbidden_changes:
                     await self.context.outcomes.end_diverging_session(writer, sent=False)
                 alteration = await self.context.table_checks.before(writer, statement, request, sql)
+                in_steps = None if isinstance(alteration, bytes) else alteration
+                await zones.before(
+                    writer, statement, request, sql, in_steps=in_steps, asking=self._intent_mark.ask
+                )
                 payload = await request.payload_for(writer)
                 await self.recovery.mark_commit(writer, statement)
+            except LeaderReplaced:
+                continue
             except RefusedStatement as refusal:
                 # A query may still run statement by statement.
                 is_final = not isinstance(refusal, NotAlone) or request.command != Command.QUERY

@@ -176,6 +176,10 @@ class FastPath(ResponsePath):
         return self._send_execution(prepared, data, connection)
 
     def _send_execution(self, prepared: Prepared, data: bytes, connection: BackendConnection) -> Verdict:
+        if prepared.schema != self._schema and not self._context.zone_checks.admits(
+            prepared.statement, connection, prepared.schema
+        ):
+            return FALL_BACK
         executed = executed_in_place(data, prepared, connection)
         if executed is None:
             return FALL_BACK
@@ -228,6 +232,7 @@ class FastPath(ResponsePath):
             or facts.system_schema  # the task checks which of its tables a statement changes
             or connection.term != self._views.relayed_term
             or connection.variables.get(b"completion_type") == b"RELEASE"
+            or (statement.may_write and not context.zone_checks.admits(statement, connection, self._schema))
             or context.head_start.delays(statement, facts)
             or waits_for_followers(statement, facts, context.consistency, self._views.current)
         ):

@@ -64,6 +64,10 @@ class TemporaryTables:
         """Return whether the session may have temporary tables."""
         return self._has_others or bool(self._names)
 
+    def has(self, schema: str, name: str) -> bool:
+        """Return whether the session is known to have a temporary table with this name."""
+        return (schema, name) in self._names
+
     def note(self, text: Tokens, schema: str, *, creates: bool, done: bool, warned: bool) -> None:
         """Update the set of temporary tables after the server has responded to a statement.
 

@@ -255,6 +255,11 @@ class Lifecycle:
         return self._condition.writable
 
     @property
+    def server_versions(self) -> list[str]:
+        """Return the known versions of the members' MariaDB servers."""
+        return self._versions.known()[0]
+
+    @property
     def ending(self) -> bool:
         """Return whether this primary accepts no new transactions, while it still runs statements."""
         return self._condition.ending

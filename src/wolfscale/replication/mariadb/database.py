@@ -11,6 +11,7 @@ from pathlib import Path
 import trio
 
 from wolfscale import logs
+from wolfscale.changes import Changes
 from wolfscale.mariadb_versions import (
     NEWEST_TRIED,
     can_alter_in_two_phases,
@@ -90,6 +91,7 @@ class Database:
         self.time_zone = ""
         """The global time zone is kept in a form that is equal for equal zones; it is empty when unknown."""
         self.time_zone_name = ""
+        self.time_zone_changes = Changes()
         self.unsynced_file_system = ""
         """This is the type of the data's file system, if that may lose renames in a power cut."""
         self.sessions = ClientSessions(self.query, own_user=server.account.user)
@@ -164,6 +166,7 @@ class Database:
         """Read the server's global time zone, which a client may have changed."""
         name, january, july = (await self.query(TIME_ZONE)).rows[0]
         self.time_zone, self.time_zone_name = time_zone(january, july), name or ""
+        self.time_zone_changes.notify()
 
     async def stop(self) -> bool:
         """Shut the server down cleanly (see `Server.stop`); no commit may be waiting for an ACK."""
