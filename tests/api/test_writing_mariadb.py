@@ -57,6 +57,9 @@ class Session:
     def check_open(self, database: str | None, ddl: str = "") -> None:
         """No import closes a database of this server."""
 
+    async def check_zone(self, sql: str, database: str | None) -> None:
+        """This server has no replica."""
+
     @asynccontextmanager
     async def definition(self) -> AsyncIterator[None]:
         yield

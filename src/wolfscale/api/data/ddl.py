@@ -80,6 +80,7 @@ async def define(gateway: SqlGateway, request: DdlRequest, key: RetryKey | None)
 
     async def attempt(session: LeaderSession) -> Written:
         session.check_open(database, request.ddl)
+        await session.check_zone(request.ddl, database)
         return await _attempt(session, await gateway.checked_ddl(session.connection, request.ddl), key)
 
     return await run_on_leader(gateway, attempt, retries_unknown=False, database=database)

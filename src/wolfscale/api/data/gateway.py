@@ -39,6 +39,15 @@ class LeaderSession(Protocol):
         """
         ...
 
+    async def check_zone(self, sql: str, database: str | None) -> None:
+        """Check that replicas compute the same generated columns for a statement, which runs in UTC.
+
+        Raises:
+            Problem: 403, they would not.
+            ConnectionLost: the leader cannot tell now; the session is closed.
+        """
+        ...
+
     def definition(self) -> AbstractAsyncContextManager[None]:
         """Return a context for running DDL, during which the intent mark is on the leader's disk.
 

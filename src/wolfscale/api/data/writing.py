@@ -131,7 +131,7 @@ class Writer:
                 if stored is not None:
                     return await _replay(session, stored)
             tables: dict[tuple[str, str], Table] = {}
-            results = [await self._write_one(connection, placed, tables) for placed in writes]
+            results = [await self._write_one(session, placed, tables) for placed in writes]
             if key is not None:
                 await idempotency.remember(connection, key, msgspec.json.encode(_plain(results)))
         except (Problem, ServerError):
@@ -140,9 +140,9 @@ class Writer:
         return Written(results=results, gtid=await commit(session))
 
     async def _write_one(
-        self, connection: Connection, placed: Placed, tables: dict[tuple[str, str], Table]
+        self, session: LeaderSession, placed: Placed, tables: dict[tuple[str, str], Table]
     ) -> RowResult:
-        write, field = placed.write, placed.field
+        connection, write, field = session.connection, placed.write, placed.field
         name = (self._database(placed), write.table)
         table = tables.get(name)
         if table is None:
@@ -151,6 +151,7 @@ class Writer:
             except ServerError as error:
                 raise _problem_or_error(error, f"{field}table") from error
         statement = await self._statement(table, write, field)
+        await session.check_zone(statement.sql, None)
         try:
             result = await execute(connection, statement.sql, statement.parameters)
         except ServerError as error:
