@@ -10,6 +10,7 @@ PROMISES = {
         "cluster/test_data.py::test_rows_of_every_column_type",
         "cluster/test_data.py::test_ddl_in_all_forms",
         "cluster/test_data.py::test_accounts_grants",
+        "cluster/test_zoned_writes.py::test_write_in_another_zone",
         "replication/capture/test_capture_mariadb.py",
     ],
     "A difference is found and repaired": ["cluster/damage/test_verify.py::test_each_kind"],

@@ -56,6 +56,7 @@ async def runs(client: Client, *statements: str, binary: bool = False) -> None:
 
 async def is_refused(client: Client, sql: str, *, binary: bool = False) -> bool:
     result = (await client.run(sql, binary=binary))[-1]
+    assert not (sql.startswith("CALL") and ".zoned " in result.message), "the caller may not know that table"
     return result.errno == 1235 and "SET GLOBAL time_zone" in result.message
 
 

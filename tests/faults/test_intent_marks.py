@@ -89,6 +89,7 @@ async def _cut_while_waiting(node: Node, disk: LoopDisk, kind: str, chance: rand
         os.kill(node.server.process_id, signal.SIGSTOP)
         disk.fail()
         await node.database.kill()
-        node.log.truncate()
-        disk.remount()
-        return await node.crash()
+    # The capture has ended, or it would connect to the recovering server.
+    node.log.truncate()
+    disk.remount()
+    return await node.crash()

@@ -7,6 +7,7 @@ from functools import partial
 import msgspec
 import trio
 
+from wolfscale import logs
 from wolfscale.app.proxies.zone_search import ZoneSearch
 from wolfscale.errors import WolfScaleError
 from wolfscale.mariadb_versions import COMPUTES_ALL_COLUMNS, parse_version
@@ -21,6 +22,8 @@ from wolfscale.proxy.cluster.zone_verdicts import unchecked
 from wolfscale.replication.errors import DatabaseUnavailable
 from wolfscale.replication.lifecycle.lifecycle import Lifecycle
 from wolfscale.replication.mariadb.database import Database
+
+log = logs.logger("wolfscale.app.time_zones")
 
 CHECK_ZONES = "zones.check"
 CALL_SECONDS = 30.0
@@ -47,6 +50,7 @@ class ZoneCalls:
         """The cached definitions are those of this term and this version."""
         self._definitions: dict[str, Result] = {}
         self._distances: dict[str, Result] = {}
+        self._repetition = logs.Repetition()
         node.handle_rpc(CHECK_ZONES, self._on_call)
 
     async def check(self, *, term: int, writes: Sequence[Write]) -> ZoneVerdict:
@@ -72,9 +76,17 @@ class ZoneCalls:
                     raise DatabaseUnavailable("its term has ended")
                 same = [zone for zone in {each.zone for each in call.writes} if await search.is_global(zone)]
                 found = await search.diverging(each for each in call.writes if each.zone not in same)
-                refusal = "" if found is None else explained(found, search.global_zone)
+                refusal = "" if found is None else self._refusal(found, call, search.global_zone)
                 return msgspec.msgpack.encode(ZoneVerdict(global_zones=same, refusal=refusal))
         raise WolfScaleError(f"the definitions of its tables were not read in {CALL_SECONDS:g} s")
+
+    def _refusal(self, found: Write, call: ZoneCall, global_zone: str) -> str:
+        """Return the client's message, which names no table behind another account's view or program."""
+        if any(each.name == found.name for each in call.writes):
+            return explained(found, global_zone)
+        if times := self._repetition.times(found.name):
+            log.info("a write in another time zone is refused", table=str(found.name), times=times)
+        return explained(found, global_zone, "a table that the leader's log names")
 
     @asynccontextmanager
     async def search(self) -> AsyncIterator[ZoneSearch]:
@@ -115,11 +127,11 @@ class ZoneCalls:
             )
 
 
-def explained(write: Write, global_zone: str) -> str:
-    """Return why a write would diverge, and what to do."""
+def explained(write: Write, global_zone: str, table: str = "") -> str:
+    """Return why a write would diverge, and what to do; `table` stands in for the name of its table."""
     zone = "a time zone that an expression sets" if write.zone == COMPUTED_ZONE else f"'{write.zone}'"
     return (
-        f"a generated column of {write.name} depends on the time zone, and the other servers would compute "
-        f"it in '{global_zone}' instead of {zone}. SET GLOBAL time_zone to the zone of the table's "
+        f"a generated column of {table or write.name} depends on the time zone, and the other servers would "
+        f"compute it in '{global_zone}' instead of {zone}. SET GLOBAL time_zone to the zone of the table's "
         "writers. Or SET time_zone = DEFAULT in all of them, and first rebuild the table in that zone"
     )
