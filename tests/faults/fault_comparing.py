@@ -4,6 +4,7 @@ from contextlib import AsyncExitStack
 
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.replication.comparison.comparison import Comparison, Member
+from wolfscale.replication.comparison.indexes import IndexChoice
 from wolfscale.replication.comparison.reader import LocalReader
 from wolfscale.replication.comparison.remote import RemoteReader
 from wolfscale.replication.comparison.report import Report
@@ -35,7 +36,7 @@ async def compared(rig, schema="demo"):
         ]
         comparison = Comparison(members, leader.log, report, node_user=leader.database.account.user, share=1)
         for name in await comparison.objects(TableName(schema, "")):
-            await comparison.compare(name, programs_of=schema)
+            await comparison.compare(name, programs_of=schema, indexes=IndexChoice())
     return report
 
 

@@ -26,6 +26,7 @@ from wolfscale.replication.comparison.definitions import (
     list_objects,
     read_definition,
 )
+from wolfscale.replication.comparison.indexes import Index, IndexChoice
 from wolfscale.replication.comparison.reader import Reader, ReaderLost, on_each, rows_of
 from wolfscale.replication.comparison.report import Difference, Report
 from wolfscale.replication.comparison.rows import Column, Table, describe
@@ -49,8 +50,8 @@ PASSING_ERRNOS = frozenset(
 _COUNTED = "table_schema NOT IN ('information_schema', 'performance_schema', 'sys', 'mysql')"
 """The estimate of all rows leaves out these schemas, of which little or nothing is compared."""
 
-Bookmarks = dict[tuple[TableName, tuple[Column, ...]], str]
-"""A comparison that was interrupted in a table with this key goes on with the rows that meet a condition."""
+Bookmarks = dict[tuple[TableName, tuple[Column, ...] | Index], str]
+"""A comparison that was interrupted in this key or index of a table goes on with what meets a condition."""
 
 _Result = TypeVar("_Result", bound=Hashable)
 _Any = TypeVar("_Any")
@@ -151,27 +152,31 @@ class Comparison:
         self._ahead = sorted(name for name in found if name.name and name.schema != SYSTEM_SCHEMA)
         return sorted(found)
 
-    async def compare(self, name: TableName, *, programs_of: str = "") -> bool:
+    async def compare(
+        self, name: TableName, *, programs_of: str = "", indexes: IndexChoice | None = None
+    ) -> bool:
         """Compare one object's definition and rows, and the small tables that `objects` has listed next.
 
         Args:
             name: the object.
             programs_of: the only schema whose stored programs are compared; empty for all.
+            indexes: the secondary indexes to compare if the rows are equal; None for none.
 
         Returns:
-            False if the object's rows were left out.
+            False if the object's rows or indexes were left out.
         """
         where = f"db = {literal(programs_of)}" if programs_of and name in PROGRAM_TABLES else "TRUE"
         self._report.current = str(name)
         try:
             await self._look_ahead(name)
             self._corrupt.clear()
-            if name in self._equal and trio.current_time() < self._equal_until:
+            is_suspect = indexes is not None and indexes.differing
+            if name in self._equal and not is_suspect and trio.current_time() < self._equal_until:
                 self._report.rows += self._equal.pop(name)
                 return True
             for _ in range(ATTEMPTS):
                 try:
-                    return await self._compare(name, where)
+                    return await self._compare(name, where, indexes)
                 except ServerError as error:  # the table was dropped or altered
                     reason = str(error)
                     await trio.sleep(RETRY_SECONDS)
@@ -219,7 +224,11 @@ class Comparison:
         """Return whether all members run the same version, so that definitions can be compared."""
         return len({member.version for member in self.members}) == 1
 
-    async def _compare(self, name: TableName, where: str) -> bool:
+    @property
+    def _has_one_series(self) -> bool:
+        return len({series_of(member.version) for member in self.members}) == 1
+
+    async def _compare(self, name: TableName, where: str, indexes: IndexChoice | None) -> bool:
         # SHOW CREATE words a definition differently from one version to the next.
         if not self.has_one_version:
             self._report.leave_out("definitions: the members run different versions of MariaDB")
@@ -229,7 +238,7 @@ class Comparison:
         while name.name and self._sound:
             guide = self._sound[0]
             with self._reading(guide):
-                is_read = await self._compare_rows(name, where, guide.reader)
+                is_read = await self._compare_table(name, where, indexes, guide.reader)
                 break
         if self._corrupt:
             rest = _Round({member.name: None for member in self._sound})
@@ -271,12 +280,14 @@ class Comparison:
                 raise
             self._corrupt.add(member.name)
 
-    async def _compare_rows(self, name: TableName, where: str, guide: Reader) -> bool:
+    async def _compare_table(
+        self, name: TableName, where: str, indexes: IndexChoice | None, guide: Reader
+    ) -> bool:
         """Compare a table in the chunks into which one member's server cuts it, unless it is left out."""
         table = await describe(guide, name, self._node_user)
         if table is None:
             return True
-        if not table.is_portable and len({series_of(member.version) for member in self.members}) > 1:
+        if not table.is_portable and not self._has_one_series:
             self._report.leave_out("accounts, stored programs, sequences and history: the series differ")
             return False
         bookmark, all_equal = (name, table.key), True
@@ -284,31 +295,64 @@ class Comparison:
             all_equal &= await self._compare_chunk(table, f"{where} AND {chunk}")
             if all_equal and not self._corrupt:
                 self.bookmarks[bookmark] = rest
+        is_read = True
+        if indexes is not None and all_equal:
+            for index in indexes.of(table):
+                is_read &= await self._compare_index(
+                    table, await index.fitted(guide), guide, gaps=not indexes.differing
+                )
+            for ignored in sorted(table.ignored.intersection(indexes.differing)):
+                self._report.leave_out(
+                    f"the index {ignored} of {name}, which differed: drop it, or make it NOT IGNORED"
+                )
+                is_read = False
         self.bookmarks.clear()
+        return is_read
+
+    async def _compare_index(self, table: Table, index: Index, guide: Reader, *, gaps: bool) -> bool:
+        """Compare a secondary index of a table whose rows are equal; return False if it is left out."""
+        bookmark, all_equal = (table.name, index), True
+        rest = self.bookmarks.get(bookmark, "TRUE")
+        while rest != "FALSE":
+            cut = await index.cut(guide, rest, gaps=gaps)
+            if cut.has_gap:
+                self._report.pass_over(f"{table.name}.{index.name}")
+            found, rest = await self._query(table, index.checksum(cut.chunk)), cut.rest
+            if not found.is_equal:
+                if not self._has_one_series:  # they may compute or sort a value in different ways
+                    self._report.leave_out(f"the index {index.name} of {table.name}: the series differ")
+                    return False
+                difference = self._difference(table.name, "index", found)
+                difference.index, all_equal = index.name, False
+                self._report.add(difference)
+            if all_equal and not self._corrupt:
+                self.bookmarks[bookmark] = rest
         return True
+
+    async def _query(self, table: Table, sql: str) -> _Round[tuple[Row, ...]]:
+        """Return each member's result of a query on a table, or raise the error that all of them return."""
+
+        async def read(reader: Reader) -> tuple[Row, ...]:
+            return tuple(await rows_of(reader, sql))
+
+        found = await self._confirmed([table.name], table.locked, read)
+        if found.is_equal and isinstance(errno := next(iter(found.results.values()), None), int):
+            raise ServerError(errno, "HY000", f"no member can read it (error {errno})")
+        return found
 
     async def _compare_chunk(self, table: Table, chunk: str) -> bool:
         """Return whether a chunk is equal on all members, and report it otherwise."""
-
-        async def rows(sql: str) -> _Round[tuple[Row, ...]]:
-            async def read(reader: Reader) -> tuple[Row, ...]:
-                return tuple(await rows_of(reader, sql))
-
-            return await self._confirmed([table.name], table.locked, read)
-
-        found = await rows(table.checksums(chunk))
+        found = await self._query(table, table.checksums(chunk))
         if not found.results:
             return False
         own = next(iter(found.results.values()))
         if not isinstance(own, int):
             self._report.rows += int(own[0][0] or 0)
-        elif found.is_equal:
-            raise ServerError(own, "HY000", f"no member can read it (error {own})")
         if found.is_equal:
             return True
         difference = self._difference(table.name, "rows", found)
         if table.key:
-            listed = await rows(table.keys(chunk))
+            listed = await self._query(table, table.keys(chunk))
             lists = [each for each in listed.results.values() if not isinstance(each, int)]
             common = set.intersection(*map(set, lists)) if lists else set()
             # Only a server knows the order of keys, so the range is taken from the longest list.

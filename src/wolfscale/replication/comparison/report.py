@@ -12,7 +12,8 @@ class Difference(msgspec.Struct, kw_only=True):
     Attributes:
         database: the object's schema.
         table: the object's name; empty for the schema itself.
-        kind: "rows" or "definition".
+        kind: "rows", "definition" or "index".
+        index: the name of the secondary index that differs although the rows are equal, or empty.
         groups: the names of the members that agree with each other, the largest group first.
         sound: the members that are shown to be right; none if nobody can tell, and None before the verdict.
         first_key: the key of the first row that differs; empty without a key.
@@ -26,6 +27,7 @@ class Difference(msgspec.Struct, kw_only=True):
     database: str
     table: str
     kind: str
+    index: str = ""
     groups: list[list[str]]
     sound: list[str] | None = None
     first_key: str = ""
@@ -51,6 +53,7 @@ class Report(msgspec.Struct, kw_only=True):
         estimated_rows: the leader's estimate of all rows to compare.
         differences: the differences found so far.
         left_out: each member or object that was not compared, with the reason.
+        partial_indexes: the indexes of which a part cannot be cut into chunks, and was passed over.
     """
 
     id: str = ""
@@ -65,6 +68,7 @@ class Report(msgspec.Struct, kw_only=True):
     estimated_rows: int = 0
     differences: list[Difference] = []
     left_out: list[str] = []
+    partial_indexes: list[str] = []
 
     @property
     def is_full(self) -> bool:
@@ -76,7 +80,7 @@ class Report(msgspec.Struct, kw_only=True):
         for known in reversed(self.differences):
             if (known.database, known.table) != (found.database, found.table):
                 break
-            if (known.kind, known.groups) == (found.kind, found.groups):
+            if (known.kind, known.index, known.groups) == (found.kind, found.index, found.groups):
                 known.first_key, known.last_key = (
                     known.first_key or found.first_key,
                     found.last_key or known.last_key,
@@ -88,6 +92,11 @@ class Report(msgspec.Struct, kw_only=True):
             self.differences.append(found)
         else:
             self.leave_out(f"further differences: only {MAX_FINDINGS} are listed")
+
+    def pass_over(self, index: str) -> None:
+        """Note that an index was not read whole; unlike an omission, another attempt would not help."""
+        if index not in self.partial_indexes and len(self.partial_indexes) < MAX_FINDINGS:
+            self.partial_indexes.append(index)
 
     def leave_out(self, what: str) -> None:
         """Note that something was not compared."""

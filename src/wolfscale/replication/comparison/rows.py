@@ -54,6 +54,11 @@ class Column:
     collation: str = ""
     max_bytes: int = 0
 
+    @classmethod
+    def of(cls, listed: TableColumn) -> "Column":
+        """Return the column that the catalog lists."""
+        return cls(name=listed.name, type=listed.type, collation=listed.collation, max_bytes=listed.max_bytes)
+
     @property
     def may_sort_early(self) -> bool:
         """Return whether the server may take a value that fills the column for smaller than it is.
@@ -96,7 +101,10 @@ class Table:
         type: the table's type in information_schema.
         engine: the table's storage engine.
         columns: the columns that are stored.
+        declared: the columns of the definition, virtual ones included.
+        indexed: the parts of the indexes that all members have, and that a query may use.
         key: the columns by whose ranges the table is cut into chunks; without any it is one chunk.
+        ignored: the indexes that no query may use.
         avoided: the indexes that might not find every row, and are not used.
         zoned: the indexed columns whose values may depend on the time zone.
         row_bytes: the average length of a row.
@@ -108,7 +116,10 @@ class Table:
     type: str
     engine: str
     columns: tuple[Column, ...]
+    declared: tuple[TableColumn, ...]
+    indexed: tuple[IndexPart, ...]
     key: tuple[Column, ...]
+    ignored: frozenset[str]
     avoided: tuple[str, ...]
     zoned: IndexedColumns
     row_bytes: int
@@ -140,13 +151,19 @@ class Table:
         """Return the expression for the text of a row that is compared."""
         system = _COMPARED_AS.get(self.name.name, {}) if self.name.schema == SYSTEM_SCHEMA else {}
         special = _SEQUENCE_COMPARED_AS if self.is_sequence else system
-        return _tuple([c.digest(special.get(c.name, "")) for c in self.columns if special.get(c.name) != ""])
+        return tuple_of(
+            [c.digest(special.get(c.name, "")) for c in self.columns if special.get(c.name) != ""]
+        )
+
+    @property
+    def with_history(self) -> str:
+        """Return the table reference that reads all rows, with the history of system versioning."""
+        return quoted(self.name) + (" FOR SYSTEM_TIME ALL" if self.is_versioned else "")
 
     def source(self, condition: str) -> str:
         """Return the FROM and WHERE clauses for the rows that meet a condition."""
         hint = f" IGNORE INDEX ({', '.join(map(identifier, self.avoided))})" if self.avoided else ""
-        history = " FOR SYSTEM_TIME ALL" if self.is_versioned else ""
-        return f"FROM {quoted(self.name)}{history}{hint} WHERE {self.where} AND {condition}"
+        return f"FROM {self.with_history}{hint} WHERE {self.where} AND {condition}"
 
     def deletion(self, condition: str) -> str:
         """Return the statement that deletes the rows that meet a condition."""
@@ -166,18 +183,18 @@ class Table:
 
     @property
     def _hash(self) -> str:
-        return f"CAST(CONV(LEFT(MD5({self.compared}), 15), 16, 10) AS UNSIGNED)"
+        return hash_of(self.compared)
 
     def keys(self, condition: str) -> str:
         """Return the query for the key and the checksum of rows, in the order of the key."""
         return (
-            f"SELECT {_tuple([column.text() for column in self.key])}, MD5({self.compared}) "
+            f"SELECT {tuple_of([column.text() for column in self.key])}, MD5({self.compared}) "
             f"{self.source(condition)} ORDER BY {self._order} LIMIT {2 * MAX_CHUNK_ROWS}"
         )
 
     def tuples(self, condition: str) -> str:
         """Return the query for rows as the tuples of an INSERT."""
-        return f"SELECT {_tuple([column.text() for column in self.columns])} {self.source(condition)}"
+        return f"SELECT {tuple_of([column.text() for column in self.columns])} {self.source(condition)}"
 
     def chunks(self, reader: Scanner, rest: str = "TRUE") -> "Chunks":
         """Cut the rows that meet `rest` into chunks; yield the conditions for each, and for all after it.
@@ -229,7 +246,13 @@ class Chunks(AsyncIterator[tuple[str, str]]):
         return chunk, self.rest
 
 
-def _tuple(values: Sequence[str]) -> str:
+def hash_of(text: str) -> str:
+    """Return the expression that hashes a text to a number; a checksum is the sum of such numbers."""
+    return f"CAST(CONV(LEFT(MD5({text}), 15), 16, 10) AS UNSIGNED)"
+
+
+def tuple_of(values: Sequence[str]) -> str:
+    """Return the expression that joins literals to the text of an SQL tuple."""
     return "CONCAT('(', " + "".join(f"{value}, ',', " for value in values).removesuffix("',', ") + "')')"
 
 
@@ -262,24 +285,24 @@ async def describe_all(reader: Scanner, names: Sequence[TableName], node_user: s
 def _table(
     name: TableName, status: TableStatus, listed: list[TableColumn], indexed: list[IndexPart], node_user: str
 ) -> Table:
-    columns = [
-        Column(name=each.name, type=each.type, collation=each.collation, max_bytes=each.max_bytes)
-        for each in listed
-        if "VIRTUAL" not in each.extra
-    ]
+    columns = [Column.of(each) for each in listed if "VIRTUAL" not in each.extra]
     if status.type == "SYSTEM VERSIONED" and not any(each.expression in _PERIOD for each in listed):
         columns += [Column(name=hidden, type="timestamp") for hidden in ("row_start", "row_end")]
     zoned = [
         (each, part) for each in depending_on_zone(listed) for part in indexed if part.column == each.name
     ]
+    ignored = frozenset(part.key for part in indexed if part.is_ignored)
     indexed = [part for part in indexed if not part.is_ignored and part.key != "wolfscale_row_search"]
-    avoided = _unreliable(indexed, columns, status.engine)
+    avoided = unreliable(indexed, columns, status.engine)
     return Table(
         name=name,
         type=status.type,
         engine=status.engine,
         columns=tuple(columns),
+        declared=tuple(listed),
+        indexed=tuple(indexed),
         key=_key([part for part in indexed if part.key not in avoided], columns),
+        ignored=ignored,
         avoided=avoided,
         zoned=tuple(zoned),
         row_bytes=status.row_bytes,
@@ -288,7 +311,7 @@ def _table(
     )
 
 
-def _unreliable(indexed: Sequence[IndexPart], columns: Sequence[Column], engine: str) -> tuple[str, ...]:
+def unreliable(indexed: Sequence[IndexPart], columns: Sequence[Column], engine: str) -> tuple[str, ...]:
     """Return the indexes that are out of order from the start, or anywhere if the engine is not InnoDB.
 
     Aria, for one, can go round in circles in such an index.

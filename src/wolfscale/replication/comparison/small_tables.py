@@ -7,7 +7,10 @@ from collections.abc import Hashable, Iterable, Sequence
 from dataclasses import dataclass
 
 from wolfscale.mysql.changed_tables import TableName
+from wolfscale.mysql.client import Row
+from wolfscale.mysql.generated_columns import IN_GLOBAL_ZONE
 from wolfscale.replication.comparison.definitions import comparable, read_definitions
+from wolfscale.replication.comparison.indexes import indexes_of
 from wolfscale.replication.comparison.reader import Reader, rows_of
 from wolfscale.replication.comparison.rows import Table, describe_all
 
@@ -25,6 +28,7 @@ class Contents:
     definition: Hashable
     rows: int
     checksum: str | None
+    indexes: frozenset[Row]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -55,15 +59,33 @@ class SmallTables:
         queries = (table.first_checksum(MAX_ROWS, tag=place) for place, table in enumerate(self.tables))
         summed = await rows_of(reader, " UNION ALL ".join(queries)) if self.tables else []
         sums = {self.tables[int(place or 0)].name: (int(rows or 0), total) for place, rows, total in summed}
+        indexes = await self._read_indexes(reader)
         await reader.release()  # a snapshot does not cover definitions
         found = set()
         for name, definition in zip(self.names, await read_definitions(reader, self.names), strict=True):
             rows, checksum = sums.get(name, (0, None))
             if definition is not None and (name in sums or definition.is_view) and rows < MAX_ROWS:
                 found.add(
-                    Contents(name=name, definition=comparable(definition), rows=rows, checksum=checksum)
+                    Contents(
+                        name=name,
+                        definition=comparable(definition),
+                        rows=rows,
+                        checksum=checksum,
+                        indexes=frozenset(indexes.get(name, ())),
+                    )
                 )
         return frozenset(found)
+
+    async def _read_indexes(self, reader: Reader) -> dict[TableName, list[Row]]:
+        """Return the checksums of each table's secondary indexes; `Index.checksum` explains the time zone."""
+        indexes = [(table.name, index) for table in self.tables for index in indexes_of(table)]
+        queries = (index.first_checksum(MAX_ROWS, tag=place) for place, (_, index) in enumerate(indexes))
+        found: dict[TableName, list[Row]] = {}
+        if indexes:
+            for row in await rows_of(reader, f"{IN_GLOBAL_ZONE} {' UNION ALL '.join(queries)}"):
+                name, _ = indexes[int(row[0] or 0)]
+                found.setdefault(name, []).append(row)
+        return found
 
 
 def equal_in(results: Iterable[frozenset[Contents] | int]) -> dict[TableName, int]:
