@@ -29,9 +29,16 @@ SCHEMA = (
     f"INSERT INTO {TABLE} SELECT seq, 3 * seq FROM seq_1_to_{len(ROWS)}",
 )
 DAMAGES = (
-    f"DELETE FROM {TABLE} WHERE id > 900",
-    f"UPDATE {TABLE} SET cents = 0 WHERE id % 100 = 7",
-    f"REPLACE INTO {TABLE} VALUES (0, 1)",
+    [f"DELETE FROM {TABLE} WHERE id > 900"],
+    [f"UPDATE {TABLE} SET cents = 0 WHERE id % 100 = 7"],
+    [f"REPLACE INTO {TABLE} VALUES (0, 1)"],
+    [  # the row stays the same, and gets another entry in the index
+        "BEGIN",
+        f"DELETE FROM {TABLE} WHERE id = 1",
+        "SET time_zone = '-11:00'",
+        f"INSERT INTO {TABLE} (id, cents, since) SELECT 1, 3, since FROM {TABLE} WHERE id = 2",
+        "COMMIT",
+    ],
 )
 _REPLACED = re.compile(rf"cloning: cloned |without a third member's confirmation .*\bdemo\.{TABLE}\b")
 _UNREACHABLE = (pymysql.MySQLError, OSError, ApiError)
@@ -72,12 +79,12 @@ class Damage:
         async def is_done() -> bool:
             with suppress(*_UNREACHABLE):
                 return bool(
-                    await self._cluster.run_on(number, ["SET sql_log_bin = 0", _IN_GLOBAL_ZONE, sql], "demo")
+                    await self._cluster.run_on(number, ["SET sql_log_bin = 0", _IN_GLOBAL_ZONE, *sql], "demo")
                 )
             return False
 
         await until(is_done, f"the server of node-{number}", seconds=3 * PATIENCE, every=0.5)
-        self._timeline.tell("fault", f"damage node-{number}: {sql}")
+        self._timeline.tell("fault", f"damage node-{number}: {'; '.join(sql)}")
 
     async def repair(self) -> None:
         """Compare and repair the table until it is right and equal on all members."""
@@ -86,10 +93,13 @@ class Damage:
 
     async def check_indexes(self) -> None:
         """Check that no repair or clone has left index entries of another time zone."""
-        sums = [f"SELECT SUM(hour) FROM {TABLE} {hint} INDEX (hour)" for hint in ("FORCE", "IGNORE")]
         for number in self._cluster.shape.servers:
-            _, indexed, computed = await self._cluster.run_on(number, [_IN_GLOBAL_ZONE, *sums], "demo")
-            assert indexed == computed, f"node-{number} has a wrong index on {TABLE}"
+            assert await self._has_right_index(number), f"node-{number} has a wrong index on {TABLE}"
+
+    async def _has_right_index(self, number: int) -> bool:
+        sums = [f"SELECT SUM(hour) FROM {TABLE} {hint} INDEX (hour)" for hint in ("FORCE", "IGNORE")]
+        _, indexed, computed = await self._cluster.run_on(number, [_IN_GLOBAL_ZONE, *sums], "demo")
+        return indexed == computed
 
     async def _is_repaired(self) -> bool:
         cluster = self._cluster
@@ -98,6 +108,7 @@ class Damage:
         try:
             sql = f"SELECT * FROM {TABLE} ORDER BY id"
             right = [n for n in cluster.shape.servers if await cluster.query(n, sql, "demo") == ROWS]
+            right = [n for n in right if await self._has_right_index(n)]
             if not right:
                 await self._enter_anew()
                 return False

@@ -73,7 +73,7 @@ class AcceptReport(Shown):
 
 
 class DataDifference(Shown):
-    """The members disagree about the rows or the definition (`kind`) of a table, or about a database.
+    """The members disagree about a database, or the rows, the definition or an `index` (`kind`) of a table.
 
     `groups` has the names of the members that agree with each other, the largest group first. With a key,
     `rows` rows differ between `first_key` and `last_key`. `sound` has the members that are shown to be right,
@@ -89,10 +89,13 @@ class DataDifference(Shown):
     rows: int
     sound: tuple[str, ...] | None = None
     corrupt: tuple[str, ...] = ()
+    index: str = ""
 
     def __str__(self) -> str:
         what = "the definition differs" if self.kind == "definition" else "rows differ"
-        if self.rows == 1:
+        if self.index:
+            what = f"the index {self.index} differs"
+        elif self.rows == 1:
             what = f"the row with the key {self.first_key} differs"
         elif self.rows:
             what = f"{self.rows} rows with keys from {self.first_key} to {self.last_key} differ"
@@ -106,6 +109,7 @@ class VerifyReport(Shown):
     """A report shows a comparison's progress and findings; ask for it by its `id` while it is `running`.
 
     `error` says why the comparison ended early. `left_out` names each member or object that was not compared.
+    `partial_indexes` names the indexes of which a part cannot be read in chunks, and was passed over.
     """
 
     id: str
@@ -120,6 +124,7 @@ class VerifyReport(Shown):
     estimated_rows: int
     differences: tuple[DataDifference, ...]
     left_out: tuple[str, ...]
+    partial_indexes: tuple[str, ...] = ()
 
     @property
     def is_equal(self) -> bool:
@@ -134,6 +139,7 @@ class RepairReport(Shown):
     fetched_rows: int
     saved_in: str
     error: str
+    rebuilds_indexes: bool = False
 
 
 class DataVerifier(Protocol):

@@ -51,13 +51,16 @@ def repair_plan(report: VerifyReport, source: str | None = None) -> RepairPlan:
     """
     sources = set(report.members)
     wrong: dict[str, list[Named]] = {}
-    for found in report.differences:
+    for found in sorted(report.differences, key=lambda each: bool(each.index)):
         if source is None and found.sound is not None:
             right = found.sound
         elif source is None:  # the leader runs an older release
             right = found.groups[0] if 2 * len(found.groups[0]) > report.total_members else ()
         else:
             right = next((group for group in found.groups if source in group), ())
+        if found.index and source is None and sources.isdisjoint(right):
+            # An index is rebuilt from rows that are equal, so no majority is needed.
+            right = next((group for group in found.groups if sources.intersection(group)), ())
         sources.intersection_update(right)
         for member in sorted(set().union(*found.groups).difference(right)):
             wrong.setdefault(member, []).append(Named(database=found.database, table=found.table))
@@ -90,8 +93,13 @@ class VerifyClient:
             report = await self._ask(VerifyReport, f"/cluster/verify/report?id={quote(report.id)}")
         return report
 
-    async def repair(self, plan: RepairPlan, say: Callable[[str], None]) -> None:
-        """Repair one member after another, so that the others can serve and take over."""
+    async def repair(self, plan: RepairPlan, say: Callable[[str], None]) -> dict[Named, str]:
+        """Repair one member after another, so that the others can serve and take over.
+
+        Returns:
+            For each table a member that has repaired it, and whose repairs rebuild wrong indexes.
+        """
+        repaired: dict[Named, str] = {}
         source = await self._lead_by(plan.sources, say)
         for member, tables in plan.wrong.items():
             request = RepairRequest(member=member, source=source, tables=list(tables))
@@ -104,6 +112,9 @@ class VerifyClient:
                 continue
             saved = f"; the rows that it replaced are in its {report.saved_in}" if report.saved_in else ""
             say(f"{member} is repaired from {source}, rows fetched: {report.fetched_rows}{saved}")
+            if report.rebuilds_indexes:
+                repaired |= dict.fromkeys(tables, member)
+        return repaired
 
     async def accept_skipped(self) -> list[SkippedStatus]:
         """Clear the errors about last resorts that the node's status shows, and return them."""

@@ -1,6 +1,7 @@
 """`wolfscale verify` compares the data of all members, and repairs the differences on request."""
 
 import re
+from collections.abc import Callable
 from typing import Annotated
 
 import typer
@@ -9,7 +10,7 @@ from rich.console import Console
 from rich.progress import BarColumn, Progress, TaskProgressColumn, TextColumn, TimeRemainingColumn
 
 from wolfscale.api.findings.wording import names
-from wolfscale.api.verification import VerifyReport, VerifyRequest
+from wolfscale.api.verification import DataDifference, Named, VerifyReport, VerifyRequest
 from wolfscale.api.verify_client import VerifyClient, repair_plan
 from wolfscale.cli.common.configuration import ConfigOption
 from wolfscale.cli.common.endpoint import (
@@ -49,7 +50,7 @@ def command(
     ca_file: AuthorityOption = None,
     config: ConfigOption = None,
 ) -> None:
-    """Compare rows, definitions, stored programs and accounts of all members, while clients write.
+    """Compare rows, indexes, definitions, stored programs and accounts of all members, while clients write.
 
     A repair first saves the rows that it replaces in a file. Exits with 1 if a difference remains, or if
     something could not be compared.
@@ -66,10 +67,7 @@ def command(
         report = await _compare(client, request)
         if not (repair and report.differences) or report.error:
             return report
-        for found in report.differences:
-            say(str(found))
-        await client.repair(repair_plan(report, source), say)
-        return await _compare_again(client, report, percent)
+        return await _repair(client, report, source, percent, say)
 
     report = ask_for_change(run)
     if as_json:
@@ -77,6 +75,8 @@ def command(
     else:
         for line in (*map(str, report.differences), *(f"not compared: {each}" for each in report.left_out)):
             say(line)
+        for index in report.partial_indexes:
+            say(f"note: the index {index} was not read whole; CHECK TABLE ... EXTENDED reads all of it")
     if report.error:
         raise CommandError(
             printable(f"the comparison did not finish: {report.error}"),
@@ -129,6 +129,27 @@ async def _compare(client: VerifyClient, request: VerifyRequest) -> VerifyReport
             )
 
         return await client.compare(request, show)
+
+
+async def _repair(
+    client: VerifyClient, first: VerifyReport, source: str | None, percent: int, say: Callable[[str], None]
+) -> VerifyReport:
+    """Repair what a comparison has found, and return its report with the differences that remain."""
+    for found in first.differences:
+        say(str(found))
+    repaired = await client.repair(repair_plan(first, source), say)
+    report = await _compare_again(client, first, percent)
+    # A member that has checked an index against its rows is right about it, even against a majority.
+    checked = {Named(database=each.database, table=each.table) for each in first.differences if each.index}
+    remaining: dict[str, list[DataDifference]] = {}
+    for found in report.differences:
+        name = Named(database=found.database, table=found.table)
+        if found.index and name in checked and name in repaired and not report.error:
+            say(f"{found}; {repaired[name]} has the index that fits the rows")
+            remaining.setdefault(repaired[name], []).append(found)
+    for member, differences in remaining.items():
+        await client.repair(repair_plan(report.model_copy(update={"differences": differences}), member), say)
+    return await _compare_again(client, report, percent) if remaining else report
 
 
 async def _compare_again(client: VerifyClient, first: VerifyReport, percent: int) -> VerifyReport:

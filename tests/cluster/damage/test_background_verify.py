@@ -16,7 +16,7 @@ async def test_writers_and_ddl_cause_no_false_alarm(cluster):
     changes = (
         "CREATE OR REPLACE TABLE demo.changing (id INT AUTO_INCREMENT PRIMARY KEY) ENGINE=MyISAM",
         *["INSERT INTO demo.changing VALUES ()"] * 5,
-        "ALTER TABLE demo.changing ENGINE=InnoDB, ADD more INT",
+        "ALTER TABLE demo.changing ENGINE=InnoDB, ADD more INT, ADD KEY (more)",
         "CREATE OR REPLACE USER changing",
         "CREATE OR REPLACE PROCEDURE demo.changing() SELECT 1",
         "TRUNCATE demo.changing",

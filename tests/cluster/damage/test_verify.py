@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from tests.support.cluster.commands import config_of, wolfscale
 from tests.support.cluster.comparing import assert_identical
-from tests.support.cluster.damage import damage, verify
+from tests.support.cluster.damage import damage, verify, wait_sound
 from tests.support.cluster.logs import logged
 from tests.support.cluster.writing import assert_nothing_lost, writers_running
 from wolfscale.api.client import ask
@@ -152,3 +152,40 @@ async def test_data_under_repair_is_not_backed_up_even_if_its_node_does_not_resp
 @pytest.mark.parametrize("path", ["/cluster/verify", "/cluster/leader"])
 async def test_number_is_not_taken_for_a_request_without_fields(cluster, path):
     assert (await ask(cluster.node(1).endpoint, path, body=1.5)).status == 400
+
+
+@pytest.mark.parametrize(("engine", "damaged"), [("InnoDB", [0]), ("InnoDB", [0, 1]), ("MyISAM", [1])])
+async def test_wrong_index_is_named_and_rebuilt_on_leader_majority_or_follower(cluster, engine, damaged):
+    leader = await cluster.wait_writable()
+    wrong = [[leader, *cluster.followers(leader)][place] for place in damaged]
+    await cluster.on_writable(
+        [
+            "CREATE TABLE demo.zoned (id INT PRIMARY KEY, at TIMESTAMP NULL, f FLOAT DEFAULT 1.2345678, "
+            f"day DATE AS (DATE(at)), KEY (at), KEY (day)) ENGINE={engine}",
+            "INSERT INTO demo.zoned (id, at) "
+            "SELECT seq, '2026-02-01' + INTERVAL seq HOUR FROM demo.seq_1_to_99",
+            "CREATE TABLE demo.zoned_too LIKE demo.zoned",
+        ]
+    )
+    for number in wrong:
+        await damage(
+            cluster,
+            number,
+            "SET time_zone = '+09:17'",
+            "ALTER TABLE zoned FORCE, ALTER f SET DEFAULT 1.2345678",
+        )
+    code, report, _ = await verify(cluster, "demo")
+    [found] = report["differences"]
+    assert (code, found["table"], found["kind"], found["index"]) == (1, "zoned", "index", "day")
+    assert sorted(f"node-{number}" for number in wrong) in found["groups"]
+    if wrong == [leader]:
+        await cluster.wait_successor(leader)
+        await cluster.wait_level()
+    code, report, words = await verify(cluster, "demo.zoned", "--repair")
+    assert code == 0, (words, report)
+    assert "demo.zoned: the index day differs" in words
+    assert ("rows fetched: 99" in words) == (engine == "MyISAM")
+    sql = "SELECT MIN(id), MAX(id) FROM demo.zoned FORCE INDEX (day) WHERE day = '2026-02-03'"
+    assert [await cluster.query(number, sql) for number in cluster.numbers] == [((48, 71),)] * 3
+    await wait_sound(cluster)
+    await cluster.on_writable(["DROP TABLE demo.zoned, demo.zoned_too"])

@@ -31,7 +31,13 @@ class Judge:
         self._known = findings.current
 
     async def decide(
-        self, name: TableName, found: Sequence[Difference], compared: Set[str], *, is_whole: bool
+        self,
+        name: TableName,
+        found: Sequence[Difference],
+        compared: Set[str],
+        *,
+        is_whole: bool,
+        has_indexes: bool = True,
     ) -> None:
         """Record what the comparison of an object shows, and name the right members in each difference.
 
@@ -40,12 +46,15 @@ class Judge:
             found: its differences.
             compared: the members that were compared to the end.
             is_whole: whether all of the object was compared.
+            has_indexes: whether all its indexes were read whole; nothing less ends a verdict on one.
         """
         findings = self._findings
         if findings.current.verdict_on(name):
             await findings.follow_ddl()  # the table may be equal only because it has another name now
         is_newer = findings.current.verdict_on(name) and not self._known.verdict_on(name)
-        if not found and (is_newer or not is_whole):
+        earlier = findings.current.verdict_on(name)
+        unread = earlier.members if earlier and earlier.indexes and not has_indexes else ()
+        if not found and (is_newer or unread or not is_whole):
             return
         evidence = await self._evidence(name, found, differs=bool(found))
         if not found and compared >= evidence.members:
@@ -56,6 +65,7 @@ class Judge:
         for each in found:
             each.sound = sorted(right_group(each.groups, evidence, votes=not each.shown_alike))
             sound.intersection_update(each.sound)
+        sound.difference_update(unread)
         if found or sound:
             self._record(name, found, evidence, compared, sound, is_whole=is_whole)
         if is_whole:
@@ -104,6 +114,7 @@ class Judge:
         }
         wrong = (opposed | complaining | compared | set(earlier.members)) & evidence.members - sound
         is_urgent = is_whole and evidence.having(_CALL_FOR_REPAIR)
+        still = earlier.indexes if wrong.intersection(earlier.members) else ()
         verdict = Differing(
             name=name,
             members=tuple(sorted(wrong)),
@@ -111,6 +122,7 @@ class Judge:
             contradicted="" if sound else earlier.contradicted,
             corrupt=tuple(sorted(evidence.corrupt)),
             repair=1 + secrets.randbits(31) if is_urgent else earlier.repair,
+            indexes=tuple(sorted({each.index for each in found if each.index}.union(still))),
         )
         if wrong and (verdict.members, verdict.sound) != (earlier.members, earlier.sound):
             log.error(
@@ -146,6 +158,8 @@ def overrule(findings: Findings, source: str, names: Collection[TableName]) -> N
     for name in names:
         if (verdict := findings.current.verdict_on(name)) is not None and source not in verdict.sound:
             others = tuple(sorted({*verdict.members, *verdict.sound} - {source}))
-            findings.set_verdict(name, Differing(name=name, members=others, sound=(source,)))
+            findings.set_verdict(
+                name, Differing(name=name, members=others, sound=(source,), indexes=verdict.indexes)
+            )
     own = findings.concerns().get(source, ())
     findings.clear(each.id for each in own if each.table in names and each.cause in UNEXPLAINED)

@@ -12,6 +12,7 @@ from wolfscale.errors import InvariantError, WolfScaleError
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.replication.comparison.comparison import Comparison, Member, MemberLost
 from wolfscale.replication.comparison.findings import Findings
+from wolfscale.replication.comparison.indexes import IndexChoice
 from wolfscale.replication.comparison.judge import Judge
 from wolfscale.replication.comparison.reader import LocalReader, ReaderLost
 from wolfscale.replication.comparison.remote import RemoteReader
@@ -38,26 +39,33 @@ class Panel:
     comparison: Comparison
     report: Report
     judge: Judge
+    findings: Findings
 
     @property
     def members(self) -> set[str]:
         """Return the names of the members that still take part."""
         return {member.name for member in self.comparison.members}
 
-    async def compare(self, name: TableName, *, programs_of: str = "", with_all: bool = False) -> bool:
+    async def compare(
+        self, name: TableName, *, programs_of: str = "", with_all: bool = False, turn: int | None = None
+    ) -> bool:
         """Compare an object and record the verdict; return whether all of it was compared.
 
         Args:
             name: the object.
             programs_of: the only schema whose stored programs are compared; empty for all.
             with_all: whether the comparison ends when any member drops out.
+            turn: selects the indexes to read unless the object is known to differ; see `IndexChoice`.
         """
         is_resumed = any(table == name for table, _ in self.comparison.bookmarks)
-        read = partial(self.comparison.compare, name, programs_of=programs_of)
+        verdict = self.findings.current.verdict_on(name)
+        indexes = IndexChoice(differing=verdict.indexes) if verdict else IndexChoice(turn=turn)
+        read = partial(self.comparison.compare, name, programs_of=programs_of, indexes=indexes)
         is_read = await (read() if with_all else self._with_the_rest(read))
         is_whole = is_read and not (is_resumed or programs_of or self.report.is_full)
         found = [each for each in self.report.differences if (each.database, each.table) == name]
-        await self.judge.decide(name, found, self.members, is_whole=is_whole)
+        has_indexes = is_whole and bool(indexes.differing) and all(each.index for each in found)
+        await self.judge.decide(name, found, self.members, is_whole=is_whole, has_indexes=has_indexes)
         return is_whole
 
     async def is_defined_alike(self, name: TableName) -> bool:
@@ -122,7 +130,9 @@ class Panels:
                     user = self.database.account.user
                     comparison = Comparison(members, self.cluster.log, report, node_user=user, share=share)
                     judge = Judge(self.cluster, self.findings)
-                    await work(Panel(comparison=comparison, report=report, judge=judge))
+                    await work(
+                        Panel(comparison=comparison, report=report, judge=judge, findings=self.findings)
+                    )
             except InvariantError:
                 raise
             except (WolfScaleError, OSError) as error:

@@ -181,13 +181,16 @@ class Verifier:
             if not state.began_at:
                 return  # a user's comparison has covered everything meanwhile
             if state.done is None or name > state.done:
-                await panel.compare(name, with_all=True)
+                # A clone has its donor's indexes, and counts as an independent copy after this pass.
+                await panel.compare(name, with_all=True, turn=None if state.clones else state.passes)
                 is_flawed = state.flawed or report.left_out or findings.current.differing
                 findings.note(done=name, flawed=bool(is_flawed))
         state = findings.current
         if report.left_out:
             log.warning("the background comparison left something out", what="; ".join(report.left_out[:5]))
+        if partial := report.partial_indexes:
+            log.info("the background comparison read indexes only in part", what="; ".join(partial[:5]))
         if state.began_at and not state.flawed:
             findings.note(equal_at=state.began_at)
             findings.clear(state.clones)
-        findings.note(ended_at=time.time(), began_at=0.0, done=None)
+        findings.note(ended_at=time.time(), began_at=0.0, done=None, passes=state.passes + 1)

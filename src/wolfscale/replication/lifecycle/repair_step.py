@@ -60,12 +60,14 @@ class RepairOutcome(msgspec.Struct, frozen=True, kw_only=True):
         fetched_rows: the number of rows taken from the leader.
         saved_in: the file with the rows that were replaced; empty if there were none.
         error: the reason why the repair was given up; empty if it was not.
+        rebuilds_indexes: whether the member rebuilds wrong indexes; up to 0.5.0 it did not.
     """
 
     running: bool = False
     fetched_rows: int = 0
     saved_in: str = ""
     error: str = ""
+    rebuilds_indexes: bool = True
 
 
 class RepairStep:
@@ -276,7 +278,7 @@ class RepairStep:
         async with self._replica.running(watch=False):
             self._condition.repairing = True
             try:
-                repair, received_bytes = await self._with_leader(leader, doubt, saved, corrupt, keeps)
+                repair, received_bytes = await self._with_leader(leader, doubt, saved, corrupt, keeps, names)
             except (BeyondRepair, ReaderLost) as error:
                 failure = error  # the role's nursery would wrap it
             finally:
@@ -317,6 +319,7 @@ class RepairStep:
         saved: SavedRows,
         corrupt: Collection[TableName],
         keeps: Keeps | None,
+        wrong: Collection[TableName],
     ) -> tuple[Repair, int]:
         """Run a repair for as long as one leader lasts, and return it with the bytes that the leader sent."""
         context, cluster = self._context, self._context.cluster
@@ -329,7 +332,15 @@ class RepairStep:
             LocalReader.open(context.database, cluster.log, context.feed) as local,
         ):
             repair = Repair(
-                context, doubt, leader=remote, local=local, saved=saved, say=say, corrupt=corrupt, keeps=keeps
+                context,
+                doubt,
+                leader=remote,
+                local=local,
+                saved=saved,
+                say=say,
+                corrupt=corrupt,
+                keeps=keeps,
+                wrong=wrong,
             )
             await repair.run()
             return repair, remote.received_bytes

@@ -259,6 +259,7 @@ class Differing(msgspec.Struct, frozen=True, kw_only=True):
         corrupt: the members whose servers have called the object corrupt.
         repair: 0 if the repair waits for an operator; otherwise each wrong member repairs the object once
             for each new number.
+        indexes: the secondary indexes that have been found to differ.
     """
 
     name: TableName
@@ -267,6 +268,7 @@ class Differing(msgspec.Struct, frozen=True, kw_only=True):
     contradicted: str = ""
     corrupt: tuple[str, ...] = ()
     repair: int = 0
+    indexes: tuple[str, ...] = ()
 
 
 class Verification(msgspec.Struct, frozen=True, kw_only=True):
@@ -284,6 +286,7 @@ class Verification(msgspec.Struct, frozen=True, kw_only=True):
         cleared: the ids of the concerns that are over, until their members have dropped them.
         clones: the ids of the concerns about clones that were there when the newest pass began.
         wrong: what verdicts and corruption have said against members, repaired or not, oldest first.
+        passes: the number of background passes that have ended, by which the indexes take turns.
     """
 
     version: tuple[int, int] = (0, 0)
@@ -297,6 +300,7 @@ class Verification(msgspec.Struct, frozen=True, kw_only=True):
     cleared: tuple[int, ...] = ()
     clones: tuple[int, ...] = ()
     wrong: tuple[WrongData, ...] = ()
+    passes: int = 0
 
     def verdict_on(self, name: TableName) -> Differing | None:
         """Return the verdict on an object, or None if it is not known to differ."""

@@ -40,6 +40,7 @@ from wolfscale.replication.mariadb.replica.local_changes import alter_locally
 from wolfscale.replication.recovery.scope import SYSTEM_SCHEMA
 from wolfscale.replication.repair.redefinition import Redefinition
 from wolfscale.replication.repair.saved_rows import SavedRows, append_with_room, as_inserts
+from wolfscale.replication.repair.wrong_indexes import REBUILD, has_wrong_index
 from wolfscale.replication.repair.zoned_indexes import wrong_in_utc
 
 BUCKETS = 4096
@@ -146,6 +147,21 @@ class Patch:
         self.kept.append(name)
         self._checks = [check for check in self._checks if check[0].name != name]
         return True
+
+    async def add_indexes(self, table: Table) -> None:
+        """Add the step that rebuilds a table in which `add` has found no difference, if an index is wrong."""
+        with self._noting_corruption(table.name):
+            if table.name not in self._steps and await has_wrong_index(self.local, table):
+                self.changed.append(table.name)
+                self._steps[table.name] = [partial(self._rebuild, table.name)]
+
+    async def _rebuild(self, name: TableName) -> None:
+        try:
+            await alter_locally(self.database, name, REBUILD)
+        except ServerError as error:
+            if error.errno not in PASSING_ERRNOS:  # not every table can be rebuilt in place
+                self.corrupt.add(name)
+            raise
 
     @contextlib.contextmanager
     def _noting_corruption(self, name: TableName) -> Iterator[None]:

@@ -75,6 +75,7 @@ class Repair:
         say: shows what the repair is doing.
         corrupt: the tables to replace without comparing them; a scan does not read secondary indexes.
         keeps: returns whether an object that differs stays as it is; None if none does.
+        wrong: the tables that are said to be wrong; their indexes are checked if their rows are equal.
 
     Attributes:
         compared: the number of objects compared so far.
@@ -93,6 +94,7 @@ class Repair:
         say: Callable[[str], None],
         corrupt: Collection[TableName] = (),
         keeps: Keeps | None = None,
+        wrong: Collection[TableName] = (),
     ) -> None:
         self.compared = self.fetched_rows = 0
         self.changed: list[TableName] = []
@@ -107,6 +109,7 @@ class Repair:
         self._disturbed: Counter[TableName] = Counter()
         self._failed_patches: Counter[TableName] = Counter()
         self._corrupt = set(corrupt)
+        self._wrong = wrong
         doubt.add(Scope.of(corrupt))
 
     async def run(self) -> None:
@@ -258,6 +261,8 @@ class Repair:
         ) as patch:
             for name, table in zip(unit, tables, strict=True):
                 await patch.add(name, await read_definition(leader, name), table)
+                if table is not None and name in self._wrong:
+                    await patch.add_indexes(table)
             if await self._is_redefined(unit, sequence):
                 return
             doubt.withhold(patch.kept)
