@@ -24,7 +24,7 @@ COUNTERS = ("relayed_statements", "local_transaction_reads")
 
 @pytest.fixture
 def scene(cluster):
-    with scene_in(cluster) as scene:
+    with scene_in(cluster, client_flag=CLIENT.MULTI_STATEMENTS) as scene:
         yield scene
 
 
@@ -405,7 +405,7 @@ async def test_local_reads_are_part_of_the_replay(cluster, scene, is_changed):
     cluster.kill_together([leader])
     await cluster.wait_successor(leader)
     with pytest.raises(pymysql.OperationalError, match="1213") if is_changed else nullcontext():
-        scene.run("UPDATE a SET n = n + 5")
+        scene.run("UPDATE a SET n = n + 2; UPDATE a SET n = n + 3")
     scene.run("COMMIT")
     assert scene.read("a")[0] == (0 if is_changed else 5)
     cluster.launch(leader)

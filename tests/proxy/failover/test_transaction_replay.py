@@ -245,6 +245,7 @@ async def test_long_data_and_cursors_are_not_replayed(servers: Pair, cursor: boo
     [
         (["BEGIN", "CALL nothing()"], 1213),
         (["BEGIN", "SELECT NEXTVAL(numbers)"], 1213),
+        (["BEGIN; DO 1; CALL nothing()"], 1213),
         (["BEGIN; DO 1; SET autocommit = 0"], 1213),
         (["BEGIN", "SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED", "COMMIT AND CHAIN"], 1213),
         (["DO LAST_INSERT_ID(7)", "BEGIN", "UPDATE n SET v = LAST_INSERT_ID() WHERE id = 2"], 1213),

@@ -28,8 +28,8 @@ FINAL_ROWS = "SELECT IF(n < 0, 0, id), n FROM {table}"
 """A new leader has other gaps in AUTO_INCREMENT (transaction-replay.md). Negative values mark its rows."""
 
 _lives_on_leader = re.compile(r"GET_LOCK|TEMPORARY").search
-_needs_leader = re.compile(r"@[vw]|mine|missing|WHERE$|lateral|qualify").search
-"""This finds user variables, also in views, names that a replica may lack, and what is not parsed."""
+_needs_leader = re.compile(r"@[vw]|mine|missing|WHERE$|lateral|qualify|;").search
+"""This finds user variables, also in views, names that a replica may lack, and unparsed or joined SQL."""
 _may_assign_unseen = re.compile(r"^(CALL|EXECUTE)|;").search
 
 

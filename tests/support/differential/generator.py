@@ -11,6 +11,10 @@ from tests.support.differential.schema import ODD_TABLES
 
 _OUTSIDER = 0
 """This session stays in autocommit. Its statements show the others' commits, locks and snapshots."""
+_needs_own_query = re.compile(
+    r"COM_|XA |LOCK TABLES|START TRANSACTION READ ONLY|; BEGIN;|; SET autocommit = 0"
+).search
+"""This finds what is no SQL, what must run after an error too, and what `comparison` looks for."""
 
 
 def generate(seed: int, loss: Loss) -> Program:
@@ -24,6 +28,8 @@ class _Generator:
     def __init__(self, seed: int, loss: Loss) -> None:
         self._seed, self._loss = seed, loss
         self._chance = chance = random.Random(seed)
+        self._joins = random.Random(f"joins {seed}")
+        self._join_share = self._joins.choice((0, 0, 0.4, 0.8))
         self._is_calm = loss is Loss.NONE and seed % 4 == 0
         places = (1, 2) if loss is Loss.KILL or self._is_calm else (0, 1, 1, 2, 2)
         self._sessions = tuple(
@@ -124,6 +130,7 @@ class _Generator:
         elif may_commit and self._has_ddl and self._happens(0.2):
             kinds = [*kinds, sql.DDL]
         begin = self._chance.choice(begins)
+        first = len(steps)
         steps.append(self._step(session, begin, needed=not may_commit))
         if self._happens(0.15):
             steps += self._steps(session, [sql.WITHOUT_ROWS], 1, 1)
@@ -135,7 +142,19 @@ class _Generator:
         ending.append(self._step(session, self._chance.choice(ends), needed=ends is not sql.ENDS))
         if self._happens(0.4):
             ending.append(self._step(session, sql.BACK_TO_DEFAULTS))
-        return steps, ending
+        return steps[:first] + self._joined(steps[first:]), self._joined(ending)
+
+    def _joined(self, steps: Sequence[Step]) -> list[Step]:
+        """Join some neighbouring steps of a session into multi-statement queries."""
+        joined = [steps[0]]
+        for step in steps[1:]:
+            last = joined[-1]
+            query = "; ".join((*last.statements, *step.statements))
+            if self._joins.random() < self._join_share and not (step.needed or _needs_own_query(query)):
+                joined[-1] = Step(session=step.session, statements=(query,), binary=False, needed=last.needed)
+            else:
+                joined.append(step)
+        return joined
 
     def _around_loss(self) -> tuple[list[Step], list[Step]]:
         """Return the steps that leave transactions open for the loss, and all steps after it."""

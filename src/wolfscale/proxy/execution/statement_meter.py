@@ -85,6 +85,10 @@ class StatementMeter:
         else:
             self._node = (view.leader or "") if connection.leader else view.node
 
+    def note_divided(self, query: Statement) -> None:
+        """Note that the statements sent since `begin` were one query, which counts in their place."""
+        self._statement, self.route = query, Route(LEADER, NOT_A_PLAIN_READ)
+
     def note_response(self, connection: BackendConnection) -> None:
         """Note the response that the client gets, before the proxy's own queries replace it."""
         tracker = connection.tracker

@@ -19,6 +19,7 @@ from wolfscale.proxy.execution.prepared_requests import executed_in_place
 from wolfscale.proxy.execution.runner import Runner
 from wolfscale.proxy.execution.steps import Await, Confirm, Run, Steps
 from wolfscale.proxy.failover.commit_markers import MARKER_COMMAND, begin_commit
+from wolfscale.proxy.failover.divided_queries import may_divide
 from wolfscale.proxy.relay.deferred import MAX_SET_BYTES, Deferral, DeferredResponses, ok_packet
 from wolfscale.proxy.relay.read_plan import ReadPlan, plan_for
 from wolfscale.proxy.relay.response_path import DONE, FALL_BACK, SEND, STEP, ResponsePath, Verdict
@@ -133,6 +134,8 @@ class FastPath(ResponsePath):
         self._plan = None
         if statement is None or statement.kind is _SETTINGS:
             return self._set_autocommit(sql) if code == _QUERY else FALL_BACK
+        if not statement.one_result and may_divide(statement, sql, self._context):
+            return FALL_BACK
         connection = self._connection_for(statement)
         if connection is None:
             return self._begin_steps(code, statement, partial(self._send_text, code, statement, sql, data))

@@ -16,6 +16,7 @@ from wolfscale.mysql.transport import PacketStream
 from wolfscale.proxy.backend.requests import TextRequest
 from wolfscale.proxy.backend.upload import LongRequest, Upload
 from wolfscale.proxy.cluster.backends import Backends
+from wolfscale.proxy.cluster.consistency import Level
 from wolfscale.proxy.errors import ProxyError
 from wolfscale.proxy.execution.connections import Phase
 from wolfscale.proxy.execution.context import SessionContext
@@ -23,6 +24,7 @@ from wolfscale.proxy.execution.executor import Executor
 from wolfscale.proxy.execution.prepared import PreparedStatements
 from wolfscale.proxy.execution.table_checks import NotAlone
 from wolfscale.proxy.execution.unparsed_reads import runnable
+from wolfscale.proxy.failover.divided_queries import may_divide, should_divide
 from wolfscale.proxy.rewrites.dynamic_sql import answer, error_of, has_settings, question
 from wolfscale.proxy.rewrites.fixed_variables import mentions_fixed_variables, with_fixed_variables
 from wolfscale.proxy.rewrites.new_ids import IdTemplate, id_template, mentions_ids, take_ids, with_ids
@@ -65,7 +67,7 @@ from wolfscale.proxy.session.admin.statement_list import (
     visible_statements,
 )
 from wolfscale.proxy.session.ids import with_session_id
-from wolfscale.proxy.session.one_by_one import can_run_one_by_one, run_one_by_one
+from wolfscale.proxy.session.one_by_one import can_run_one_by_one, run_one_by_one, run_texts, texts_of
 from wolfscale.proxy.session.own_results import own_result
 from wolfscale.proxy.session.stream_status import asked_stream_status, stream_status
 from wolfscale.proxy.sql.digest_text import DigestText
@@ -177,6 +179,8 @@ class QueryHandler:
         sql = _with_variables(sql, short, settings)
         to_classify = judged(sql, settings.mode) if lists_sessions else sql
         statement = await self._classify(to_classify, short if to_classify is read else None)
+        if may_divide(statement, asked, context) and await self._run_divided(statement, asked):
+            return
         if has_counts and statement.kind is Kind.READ:
             # The query must run right after the statement that it asks about, and not wait for another
             # server.
@@ -188,7 +192,7 @@ class QueryHandler:
             if not options & Capability.MULTI_STATEMENTS:
                 statement = replace(statement, refusal=None)  # the server reports a syntax error
             else:
-                await run_one_by_one(self._client, asked, lambda: settings.mode, self._run_one)
+                await run_one_by_one(self._client, asked, context, self._run_one)
                 return
         if statement.refusal is not None:
             self._statistics.refused_statements += 1
@@ -224,7 +228,22 @@ class QueryHandler:
             if not may_split or not await can_run_one_by_one(asked, settings.mode):
                 self._statistics.refused_statements += 1
                 raise
-            await run_one_by_one(self._client, asked, lambda: settings.mode, self._run_one)
+            await run_one_by_one(self._client, asked, context, self._run_one)
+
+    async def _run_divided(self, query: Statement, sql: bytes) -> bool:
+        """Run a query's statements one at a time if a replay needs that; return false if none has run."""
+        context = self._context
+        texts = await texts_of(sql, context.settings.mode)
+        if not await should_divide(texts, self._classify, context):
+            return False
+        # A read sees the query's earlier writes at every consistency level.
+        hint, context.consistency.hint = context.consistency.hint, Level.LEADER
+        try:
+            await run_texts(self._client, texts, context, self._run_one)
+        finally:
+            context.consistency.hint = hint
+            context.meter.note_divided(query)
+        return True
 
     async def _run_one(self, sql: bytes) -> bool:
         """Run one statement of a multi-statement query; return false if the session ends with it."""

@@ -1,12 +1,15 @@
 """This module splits a multi-statement query, and recognizes compound statements (pure)."""
 
+import functools
 import itertools
+import re
 from collections.abc import Sequence
 
-from wolfscale.mysql.lexer import LexerMode, Token, starts_with, tokenize
+from wolfscale.mysql.lexer import ELSE_NOTHING, LexerMode, Token, starts_with, tokenize
 
 _COMPOUND_WORDS = frozenset({"IF", "CASE", "LOOP", "REPEAT", "WHILE", "FOR", "DECLARE"})
 _STORED_PROGRAMS = frozenset({"PROCEDURE", "FUNCTION", "TRIGGER", "EVENT", "PACKAGE"})
+_begins_plainly = re.compile(rb"\s*+(?:INSERT|REPLACE|UPDATE|DELETE|SELECT)\s", re.IGNORECASE).match
 
 
 def split_statements(tokens: Sequence[Token]) -> list[Sequence[Token]]:
@@ -26,22 +29,46 @@ def split_statements(tokens: Sequence[Token]) -> list[Sequence[Token]]:
 
 
 def statement_texts(sql: bytes, mode: LexerMode) -> list[bytes]:
-    """Split SQL at its semicolons, keeping comments and empty statements.
+    """Split SQL at its semicolons, keeping comments.
 
-    A compound statement takes all the remaining SQL.
+    A compound statement takes all the remaining SQL, and so does one that MariaDB would read differently
+    without what follows it.
     """
     # As in MariaDB, trailing semicolons and whitespace do not start another statement.
     sql = sql.rstrip(b"; \t\n\v\f\r")
     texts: list[bytes] = []
-    start = first = 0
-    tokens = tokenize(sql.decode("latin-1"), mode).tokens
-    for number, token in enumerate(tokens):
-        if token.word == ";":
-            if first < number and is_compound(tokens[first:number]):
-                break
-            texts.append(sql[start : token.start])
-            start, first = token.end, number + 1
+    start, pattern = 0, _through_semicolon(mode)
+    while (found := pattern.match(sql, start)) and _stands_alone(found[0], mode):
+        texts.append(found[0][:-1])
+        start = found.end()
     return [*texts, sql[start:]]
+
+
+@functools.lru_cache(maxsize=16)
+def _through_semicolon(mode: LexerMode) -> re.Pattern[bytes]:
+    """Return the pattern of SQL up to a semicolon outside quotes and comments, which spares the tokens."""
+    quotes = "|".join(
+        rf"{quote}(?:[^{quote}\\]++|\\.)*+{quote}"
+        if mode.escapes_between(quote)
+        else f"{quote}[^{quote}]*+{quote}"
+        for quote in "'\"`"
+    )
+    comments = r"(?:#|--(?=[\x00-\x20\x7f]))[^\n]*+|/\*.*?\*/"
+    # A square bracket is a quote in sql_mode MSSQL, so nothing is split after one.
+    others = r"""[^;'"`#/\[-]++|-|/(?!\*)"""
+    return re.compile(f"(?:{quotes}|{comments}|{others}{ELSE_NOTHING})*+;".encode(), re.DOTALL)
+
+
+def _stands_alone(text: bytes, mode: LexerMode) -> bool:
+    """Return whether SQL that ends with a semicolon is one statement, and the same one without it."""
+    if text.endswith(b"--;"):
+        return False  # At the end of a command the dashes would be a comment, and no syntax error.
+    if _begins_plainly(text) and b"/*!" not in text and b"/*M!" not in text:
+        return True
+    lexed = tokenize(text.decode("latin-1"), mode)
+    ends = [token.end for token in lexed.tokens if token.word == ";"]
+    statement = lexed.tokens[:-1]
+    return lexed.complete and ends == [len(text)] and bool(statement) and not is_compound(statement)
 
 
 def is_compound(tokens: Sequence[Token]) -> bool:

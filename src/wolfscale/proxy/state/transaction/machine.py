@@ -111,6 +111,13 @@ class Transaction:
             return bool(self.access_flag)
         return _SETS_READ_ONLY in self.characteristics
 
+    def records_next(self, *, autocommit: bool) -> bool:
+        """Return whether the next statement would begin or continue a record."""
+        state = self.state
+        if isinstance(state, Idle):
+            return not (autocommit or state.is_in_doubt)
+        return isinstance(state, Begun) or self.record is not None
+
     def on_sent(
         self,
         statement: Statement,

@@ -115,7 +115,7 @@ class Record(msgspec.Struct):
         else:
             self.running = Step(statement, payload, prepared, prepared.sql, prepared.types)
         is_plain = statement.relayable and (statement.kind is _READ or statement.kind is _WRITE)
-        return payload[0] in _RECORDED and (is_plain or _is_replayable(statement))
+        return payload[0] in _RECORDED and (is_plain or is_replayable(statement))
 
     def feed(self, data: bytes | bytearray) -> None:
         """Add the next bytes of the response, as the server has sent them."""
@@ -182,7 +182,7 @@ def may_log(statement: Statement) -> bool:
     return statement.kind not in _WITHOUT_TABLES
 
 
-def _is_replayable(statement: Statement) -> bool:
+def is_replayable(statement: Statement) -> bool:
     """Return whether a rollback undoes a statement, and a replay restores what it leaves in the session."""
     kind = statement.kind
     if kind is _TRANSACTION:
