@@ -22,6 +22,7 @@ from tests.soak.timeline import Timeline, log_events
 from tests.soak.workloads.base import Stage, Workload
 from tests.soak.workloads.fresh_reads import FreshReads
 from tests.soak.workloads.histories import Orm, Transfers, Writers
+from tests.soak.workloads.multi_statements import MultiStatements
 from tests.soak.workloads.programs import Batches, Calls, Reports, Visits
 from tests.soak.workloads.refills import Refills
 from tests.soak.workloads.scripted import Accounts, Exports, LongMigrations, Migrations, Orders
@@ -36,6 +37,7 @@ WORKLOADS = (
     Writers,
     Transfers,
     Orm,
+    MultiStatements,
     Calls,
     Batches,
     Reports,

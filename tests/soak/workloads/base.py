@@ -129,12 +129,14 @@ class Workload:
     Attributes:
         SCHEMA: These statements make the workload's tables anew.
         DATABASE: The clients log in to this database.
+        CAPABILITIES: The clients ask for these capability flags too.
         CLIENTS: This many clients run at once.
         PAUSE_SECONDS: A client rests for this long between two steps, on average.
     """
 
     SCHEMA: Sequence[str] = ()
     DATABASE = "demo"
+    CAPABILITIES = 0
     CLIENTS = 1
     PAUSE_SECONDS = 0.3
 
@@ -214,7 +216,7 @@ class Workload:
 
     def _work_through(self, number: int, place: int, chance: random.Random) -> None:
         client = self.stage.cluster.clients.connect(
-            number, database=self.DATABASE, read_timeout=int(3 * PATIENCE)
+            number, database=self.DATABASE, client_flag=self.CAPABILITIES, read_timeout=int(3 * PATIENCE)
         )
         try:
             self._use(client, number, place, chance)
