@@ -190,8 +190,8 @@ PROXY: Final = (
     ),
     Row(
         CutInTwo(),
-        "A switchover has interrupted a procedure, or several statements sent together, after more than "
-        "five seconds. What they had committed stays.",
+        "A switchover has interrupted a procedure after five seconds, or several statements sent together "
+        "have lost their leader. What they had committed stays.",
         "Check how far they came. Use one transaction for work that must be done whole.",
     ),
     Row(
