@@ -59,6 +59,23 @@ def sessions(endpoint: Endpoint, seconds: int) -> float:
     return count / elapsed
 
 
+def definitions(endpoint: Endpoint, seconds: int, inserts: int = 0) -> float:
+    """Return the statements a second of one client that defines tables, and inserts some rows into each."""
+    statements = (
+        "DROP TABLE IF EXISTS made",
+        "CREATE TABLE made (id INT AUTO_INCREMENT PRIMARY KEY, name VARCHAR(80), owner INT, UNIQUE (name))",
+        "ALTER TABLE made ADD KEY (owner)",
+        *["INSERT INTO made (owner) VALUES (1)"] * inserts,
+    )
+    began, count = time.monotonic(), 0
+    with endpoint.connect(0) as connection:
+        while (elapsed := time.monotonic() - began) < seconds:
+            for sql in statements:
+                connection.query(sql)
+            count += len(statements)
+    return count / elapsed
+
+
 WORKLOADS: dict[str, Callable[[Endpoint, int], float]] = {
     "1 insert, leader": partial(transactions, "oltp_insert", 1, LEADER),
     "1 insert, follower": partial(transactions, "oltp_insert", 1, FOLLOWER),
@@ -69,6 +86,8 @@ WORKLOADS: dict[str, Callable[[Endpoint, int], float]] = {
     ),
     "12 select": partial(transactions, "oltp_point_select", 12, ALL),
     "new sessions": sessions,
+    "DDL": definitions,
+    "schema file": partial(definitions, inserts=6),
 }
 
 
