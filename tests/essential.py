@@ -17,7 +17,10 @@ PROMISES = {
     "A repair destroys no good data": ["faults/test_conflicts.py"],
     "No acknowledged commit is lost": ["faults/test_power_cuts.py::test_power_cuts_of_leader_and_follower"],
     "No crash loses what a plain MariaDB would keep": ["faults/test_crash_points.py::test_crash_in_a_change"],
-    "An open transaction outlives its leader": ["proxy/failover/test_transaction_replay.py"],
+    "An open transaction outlives its leader": [
+        "proxy/failover/test_transaction_replay.py",
+        "proxy/failover/test_divided_queries.py::test_query_in_flight_gets_the_packets_of_a_whole_one",
+    ],
     "A transaction behaves as on one MariaDB": [
         "differential/test_transactions.py::test_generated_programs_run_as_on_one_mariadb[plans",
         "cluster/reads/test_view_reads.py::test_views_show_the_state_of_the_session[False]",

@@ -113,7 +113,7 @@ class LastResortStep:
         elif record.differs and record.repair is not None:
             # A repair has left changes out, and has not fetched their tables.
             scope, tables = record.repair.scope, await context.database.tables("TRUE")
-            named = [table for table in tables if scope.covers(table)] or [DEFINITIONS]
+            named = [table for table in tables if scope.covers(table)] + [DEFINITIONS] * scope.definitions
             await self._report(None if scope.everything else named, sequence)
         return start
 
