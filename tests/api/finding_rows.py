@@ -97,7 +97,11 @@ ROWS: list[Row] = [
     ),
     (
         "a last resort has skipped changes",
-        node(verification=VerificationStatus(skipped=[{"id": "a", "member": "node-2", "sequence": 7}])),
+        node().model_copy(
+            update={
+                "verification": VerificationStatus(skipped=[{"id": "a", "member": "node-2", "sequence": 7}])
+            }
+        ),
         ERROR,
         "a last resort on node-2 may have skipped changes of any table, from sequence 7 on",
         "wolfscale accept-skipped",
