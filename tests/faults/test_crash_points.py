@@ -42,6 +42,11 @@ async def test_crash_in_a_change_of_a_table_leaves_what_a_plain_server_has(place
     await _try_points(place, Selection(count=FEW[place], statements=DELICATE, moments="rename|after the OK"))
 
 
+async def test_fact_16_power_cut_within_a_drop_leaves_nothing_of_the_table() -> None:
+    selection = Selection(count=None, statements="DROP TABLE `articles`", moments="power cut before unlink")
+    await _try_points(Place.ALONE, selection)
+
+
 # All points take hours, and an async test has a fixed time limit. Each wait of a trial has its own.
 @pytest.mark.timeout(0 if os.environ.get("WOLFSCALE_CRASH_POINTS") else None, method="thread")
 @pytest.mark.parametrize("place", MORE)

@@ -9,7 +9,7 @@ from tests.support.cluster.clients import Client
 from tests.support.cluster.proxy import rows
 from wolfscale.mysql.error_numbers import Errno
 
-_MOVE = "UPDATE shifts SET at = at + INTERVAL 1 HOUR"
+_MOVE = "UPDATE shifts SET at = at + INTERVAL 1 MINUTE"
 
 
 class Zones(Workload):
@@ -17,14 +17,16 @@ class Zones(Workload):
 
     SCHEMA = (
         "SET time_zone = DEFAULT",
-        "CREATE OR REPLACE TABLE demo.shifts (id INT KEY, at TIMESTAMP NULL, h INT AS (HOUR(at)), KEY (h))",
+        # The outside replica keeps the zone of a migration (MARIADB.md, 40.4), which gives the same value.
+        "CREATE OR REPLACE TABLE demo.shifts (id INT KEY, at TIMESTAMP NULL, "
+        "h INT AS (MINUTE(at) MOD 30), KEY (h))",
         "INSERT INTO demo.shifts (id, at) VALUES (1, '2001-01-01')",
         "CREATE OR REPLACE TABLE demo.clocked (id INT KEY, at TIMESTAMP NULL)",
     )
     PAUSE_SECONDS = 1.0
 
     def step(self, client: Client, chance: random.Random) -> None:
-        rows(client, "SET time_zone = '+09:00'")
+        rows(client, "SET time_zone = '+05:45'")
         rows(client, "REPLACE INTO clocked VALUES (1, NOW())")
         rows(client, f"SET STATEMENT time_zone = DEFAULT FOR {_MOVE}")
         if self.stage.cluster.shape.released is not None:

@@ -8,6 +8,7 @@ import struct
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from enum import IntEnum
+from itertools import islice
 from typing import NamedTuple
 
 DDL_LOG = "ddl_recovery.log"
@@ -30,8 +31,8 @@ class ActionCode(IntEnum):
     DELETE = 1
     RENAME = 2
     RENAME_TABLE = 5
+    BEGIN_DROP = 7
     DROP_TABLE = 8
-    CREATE_TABLE = 12
     CREATE_VIEW = 13
     CREATE_TRIGGER = 15
     ALTER_TABLE = 16
@@ -96,6 +97,11 @@ class DdlLog:
             if kind == _EXECUTE:
                 found.append(Chain(block=number, xid=xid, actions=tuple(self._actions(first))))
         return found
+
+    def all_actions(self) -> Iterator[Action]:
+        """Yield the actions of all chains, and those that no chain leads to."""
+        for number in range(len(self._blocks)):
+            yield from islice(self._actions(number), 1)
 
     def cancel(self, chain: Chain) -> None:
         """Make the boot execute nothing of a chain."""

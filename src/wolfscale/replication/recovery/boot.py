@@ -19,7 +19,7 @@ The module also records promotions, demotions, clean stops and newly created or 
 
 import re
 import time
-from collections.abc import Collection
+from functools import partial
 
 import msgspec
 import trio
@@ -37,7 +37,7 @@ from wolfscale.replication.mariadb.binlog_files import (
     delete_files,
 )
 from wolfscale.replication.mariadb.database import Database
-from wolfscale.replication.mariadb.filesystem import replace_servers_file, sync_file_system
+from wolfscale.replication.mariadb.filesystem import sync_file_system
 from wolfscale.replication.mariadb.par_files import restore_par_files
 from wolfscale.replication.mariadb.schema import SCHEMA
 from wolfscale.replication.mariadb.server.running_servers import remove_orphans
@@ -49,7 +49,6 @@ from wolfscale.replication.recovery.interrupted_ddl import correct_ddl_log, inte
 from wolfscale.replication.recovery.node_record import (
     CleanStop,
     DataState,
-    InterruptedDdl,
     NodeRecord,
     Placed,
     RecordStore,
@@ -59,7 +58,7 @@ from wolfscale.replication.recovery.node_record import (
 )
 from wolfscale.replication.recovery.old_binlog import scan_tail
 from wolfscale.replication.recovery.scope import Traces, find_traces
-from wolfscale.replication.recovery.torn_tables import is_torn, stem_of
+from wolfscale.replication.recovery.unfinished_ddl import finish_ddl
 
 log = logs.logger("wolfscale.replication.recovery")
 
@@ -153,14 +152,12 @@ async def _recover_unclean(database: Database, store: RecordStore, number: int) 
         last = last_binlog(await _roll_back(database, number, keep_log=True))
     if last is not None and store.current.last_binlog is None:
         await store.update(last_binlog=last)
-    await trio.to_thread.run_sync(delete_files, directory, BINLOG_FILES)
-    await _boot(database, number)
+    await _boot_again(database, number)
     await remove_orphans(database)
     if (boot_group := await database.binlog_position()) is not None:
         await _add_evidence(store, boot_group=str(boot_group))
         await database.query("RESET MASTER")
-    if store.current.tail.interrupted:
-        await _finish_ddl(database, store.current.tail.interrupted, number)
+    await finish_ddl(database, store.current.tail.interrupted, partial(_boot_again, database, number))
     traces = Traces()
     if store.current.tenure is not None:
         # The boot has redone what a power cut took from the files.
@@ -186,27 +183,9 @@ async def _add_evidence(store: RecordStore, **changes: object) -> None:
     await store.update(tail=msgspec.structs.replace(store.current.tail, **changes))
 
 
-async def _finish_ddl(database: Database, interrupted: Collection[InterruptedDdl], number: int) -> None:
-    """Do what the boot has left of interrupted statements on partitioned tables (MARIADB.md, 16.12)."""
-    directory = database.data_directory
-    # A .par file may only now have the name of its .frm file.
-    await trio.to_thread.run_sync(restore_par_files, directory)
-    for each in interrupted:
-        draft = trio.Path(directory / each.draft)
-        if not (each.draft and await draft.exists()):
-            continue
-        frm = directory / f"{await stem_of(database, each.tables[0])}.frm"
-        # If the new definition does not fit either, the table keeps the old one.
-        for definition in (await draft.read_bytes(), await trio.Path(frm).read_bytes()):
-            if not await is_torn(database, each.tables[0]):
-                await draft.with_suffix(".par").unlink(missing_ok=True)
-                await draft.unlink()
-                break
-            # InnoDB refuses a table that it has once opened with another definition.
-            await database.kill()
-            await trio.to_thread.run_sync(replace_servers_file, frm, definition)
-            await trio.to_thread.run_sync(delete_files, directory, BINLOG_FILES)
-            await _boot(database, number)
+async def _boot_again(database: Database, number: int) -> None:
+    await trio.to_thread.run_sync(delete_files, database.data_directory, BINLOG_FILES)
+    await _boot(database, number)
 
 
 async def _roll_back(database: Database, number: int, *, keep_log: bool) -> str:

@@ -270,7 +270,9 @@ def _doubt(recovery: Recovery, record: NodeRecord, groups: Sequence[LogGroup], *
         return "its replication position is gone: it ended while that was being set"
     if recovery.boot_group is not None:
         return f"it finished something by itself while it booted ({recovery.boot_group})"
-    if record.tenure is not None and any(each.xid or each.draft for each in recovery.tail.interrupted):
+    if record.tenure is not None and any(
+        each.xid or each.draft or each.may_drop for each in recovery.tail.interrupted
+    ):
         return "its boot has undone or finished a statement"
     return None
 

@@ -49,7 +49,15 @@ def interrupted_statements(directory: Path) -> frozenset[InterruptedDdl]:
     Raises:
         OSError: the log cannot be read.
     """
-    return frozenset(map(_statement, _read(directory).chains()))
+    ddl_log = _read(directory)
+    chains = ddl_log.chains()
+    found = set(map(_statement, chains))
+    if any(each.code == ActionCode.BEGIN_DROP for chain in chains for each in chain.actions):
+        # The link to a DROP's newest table is not synced, and its entry looks like that of a failed DROP.
+        drops = (each for each in ddl_log.all_actions() if each.code == ActionCode.DROP_TABLE)
+        tables = {TableName(each.names.schema, each.names.name) for each in drops if not each.phase}
+        found.add(InterruptedDdl(tables=tuple(sorted(tables)), may_drop=True))
+    return frozenset(found)
 
 
 def correct_ddl_log(directory: Path) -> None:

@@ -113,11 +113,13 @@ class InterruptedDdl(msgspec.Struct, frozen=True, kw_only=True):
         tables: the statement's tables; an ALTER has the table's old name first.
         xid: the statement's number in the binlog; 0 if it has none, or is an ALTER that the boot finishes.
         draft: the path of an ALTER's new .frm file, if only InnoDB's dictionary shows whether that is valid.
+        may_drop: true if a DROP TABLE that the boot does not finish may have begun on these tables.
     """
 
     tables: tuple[TableName, ...]
     xid: int = 0
     draft: str = ""
+    may_drop: bool = False
 
 
 class Resumption(msgspec.Struct, frozen=True, kw_only=True):
