@@ -17,19 +17,11 @@ from wolfscale.mysql.binlog.repetition import head_of
 from wolfscale.mysql.literals import literal
 from wolfscale.replication.mariadb.database import Database
 from wolfscale.replication.mariadb.definition_files import read_file
+from wolfscale.replication.recovery.scope import GRANT_TABLES
 from wolfscale.replication.recovery.torn_tables import stem_of, table_ids
 
-_GRANT_TABLES = (
-    "global_priv",
-    "db",
-    "tables_priv",
-    "columns_priv",
-    "procs_priv",
-    "proxies_priv",
-    "roles_mapping",
-)
 _KEPT_IN_TABLES = {
-    "USER": "CHECKSUM TABLE " + ", ".join(f"mysql.{name}" for name in _GRANT_TABLES) + " EXTENDED",
+    "USER": "CHECKSUM TABLE " + ", ".join(f"mysql.{name}" for name in GRANT_TABLES) + " EXTENDED",
     "EVENT": "SELECT db, name FROM mysql.event ORDER BY db, name",
 }
 _FOREIGN_KEYS = re.compile(r"FOREIGN|REFERENCES|CONSTRAINT", re.IGNORECASE)

@@ -17,6 +17,15 @@ from wolfscale.mysql.changed_tables import TableName
 from wolfscale.replication.mariadb.filesystem import CLOCK_SECONDS
 
 SYSTEM_SCHEMA = "mysql"
+GRANT_TABLES = (
+    "global_priv",
+    "db",
+    "tables_priv",
+    "columns_priv",
+    "procs_priv",
+    "proxies_priv",
+    "roles_mapping",
+)
 
 _UNUSUAL = re.compile(r"[^0-9A-Za-z_]+")
 _ENCODED = re.compile(r"@[0-9a-f]{4}|@..")
