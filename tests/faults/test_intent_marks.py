@@ -89,7 +89,6 @@ async def _cut_while_waiting(node: Node, disk: LoopDisk, kind: str, chance: rand
         os.kill(node.server.process_id, signal.SIGSTOP)
         disk.fail()
         await node.database.kill()
-    # The capture has ended, or it would connect to the recovering server.
-    node.log.truncate()
-    disk.remount()
-    return await node.crash()
+        node.log.truncate()
+        disk.remount()
+        return await node.crash()

@@ -68,7 +68,7 @@ async def test_waiting_statement_never_leaves_a_silent_difference(
         assert not found or isinstance(outcome, CloneNeeded), found
 
 
-async def test_create_select_behind_a_row_change_differs_and_only_the_mark_knows(template: Template) -> None:
+async def test_create_select_behind_a_row_change_is_undone_by_the_boot(template: Template) -> None:
     async with template.node("scenario") as node:
         recovery = await _kill_while_waiting(node, "CREATE SELECT", BEHIND, in_log=False)
         outcome = node.decide(recovery)
@@ -76,9 +76,8 @@ async def test_create_select_behind_a_row_change_differs_and_only_the_mark_knows
         assert "the intent mark stands" in outcome.detail
         unmarked = _decide_without_mark(node, recovery)
         assert isinstance(unmarked, Position)
-        # The table is there, empty: it was made before its group got into the binlog.
-        found = await differences(template, node, unmarked)
-        assert any("app`.`copied" in text for text in found)
+        # The table was made before its group got into the binlog.
+        assert await differences(template, node, unmarked) == []
 
 
 async def _kill_while_waiting(node: Node, kind: str, order: str, *, in_log: bool) -> Recovery:

@@ -130,6 +130,7 @@ class Node:
         self.directory = directory
         self.log = log or MemoryLog()
         self.options = OPTIONS
+        self.capturing = trio.CancelScope()
         self.reopen()
 
     def reopen(self) -> None:
@@ -144,7 +145,8 @@ class Node:
         return LocalReader.open(self.database, self.log, Feed(self.log, user="", password=""))
 
     async def recover(self) -> Recovery:
-        """Recover and boot the server."""
+        """Recover and boot the server, to which the capture of an earlier term must not connect."""
+        self.capturing.cancel()
         return await recover(self.database, self.store, number=1)
 
     def decide(self, recovery: Recovery, *, complete: bool = True) -> Outcome:
@@ -230,7 +232,8 @@ class Primary:
 
     async def _capture(self) -> None:
         try:
-            await self.capture.run()
+            with trio.CancelScope() as self.node.capturing:
+                await self.capture.run()
         except WolfScaleError:
             if self.node.server.process_id:
                 raise

@@ -252,8 +252,8 @@ class FeedDump:
                 if until.is_reached:
                     await self._stop_replica_after(groups)
                     return
-            # Check before sending, so that groups committed while DDL is applied form the next batch and
-            # share one sync.
+            # Check before sending, so that groups committed while a batch is settled form the next one,
+            # and their rows share one sync.
             is_behind = self._reader.has_more
             if groups:
                 await self._send_admitted(groups)
