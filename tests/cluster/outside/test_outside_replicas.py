@@ -112,10 +112,12 @@ async def test_replica_stops_where_the_cluster_keeps_a_change_that_the_log_lacks
         await trio.to_thread.run_sync(copy, cluster, 1, replica)
         follow(cluster, 1, replica)
         await catch_up(cluster, replica)
+        await cluster.on_writable(["CREATE TABLE demo.logged (id INT PRIMARY KEY)"])
         admin = await cluster.admin(1)
+        admin.query("/*M!100801 SET binlog_alter_two_phase = OFF */")
         cluster.pause(1, Part.NODE)
-        # The server finishes the statement, and waits for an acknowledgement of the frozen node.
-        admin._execute_command(COMMAND.COM_QUERY, "CREATE TABLE demo.unlogged (id INT PRIMARY KEY)")
+        # The server waits for an acknowledgement of the frozen node, and no boot undoes a finished ALTER.
+        admin._execute_command(COMMAND.COM_QUERY, "ALTER TABLE demo.logged ADD n INT, RENAME demo.unlogged")
         binlogs = cluster.node(1).data_dir
         await until(
             lambda: any(b"demo.unlogged" in path.read_bytes() for path in binlogs.rglob("binlog-cluster.1*")),
