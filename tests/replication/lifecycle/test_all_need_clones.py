@@ -29,7 +29,8 @@ from wolfscale.replication.recovery.node_record import (
     Tenure,
     Unsettled,
 )
-from wolfscale.replication.repair.last_resort import LastResort, Worth, best_placed, judge, standpoint
+from wolfscale.replication.recovery.resumption import standpoint
+from wolfscale.replication.repair.last_resort import LastResort, Worth, best_placed, judge
 
 TERM = 7
 NEWEST = 9

@@ -155,7 +155,8 @@ async def _recover_unclean(database: Database, store: RecordStore, number: int) 
     await _boot_again(database, number)
     await remove_orphans(database)
     if (boot_group := await database.binlog_position()) is not None:
-        await _add_evidence(store, boot_group=str(boot_group))
+        if not _was_upgrading(store.current):
+            await _add_evidence(store, boot_group=str(boot_group))
         await database.query("RESET MASTER")
     await finish_ddl(database, store.current.tail.interrupted, partial(_boot_again, database, number))
     traces = Traces()
@@ -177,6 +178,13 @@ async def _recover_unclean(database: Database, store: RecordStore, number: int) 
     )
     log.info("found where InnoDB stands", last_binlog=recovery.last_binlog, replicated=recovery.replicated)
     return recovery
+
+
+def _was_upgrading(record: NodeRecord) -> bool:
+    """Return whether the interrupted DDL was a replica's upgrade of its system tables, which runs again."""
+    schemas = {table.schema for table in record.tail.interrupted_tables}
+    is_own = bool(record.tail.interrupted) and record.tenure is None and record.unsettled is None
+    return is_own and schemas <= {"mysql", "performance_schema", "sys"}
 
 
 async def _add_evidence(store: RecordStore, **changes: object) -> None:
