@@ -109,6 +109,7 @@ def test_boot_arguments_start_a_silent_replica() -> None:
     arguments = boot_arguments(Boot(server_id=0x80000003))
     assert arguments == [
         "--log-bin=binlog-cluster",
+        "--log-ddl-recovery=ddl_recovery.log",
         "--server-id=2147483651",
         "--read-only=1",
         "--skip-slave-start",
@@ -122,6 +123,7 @@ def test_boot_file_says_the_same() -> None:
     assert lines[1:] == [
         "[mariadbd]",
         "log-bin = binlog-cluster",
+        "log-ddl-recovery = ddl_recovery.log",
         "server-id = 2147483648",
         "read-only = 1",
         "skip-slave-start",
