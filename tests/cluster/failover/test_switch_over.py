@@ -223,6 +223,8 @@ async def test_switch_overs_under_load_are_no_error_for_any_client(cluster: Clus
             else:
                 nursery.start_soon(_in_thread, cluster, client, stop, act, limiter)
         try:
+            # Eleven first statements on cold workers can take longer than a named lock may be held.
+            await _wait_operations(clients, [1] * len(clients))
             for turn in range(SWITCH_OVERS):
                 before = [client.operations for client in clients]
                 old = await cluster.wait_writable()

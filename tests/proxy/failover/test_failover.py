@@ -481,6 +481,30 @@ async def test_insert_that_waits_for_its_number_when_it_is_interrupted_runs_on_t
         connection.close()
 
 
+@pytest.mark.parametrize("leads", [False, True])
+async def test_named_lock_is_not_taken_on_a_leader_whose_switchover_begins_during_the_login(
+    servers, monkeypatch, leads
+):
+    open_leader = Connections._open_leader
+
+    async def overtaken(self, **options):
+        writer = await open_leader(self, **options)
+        proxy.change(ending=writer.term == 2)
+        return writer
+
+    async def hand_over(_=None):
+        proxy.change(term=3, ending=False)
+
+    async with cluster(servers, leads=leads) as proxy:
+        with await proxy.run(proxy.connect) as connection:
+            await proxy.next_term(connection)
+            monkeypatch.setattr(Connections, "_open_leader", overtaken)
+            monkeypatch.setattr(Connections, "wait_for_successor", hand_over)
+            assert await proxy.run(rows, connection, "SELECT GET_LOCK('late', 60)") == [(1,)]
+            await hand_over()
+            assert await proxy.run(rows, connection, "SELECT RELEASE_LOCK('late')") == [(1,)]
+
+
 async def test_session_whose_leader_changes_while_it_waits_is_told_what_was_lost(
     servers: Pair, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -422,6 +422,11 @@ class Connections:
             self._opening.remember_insert_ids(writer)
             await writer.abort()
 
+    async def drop_pending_login(self) -> None:
+        """Close the leader connection if its login is pending, since that expects a command at once."""
+        if self.writer is not None and self.writer.is_pending:
+            await self.drop_writer()
+
     def forget_insert_id(self) -> None:
         """Reset LAST_INSERT_ID() and INSERT_ID to 0 when the session is reset."""
         self._opening.last_insert_id = self._opening.given_insert_id = 0

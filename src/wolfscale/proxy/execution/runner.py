@@ -151,17 +151,21 @@ class Runner:
         while True:
             if waits_for_switchover(statement, self._facts, self._views.current):
                 await self._connections.wait_for_switchover()
-            if wait_for_leader(statement, self._facts, self._views.current) is Wait.SUCCESSOR:
+            if has_waited := self._needs_successor(statement):
                 await self._connections.wait_for_successor()
             term = self._views.current.term
             writer = await self._connections.leader(
                 rollback=statement.rollback, read=read, pipelined=pipelined
             )
             pipelined = False  # a retry goes step by step, which shows what was refused
+            if not has_waited and self._needs_successor(statement):
+                # The switchover began during the login, so the leader may have stopped counting what is open.
+                await self._connections.drop_pending_login()
+                continue
             if self._views.current.closed:
                 await self._check_open(writer, statement, request, sql)
             if self.context.head_start.delays(statement, self._facts):
-                await self._wait_for_replays(writer)
+                await self._wait_for_replays()
                 continue
             if statement.intent:
                 transaction.on_unrecorded()  # the proxy's own steps before DDL may commit the transaction
@@ -260,6 +264,9 @@ class Runner:
             if scope.cancelled_caught:
                 raise NoLeader(self.context.limits.leader_seconds, "the leader's MariaDB is read-only")
 
+    def _needs_successor(self, statement: Statement) -> bool:
+        return wait_for_leader(statement, self._facts, self._views.current) is Wait.SUCCESSOR
+
     def _locking(self, writer: BackendConnection, statement: Statement) -> AbstractAsyncContextManager[None]:
         writes = Trait.LOCKS_FOR_WRITING in statement.traits
         return self._intent_mark.locking(writer, self.context.lock_demand, writes=writes)
@@ -274,15 +281,13 @@ class Runner:
         schema = decode_sql(self.context.journal.schema if prepared_in is None else prepared_in)
         text = decode_sql(sql, settings.character_set)
         if name := closed_database(statement, text, schema, self._views.current.closed, settings.mode):
-            if writer.is_pending:
-                await self._connections.drop_writer()  # its login expects a command at once
+            await self._connections.drop_pending_login()
             self._statistics.refused_statements += 1
             raise ClosedDatabase(name)
 
-    async def _wait_for_replays(self, writer: BackendConnection) -> None:
+    async def _wait_for_replays(self) -> None:
         """Wait until the head start of replayed transactions has ended."""
-        if writer.is_pending:
-            await self._connections.drop_writer()  # its login expects a command at once
+        await self._connections.drop_pending_login()
         with self._connections.waits.interruptible("Waiting for replayed transactions"):
             await self.context.head_start.wait()
 

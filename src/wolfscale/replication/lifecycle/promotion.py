@@ -17,7 +17,7 @@ from wolfscale.replication.log.interface import ReplicatedLog
 from wolfscale.replication.mariadb.client_sessions import ClientSession, OpenTransaction
 from wolfscale.replication.mariadb.database import Database
 from wolfscale.replication.mariadb.incident import INCIDENT
-from wolfscale.replication.mariadb.lock_waits import are_named_locks_held
+from wolfscale.replication.mariadb.lock_waits import LockHolder, named_lock_holders
 from wolfscale.replication.recovery.boot import begin_tenure
 from wolfscale.replication.recovery.node_record import RecordStore
 
@@ -32,7 +32,7 @@ InnoDB responds from a cache until it has not been queried for 0.1 s (CACHE_MIN_
 OPEN_TRANSACTIONS_SECONDS = 5.0
 """A switchover gives open transactions this long to finish."""
 NAMED_LOCKS_SECONDS = 0.5
-"""After open transactions have finished, a switchover waits this long for named locks to be released.
+"""After open transactions have finished, a switchover waits this long for each holder of a named lock.
 
 A named lock ends with its connection. Most are held for milliseconds, but some for as long as a program runs.
 """
@@ -118,12 +118,17 @@ async def end_transactions(database: Database) -> set[OpenTransaction]:
     """
     await trio.sleep(ANNOUNCED_SECONDS)
     remaining = await database.sessions.open_transactions()
-    with trio.move_on_after(OPEN_TRANSACTIONS_SECONDS):
+    deadline = trio.current_time() + OPEN_TRANSACTIONS_SECONDS
+    with trio.move_on_at(deadline):
         while remaining:
             await trio.sleep(OPEN_TRANSACTIONS_RETRY_SECONDS)
             remaining &= await database.sessions.open_transactions()
-    with trio.move_on_after(NAMED_LOCKS_SECONDS):
-        while await are_named_locks_held(database.query):
+    seen: set[LockHolder] = set()
+    with trio.move_on_at(deadline + NAMED_LOCKS_SECONDS) as scope:
+        while holders := await named_lock_holders(database.query):
+            if holders - seen:  # the sessions that have queued for a lock get it in turn
+                seen |= holders
+                scope.deadline = min(trio.current_time(), deadline) + NAMED_LOCKS_SECONDS
             await trio.sleep(DRAIN_RETRY_SECONDS)
     return remaining
 

@@ -150,13 +150,13 @@ async def is_disk_space_awaited(query: Query) -> bool:
     return bool((await query(sql)).rows)
 
 
-async def are_named_locks_held(query: Query) -> bool:
-    """Return whether any session holds a GET_LOCK lock; False if the server lacks the lock plugin.
+async def named_lock_holders(query: Query) -> set[LockHolder]:
+    """Return the sessions that hold a GET_LOCK lock; none if the server lacks the lock plugin.
 
     Raises:
         ServerError, ConnectionLost: the query failed.
     """
-    return bool(await _held(query, "l.lock_type = 'User lock'"))
+    return {_holder(row) for row in await _held(query, "l.lock_type = 'User lock'")}
 
 
 async def _holders(query: Query, condition: str) -> list[LockHolder]:
