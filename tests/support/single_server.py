@@ -208,7 +208,7 @@ class Primary:
         self.capture: Capture
         self.settler: Settler
 
-    async def promote(self, flow_control: FlowControl | None = None) -> None:
+    async def promote(self, flow_control: FlowControl | None = None, sync=None) -> None:
         """Take the steps of a promotion in their order."""
         node, database = self.node, self.node.database
         position = await database.position()
@@ -216,7 +216,12 @@ class Primary:
         await database.set_server_id(self.term)
         await database.enable_semi_sync()
         self.capture = Capture(
-            connect=database.connect, log=node.log, term=self.term, start=position, flow_control=flow_control
+            connect=database.connect,
+            log=node.log,
+            term=self.term,
+            start=position,
+            flow_control=flow_control,
+            sync=sync,
         )
         self.nursery.start_soon(self._capture)
         connection_id = await self.capture.wait_registered()

@@ -23,6 +23,7 @@ from tests.support.waiting import until
 from wolfscale.errors import WolfScaleError
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.proxy_protocol import build_local
+from wolfscale.replication.capture.flow_control import FlowControl
 from wolfscale.replication.mariadb import watchdog
 from wolfscale.replication.mariadb.held_up import HeldUp
 from wolfscale.replication.mariadb.watchdog import NoProgress, Progress
@@ -181,6 +182,22 @@ async def test_lock_does_not_hide_a_write_that_waits_for_disk_space(write, state
             with pytest.raises(BaseExceptionGroup) as raised:
                 await _watch_until_held_up(_watchdog(node, primary, held_up), held_up)
             assert raised.value.split(NoProgress)[1] is None
+            nursery.cancel_scope.cancel()
+
+
+async def test_slow_sync_after_ddl_has_as_long_as_a_probe_of_the_disk(monkeypatch) -> None:
+    monkeypatch.setattr(watchdog, "DISK_SECONDS", 5 * SECONDS)
+    async with fresh_node() as node, trio.open_nursery() as nursery:
+        await node.boot()
+        primary = Primary(node, TERM, nursery)
+        await primary.promote(FlowControl(0, lambda: None, now=0, sequence=0), sync=trio.sleep_forever)
+        async with await primary.client() as client:
+            nursery.start_soon(_run, client, "CREATE DATABASE app")
+            began = await until(lambda: primary.capture.sync_began)
+            with pytest.raises(BaseExceptionGroup) as raised:
+                await _watchdog(node, primary, HeldUp()).run()
+            assert raised.value.split(NoProgress)[1] is None
+            assert trio.current_time() >= began + watchdog.DISK_SECONDS
             nursery.cancel_scope.cancel()
 
 

@@ -125,6 +125,7 @@ class Capture:
         self._unpersisted_limit_bytes = unpersisted_limit_bytes
         self._flow_control = flow_control
         self._sync = sync
+        self._sync_began: float | None = None
         self._captured = start
         self._proposed_end: GroupEnd | Checkpoint | None = None
         self._acknowledged = start
@@ -151,6 +152,11 @@ class Capture:
     def acknowledged_group(self) -> CapturedGroup | None:
         """Return the newest acknowledged group with its log index and binlog position, or None."""
         return self._acknowledged_group
+
+    @property
+    def sync_began(self) -> float | None:
+        """Return the trio time since which the dump has waited for `sync`, or None if it does not."""
+        return self._sync_began
 
     @property
     def registered(self) -> bool:
@@ -228,7 +234,7 @@ class Capture:
         reader = PrimaryDump()
         decoder, assembler = reader.decoder, reader.assembler
         by_flag = self.statistics.ends_by_flag
-        gate = Gate(self._flow_control, self.statistics, self._sync)
+        gate = Gate(self._flow_control, self.statistics, self._timed_sync if self._sync else None)
 
         def propose() -> None:
             if slices := gate.take():
@@ -269,6 +275,14 @@ class Capture:
             if is_full():
                 self.statistics.pauses += 1
                 await self._log.changes.wait_until(lambda: not is_full())
+
+    async def _timed_sync(self) -> None:
+        assert self._sync is not None
+        self._sync_began = trio.current_time()
+        try:
+            await self._sync()
+        finally:
+            self._sync_began = None
 
     def _take(self, slices: list[Piece], assembler: GroupAssembler, dump: Dump, read_at: float) -> None:
         """Propose the slices that the log does not hold, and queue each completed group for its ACK."""

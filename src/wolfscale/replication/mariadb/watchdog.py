@@ -37,7 +37,7 @@ MARKER_RETRY_SECONDS = 0.5
 POLLS_PER_MARKER = 5
 """After this many consecutive polls of an idle server, only one in this many must write a heartbeat row."""
 DISK_SECONDS = 30.0
-"""A write probe of the disk may take this long, since a backup to that disk can delay writes for seconds."""
+"""A write probe or a sync may take this long, since a backup to that disk can delay writes for seconds."""
 
 
 class NoProgress(WolfScaleError):
@@ -141,13 +141,18 @@ class Progress:
                     with trio.move_on_after(POLL_SECONDS):
                         await self._capture.changes.wait()
             waits = await self._waits_for_session() if self._captured() == seen else None
-            if self._captured() != seen:
+            if self._captured() != seen or self._waits_for_sync():
                 break
             # A lock may have been released a moment ago, so the row gets some time from then on.
             polls = 0 if waits or self._written_mebibytes() != written else polls + 1
             if polls and (waits is None or polls > 1):
                 raise NoProgress(2 * self._seconds)
         self._held_up.end()
+
+    def _waits_for_sync(self) -> bool:
+        """Return whether the capture reads nothing because it syncs the files of DDL, and may still do so."""
+        began = self._capture.sync_began
+        return began is not None and trio.current_time() < began + DISK_SECONDS
 
     async def _waits_for_session(self) -> bool | None:
         """Return whether a session's lock blocks the heartbeat row, or None if the query gets no result."""
