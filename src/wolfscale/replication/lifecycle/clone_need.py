@@ -13,7 +13,7 @@ from wolfscale.errors import InvariantError, WolfScaleError
 from wolfscale.replication.lifecycle.context import DatabaseContext
 from wolfscale.replication.log.positions import CommittedSequence
 from wolfscale.replication.mariadb.replica.replica_errors import TABLESPACE_MISSING
-from wolfscale.replication.mariadb.schema import SCHEMA
+from wolfscale.replication.mariadb.schema import INSTALLED_SCHEMAS, SCHEMA
 from wolfscale.replication.members.candidates import donor, newest_lineage
 from wolfscale.replication.members.cluster import Peer
 from wolfscale.replication.members.damage import UNEXPLAINED
@@ -225,5 +225,5 @@ class Cloning:
 
 def holds_tables(directory: Path) -> bool:
     """Return whether a data directory has any table of an application. This call blocks."""
-    own = {"mysql", "performance_schema", "sys", SCHEMA}
+    own = INSTALLED_SCHEMAS | {SCHEMA}
     return any(path.parent.name not in own for path in directory.glob("*/*.frm"))

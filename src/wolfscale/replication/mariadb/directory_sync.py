@@ -36,9 +36,16 @@ def make_synchronous(directory: Path) -> str:
             return ""
         if kind in _WITH_FLAG:
             for each in (directory, *_schemas(directory)):  # a new directory inherits the flag
-                _set_flag(each)
+                _set_flag(each, _DIRSYNC)
             return ""
     return kind
+
+
+def make_asynchronous(directory: Path) -> None:
+    """Undo `make_synchronous` where no server runs, to save a sync for each file. This call blocks."""
+    with suppress(OSError):
+        for each in (directory, *_schemas(directory)):
+            _set_flag(each, 0)
 
 
 class SchemaSync:
@@ -56,7 +63,8 @@ class SchemaSync:
         """
         now = time.time()
         since = self._synced_at - CLOCK_SECONDS if now >= self._synced_at else 0.0
-        await trio.to_thread.run_sync(self._sync, since)
+        # A disk that hangs must not keep the primary from being fenced.
+        await trio.to_thread.run_sync(self._sync, since, abandon_on_cancel=True)
         self._synced_at = now
 
     def _sync(self, since: float) -> None:
@@ -74,12 +82,12 @@ def _schemas(directory: Path) -> list[Path]:
         return [Path(each) for each in entries if each.is_dir() and re.fullmatch(r"[\w@]+", each.name)]
 
 
-def _set_flag(directory: Path) -> None:
+def _set_flag(directory: Path, value: int) -> None:
     descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
     try:
         [flags] = _FLAGS.unpack(fcntl.ioctl(descriptor, _GET_FLAGS, _FLAGS.pack(0)))
-        if not flags & _DIRSYNC:
-            fcntl.ioctl(descriptor, _SET_FLAGS, _FLAGS.pack(flags | _DIRSYNC))
+        if flags & _DIRSYNC != value:
+            fcntl.ioctl(descriptor, _SET_FLAGS, _FLAGS.pack(flags ^ _DIRSYNC))
     finally:
         os.close(descriptor)
 

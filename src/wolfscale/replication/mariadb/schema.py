@@ -5,6 +5,8 @@ They never reach a binlog, because every member's data begins as a clone of the 
 
 from wolfscale.mysql.literals import identifier, literal
 
+INSTALLED_SCHEMAS = frozenset({"mysql", "performance_schema", "sys"})
+"""MariaDB's installation creates these schemas, and its upgrade changes them."""
 SCHEMA = "wolfscale"
 MARKER_TABLE = "term"
 """The node writes the only row of this table, the heartbeat row or marker, to check that MariaDB commits."""

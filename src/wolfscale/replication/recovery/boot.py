@@ -39,7 +39,7 @@ from wolfscale.replication.mariadb.binlog_files import (
 from wolfscale.replication.mariadb.database import Database
 from wolfscale.replication.mariadb.filesystem import sync_file_system
 from wolfscale.replication.mariadb.par_files import restore_par_files
-from wolfscale.replication.mariadb.schema import SCHEMA
+from wolfscale.replication.mariadb.schema import INSTALLED_SCHEMAS, SCHEMA
 from wolfscale.replication.mariadb.server.running_servers import remove_orphans
 from wolfscale.replication.mariadb.settings import RESERVED_SERVER_ID, Boot
 from wolfscale.replication.recovery.alter_leftovers import drop_alter_leftovers
@@ -184,7 +184,7 @@ def _was_upgrading(record: NodeRecord) -> bool:
     """Return whether the interrupted DDL was a replica's upgrade of its system tables, which runs again."""
     schemas = {table.schema for table in record.tail.interrupted_tables}
     is_own = bool(record.tail.interrupted) and record.tenure is None and record.unsettled is None
-    return is_own and schemas <= {"mysql", "performance_schema", "sys"}
+    return is_own and schemas <= INSTALLED_SCHEMAS
 
 
 async def _add_evidence(store: RecordStore, **changes: object) -> None:

@@ -9,8 +9,9 @@ from pathlib import Path
 
 from wolfscale.host.durability import sync_directory
 from wolfscale.replication.log.gtid_position import parse_position
+from wolfscale.replication.mariadb.directory_sync import SCHEMA_OPTIONS, make_asynchronous
 from wolfscale.replication.mariadb.filesystem import give_tree, remove_entry, sync_file_system_now
-from wolfscale.replication.mariadb.schema import SCHEMA
+from wolfscale.replication.mariadb.schema import INSTALLED_SCHEMAS, SCHEMA
 from wolfscale.replication.mariadb.server.children import Owner
 from wolfscale.replication.server_errors import CloneFailed
 
@@ -19,10 +20,9 @@ CLONE_DIRECTORY = "#wolfscale-clone"
 
 ASIDE = ".before-wolfscale"
 """The data that a server had before it joined is moved to a directory with this suffix."""
-_SYSTEM_SCHEMAS = frozenset({"mysql", "performance_schema", "sys", "lost+found"})
+_SYSTEM_SCHEMAS = INSTALLED_SCHEMAS | {"lost+found"}
 _EMPTY_SCHEMA = "test"
 """An installation may create this database; it is ignored while it holds only its options file."""
-_SCHEMA_OPTIONS = "db.opt"
 BACKUP_OPTIONS = "backup-my.cnf"
 """mariadb-backup writes the options that a server needs to read a backup into this file."""
 _BACKUP_ONLY = (BACKUP_OPTIONS, "xtrabackup_*", "mariadb_backup_*")
@@ -78,6 +78,7 @@ def begin(target: Path) -> None:
     discard(target)
     target.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
     target.mkdir(mode=0o700)
+    make_asynchronous(target)
 
 
 def position_in_backup(target: Path) -> str:
@@ -116,7 +117,7 @@ def databases_in(directory: Path) -> list[str]:
         OSError: the directory cannot be read.
     """
     names = {path.name for path in directory.iterdir() if path.is_dir() and path.name[0] not in "#."}
-    if _EMPTY_SCHEMA in names and not set(os.listdir(directory / _EMPTY_SCHEMA)) - {_SCHEMA_OPTIONS}:
+    if _EMPTY_SCHEMA in names and not set(os.listdir(directory / _EMPTY_SCHEMA)) - {SCHEMA_OPTIONS}:
         names.remove(_EMPTY_SCHEMA)
     return sorted(names - _SYSTEM_SCHEMAS)
 
@@ -168,6 +169,7 @@ def empty(directory: Path, target: Path) -> None:
 
     The directory itself stays, since it may be a mount point.
     """
+    make_asynchronous(directory)
     for path in directory.iterdir():
         if path != target:
             remove_entry(path)
