@@ -9,7 +9,7 @@ from functools import partial
 
 import trio
 
-from tests.soak import damage, node_logs, resources
+from tests.soak import damage, node_logs, resources, skipped
 from tests.soak.cluster import soak_cluster
 from tests.soak.copies import differences_from
 from tests.soak.cut_migration import CutMigration
@@ -87,6 +87,7 @@ class Run:
         cuts_end = trio.current_time() + POWER_CUT_SHARE * seconds
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._outside.keep_following)
+            nursery.start_soon(skipped.keep_clearing, self._stage)
             for number in itertools.count(1):
                 self._timeline.tell("soak", f"round {number}")
                 now = trio.current_time()
