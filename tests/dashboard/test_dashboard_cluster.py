@@ -144,4 +144,8 @@ async def test_page_follows_a_real_cluster_through_the_death_of_its_leader(chrom
         directory.chmod(0o755)  # noqa: ASYNC240
         plan = ClusterPlan.with_free_ports(directory)
         async with running_cluster(plan, access=admin_connection_info) as cluster:
-            await play(cluster, chromium)
+            try:
+                await play(cluster, chromium)
+            finally:
+                for number in cluster.numbers:
+                    print(f"--- node-{number}\n{cluster.log_tail(number, 60)}")

@@ -1,5 +1,7 @@
 """A single member dies after many groups that no checkpoint covers, and each of them takes effect once."""
 
+import itertools
+
 import pytest
 import trio
 
@@ -53,18 +55,24 @@ async def never(*_, **__):
 
 
 async def die_after(rig, monkeypatch, statements):
-    """Run statements without a checkpoint, kill the member before the last one's ACK, and restart it."""
+    """Run statements without a checkpoint, kill the member before the last one's ACK, and restart it.
+
+    Statements that a semicolon joins share a session.
+    """
     member = await rig.writable()
     with monkeypatch.context() as patch:
         patch.setattr(Settler, "_round", never)
         for statement in statements[:-1]:
-            await rig.on_leader(statement)
+            await rig.on_leader(*statement.split(";"))
         session = await member.database.connect()
+        *before, last = statements[-1].split(";")
+        for statement in before:
+            await session.query(statement)
         async with trio.open_nursery() as nursery:
             # The node's own transactions must not be the ones that wait.
             with member.lifecycle.not_plain_captured.calling(lambda: rig.log.hold(Stage.COMMITTED)):
                 captured = member.lifecycle.statistics.capture.not_plain
-                nursery.start_soon(run_until_killed, session, statements[-1])
+                nursery.start_soon(run_until_killed, session, last)
                 await rig.until(lambda: member.lifecycle.statistics.capture.not_plain > captured)
                 await rig.until(lambda: rig.log.commit_index > rig.log.acknowledged_index)
             member.kill()
@@ -96,6 +104,48 @@ async def test_generated_statements_of_many_sessions_end_as_on_a_plain_server(mo
             # A new primary may leave a gap.
             assert int(await member.database.value(NEXT_VALUE)) >= int(await plain.database.value(NEXT_VALUE))
             assert not member.notice.last_resorts.unaccepted, statements
+
+
+def xa_steps(chance):
+    """Yield the steps of two XA transactions, whose names are used again, and transactions between them."""
+    prepared = set()
+    for number in itertools.count():
+        name = chance.choice(("'x'", "'y'", None))
+        if name is None:
+            yield f"INSERT INTO app.t VALUES ({number})"
+        elif name in prepared:
+            prepared.remove(name)
+            yield f"XA {chance.choice(('COMMIT', 'COMMIT', 'ROLLBACK'))} {name}"
+        else:
+            prepared.add(name)
+            # In this mode the PREPARE hands the transaction over, as the end of its session does a bit later.
+            begin = f"SET pseudo_slave_mode = 1; XA START {name}"
+            yield f"{begin}; INSERT INTO app.t VALUES ({number}); XA END {name}; XA PREPARE {name}"
+
+
+async def test_generated_xa_transactions_end_as_on_a_plain_server(monkeypatch):
+    setup = "CREATE DATABASE app; CREATE TABLE app.t (n INT PRIMARY KEY)"
+    steps = xa_steps(chance := chance_from(SEED))
+
+    async def on_plain(step):
+        async with await plain.database.connect() as session:
+            for statement in step.split(";"):
+                await session.query(statement)
+
+    async with running_rig(members=1) as rig, fresh_node() as plain:
+        await plain.boot()
+        await rig.on_leader(*setup.split(";"))
+        await on_plain(setup)
+        for _ in range(2 * CRASHES):
+            drawn = list(itertools.islice(steps, chance.randint(1, 6)))
+            while "XA" not in drawn[-1]:
+                drawn.append(next(steps))
+            member = await die_after(rig, monkeypatch, drawn)
+            for step in drawn:
+                await on_plain(step)
+            for query in ("SELECT n FROM app.t", "XA RECOVER"):
+                found, wanted = await member.database.query(query), await plain.database.query(query)
+                assert sorted(found.rows) == sorted(wanted.rows), (query, drawn)
 
 
 async def test_table_whose_rows_a_crash_may_have_taken_is_named_and_gets_none_twice(monkeypatch):

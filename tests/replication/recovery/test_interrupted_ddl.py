@@ -77,3 +77,23 @@ async def test_fact_16_killed_ddl_is_done_or_undone_and_leaves_no_file(case):
                 wrong.append(f"before {call}:{describe_difference(found, after)}")
             await node.store.update(recovering=False)
         assert not wrong, "\n".join(wrong)
+
+
+@pytest.mark.parametrize(("schema", "is_doubted"), [("sys", False), ("app", True)])
+async def test_boot_that_logs_a_replicas_own_drop_doubts_the_data_unless_it_was_upgrading(schema, is_doubted):
+    async with fresh_node() as node:
+        await node.boot()
+        session = await node.database.connect()
+        for each in ("SET sql_log_bin = 0", f"CREATE DATABASE IF NOT EXISTS {schema}", f"USE {schema}"):
+            await session.query(each)
+        for view in "ab":
+            await session.query(f"CREATE VIEW {view} AS SELECT 1")
+        async with tracing(node.database.process_id) as trace:
+            await session.query("DROP VIEW a")
+            call = next(each for each in trace.calls() if str(each) == "unlink 1")
+        async with tracing(node.database.process_id, call) as trace, trio.open_nursery() as nursery:
+            nursery.start_soon(run_until_killed, session, "DROP VIEW b")
+            await until(trace.stopped_at, every=POLL_SECONDS)
+            await node.database.kill()
+        await node.crash()
+        assert bool(node.store.current.tail.boot_group) == is_doubted
