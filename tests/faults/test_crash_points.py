@@ -7,7 +7,6 @@ import os
 import random
 import time
 from collections import deque
-from pathlib import Path
 
 import pymysql
 import pytest
@@ -17,11 +16,10 @@ from tests.faults.crash_oracle import plain_states
 from tests.faults.crash_points import Place, Point, Selection
 from tests.faults.crash_trials import Trials
 from tests.faults.fault_cluster import disk_cluster
-from tests.support.loop_disk import why_unavailable
 from tests.support.seeds import chance_from
 from wolfscale.errors import WolfScaleError, leaves
 
-pytestmark = pytest.mark.faults
+pytestmark = [pytest.mark.faults, pytest.mark.usefixtures("needs_disks")]
 
 SEED = int(os.environ.get("WOLFSCALE_SEED") or 1)
 FILE_SYSTEM = os.environ.get("WOLFSCALE_CRASH_FILE_SYSTEM") or "ext4"
@@ -29,12 +27,6 @@ FEW = {Place.ALONE: 5, Place.FOLLOWERS: 2}
 DELICATE = "django.*(ADD COLUMN|RENAME|MODIFY `points`)|swaps.*RENAME TABLE"
 """The few points lie in these statements, where a wrong recovery costs a table, a column or a foreign key."""
 MORE = {Place.ALONE: 16, Place.LEADER: 6, Place.FOLLOWERS: 6}
-
-
-@pytest.fixture(autouse=True)
-def needs_disks(tmp_path: Path) -> None:
-    if reason := why_unavailable(tmp_path):
-        pytest.skip(reason)
 
 
 @pytest.mark.parametrize("place", FEW)

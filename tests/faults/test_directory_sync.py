@@ -5,12 +5,12 @@ import subprocess
 import pytest
 import trio
 
-from tests.support.loop_disk import LoopDisk, why_unavailable
+from tests.support.loop_disk import LoopDisk
 from wolfscale.replication.mariadb.directory_sync import SchemaSync, make_synchronous
 from wolfscale.replication.mariadb.filesystem import sync_file_system_now
 from wolfscale.replication.recovery import clone_files
 
-pytestmark = pytest.mark.faults
+pytestmark = [pytest.mark.faults, pytest.mark.usefixtures("needs_disks")]
 
 
 @pytest.mark.parametrize(
@@ -20,8 +20,6 @@ pytestmark = pytest.mark.faults
 def test_fact_16_rename_survives_a_power_cut_by_itself_or_after_a_sync(
     tmp_path, file_system, options, unsynced
 ):
-    if reason := why_unavailable(tmp_path):
-        pytest.skip(reason)
     disk = LoopDisk(tmp_path / "image", data := tmp_path / "data", size_mb=320, file_system=file_system)
     try:
         disk.unmount()
@@ -45,8 +43,6 @@ def test_clone_syncs_no_single_file_and_its_schemas_are_synchronous_afterwards(t
     def is_synchronous(path):
         return "D" in subprocess.check_output(["lsattr", "-d", path], text=True).split()[0]
 
-    if reason := why_unavailable(tmp_path):
-        pytest.skip(reason)
     disk = LoopDisk(tmp_path / "image", data := tmp_path / "data", size_mb=320)
     try:
         make_synchronous(data)

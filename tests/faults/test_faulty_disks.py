@@ -1,29 +1,19 @@
 """A node's disk is full, or dies: the node says so, nothing is lost, and the cluster goes on without it."""
 
-from pathlib import Path
-
 import pymysql
 import pytest
 import trio
 
 from tests.faults.fault_cluster import DiskCluster, disk_cluster
 from tests.faults.fault_workload import SCHEMA, Workload
-from tests.support.loop_disk import why_unavailable
 from tests.support.waiting import until
 from wolfscale.demo.accounts import ACCOUNT, PASSWORD
 
-pytestmark = pytest.mark.faults
+pytestmark = [pytest.mark.faults, pytest.mark.usefixtures("needs_disks")]
 
 LIMIT_SECONDS = 60.0
 PROGRESS = 100
 """So many acknowledged transactions show that the cluster goes on."""
-
-
-@pytest.fixture(autouse=True)
-def needs_disks(tmp_path: Path) -> None:
-    reason = why_unavailable(tmp_path)
-    if reason is not None:
-        pytest.skip(reason)
 
 
 async def test_full_and_dying_disks_cost_the_cluster_nothing_but_the_node() -> None:

@@ -9,7 +9,6 @@ import random
 import shutil
 import signal
 from collections.abc import Iterator
-from pathlib import Path
 
 import msgspec
 import pytest
@@ -17,25 +16,18 @@ import trio
 
 from tests.faults.fault_kinds import KINDS, UNMARKED
 from tests.faults.fault_template import Template, differences, send_in_vain
-from tests.support.loop_disk import LoopDisk, why_unavailable
+from tests.support.loop_disk import LoopDisk
 from tests.support.seeds import chance_from
 from tests.support.single_server import Node, scratch
 from wolfscale.replication.recovery.decision import CloneNeeded, CloneReason, Position, Recovery, decide
 from wolfscale.replication.recovery.log_evidence import CommittedLog
 
-pytestmark = pytest.mark.faults
+pytestmark = [pytest.mark.faults, pytest.mark.usefixtures("needs_disks")]
 
 SEED = 5
 MAX_WAIT_SECONDS = 1.3
 """InnoDB writes its log out about once a second: what a cut leaves of a statement depends on its time."""
 DISK_MB = 256
-
-
-@pytest.fixture(autouse=True)
-def needs_disks(tmp_path: Path) -> None:
-    reason = why_unavailable(tmp_path)
-    if reason is not None:
-        pytest.skip(reason)
 
 
 @pytest.fixture(scope="module")

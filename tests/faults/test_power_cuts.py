@@ -3,7 +3,6 @@
 import itertools
 import random
 import threading
-from pathlib import Path
 
 import pymysql
 import pytest
@@ -14,14 +13,13 @@ from tests.faults.fault_cluster import DiskCluster, disk_cluster
 from tests.faults.fault_rig import LIMIT_SECONDS
 from tests.faults.fault_workload import BURST, SCHEMA, Workload
 from tests.support import held_alters
-from tests.support.loop_disk import why_unavailable
 from tests.support.mariadb import ScratchMariaDB
 from tests.support.seeds import CHAOS, chance_from
 from tests.support.waiting import until
 from wolfscale.demo.writers import connect
 from wolfscale.mysql.error_numbers import Errno
 
-pytestmark = pytest.mark.faults
+pytestmark = [pytest.mark.faults, pytest.mark.usefixtures("needs_disks")]
 
 CUTS = 5 if CHAOS else 2
 WRITES = 10
@@ -30,13 +28,6 @@ BACKLOG, BACKLOGS = 2000, 20
 SEARCHED = "INSERT INTO busy.keyless SELECT 1000 + seq, 0 FROM busy.seq_1_to_10000"
 """Rows that make each search of the table take some time, so that a small backlog lasts."""
 SEED = 8
-
-
-@pytest.fixture(autouse=True)
-def needs_disks(tmp_path: Path) -> None:
-    reason = why_unavailable(tmp_path)
-    if reason is not None:
-        pytest.skip(reason)
 
 
 async def test_power_cuts_of_leader_and_follower_under_load_lose_nothing() -> None:
