@@ -9,7 +9,8 @@ from wolfscale.pacing import Pacing
 from wolfscale.proxy.cluster.consistency import Level, SessionConsistency
 from wolfscale.proxy.cluster.limits import SessionLimits
 from wolfscale.proxy.cluster.view import View, Views
-from wolfscale.proxy.routing import Target, Wait, route, waits_for_followers, waits_for_switchover
+from wolfscale.proxy.delays import waits_for_followers, waits_for_switchover
+from wolfscale.proxy.routing import Target, Wait, route
 from wolfscale.proxy.rules.classifier import Classifier
 from wolfscale.proxy.rules.statement import Effect, Kind, Statement, Trait
 from wolfscale.proxy.state.facts import RoutingFacts

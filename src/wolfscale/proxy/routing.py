@@ -24,7 +24,7 @@ from wolfscale.proxy.state.transaction.machine import (
     SERIALIZABLE,
 )
 from wolfscale.proxy.state.transaction.response import rows_prove_snapshot
-from wolfscale.proxy.state.transaction.states import IDLE, Begun, ReadOnly, Snapshot, Split, State
+from wolfscale.proxy.state.transaction.states import IDLE, ReadOnly, Snapshot, Split, State
 
 
 class Target(Enum):
@@ -107,7 +107,6 @@ _NEW_SNAPSHOTS = (Snapshot.NEXT_READ, Snapshot.EACH_READ)
 _CLUSTER, _STRONG, _ON_LEADER, _EVENTUAL = Level.CLUSTER, Level.STRONG, Level.LEADER, Level.EVENTUAL
 _PLAIN_READ = Statement(kind=_READ, reason="a plain read")
 _PINNED = int(Effect.TEMPORARY_TABLES | Effect.PERHAPS_TEMPORARY_TABLES | Effect.TABLE_LOCKS)
-_ON_TABLES = Effect.TABLE_LOCKS | Effect.HANDLERS
 THIS_NODE_LEADS = ", and this node leads"
 _TOO_OLD = ", but the data of {here} may be too old (max_staleness_seconds)"
 _TOO_FAR = ", but this node's MariaDB is {lag} transactions behind (max_lag)"
@@ -263,43 +262,6 @@ def wait_for_leader(statement: Statement, facts: RoutingFacts, view: View) -> Wa
     if view.ending and _is_hard_to_repeat(statement, facts):
         return Wait.SUCCESSOR
     return NO_WAIT if view.writable else Wait.LEADER
-
-
-def waits_for_followers(
-    statement: Statement, facts: RoutingFacts, consistency: SessionConsistency, view: View
-) -> bool:
-    """Return whether flow control delays a statement: an ALTER, or a large writer's next transaction."""
-    pacing = view.pacing
-    if not (pacing.alters or pacing.writers) or not view.writable or facts.chosen_node:
-        return False
-    if pacing.alters and Trait.ALTERS in statement.traits:
-        # Migration tools exclude each other by a named lock, which they hold for all their statements.
-        return holds_no_lock(facts, _ON_TABLES)
-    may_open = not facts.autocommit or facts.transaction.state.in_trans
-    return (
-        (
-            statement.kind is Kind.WRITE
-            or statement.intent
-            or (may_open and Trait.USES_TABLES in statement.traits)
-        )
-        and any(sequence in pacing.writers for sequence in consistency.written)
-        and holds_no_lock(facts)
-    )
-
-
-def holds_no_lock(facts: RoutingFacts, locks: Effect = _ON_TABLES | Effect.USER_LOCKS) -> bool:
-    """Return whether a session has no lock of a transaction, and none of the given kinds."""
-    state = facts.transaction.state
-    return (state is IDLE or isinstance(state, Begun)) and not facts.effects & locks
-
-
-def waits_for_switchover(statement: Statement, facts: RoutingFacts, view: View) -> bool:
-    """Return whether an ALTER is kept from a leader that would interrupt it; none waits with locks."""
-    return (
-        view.alters_wait
-        and Trait.ALTERS in statement.traits
-        and not (facts.transaction.state.is_pinned or facts.effects & Effect.TABLE_LOCKS)
-    )
 
 
 def heeds_write_locks(

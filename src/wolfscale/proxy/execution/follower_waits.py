@@ -10,10 +10,10 @@ import trio
 
 from wolfscale.proxy.cluster.consistency import SessionConsistency
 from wolfscale.proxy.consequences import is_response_delayed
+from wolfscale.proxy.delays import holds_no_lock, waits_for_followers
 from wolfscale.proxy.errors import ConnectionKilled, QueryInterrupted
 from wolfscale.proxy.execution.connections import Connections, Phase
 from wolfscale.proxy.execution.keepalive import Keepalive
-from wolfscale.proxy.routing import holds_no_lock, waits_for_followers
 from wolfscale.proxy.rules.statement import Statement
 from wolfscale.proxy.state.facts import RoutingFacts
 

@@ -24,6 +24,7 @@ from wolfscale.proxy.backend.remote_login import RemoteLoginRefused, finish_logi
 from wolfscale.proxy.backend.requests import CommandCutShort, NotExecuted, Request, TextRequest
 from wolfscale.proxy.backend.response import PartlySent, relay_response
 from wolfscale.proxy.cluster.view import Views
+from wolfscale.proxy.delays import waits_for_switchover
 from wolfscale.proxy.errors import ClosedDatabase, NoLeader, RefusedStatement
 from wolfscale.proxy.execution.context import SessionContext
 from wolfscale.proxy.execution.intent_mark import IntentMark, LeaderReplaced
@@ -34,7 +35,7 @@ from wolfscale.proxy.execution.responses import Responses, is_sent_once
 from wolfscale.proxy.execution.services import Recovery
 from wolfscale.proxy.execution.table_checks import NotAlone
 from wolfscale.proxy.execution.waits import LeaderWait
-from wolfscale.proxy.routing import Target, Wait, wait_for_leader, waits_for_switchover
+from wolfscale.proxy.routing import Target, Wait, wait_for_leader
 from wolfscale.proxy.rules.closed_databases import closed_database
 from wolfscale.proxy.rules.statement import Effect, Kind, Statement, Trait
 from wolfscale.proxy.state.transaction.states import XaPrepared

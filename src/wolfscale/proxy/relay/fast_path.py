@@ -13,6 +13,7 @@ from time import monotonic
 
 from wolfscale.mysql.constants import Command
 from wolfscale.proxy.backend.connection import BackendConnection
+from wolfscale.proxy.delays import waits_for_followers
 from wolfscale.proxy.execution.connections import Phase
 from wolfscale.proxy.execution.prepared import PreparedStatements, preparing
 from wolfscale.proxy.execution.prepared_requests import executed_in_place
@@ -23,7 +24,7 @@ from wolfscale.proxy.failover.divided_queries import may_divide
 from wolfscale.proxy.relay.deferred import MAX_SET_BYTES, Deferral, DeferredResponses, ok_packet
 from wolfscale.proxy.relay.read_plan import ReadPlan, plan_for
 from wolfscale.proxy.relay.response_path import DONE, FALL_BACK, SEND, STEP, ResponsePath, Verdict
-from wolfscale.proxy.routing import LOCAL, NO_WAIT, Route, Wait, route, wait_for_leader, waits_for_followers
+from wolfscale.proxy.routing import LOCAL, NO_WAIT, Route, Wait, route, wait_for_leader
 from wolfscale.proxy.rules.classifier import Classifier
 from wolfscale.proxy.rules.digest import Digests
 from wolfscale.proxy.rules.statement import Kind, Statement
