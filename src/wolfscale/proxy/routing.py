@@ -16,6 +16,7 @@ from wolfscale.proxy.rules.statement import Effect, Kind, Statement, Trait
 from wolfscale.proxy.rules.sync_wait import has_own_mask
 from wolfscale.proxy.sql.set_statement import Scope
 from wolfscale.proxy.state.facts import RoutingFacts
+from wolfscale.proxy.state.locked_reads import heeds_write_locks
 from wolfscale.proxy.state.settings_journal import belongs_to_leader
 from wolfscale.proxy.state.transaction.machine import (
     READ_COMMITTED,
@@ -103,7 +104,6 @@ NO_WAIT = Wait.NOTHING
 NOT_A_PLAIN_READ = "only plain reads leave the leader"
 _READ, _TAKEN = Kind.READ, Snapshot.TAKEN
 _DIAGNOSTICS, _SETTINGS = Kind.DIAGNOSTICS, Kind.SETTINGS
-_NEW_SNAPSHOTS = (Snapshot.NEXT_READ, Snapshot.EACH_READ)
 _CLUSTER, _STRONG, _ON_LEADER, _EVENTUAL = Level.CLUSTER, Level.STRONG, Level.LEADER, Level.EVENTUAL
 _PLAIN_READ = Statement(kind=_READ, reason="a plain read")
 _PINNED = int(Effect.TEMPORARY_TABLES | Effect.PERHAPS_TEMPORARY_TABLES | Effect.TABLE_LOCKS)
@@ -215,7 +215,7 @@ def _by_replica(
         wait = wait_for_leader(statement, facts, view) if view.is_leader and view.writable else Wait.REPLICA
         return Route(FALLBACK, reason, _before_fallback(consistency, wait), confirms, remark, lags)
     is_locked = progress.applied_sequence < progress.locked_until or facts.met_write_locks
-    if is_locked and heeds_write_locks(statement, facts, consistency, view):
+    if is_locked and heeds_write_locks(statement, facts, consistency, views, schema):
         return Route(FALLBACK, reason, _before_fallback(consistency), confirms, _LOCKED)
     if statement.shows_counters and view.writable and snapshot is None:
         # A replica does not learn of the values that were reserved and not used.
@@ -262,23 +262,6 @@ def wait_for_leader(statement: Statement, facts: RoutingFacts, view: View) -> Wa
     if view.ending and _is_hard_to_repeat(statement, facts):
         return Wait.SUCCESSOR
     return NO_WAIT if view.writable else Wait.LEADER
-
-
-def heeds_write_locks(
-    read: Statement, facts: RoutingFacts, consistency: SessionConsistency, view: View
-) -> bool:
-    """Return whether a read needs the leader while its replica is short of `Progress.locked_until`.
-
-    The tables do not matter, since a lock reaches further than its statement shows: by views and triggers.
-    """
-    state = facts.transaction.state
-    return (
-        (Trait.USES_TABLES in read.traits or read.read_only_start)
-        and (state is IDLE or (isinstance(state, ReadOnly) and state.snapshot in _NEW_SNAPSHOTS))
-        and consistency.now is not Level.EVENTUAL
-        and view.writable
-        and not view.cut_off
-    )
 
 
 def may_split(facts: RoutingFacts, limits: SessionLimits) -> bool:

@@ -22,9 +22,9 @@ from wolfscale.proxy.execution.diagnostics import Diagnostics
 from wolfscale.proxy.execution.services import WriteDelay
 from wolfscale.proxy.execution.stateless_calls import StatelessCalls
 from wolfscale.proxy.execution.statement_meter import StatementMeter
-from wolfscale.proxy.routing import heeds_write_locks
 from wolfscale.proxy.rules.statement import RUNS_PROGRAMS, UNKNOWN, Effect, Kind, Statement, Trait
 from wolfscale.proxy.sql.set_statement import Scope
+from wolfscale.proxy.state.locked_reads import heeds_write_locks
 from wolfscale.proxy.state.prepared_statement import Prepared
 from wolfscale.proxy.state.reuse import is_reusable_after
 from wolfscale.proxy.state.tracking import SettingsTracker
@@ -257,7 +257,9 @@ class Exchange:
             statement.kind is _READ
             and self.command in (Command.QUERY, Command.STMT_EXECUTE)
             and connection is self._connections.reader
-            and heeds_write_locks(statement, facts, self._consistency, self._backends.views.current)
+            and heeds_write_locks(
+                statement, facts, self._consistency, self._backends.views, self._settings.journal.schema
+            )
         )
         # Only a complete response can be declined.
         if facts.met_write_locks and not connection.tracker.done:
