@@ -34,7 +34,7 @@ async def test_queue_of_clients_dissolves_after_one_slow_lookup(monkeypatch, fir
 
     monkeypatch.setattr(TableWatch, "_read_parents", read_parents)
     log = MemoryLog()
-    watch = TableWatch(log, log, lambda: False, None, None, Views(), SharedNumbers())
+    watch = TableWatch(log, log, lambda: False, None, Views(), SharedNumbers())
     with trio.move_on_after(2 * LOOKUP_SECONDS):
         async with trio.open_nursery() as nursery:
             nursery.start_soon(watch.run)

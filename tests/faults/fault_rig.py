@@ -233,6 +233,9 @@ class Member:
     def campaign_late(self, late: bool) -> None:
         """The test elects."""
 
+    def announce_commits(self, limit):
+        self.announce_limit = limit
+
     def peers(self) -> Sequence[Peer]:
         return [other.own for other in self.rig.alive if other is not self]
 

@@ -45,9 +45,6 @@ async def test_table_is_unchanged_unless_a_commit_reaches_it(monkeypatch):
     async with running_rig(2) as rig, trio.open_nursery() as nursery:
         member, numbers, views = rig.members[2], SharedNumbers(), Views()
 
-        async def ask_visible():
-            return 0
-
         async def ask(name, **arguments):
             try:
                 response = await (watch.changes if name == "table_changes" else watch.sources)(**arguments)
@@ -55,9 +52,7 @@ async def test_table_is_unchanged_unless_a_commit_reaches_it(monkeypatch):
                 raise ControlLost(str(error)) from error
             return msgspec.to_builtins(response)
 
-        watch = TableWatch(
-            member.log, member.log, lambda: False, member.database.query, ask_visible, views, numbers
-        )
+        watch = TableWatch(member.log, member.log, lambda: False, member.database.query, views, numbers)
         nursery.start_soon(watch.look_up_tables)
         proxies = TableChanges(NodeCalls(ask), numbers), TableChanges(NodeCalls(ask))
 

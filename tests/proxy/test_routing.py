@@ -21,11 +21,10 @@ FOLLOWER = View(term=1, writable=True, database_ready=True, committed_sequence=9
 BEGIN = Statement(kind=Kind.TRANSACTION, reason="", begins=True)
 
 
-def routed(statement=PLAIN_READ, *, level=Level.NODE, wrote=0, facts=None, max_lag=0, has_read=False, **view):
+def routed(statement=PLAIN_READ, *, level=Level.NODE, wrote=0, facts=None, max_lag=0, **view):
     views = Views(msgspec.structs.replace(FOLLOWER, **view))
     consistency = SessionConsistency(level, views=views)
     consistency.on_written(wrote)
-    consistency.replica_was_read = has_read
     return route(statement, facts or RoutingFacts(), consistency, views, SessionLimits(max_lag=max_lag))
 
 
@@ -39,8 +38,6 @@ def routed(statement=PLAIN_READ, *, level=Level.NODE, wrote=0, facts=None, max_l
         ({"level": Level.LEADER}, Target.LEADER, Wait.NOTHING),
         ({"level": Level.LEADER, "writable": False}, Target.LEADER, Wait.LEADER),
         ({"is_leader": True}, Target.FALLBACK, Wait.NOTHING),
-        ({"is_leader": True, "has_read": True}, Target.FALLBACK, Wait.VISIBLE),
-        ({"is_leader": True, "has_read": True, "level": Level.EVENTUAL}, Target.FALLBACK, Wait.NOTHING),
         ({"shown_before": 6, "level": Level.SESSION}, Target.LOCAL, Wait.APPLY),
         ({"shown_before": 5, "level": Level.SESSION}, Target.LOCAL, Wait.NOTHING),
         ({"database_ready": False}, Target.FALLBACK, Wait.REPLICA),

@@ -30,6 +30,7 @@ from wolfscale.app.node.database import allow_connections
 from wolfscale.app.node.database_access import keep_database_access
 from wolfscale.app.node.identity import certificate_files, cluster_secret, lock_data_directory, node_account
 from wolfscale.app.node.ids import NodeIds, NodePlace
+from wolfscale.app.node.older_leader import hold_for_older_leaders
 from wolfscale.app.node.partitions import Partitions
 from wolfscale.app.node.preferred_leader import keep_preferred_leader
 from wolfscale.app.node.removal import Removals, RemovedFromCluster
@@ -54,7 +55,6 @@ from wolfscale.app.proxies.procedure_calls import ProcedureCalls
 from wolfscale.app.proxies.session_calls import SessionCalls
 from wolfscale.app.proxies.split.lock_calls import LockCalls
 from wolfscale.app.proxies.split.table_watch import TableWatch
-from wolfscale.app.proxies.split.visible_calls import VisibleCalls
 from wolfscale.app.proxies.statement_calls import StatementCalls
 from wolfscale.app.proxies.views import ViewPublisher
 from wolfscale.app.proxies.workers import Workers, bind_clients
@@ -240,11 +240,9 @@ class _Member:
             staleness=self._staleness,
         )
         if parts is not None:
-            node.before_reading = parts.lifecycle.wait_visible
             self._imports = ImportDuty(config, secret, node, announcement, parts.database, parts.lifecycle)
             parts.lifecycle.before_writable = self._imports.read
             accounts = AccountLookup(node, parts.database, parts.lifecycle.is_in_doubt)
-            visible = VisibleCalls(node, parts.database, parts.lifecycle)
             procedures = ProcedureCalls(node, parts.lifecycle, parts.database)
             if memory is not None:
                 tables = TableWatch(
@@ -252,7 +250,6 @@ class _Member:
                     node.reads.log,
                     publisher.leases.has_readers,
                     parts.database.query,
-                    visible.ask,
                     publisher.views,
                     numbers,
                 )
@@ -364,6 +361,7 @@ class _Member:
         lifecycle_scope = trio.CancelScope()
         lifecycle_ended = trio.Event()
         if self._parts is not None:
+            nursery.start_soon(hold_for_older_leaders, self._node, self._parts.feed.gate.holds)
             await nursery.start(self._parts.feed.run)
             self._start_database_side_tasks(nursery, self._parts)
             nursery.start_soon(self._run_lifecycle, self._parts.lifecycle, lifecycle_scope, lifecycle_ended)

@@ -231,6 +231,11 @@ class Driver:
         self._mark()
         return number
 
+    def announce_commits(self, limit: int | None) -> None:
+        """Limit the commit index that the followers are told; see `Raft.announce_commits`."""
+        self.raft.announce_commits(None if limit is None else Index(limit))
+        self._mark()
+
     def _new_raft(self) -> tuple[Raft, HistoryGuard]:
         raft = Raft(
             config=self._config,

@@ -1,7 +1,7 @@
 """A `Node` combines the Raft core, its storage, its links and its membership in one object."""
 
 import contextlib
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from types import MappingProxyType
 
@@ -124,8 +124,6 @@ class Node:
             role_changes=self.role_changes,
         )
         self._read_index = ReadIndex(self._leader_calls)
-        self.before_reading: Callable[[Index], Awaitable[None]] | None = None
-        """The leader awaits this hook after it confirms a read index and before it returns the index."""
         self._admission = Admission(
             driver=self._driver, id=identity.id, name=identity.name, connected=self._links.connected
         )
@@ -311,6 +309,10 @@ class Node:
         """Set whether this node lets other nodes campaign first; see `Raft.campaign_late`."""
         self._driver.raft.campaign_late(late)
 
+    def announce_commits(self, limit: int | None) -> None:
+        """Limit the commit index that the followers are told; see `Raft.announce_commits`."""
+        self._driver.announce_commits(limit)
+
     async def hand_over(self, to: NodeId | None = None, *, timeout: float) -> bool:
         """Transfer leadership to a voter, wait, and return whether this node has stopped leading.
 
@@ -426,8 +428,6 @@ class Node:
 
     async def _on_read_index(self, _payload: bytes) -> bytes:
         index = await self._driver.read_index()
-        if self.before_reading is not None:
-            await self.before_reading(index)
         return index.to_bytes(8, "big")
 
     def publish(self, notice: bytes) -> None:

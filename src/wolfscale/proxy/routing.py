@@ -60,8 +60,6 @@ class Wait(Enum):
     """The local server must first apply the received entries that may touch the read's tables."""
     POSITION = auto()
     """The session has read on the leader, so it must first fetch the leader's GTID position."""
-    VISIBLE = auto()
-    """The session has read on a replica, so the leader's MariaDB must first show all that is committed."""
     REPLICA = auto()
     """The session must first look for another replica, if it has a choice."""
     LEADER = auto()
@@ -213,13 +211,13 @@ def _by_replica(
             remark, lags = _TOO_FAR, True
     if remark:
         wait = wait_for_leader(statement, facts, view) if view.is_leader and view.writable else Wait.REPLICA
-        return Route(FALLBACK, reason, _before_fallback(consistency, wait), confirms, remark, lags)
+        return Route(FALLBACK, reason, wait, confirms, remark, lags)
     is_locked = progress.applied_sequence < progress.locked_until or facts.met_write_locks
     if is_locked and heeds_write_locks(statement, facts, consistency, views, schema):
-        return Route(FALLBACK, reason, _before_fallback(consistency), confirms, _LOCKED)
+        return Route(FALLBACK, reason, NO_WAIT, confirms, _LOCKED)
     if statement.shows_counters and view.writable and snapshot is None:
         # A replica does not learn of the values that were reserved and not used.
-        return Route(FALLBACK, reason, _before_fallback(consistency), confirms, _COUNTERS)
+        return Route(FALLBACK, reason, NO_WAIT, confirms, _COUNTERS)
 
     wait, applied = NO_WAIT, progress.applied_sequence
     if not sees_all:
@@ -405,10 +403,6 @@ def _in_split(
     if split.is_open and tables <= split.same and state.before is None:
         return _MAY_BE_SAME if split.fresh or split.writer.closed else _IS_SAME
     return _before_write(statement, state, is_repeatable=split.is_repeatable)
-
-
-def _before_fallback(consistency: SessionConsistency, wait: Wait = NO_WAIT) -> Wait:
-    return Wait.VISIBLE if wait is NO_WAIT and consistency.may_be_ahead else wait
 
 
 def _may_be_deposed(query: Statement, level: Level, views: Views) -> bool:

@@ -192,6 +192,11 @@ class Raft:
         """
         self._election.is_late = late
 
+    def announce_commits(self, limit: Index | None) -> None:
+        """Tell the followers of no commit after an index for the rest of this leadership; None lifts that."""
+        if self._leadership is not None:
+            self._leadership.announce_limit = None if limit is None else min(limit, self.commit_index)
+
     def read_index(self, context: bytes) -> None:
         """Request a read index that covers all entries committed so far; it arrives in `Ready.reads`.
 

@@ -43,6 +43,7 @@ class Leadership:
         "_state",
         "_transfer_elapsed",
         "_voting",
+        "announce_limit",
         "grants",
         "term_start",
         "transfer_to",
@@ -58,6 +59,7 @@ class Leadership:
         self._shared: dict[tuple[Index, Index], tuple[Append, int]] = {}
         self._progress: dict[NodeId, Progress] = {}
         self.transfer_to: NodeId | None = None
+        self.announce_limit: Index | None = None
         self.term_start = Index(state.log.last_index + 1)
         self._follow_membership()
         self._append(EntryKind.NOOP, [token])
@@ -68,6 +70,11 @@ class Leadership:
     def term_start_committed(self) -> bool:
         """Return whether an entry of this term, and so every earlier one, is committed (thesis 3.6.2)."""
         return self._state.commit_index >= self.term_start
+
+    @property
+    def announced_index(self) -> Index:
+        """Return the commit index that the followers are told."""
+        return self._state.commit_index if self.announce_limit is None else self.announce_limit
 
     def propose(self, datas: Sequence[bytes]) -> Index:
         """Append one `EVENTS` entry for each item, and return the last entry's index.
@@ -209,7 +216,7 @@ class Leadership:
     def _send_heartbeats(self) -> None:
         state = self._state
         for id, progress in self._progress.items():
-            commit = Index(min(progress.match_index, state.commit_index))
+            commit = Index(min(progress.match_index, self.announced_index))
             state.send(id, Heartbeat(term=state.term, commit_index=commit, round=self._reads.round))
 
     # Responses from the followers
@@ -356,7 +363,7 @@ class Leadership:
         """Send each member the entries that it lacks, as far as its window allows.
 
         The commit index travels with the next Append. It gets a message of its own only when the whole log is
-        committed, since no further commit will bring it then.
+        committed, since no further commit will bring it then, or when the owner has raised its limit.
         """
         state, log = self._state, self._state.log
         if self.grants.has_expired:
@@ -365,13 +372,13 @@ class Leadership:
             self._send_heartbeats()
             self._release_reads()
         base_index, commit_index = log.base.index, state.commit_index
-        is_last = commit_index == log.last_index
+        owed_index = self.announce_limit or (commit_index if commit_index == log.last_index else 0)
         for id, progress in self._progress.items():
             last_index = log.last_index if progress.votes else commit_index
             if progress.next_index <= base_index and progress.stream is not Stream.INSTALL:
                 progress.need_base()
             if progress.stream is Stream.REPLICATE:
-                is_owed = progress.nudged or (is_last and progress.sent_commit < commit_index)
+                is_owed = progress.nudged or progress.sent_commit < owed_index
                 if is_owed or progress.next_index <= last_index:
                     self._stream_to(id, progress, last_index, is_owed=is_owed)
             elif progress.paused:
@@ -414,13 +421,13 @@ class Leadership:
                 term=state.term,
                 prev_index=prev_index,
                 prev_term=log.term(prev_index),
-                commit_index=state.commit_index,
+                commit_index=self.announced_index,
                 entries=entries,
             )
             self._shared[key] = append, data_bytes(entries)
         append, size = self._shared[key]
         state.send(id, append)
-        progress.sent_commit = state.commit_index
+        progress.sent_commit = append.commit_index
         if append.entries or progress.stream is not Stream.REPLICATE:
             progress.sent(Index(append.prev_index + len(append.entries)), size)
 

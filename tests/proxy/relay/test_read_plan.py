@@ -129,7 +129,6 @@ class Run:
         context.facts.autocommit, context.facts.met_write_locks = True, False
         context.facts.effects = Effect.TEMPORARY_TABLES if chance.random() < 0.05 else Effect.NONE
         context.consistency.on_position(position)
-        context.consistency.replica_was_read = False
         context.consistency.choose(chance.choice(list(Level)) if chance.random() < 0.1 else self.level)
         session.fast_path.take_over()
 

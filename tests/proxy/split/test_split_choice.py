@@ -38,7 +38,7 @@ class Follower:
     def commit(self, table, *, ms_ago, is_applied=True):
         self.sequence += 1
         self.tables.note_change(slot_of(TableName("", table)), self.sequence)
-        self.tables.note(examined=self.sequence, visible=self.sequence)
+        self.tables.note(examined=self.sequence)
         self.milliseconds += ms_ago
         if is_applied:
             self.session.change(applied_sequence=self.sequence)

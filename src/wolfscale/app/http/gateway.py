@@ -26,6 +26,7 @@ from wolfscale.mysql.writes import WriteFinder
 from wolfscale.node.errors import NodeError, RpcError
 from wolfscale.node.node import Node
 from wolfscale.proxy.cluster.acknowledged import Acknowledged
+from wolfscale.proxy.cluster.confirmed_socket import heads_of
 from wolfscale.proxy.cluster.error_reports import ErrorReport
 from wolfscale.proxy.cluster.node_backends import open_in_term
 from wolfscale.proxy.cluster.staleness import Staleness
@@ -99,11 +100,15 @@ class GatewaySession:
         """Wait until a GTID from this session's term is committed; return False if that stays unknown."""
         views, term = self._views, self._term
         sequence = max(part.sequence for part in parse_gtid_position(gtid))
+        heads = heads_of(self.connection.packets.stream)
+
+        def is_committed() -> bool:
+            is_told = heads is not None and heads.committed_sequence >= sequence
+            return is_told or views.progress.is_committed(sequence, term)
+
         with trio.move_on_after(self._wait), views.unless_cut_off():
-            await views.wait_until(
-                lambda: views.progress.is_committed(sequence, term) or views.current.term != term
-            )
-        if not views.progress.is_committed(sequence, term):
+            await views.wait_until(lambda: is_committed() or views.current.term != term)
+        if not is_committed():
             return False
         self._acknowledged.note(sequence)
         return True

@@ -160,6 +160,10 @@ class NodeCluster:
         """Set whether this member lets the other members campaign first in an election."""
         self._node.campaign_late(late)
 
+    def announce_commits(self, limit: int | None) -> None:
+        """Tell the followers of no commit after a log index while this member leads; None lifts that."""
+        self._node.announce_commits(limit)
+
     def publish(self, notice: MemberNotice) -> None:
         """Send the peers a notice with this member's database status and HTTP address."""
         self._node.publish(encode_notice(self._complete(notice)))

@@ -41,7 +41,6 @@ class SessionConsistency:
             several, since a job may note its progress before the proxy hears of its large commit.
         leader_was_read: a statement on the leader may have shown commits newer than `required`, whose numbers
             are unknown. The next local read asks the leader for its position first.
-        replica_was_read: a local read may have shown commits that the leader's MariaDB does not show yet.
         hint: the current statement's own level; None if it has none.
         sync_wait: the session's `wsrep_sync_wait` covers reads.
     """
@@ -53,7 +52,6 @@ class SessionConsistency:
         "_views",
         "hint",
         "leader_was_read",
-        "replica_was_read",
         "required",
         "sync_wait",
         "written",
@@ -75,7 +73,7 @@ class SessionConsistency:
         self._acknowledged = acknowledged or Acknowledged()
         self.required = 0
         self.written = (0, 0, 0)
-        self.leader_was_read = self.replica_was_read = False
+        self.leader_was_read = False
         self._default = default
         self._level = default
         self._views = views
@@ -104,11 +102,6 @@ class SessionConsistency:
         shown = self._views.current.shown_before if self._views else 0
         return max(self.required, shown, self._acknowledged.newest() if self.now in (_NODE, _CLUSTER) else 0)
 
-    @property
-    def may_be_ahead(self) -> bool:
-        """Return whether a read that falls back to the leader could show less than the session has seen."""
-        return self.replica_was_read and self.now is not Level.EVENTUAL
-
     def on_written(self, sequence: int) -> None:
         """Record the GTID sequence of the session's own write, which is about to be acknowledged.
 
@@ -118,7 +111,7 @@ class SessionConsistency:
         self.written = (sequence, self.written[0], self.written[1])
         if sequence > self.required:
             self.required = sequence
-        self.leader_was_read = self.replica_was_read = False
+        self.leader_was_read = False
 
     def on_leader_read(self, committed_sequence: int) -> None:
         """Record that a statement on the leader ended without a GTID of its own.

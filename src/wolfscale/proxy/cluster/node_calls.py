@@ -28,6 +28,8 @@ class News(msgspec.Struct, frozen=True, kw_only=True):
     Attributes:
         changed: the slots that are new, each with its GTID sequence.
         forgotten: a GTID sequence up to which that list may be incomplete.
+        visible: the applied position, which proxies before 0.6.0 take as what the leader's MariaDB shows.
+        is_shown: whether the leader's MariaDB shows all that the replica does; false before 0.6.0.
     """
 
     examined: int
@@ -35,6 +37,7 @@ class News(msgspec.Struct, frozen=True, kw_only=True):
     visible: int
     changed: list[tuple[int, int]]
     forgotten: int
+    is_shown: bool = False
 
 
 class Sources(msgspec.Struct, frozen=True, kw_only=True):

@@ -50,7 +50,7 @@ class SharedNumbers:
         rebound: one number, see `Progress.rebound`.
         redefined: one number, see `Progress.redefined`.
         locked_until: one number, see `Progress.locked_until`.
-        examined, barrier, visible, received, scanned, tables, table_times: see `PublishedChanges`.
+        examined, barrier, wholesale, received, scanned, tables, table_times: see `PublishedChanges`.
         lease_until, lease_term: the end of the node's read lease in microseconds since boot, and its term.
         lease_wanted: a flag that any worker sets and the node clears; a lost update does no harm.
         definitions: one number, the version of the definitions in the node's MariaDB while it is primary.
@@ -60,7 +60,7 @@ class SharedNumbers:
     __slots__ = (
         *("lease_term", "lease_until", "lease_wanted", "received", "scanned"),
         *("acknowledged", "applied", "barrier", "clients", "committed", "committed_by_term", "definitions"),
-        *("examined", "rebound", "redefined", "table_times", "tables", "visible", "waiting"),
+        *("examined", "rebound", "redefined", "table_times", "tables", "wholesale", "waiting"),
         "locked_until",
     )
 
@@ -82,7 +82,7 @@ class SharedNumbers:
         self.waiting = numbers[2 * processes : 3 * processes]
         rest = numbers[3 * processes :]
         self.applied, self.committed, self.redefined = rest[:1], rest[1:2], rest[2:3]
-        self.examined, self.barrier, self.visible = rest[3:4], rest[4:5], rest[5:6]
+        self.examined, self.barrier, self.wholesale = rest[3:4], rest[4:5], rest[5:6]
         self.definitions = rest[6:7]
         self.received, self.scanned = rest[7:8], rest[8:9]
         self.lease_until, self.lease_term, self.lease_wanted = rest[9:10], rest[10:11], rest[11:12]

@@ -40,12 +40,12 @@ def slot_of(table: TableName) -> int:
 class PublishedChanges:
     """This object reads and writes the published numbers, which only grow, but for `received`."""
 
-    __slots__ = ("_barrier", "_changed", "_changed_at", "_examined", "_received", "_scanned", "_visible")
+    __slots__ = ("_barrier", "_changed", "_changed_at", "_examined", "_received", "_scanned")
 
     def __init__(self, numbers: SharedNumbers) -> None:
         self._changed, self._examined = numbers.tables, numbers.examined
         self._changed_at = numbers.table_times
-        self._barrier, self._visible = numbers.barrier, numbers.visible
+        self._barrier = numbers.barrier
         self._received, self._scanned = numbers.received, numbers.scanned
 
     @property
@@ -76,20 +76,14 @@ class PublishedChanges:
         """
         return self._barrier[0]
 
-    @property
-    def visible(self) -> int:
-        """Return a GTID sequence that every new snapshot of a leader includes."""
-        return self._visible[0]
-
     def note_change(self, slot: int, sequence: int) -> None:
         """Publish that a group has changed the tables of a slot."""
         if sequence > self._changed[slot]:
             self._changed[slot], self._changed_at[slot] = sequence, monotonic_ns()
 
-    def note(self, *, examined: int = 0, barrier: int = 0, visible: int = 0) -> None:
+    def note(self, *, examined: int = 0, barrier: int = 0) -> None:
         """Publish newer positions, after the changes that lie before them."""
         self._barrier[0] = max(self._barrier[0], barrier)
-        self._visible[0] = max(self._visible[0], visible)
         self._examined[0] = max(self._examined[0], examined)
 
 
@@ -149,12 +143,14 @@ class TableChanges(PublishedChanges):
         except ControlLost:
             self._missed = max(self._missed, sequence)
             raise
+        if news is not None and not news.is_shown:
+            raise ControlLost("the node is of an older release")
         self._watched_until = asked_at + WATCH_SECONDS
         if news is not None:
             self._forgotten = max(self._forgotten, news.forgotten)
             for slot, changed_at in news.changed:
                 self.note_change(slot, changed_at)
-            self.note(examined=news.examined, barrier=news.barrier, visible=news.visible)
+            self.note(examined=news.examined, barrier=news.barrier)
 
     def changed_after(self, slots: Iterable[int], sequence: int) -> bool:
         """Return whether an examined group after a GTID sequence may have changed one of these slots."""

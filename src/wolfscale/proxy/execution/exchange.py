@@ -292,10 +292,8 @@ class Exchange:
             self._statistics.leader_statements += 1
         else:
             self._statistics.local_statements += 1
-            if statement.kind is _READ:
-                self._consistency.replica_was_read = True
-                if state is IDLE:
-                    return None
+            if statement.kind is _READ and state is IDLE:
+                return None
         if prepares:
             return None
         response = self.response_of(connection, statement, sql)
@@ -323,7 +321,6 @@ class Exchange:
             self._consistency.on_leader_read(self._views.progress.committed_sequence)
         else:
             self._statistics.local_statements += 1
-            self._consistency.replica_was_read = True
         return True
 
     def response_of(self, connection: BackendConnection, statement: Statement, sql: bytes) -> Response:

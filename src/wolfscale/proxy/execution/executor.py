@@ -195,7 +195,7 @@ class Executor:
                 self._context.limits.leader_seconds,
                 failed_before,
             )
-            await self._context.freshness.before_fallback(statement)
+            await self._context.freshness.before_leader(statement)
             try:
                 await self._runner.run_on_leader(statement, request, sql, waiting)
             except ReplicaAvailable:

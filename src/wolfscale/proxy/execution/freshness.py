@@ -78,25 +78,6 @@ class Freshness:
         elif chosen.confirms:
             await self._confirmed(read, FALLBACK if chosen.target is LOCAL else chosen.target)
 
-    async def before_fallback(self, read: Statement) -> None:
-        """Wait as `before_leader` does, and until the leader shows what the session has read on a replica.
-
-        The leader's MariaDB commits only after the ACK, so a replica can be ahead of it. A server that has
-        yet to become writable applies the whole log first.
-
-        Raises:
-            Unconfirmed: no majority confirms the leader.
-        """
-        await self.before_leader(read)
-        views = self._backends.views
-        if self._consistency.may_be_ahead and views.current.writable:
-            # A leader that is not confirmed is being replaced, or out of reach for the read as well.
-            with (
-                views.changes.move_on_when(lambda: not views.current.writable),
-                contextlib.suppress(Unconfirmed),
-            ):
-                await self._confirm()
-
     async def before_replica(self, read: Statement, chosen: Route) -> bool:
         """Wait for all that a read with a local route needs, and return whether the replica may run it.
 
@@ -154,7 +135,7 @@ class Freshness:
         raise Unconfirmed(level, f"the node has not responded for {seconds:g} s")
 
     async def _confirm(self) -> None:
-        """Have a majority confirm the commit position, once the leader's MariaDB shows it.
+        """Have a majority confirm the commit position.
 
         Raises:
             Unconfirmed: no majority confirms the position.
@@ -164,7 +145,6 @@ class Freshness:
                 self._consistency.on_position(await self._backends.node.read_position())
         except ControlLost as error:
             raise Unconfirmed(Level.STRONG, error) from error
-        self._consistency.replica_was_read = False
 
     async def _ask_unless_cut_off(self, lease: ReadLease) -> Confirmation:
         views = self._backends.views

@@ -62,7 +62,7 @@ async def try_leader(runner: Runner, read: Statement, request: Request, sql: byt
     """
     context = runner.context
     try:
-        await context.freshness.before_fallback(read)
+        await context.freshness.before_leader(read)
         await runner.run_on_leader(read, request, sql, _OneAttempt(context.views))
     except (QueryInterrupted, ConnectionKilled, ProxyStopping, DivergingProgram):
         raise

@@ -170,7 +170,7 @@ class SplitTransactions:
             schema=context.journal.schema.decode(errors="replace"),
             profile=first.profile,
             is_repeatable=self._transaction.isolation(self._facts.isolation) == REPEATABLE_READ,
-            floor=changes.visible,
+            floor=context.views.progress.applied_sequence,
         )
 
     def _is_ready(self, writer: BackendConnection | None) -> bool:
@@ -255,10 +255,7 @@ class SplitTransactions:
         return max(split.writer.redefined_sequence or 0, self._context.views.progress.redefined)
 
     def _floor(self, split: LocalPart) -> int:
-        applied = self._context.views.progress.applied_sequence
-        if not split.is_repeatable:
-            return applied
-        return split.floor if split.is_open else min(split.floor, applied)
+        return split.floor if split.is_repeatable else self._context.views.progress.applied_sequence
 
     def _open(self, split: LocalPart) -> Steps[None]:
         """Begin the local transaction, unless it has begun."""
@@ -272,7 +269,7 @@ class SplitTransactions:
         if not isinstance(transaction.state, Split):
             transaction.on_split(split)
         self._context.statistics.split_transactions += 1
-        split.on_opening(self._floor(split))
+        split.on_opening()
         level = level_statement(REPEATABLE_READ if split.is_repeatable else READ_COMMITTED)
         # The status of each local response tells the client whether its transaction is read-only.
         mode = b"READ ONLY" if transaction.forbids_writes else b"READ WRITE"

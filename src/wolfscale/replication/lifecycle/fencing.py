@@ -14,6 +14,7 @@ async def fence(context: DatabaseContext, condition: Condition, reason: str) -> 
     """Kill the server whatever it is doing; recovery undoes the commits that waited for an ACK."""
     term, started = condition.tenure, trio.current_time()
     await context.database.kill()
+    context.cluster.announce_commits(None)
     condition.tenure = None
     if term is not None:
         seconds = round(trio.current_time() - started, 3)

@@ -327,10 +327,6 @@ class Lifecycle:
         """Return whether a planned leadership transfer has begun and has neither succeeded nor failed."""
         return self._transfer.planned
 
-    async def wait_visible(self, index: int) -> None:
-        """Wait until reads on a primary see the log up to a committed index; other servers do not wait."""
-        await self._primary.wait_visible(index)
-
     def notice(self) -> MemberNotice:
         """Build the database status that this member reports to its peers."""
         return self._condition.notice()
@@ -407,7 +403,7 @@ class Lifecycle:
             nursery.start_soon(self.concerns.run)
             nursery.start_soon(self._arbiter.watch_conflicts)
             nursery.start_soon(self._replica.alters.run)
-            nursery.start_soon(self._publish_damage)
+            nursery.start_soon(self._publish_news)
             nursery.start_soon(self._versions.watch, self._condition.publish)
             self._start_side_tasks(nursery)
             while True:
@@ -436,9 +432,13 @@ class Lifecycle:
             after_failure=changes.forget,
         )
 
-    async def _publish_damage(self) -> None:
+    async def _publish_news(self) -> None:
         publish = self._condition.publish
-        with self.concerns.changes.calling(publish), self._context.open_alters.changes.calling(publish):
+        with (
+            self.concerns.changes.calling(publish),
+            self._context.open_alters.changes.calling(publish),
+            self.applied_demand.began.calling(self.notify_peers),
+        ):
             while True:
                 await self.findings.changes.wait()
                 publish()

@@ -12,7 +12,7 @@ import trio
 
 from wolfscale.changes import Changes
 from wolfscale.errors import WolfScaleError
-from wolfscale.mysql.binlog.gtid import Gtid, parse_gtid
+from wolfscale.mysql.binlog.gtid import Gtid
 from wolfscale.mysql.binlog.two_phase_alter import Phase
 from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.pacing import Pacing
@@ -21,6 +21,7 @@ from wolfscale.replication.capture.flow_control import FlowControl
 from wolfscale.replication.capture.follower_speed import Follower
 from wolfscale.replication.capture.groups import CapturedGroup
 from wolfscale.replication.errors import Diverged
+from wolfscale.replication.lifecycle.announced_commits import announce_commits
 from wolfscale.replication.lifecycle.context import DatabaseContext
 from wolfscale.replication.lifecycle.first_database import create_missing
 from wolfscale.replication.lifecycle.promotion import become_primary, drain
@@ -108,10 +109,9 @@ class PrimaryRole:
     """
 
     def __init__(self, context: DatabaseContext, term: int, announce: Callable[[Pacing], None]) -> None:
-        commits = EngineCommits(context.database, context.cluster.log)
+        self._commits = commits = EngineCommits(context.database, context.cluster.log)
         reader = primary_position(commits, self._acknowledged)
         self.settler = Settler(context.database, context.records, context.intent_mark, reader)
-        self._read_visible = primary_position(commits, self._acknowledged)
         self._context = context
         self._sequence_marks = SequenceMarks(context.database, context.intents)
         self._enabled_events = EnabledEvents(context.database.events)
@@ -165,6 +165,7 @@ class PrimaryRole:
             node=context.cluster.name,
             start_capture=start_capture,
         )
+        nursery.start_soon(announce_commits, context.cluster, capture, self._commits)
         nursery.start_soon(self.settler.run)
         self._progress = Progress(
             context.database,
@@ -203,15 +204,6 @@ class PrimaryRole:
         """
         context = self._context
         await create_missing(context.database, context.intents, context.application)
-
-    async def shows(self, sequence: int) -> bool:
-        """Return whether reads on the server see the committed group with this GTID sequence number.
-
-        Raises:
-            ServerError, ConnectionLost: the server refused the query or is gone.
-        """
-        visible = await self._read_visible()
-        return visible is not None and parse_gtid(visible.gtid).sequence >= sequence
 
     def end_flow_control(self) -> None:
         """Turn flow control off, so that throttled commits do not delay a switchover."""
@@ -261,6 +253,7 @@ class PrimaryRole:
         database = self._context.database
         await self._check_unchanged(position)
         await database.sessions.kill_all()
+        self._context.cluster.announce_commits(None)
         await self._check_unchanged(position)
         await database.disable_semi_sync()
         await end_tenure(database, self._context.records, position)

@@ -1,12 +1,10 @@
 """The primary step makes the leader's server primary for as long as its term lasts."""
 
 from collections.abc import Awaitable, Callable
-from contextlib import suppress
 
 import trio
 
 from wolfscale import logs
-from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.replication.lifecycle.condition import Condition
 from wolfscale.replication.lifecycle.context import DatabaseContext
 from wolfscale.replication.lifecycle.fencing import fence
@@ -26,7 +24,6 @@ from wolfscale.replication.recovery.decision import Position
 log = logs.logger("wolfscale.replication.lifecycle")
 
 DRAIN_SECONDS = 15.0
-VISIBLE_POLL_SECONDS = 0.002
 
 
 class PrimaryStep:
@@ -67,23 +64,6 @@ class PrimaryStep:
         self._wait_chosen = wait_chosen
         self._count_uploads = count_uploads
         self._before_writable = before_writable
-        self._role: PrimaryRole | None = None
-
-    async def wait_visible(self, index: int) -> None:
-        """Wait until reads on a primary see the log up to a committed index; other servers do not wait.
-
-        MariaDB makes a commit visible only after the ACK, and a replica may have applied the commit by then.
-        """
-        if self._role is None:
-            return
-        committed_log = self._context.cluster.log
-        await committed_log.changes.wait_until(lambda: committed_log.commit_index >= index)
-        sequence = self._condition.committed.value
-        while (role := self._role) is not None:
-            with suppress(ServerError, ConnectionLost):
-                if await role.shows(sequence):
-                    return
-            await trio.sleep(VISIBLE_POLL_SECONDS)
 
     async def run(self) -> None:
         """Run the server as primary until the term ends, an error occurs or a switchover is requested.
@@ -115,7 +95,6 @@ class PrimaryStep:
                     drained = await role.drain(self._count_uploads, overdue)
                 nursery.cancel_scope.cancel()
         finally:
-            self._role = None
             condition.writable_term, condition.ending = 0, False
             context.barriers.settle_by(None)
             context.intents.forget_all()
@@ -150,7 +129,6 @@ class PrimaryStep:
         await self._settings.apply()
         await self._before_writable()
         context.barriers.settle_by(role.settler)
-        self._role = role
         condition.writable_term = role.term
         condition.become(DatabaseState.PRIMARY)
         seconds = round(trio.current_time() - started, 3)

@@ -99,10 +99,6 @@ class EngineCommits:
         self._waited_for = 0
         """The commits up to this GTID sequence have been waited for."""
 
-    async def lower_bound(self) -> int:
-        """Return a GTID sequence that the engine has committed, which may be 0, without any wait."""
-        return self._sequence_at(await shown_position(self._run))
-
     async def includes(self, sequence: int, end: BinlogPosition) -> bool:
         """Return whether the engine has committed the acknowledged group that ends at a position.
 
@@ -111,7 +107,7 @@ class EngineCommits:
         shown = await shown_position(self._run)
         if (order(shown.file), shown.offset) < (order(end.file), end.offset):
             return False
-        if self._sequence_at(shown) >= sequence:
+        if shown == end or self._sequence_at(shown) >= sequence:
             return True
         async with self._lock:
             if self._waited_for < sequence and await _wait_for_commits(self._run):

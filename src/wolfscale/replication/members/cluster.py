@@ -94,6 +94,9 @@ class Cluster(Protocol):
     def campaign_late(self, late: bool) -> None:
         """Set whether this member lets the others campaign first in an election."""
 
+    def announce_commits(self, limit: int | None) -> None:
+        """Tell the followers of no commit after a log index while this member leads; None lifts that."""
+
     def publish(self, notice: MemberNotice) -> None:
         """Send the status of this member's database to the peers."""
 

@@ -379,6 +379,8 @@ class MemberNotice(msgspec.Struct, frozen=True, kw_only=True):
             `LOCK TABLES ... WRITE` in `term`; beyond any while such a lock is held.
         locked_slots: the slots of the tables that this work may change; None for any table.
         locks_first: whether the member's transactions owe the leader no metadata locks, and incur none.
+        is_awaited: whether clients or tasks have lately waited for the member's replica; None for a witness,
+            and for a release that announces commits before its primary shows them.
         last_resorts: what the member knows of last resorts; None for a witness, and for an old version.
     """
 
@@ -432,6 +434,7 @@ class MemberNotice(msgspec.Struct, frozen=True, kw_only=True):
     locked_until: int = 0
     locked_slots: tuple[int, ...] | None = None
     locks_first: bool = False
+    is_awaited: bool | None = None
     last_resorts: LastResorts | None = None
 
 

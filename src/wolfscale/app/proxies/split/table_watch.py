@@ -1,7 +1,7 @@
 """A node publishes from its log which tables change, for its proxies' split transactions and fresh reads."""
 
 from collections import deque
-from collections.abc import Awaitable, Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from time import monotonic
 
@@ -12,7 +12,6 @@ from wolfscale.changes import Changes
 from wolfscale.errors import WolfScaleError
 from wolfscale.mysql.catalog import Catalog, Query, is_table
 from wolfscale.mysql.changed_tables import TableName
-from wolfscale.proxy.cluster.acknowledged import Acknowledged
 from wolfscale.proxy.cluster.node_calls import News, Sources
 from wolfscale.proxy.cluster.shared_numbers import SharedNumbers
 from wolfscale.proxy.cluster.table_changes import (
@@ -30,8 +29,6 @@ LOG_SECONDS, SERVER_SECONDS = 0.05, 0.25
 """A client waits this long for the log, and once for a table's definition; then the leader reads."""
 LOOKUP_SECONDS = 5.0
 """The lookup of a table's definition goes on for this long, also when no client waits for it any more."""
-ASK_SECONDS = 0.04
-"""The leader is asked at most this often what its MariaDB shows."""
 
 _Parents = dict[TableName, list[TableName] | None]
 """This mapping has the tables whose changes cascade to each table, or None if that is not plain InnoDB."""
@@ -45,7 +42,6 @@ class TableWatch:
         received: the same log with all its entries.
         has_readers: returns whether reads outside split transactions need the changes.
         query: runs a statement on the node's MariaDB, with the node's account.
-        ask_visible: returns a GTID sequence that the leader's MariaDB shows.
         views: the views with the applied position of the node's MariaDB.
         numbers: the memory that the node shares with its workers.
     """
@@ -56,7 +52,6 @@ class TableWatch:
         received: ReplicatedLog,
         has_readers: Callable[[], bool],
         query: Query,
-        ask_visible: Callable[[], Awaitable[int]],
         views: Views,
         numbers: SharedNumbers,
     ) -> None:
@@ -64,10 +59,8 @@ class TableWatch:
         self._committed = CommittedSequence(log)
         self._has_readers = has_readers
         self._query = query
-        self._ask_visible = ask_visible
         self._views = views
         self._published = PublishedChanges(numbers)
-        self._acknowledged = Acknowledged(numbers)
         self._tables = RecentTables(received)
         self._recent: deque[tuple[int, list[int]]] = deque(maxlen=MAX_ENTRIES)
         """These are the newest groups' sequences and slots, for proxies that share no memory."""
@@ -85,7 +78,7 @@ class TableWatch:
             self._on_received()
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(self.look_up_tables)
-                await self._follow_visible()
+                await self._scan_rest()
 
     async def look_up_tables(self) -> None:
         """Read the definitions that `sources` needs, one at a time, until cancelled; `run` includes this.
@@ -111,16 +104,13 @@ class TableWatch:
         Raises:
             WolfScaleError: the log does not reach that sequence in time.
         """
-        published, was_idle = self._published, monotonic() >= self._until
+        published = self._published
         self._until = monotonic() + 2 * WATCH_SECONDS
-        self._work.notify()
         with _within(LOG_SECONDS):
             await self._examine_all()
             while published.examined < through:
                 await self._log.changes.wait()
                 await self._examine_all()
-            if was_idle:
-                await self._update_visible(published.examined)
         if after is None:
             return None
         changed = {slot: sequence for sequence, slots in self._recent if sequence > after for slot in slots}
@@ -128,7 +118,8 @@ class TableWatch:
         return News(
             examined=published.examined,
             barrier=published.barrier,
-            visible=published.visible,
+            visible=self._views.progress.applied_sequence,
+            is_shown=True,
             changed=list(changed.items()),
             forgotten=oldest if oldest > after else 0,
         )
@@ -154,8 +145,11 @@ class TableWatch:
             raise WolfScaleError("a definition has just changed")
         return Sources(barrier=barrier, slots=slots)
 
+    def _is_wanted(self) -> bool:
+        return monotonic() < self._until or (self._has_readers() and not self._views.current.is_leader)
+
     def _on_received(self) -> None:
-        if monotonic() < self._until or (self._has_readers() and not self._views.current.is_leader):
+        if self._is_wanted():
             self._scan()
         else:
             self._published.note_received(self._newest_received(), is_scanned=False)
@@ -182,13 +176,12 @@ class TableWatch:
                 published.note(barrier=sequence)
         newest = self._newest_received()
         published.note_received(newest, is_scanned=newest == self._tables.sequence)
+        if self._tables.has_more:
+            self._work.notify()
 
     def _examine(self) -> None:
         self._scan()
-        # MariaDB commits in the order of its binlog, and sends an OK afterwards.
-        self._published.note(
-            examined=min(self._tables.sequence, self._committed.value), visible=self._acknowledged.newest()
-        )
+        self._published.note(examined=min(self._tables.sequence, self._committed.value))
 
     async def _examine_all(self) -> None:
         self._examine()
@@ -196,21 +189,10 @@ class TableWatch:
             await trio.lowlevel.checkpoint()
             self._examine()
 
-    async def _follow_visible(self) -> None:
+    async def _scan_rest(self) -> None:
         while True:
-            await self._work.wait_until(lambda: monotonic() < self._until)
-            await self._examine_all()
-            examined = self._published.examined
-            await trio.sleep(ASK_SECONDS)
-            # Where this node's clients write, their OKs tell it sooner.
-            with suppress(WolfScaleError):
-                await self._update_visible(examined)
-
-    async def _update_visible(self, sequence: int) -> None:
-        """Ask the leader, unless its MariaDB is known to show a GTID sequence."""
-        self._published.note(visible=self._acknowledged.newest())
-        if self._published.visible < sequence:
-            self._published.note(visible=await self._ask_visible())
+            await self._work.wait_until(lambda: self._is_wanted() and self._tables.has_more)
+            self._examine()
 
     async def _sources(self, table: TableName, known: _Parents) -> list[TableName]:
         """Return an InnoDB table and all tables whose changes cascade to it; nothing for any other table.

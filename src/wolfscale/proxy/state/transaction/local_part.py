@@ -23,7 +23,7 @@ class LocalPhase(Enum):
     UNOPENED = auto()
     """The local server has no transaction, and all reads so far have run on the leader."""
     OPENING = auto()
-    """The local transaction is beginning, which fixes the floor. The ceiling is not known yet."""
+    """The local transaction is beginning. The ceiling is not known yet."""
     OPEN = auto()
     """The local server may serve the tables that have not changed between the floor and the ceiling."""
     CLOSED = auto()
@@ -45,7 +45,7 @@ class LocalPart:
         schema: the default schema.
         profile: the profile of the transaction's first read.
         is_repeatable: whether the isolation level is REPEATABLE READ, and not READ COMMITTED.
-        floor: a GTID sequence that both snapshots include, or will.
+        floor: what the local server had applied before either snapshot, so that both include it.
         ceiling: a GTID sequence after which the snapshots include nothing; 0 until both are taken.
         demand: `LockDemand.number` before the leader told that sequence.
         has_snapshot: whether the leader is known to have taken its snapshot.
@@ -86,10 +86,10 @@ class LocalPart:
         """Return a table's name with its schema."""
         return table if table.schema else TableName(self.schema, table.name)
 
-    def on_opening(self, floor: int) -> None:
+    def on_opening(self) -> None:
         """Note that the local transaction is about to begin, on a server that has applied the floor."""
         assert self.phase is LocalPhase.UNOPENED
-        self.phase, self.floor = LocalPhase.OPENING, floor
+        self.phase = LocalPhase.OPENING
 
     def on_ceiling(self, ceiling: int, *, demand: int) -> None:
         """Note the ceiling, which each read in READ COMMITTED renews, and the demand from before it."""

@@ -34,7 +34,8 @@ class Demand:
             implied: another demand that is renewed together with this one.
         """
         self._implied = implied
-        self._changes = Changes()
+        self.began = Changes()
+        """This notifier fires when a demand begins."""
         self._until = -math.inf
 
     @property
@@ -49,11 +50,11 @@ class Demand:
         began = not self.lasts
         self._until = trio.current_time() + DEMAND_SECONDS
         if began:
-            self._changes.notify()
+            self.began.notify()
 
     async def wait(self) -> None:
         """Wait until there is demand for the replica's progress."""
-        await self._changes.wait_until(lambda: self.lasts)
+        await self.began.wait_until(lambda: self.lasts)
 
 
 class Pace:
