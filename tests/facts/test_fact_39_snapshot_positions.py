@@ -9,6 +9,7 @@ from tests.facts.facts_on_one_server import Attempt, capturing_primary, session
 from tests.support.seeds import CHAOS
 from tests.support.waiting import until
 from wolfscale.mysql.changed_tables import TableName
+from wolfscale.proxy.rewrites.snapshot_position import with_own_position
 from wolfscale.replication.comparison.reader import rows_of
 from wolfscale.replication.log.file_names import file_number
 from wolfscale.replication.log.file_positions import FilePosition, GroupEnds
@@ -102,3 +103,24 @@ async def test_fact_39_views_are_exact_beside_writers(disturbance):
             await assert_exact(reader, first, () if number % 10 else [TableName("app", "t")])
         assert node.log.newest().sequence > first
         nursery.cancel_scope.cancel()
+
+
+async def test_fact_39_2_dump_gets_its_own_position_beside_other_readings():
+    asked = [f"SHOW STATUS LIKE 'Binlog_snapshot_{end}'" for end in ("%", "file", "POSITION", "none")]
+    async with capturing_primary() as (node, _), await session(node.database) as dump:
+        await dump.query("SET sql_mode = 'ANSI,ONLY_FULL_GROUP_BY', NAMES binary")
+        await dump.query("START TRANSACTION WITH CONSISTENT SNAPSHOT")
+        own = {sql: (await dump.query(sql)).rows for sql in asked}
+        async with await session(node.database) as other, trio.open_nursery() as nursery:
+            await other.query("INSERT INTO app.t VALUES (1, '')")
+
+            async def disturb():
+                while True:
+                    await shown_on(node)
+
+            nursery.start_soon(disturb)
+            for sql in asked * SNAPSHOTS:
+                rewritten = with_own_position(sql.encode()).decode()
+                assert rewritten != sql
+                assert (await dump.query(rewritten)).rows == own[sql]
+            nursery.cancel_scope.cancel()

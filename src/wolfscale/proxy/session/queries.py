@@ -36,6 +36,7 @@ from wolfscale.proxy.rewrites.process_tables import (
     with_process_table,
 )
 from wolfscale.proxy.rewrites.row_counts import mentions_counts
+from wolfscale.proxy.rewrites.snapshot_position import with_own_position
 from wolfscale.proxy.rewrites.stored_programs import loggable, may_be_unloggable
 from wolfscale.proxy.rewrites.variable_scopes import may_lack_scope, with_scopes
 from wolfscale.proxy.rules.classification import SOURCE_AMONG_OTHERS, classify_tokens, other_mode_refusal
@@ -213,7 +214,7 @@ class QueryHandler:
         logged = sql
         if settings.loses_table_options or settings.engine:
             statement, logged = _as_logged(statement, sql, settings)
-        logged = _with_programs_and_grants(logged, short, settings)
+        logged = with_own_position(_with_programs_and_grants(logged, short, settings))
         if lists_sessions:
             logged = await self._process_lists.fill(logged)
         # A long command that is sent unchanged is not copied.
