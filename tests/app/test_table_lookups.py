@@ -7,7 +7,8 @@ import pytest
 import trio
 
 from tests.support.replication.memory_log import MemoryLog
-from wolfscale.app.proxies.split.table_watch import LOOKUP_SECONDS, SERVER_SECONDS, TableWatch
+from wolfscale.app.proxies.split.table_sources import LOOKUP_SECONDS, TableSources
+from wolfscale.app.proxies.split.table_watch import SERVER_SECONDS, TableWatch
 from wolfscale.errors import WolfScaleError
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.proxy.cluster.shared_numbers import SharedNumbers
@@ -32,7 +33,7 @@ async def test_queue_of_clients_dissolves_after_one_slow_lookup(monkeypatch, fir
                 await watch.sources([TableName("app", f"t{number % 4}")])
                 served.add(number)
 
-    monkeypatch.setattr(TableWatch, "_read_parents", read_parents)
+    monkeypatch.setattr(TableSources, "_read_parents", read_parents)
     log = MemoryLog()
     watch = TableWatch(log, log, lambda: False, None, Views(), SharedNumbers())
     with trio.move_on_after(2 * LOOKUP_SECONDS):

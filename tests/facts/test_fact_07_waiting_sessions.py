@@ -61,7 +61,8 @@ async def test_fact_09_waiting_account_statement_hangs_nothing_of_the_nodes() ->
         with trio.fail_after(BOUND_SECONDS):
             await (await database.connect()).aclose()
             assert await database.waiting_commits() == 1
-            await EngineCommits(database, node.log).lower_bound()
+            end = await database.binlog_end()
+            assert not await EngineCommits(database, node.log).includes(node.log.newest().sequence + 1, end)
             await primary.settler.settle()
             with trio.move_on_after(0.3):
                 await database.native_password_hashes("plain")

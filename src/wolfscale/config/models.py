@@ -473,7 +473,7 @@ class ProxyConfig(Section):
         "see docs/transaction-replay.md. Without, it gets error 1213.",
     )
     read_wait_ms: int = Field(
-        default=1000,
+        default=20,
         ge=0,
         le=3_600_000,
         description="How long a read waits for the local server to have the writes that it must see, in "

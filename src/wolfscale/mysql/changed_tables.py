@@ -87,6 +87,17 @@ def changed_tables(
     return frozenset(tables)
 
 
+def subject_of(sql: str) -> str:
+    """Return a word of CREATE, ALTER or DROP for the kind of object, else the statement's first word.
+
+    For a view or a stored program, that may be the word of a clause before it, such as DEFINER.
+    """
+    tokens = without_settings(tokenize(sql[:MAX_CHARACTERS], LexerMode(True, False, sys.maxsize)).tokens)
+    verb, *rest = [token.word for token in tokens[:_HEAD_WORDS]] or [""]
+    kinds = (word for word in rest if word in _OF_TABLES | _OF_OTHERS)
+    return next(kinds, verb) if verb in {"CREATE", "ALTER", "DROP"} else verb
+
+
 def tables_in_definition(tokens: Sequence[Token]) -> list[TableName]:
     """Return what may be the tables of one DDL statement, or [] for any other statement."""
     is_ddl = _changes_rows([token.word for token in tokens[:_HEAD_WORDS]])

@@ -1,8 +1,10 @@
-"""A session that has read a row on its replica reads no older one on the leader when that replica is lost."""
+"""No replica shows a row before the leader's MariaDB does, so a session never goes back in time."""
 
+from contextlib import suppress
+
+import pymysql
 import pytest
 import trio
-from pymysql.constants import COMMAND
 
 from tests.support.cluster.commands import run
 from tests.support.cluster.proxy import rows
@@ -12,7 +14,7 @@ from wolfscale.demo import Part
 pytestmark = pytest.mark.cluster
 
 SETTINGS = {"proxy": {"workers": 1, "consistency": "session"}, "cluster": {"election_timeout_ms": 10_000}}
-TABLE = "CREATE TABLE counter (id INT PRIMARY KEY, n INT) SELECT 1 id, 0 n"
+TABLE = "CREATE OR REPLACE TABLE counter (id INT PRIMARY KEY, n INT) SELECT 1 id, 0 n"
 INCREMENT, READ = "UPDATE counter SET n = n + 1", "SELECT n FROM counter"
 WAITING = (
     "SELECT 1 FROM information_schema.processlist "
@@ -23,13 +25,18 @@ WAITING = (
 async def freeze_before_commit(cluster, leader, nursery):
     """Commit an increment in the log, while the leader's MariaDB is frozen in its wait for the ACK."""
 
+    async def increment():
+        # The server may be killed before it responds; the reads show the outcome.
+        with suppress(pymysql.OperationalError):
+            await run(cluster, leader, [INCREMENT])
+
     async def is_captured():
         log = (await cluster.status_of(leader)).log
         return log.last_index > log.commit_index
 
     for number in cluster.followers(leader):
         cluster.pause(number, Part.NODE)
-    nursery.start_soon(run, cluster, leader, [INCREMENT])
+    nursery.start_soon(increment)
     await cluster.wait_row_count(leader, WAITING, 1)
     await until(is_captured, "the leader to append the increment")
     cluster.pause(leader, Part.MARIADB)
@@ -37,20 +44,29 @@ async def freeze_before_commit(cluster, leader, nursery):
         cluster.resume(number)
 
 
-async def test_leader_first_shows_what_the_replica_has(cluster):
+@pytest.mark.parametrize("is_killed", [False, True])
+async def test_replica_gets_a_commit_once_the_leader_shows_it_or_is_gone(cluster, is_killed):
     leader = await cluster.wait_writable()
     follower = cluster.followers(leader)[0]
     await run(cluster, leader, [TABLE])
     await cluster.wait_level()
+
+    async def is_committed():
+        log = (await cluster.status_of(leader)).log
+        return log.commit_index == log.last_index == (await cluster.status_of(follower)).log.last_index
+
     with cluster.clients.connect(follower) as reader:
-        rows(reader, f"{READ} FOR UPDATE")  # this opens the connection to the leader
-        rows(reader, READ)
         async with trio.open_nursery() as nursery:
             await freeze_before_commit(cluster, leader, nursery)
-            await until(lambda: rows(reader, READ) == [(1,)], "the replica to be ahead")
-            await cluster.kill_server(follower)
-            reader._execute_command(COMMAND.COM_QUERY, READ)
-            await cluster.status_of(follower)  # the proxy gets its turn
-            cluster.resume(leader)
-        reader._read_query_result()
-        assert reader._result.rows == ((1,),)
+            await until(is_committed, "the log to commit the increment")
+            for _ in range(20):
+                log = (await cluster.status_of(follower)).log
+                assert log.commit_index < log.last_index
+                assert rows(reader, READ) == [(0,)]
+            if is_killed:
+                await cluster.kill_server(leader)
+            else:
+                cluster.resume(leader)
+            await until(lambda: rows(reader, READ) == [(1,)], "the replica to get the increment")
+            assert rows(reader, f"{READ} /* wolfscale_consistency = leader */") == [(1,)]
+    await cluster.wait_serving()

@@ -48,6 +48,8 @@ class ClusterUnderTest(ForkedCluster):
         directory = Path(tempfile.mkdtemp(prefix="wolfscale-test-", dir=roomy_place()))
         # MariaDB runs as a user of its own and must reach its data below.
         directory.chmod(0o755)
+        # Tests count local reads, which a busy machine must not send to the leader.
+        settings = {**(settings or {}), "proxy": {"read_wait_ms": 1000, **(settings or {}).get("proxy", {})}}
         plan = ClusterPlan.with_free_ports(directory, nodes, settings=settings, node_settings=node_settings)
         super().__init__(plan)
         self.clients = Clients(self)

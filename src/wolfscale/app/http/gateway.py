@@ -28,6 +28,7 @@ from wolfscale.node.node import Node
 from wolfscale.proxy.cluster.acknowledged import Acknowledged
 from wolfscale.proxy.cluster.confirmed_socket import heads_of
 from wolfscale.proxy.cluster.error_reports import ErrorReport
+from wolfscale.proxy.cluster.limits import MIN_NODE_SECONDS
 from wolfscale.proxy.cluster.node_backends import open_in_term
 from wolfscale.proxy.cluster.staleness import Staleness
 from wolfscale.proxy.cluster.view import View, Views
@@ -369,7 +370,8 @@ class Gateway:
         views = self._views
         if not views.current.database_ready:
             return False
-        with trio.move_on_after(seconds):
+        has_leader = views.current.writable and not views.current.cut_off
+        with trio.move_on_after(seconds if has_leader else max(seconds, MIN_NODE_SECONDS)):
             await views.wait_applied(lambda: views.progress.applied_sequence >= sequence)
         return views.current.database_ready and views.progress.applied_sequence >= sequence
 

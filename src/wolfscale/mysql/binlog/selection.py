@@ -22,19 +22,24 @@ _SUPPRESS_USE = 0x8
 Slices = Iterable[bytes | memoryview]
 
 
-def split_events(slices: Slices) -> Iterator[list[tuple[bool, bytes]]]:
-    """For each slice, yield its event parts, each paired with whether the part begins an event.
+class EventSplitter:
+    """This parser finds the events in one group's slices, which it gets one at a time."""
 
-    An event's first part holds at least its first 32 bytes, or the whole event.
+    def __init__(self) -> None:
+        self._rest, self._missing = b"", 0
+        self._event = bytearray()
 
-    Raises:
-        BinlogError: an event's length is invalid, or the last event is truncated.
-    """
-    rest, missing = b"", 0
-    for piece in slices:
-        data = rest + piece
-        at = min(missing, len(data))
-        missing -= at
+    def parts(self, piece: bytes | memoryview) -> list[tuple[bool, bytes]]:
+        """Return the next slice's event parts, each paired with whether the part begins an event.
+
+        An event's first part holds at least its first 32 bytes, or the whole event.
+
+        Raises:
+            BinlogError: an event's length is invalid.
+        """
+        data = self._rest + piece
+        at = min(self._missing, len(data))
+        missing = self._missing - at
         parts = [(False, data[:at])] if at else []
         while len(data) - at >= HEADER_BYTES:
             _, length = TYPE_AND_LENGTH.unpack_from(data, at)
@@ -46,10 +51,37 @@ def split_events(slices: Slices) -> Iterator[list[tuple[bool, bytes]]]:
             parts.append((True, part))
             at += len(part)
             missing = length - len(part)
-        rest = data[at:]
-        yield parts
-    if rest or missing:
-        raise BinlogError("a group ends in the middle of an event")
+        self._rest, self._missing = data[at:], missing
+        return parts
+
+    def events(self, piece: bytes | memoryview, kinds: Container[int], enough_bytes: int) -> Iterator[bytes]:
+        """Yield the events that end in the next slice; see `whole_events`."""
+        event = self._event
+        for begins, part in self.parts(piece):
+            if begins and event:
+                yield bytes(event)
+                event.clear()
+            if part[4] in kinds if begins else 0 < len(event) < enough_bytes:
+                event += part
+        if event and not self._missing:
+            yield bytes(event)
+            event.clear()
+
+    def end(self) -> None:
+        """Raise `BinlogError` if the last event is truncated."""
+        if self._rest or self._missing:
+            raise BinlogError("a group ends in the middle of an event")
+
+
+def split_events(slices: Slices) -> Iterator[list[tuple[bool, bytes]]]:
+    """Yield the event parts of each slice; see `EventSplitter.parts`.
+
+    Raises:
+        BinlogError: an event's length is invalid, or the last event is truncated.
+    """
+    splitter = EventSplitter()
+    yield from map(splitter.parts, slices)
+    splitter.end()
 
 
 def whole_events(
@@ -60,16 +92,10 @@ def whole_events(
     Raises:
         BinlogError: the slices do not hold valid events.
     """
-    event = bytearray()
-    for parts in split_events(slices):
-        for begins, part in parts:
-            if begins and event:
-                yield bytes(event)
-                event.clear()
-            if part[4] in kinds if begins else 0 < len(event) < enough_bytes:
-                event += part
-    if event:
-        yield bytes(event)
+    splitter = EventSplitter()
+    for piece in slices:
+        yield from splitter.events(piece, kinds, enough_bytes)
+    splitter.end()
 
 
 def select_events(slices: Slices, *, annotations: bool, gtids: bool, skip: int = 0) -> Iterator[bytes]:

@@ -8,6 +8,7 @@ from wolfscale.proxy.cluster.staleness import Staleness
 
 DRAIN_SECONDS = 5.0
 """A proxy that is stopping gives running statements and transactions this long to finish."""
+MIN_NODE_SECONDS = 1.0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -44,6 +45,11 @@ class SessionLimits:
     local_transaction_reads: bool = True
     max_lag: int = 0
     staleness: Staleness = field(default_factory=Staleness)
+
+    @property
+    def node_seconds(self) -> float:
+        """Return how long a read waits for its node or its replica where the leader is no way out."""
+        return max(self.replica_seconds, MIN_NODE_SECONDS)
 
     def exceeds_max_lag(self, progress: Progress) -> bool:
         """Return whether the local MariaDB lacks more transactions than `max_lag` allows."""

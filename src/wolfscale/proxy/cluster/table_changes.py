@@ -37,15 +37,19 @@ def slot_of(table: TableName) -> int:
     return zlib.crc32(".".join(folded(table)).encode(errors="replace")) % TABLE_SLOTS
 
 
+DATABASES_SLOT = slot_of(TableName("", ""))
+"""This slot changes with the definition of any database."""
+
+
 class PublishedChanges:
     """This object reads and writes the published numbers, which only grow, but for `received`."""
 
-    __slots__ = ("_barrier", "_changed", "_changed_at", "_examined", "_received", "_scanned")
+    __slots__ = ("_barrier", "_changed", "_changed_at", "_examined", "_received", "_scanned", "_wholesale")
 
     def __init__(self, numbers: SharedNumbers) -> None:
         self._changed, self._examined = numbers.tables, numbers.examined
         self._changed_at = numbers.table_times
-        self._barrier = numbers.barrier
+        self._barrier, self._wholesale = numbers.barrier, numbers.wholesale
         self._received, self._scanned = numbers.received, numbers.scanned
 
     @property
@@ -70,11 +74,22 @@ class PublishedChanges:
 
     @property
     def barrier(self) -> int:
-        """Return the sequence of the newest group that may have changed anything, definitions included.
-
-        That is DDL, the end of an XA transaction, or a group that was skipped.
-        """
+        """Return a GTID sequence after which only rows have changed; it grows with each other change."""
         return self._barrier[0]
+
+    @property
+    def wholesale(self) -> int:
+        """Return the sequence of the newest group that concerns all reads, since it names no tables.
+
+        That is a change of privileges, a part of an XA transaction, or a group that was skipped.
+        """
+        return self._wholesale[0]
+
+    def note_barrier(self, sequence: int, *, is_wholesale: bool) -> None:
+        """Publish a group that may change more than rows, and whose sequence may have been used before."""
+        if is_wholesale:
+            self._wholesale[0] = max(self._wholesale[0], sequence)
+        self._barrier[0] = max(self._barrier[0] + 1, sequence)
 
     def note_change(self, slot: int, sequence: int) -> None:
         """Publish that a group has changed the tables of a slot."""
@@ -169,15 +184,18 @@ class TableChanges(PublishedChanges):
         return self._sources.get(table) if self._sources_at == self._barrier[0] else None
 
     def newest_change(self, tables: frozenset[TableName] | None, schema: bytes) -> int:
-        """Return the newest received GTID sequence that may have changed one of these tables, or any."""
+        """Return the newest received GTID sequence that may have changed one of these tables, or any.
+
+        What needs no table, such as USE, depends on the privileges and the databases.
+        """
         # The node writes these numbers in the opposite order.
         received = self._received[0]
-        if tables is None or self._scanned[0] < received or self._barrier[0] != self._sources_at:
+        if tables is None or self._scanned[0] < received:
             return received
-        slots = self._of_reads.get((tables, schema))
-        if not slots:
+        slots = self._of_reads.get((tables, schema)) if tables else (DATABASES_SLOT,)
+        if not slots or (tables and self._barrier[0] != self._sources_at):
             return received
-        return min(received, max(self._sources_at, *map(self._changed.__getitem__, slots)))
+        return min(received, max(self._wholesale[0], *map(self._changed.__getitem__, slots)))
 
     async def learn_read(self, tables: frozenset[TableName], schema: bytes) -> None:
         """Ask the node for what `newest_change` needs to tell these tables from others.

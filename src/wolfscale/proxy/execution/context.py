@@ -123,7 +123,7 @@ class SessionContext:
     @cached_property
     def name_checks(self) -> NameChecks:
         """Return the object that keeps reads of some views from the replica."""
-        return NameChecks(self._backends, self.journal, self.exchange, self.limits.replica_seconds)
+        return NameChecks(self._backends, self.journal, self.exchange, self.limits.node_seconds)
 
     @cached_property
     def keepalive(self) -> Keepalive:

@@ -4,7 +4,7 @@ An ALTER that was logged in two phases is read as one: COMMIT ALTER as the plain
 and ROLLBACK ALTER as comments, which count as transactional.
 """
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from typing import Protocol
 
 import msgspec
@@ -83,8 +83,14 @@ class GroupReader:
         next_index: the index of the first entry that has not been read.
     """
 
-    def __init__(self, log: ReplicatedLog, next_index: int) -> None:
-        """Start reading at `next_index`, which must follow a complete group or be the start of the log."""
+    def __init__(
+        self, log: ReplicatedLog, next_index: int, on_part: Callable[[Fragment], None] | None = None
+    ) -> None:
+        """Start reading at `next_index`, which must follow a complete group or be the start of the log.
+
+        `on_part` gets each fragment of the groups that have several, however large they are.
+        """
+        self._on_part = on_part
         self.next_index = next_index
         self._log = log
         self._requested_index = next_index
@@ -125,7 +131,12 @@ class GroupReader:
                     groups.append(group)
         opened = self._open
         # Damage in a group that cannot be rolled back must be found before any of it is applied.
-        if opened is not None and opened.bodies is None and is_transactional(opened.flags2):
+        if (
+            opened is not None
+            and opened.bodies is None
+            and is_transactional(opened.flags2)
+            and not self._on_part
+        ):
             self._skip_middle(opened, last)
         return groups
 
@@ -202,6 +213,8 @@ class GroupReader:
         opened = self._open
         if opened is None or opened.gtid != fragment.gtid or opened.next_number != fragment.number:
             raise _out_of_order(index, fragment)
+        if self._on_part is not None:
+            self._on_part(fragment)
         opened.next_number += 1
         opened.size += len(fragment.body)
         if opened.bodies is not None:

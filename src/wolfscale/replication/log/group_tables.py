@@ -25,7 +25,7 @@ from wolfscale.replication.log.interface import ReplicatedLog
 
 XA_FLAGS = GroupFlag.PREPARED_XA | GroupFlag.COMPLETED_XA
 
-_NAMING = frozenset({EventType.GTID, EventType.TABLE_MAP, EventType.QUERY, EventType.QUERY_COMPRESSED})
+NAMING_EVENTS = frozenset({EventType.GTID, EventType.TABLE_MAP, EventType.QUERY, EventType.QUERY_COMPRESSED})
 _CREATES = re.compile(
     r"\s*CREATE\s+(?:OR\s+REPLACE\s+)?TABLE\s+(?:`?(\w+)`?\.)?`?(\w+)`?\s*(?:\(|\sLIKE\s)",
     re.IGNORECASE | re.ASCII,
@@ -113,14 +113,14 @@ def group_tables(gtid: Gtid, slices: Iterable[bytes | memoryview]) -> GroupTable
     """
     tables: set[TableName] = set()
     flags, known, created, keeps_rows = 0, True, None, False
-    for event in whole_events(slices, _NAMING, 2 * MAX_STATEMENT_BYTES):
+    for event in whole_events(slices, NAMING_EVENTS, 2 * MAX_STATEMENT_BYTES):
         header = parse_header(event)
         if header.type == EventType.GTID:
             flags = parse_gtid_event(event, header.server_id).flags2
         elif header.type == EventType.TABLE_MAP:
             tables.add(mapped_table(event))
         else:
-            statement = _statement(event)
+            statement = statement_of(event)
             if is_dummy(statement.sql.encode()):
                 return GroupTables(
                     gtid=gtid, tables=frozenset(), is_statement=False, is_xa=False, keeps_rows=True
@@ -144,7 +144,7 @@ def group_tables(gtid: Gtid, slices: Iterable[bytes | memoryview]) -> GroupTable
 def group_statements(slices: Iterable[bytes | memoryview]) -> list[Statement]:
     """Return the statements among a group's events. It raises as `group_tables` does."""
     kinds = (EventType.QUERY, EventType.QUERY_COMPRESSED)
-    return [_statement(event) for event in whole_events(slices, kinds, 2 * MAX_STATEMENT_BYTES)]
+    return [statement_of(event) for event in whole_events(slices, kinds, 2 * MAX_STATEMENT_BYTES)]
 
 
 def statement_at(log: ReplicatedLog, sequence: int) -> Statement | None:
@@ -153,7 +153,8 @@ def statement_at(log: ReplicatedLog, sequence: int) -> Statement | None:
     return next(iter(group_statements(group.bodies or ())), None) if group and group.is_statement else None
 
 
-def _statement(event: bytes) -> Statement:
+def statement_of(event: bytes) -> Statement:
+    """Return the statement of a Query event, which may lack its end."""
     header = parse_header(event)
     end = min(len(event), header.length - CHECKSUM_BYTES)
     return parse_query(event, end=end, compressed=header.type == EventType.QUERY_COMPRESSED)

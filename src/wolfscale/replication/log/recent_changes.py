@@ -1,4 +1,4 @@
-"""This module follows what the newest groups change: definitions always, tables on demand."""
+"""This module follows which definitions the newest committed groups change."""
 
 from collections import deque
 from contextlib import suppress
@@ -6,7 +6,6 @@ from contextlib import suppress
 from wolfscale.mysql.binlog.errors import BinlogError
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.replication.log.fragments import decode_fragment, sequence_of_statement
-from wolfscale.replication.log.group_reader import GroupReader, LoggedGroup
 from wolfscale.replication.log.group_tables import group_statements, group_tables
 from wolfscale.replication.log.interface import EVENTS, ReplicatedLog
 from wolfscale.replication.log.positions import newest_group
@@ -17,61 +16,6 @@ MAX_ENTRIES, MAX_BYTES = 4096, 64 << 20
 MAX_STATEMENTS = 1024
 """The places of this many statements are remembered."""
 MAX_REBOUND_NAMES = 65_536
-
-
-class RecentTables:
-    """This reader names the tables of the groups that a log has got since the reader was last used.
-
-    The log may show entries that are not committed, and replace them later.
-
-    Attributes:
-        sequence: the GTID sequence of the newest group that was read.
-    """
-
-    def __init__(self, log: ReplicatedLog) -> None:
-        self.sequence = 0
-        self._log = log
-        self._reader: GroupReader | None = None
-        self._term = 0
-        """The last entry that was read is of this term."""
-
-    @property
-    def has_more(self) -> bool:
-        """Return whether `read` may find more groups."""
-        return self._reader is not None and self._reader.has_more
-
-    def read(self) -> list[tuple[int, frozenset[TableName] | None]]:
-        """Return the next groups' GTID sequences with their tables, or with None if anything may differ."""
-        log, reader = self._log, self._reader
-        if reader is not None and self._continues_at(reader.next_index):
-            found = [(group.gtid.sequence, _changed_rows(group)) for group in reader.read()]
-        elif (newest := newest_group(log, log.commit_index)) is not None:
-            reader = self._reader = GroupReader(log, newest[1] + 1)
-            found = [(newest[0].sequence, None)]
-        else:
-            self._reader, self.sequence = None, 0
-            return []
-        self._term = log.term_at(reader.next_index - 1)
-        if found:
-            self.sequence = found[-1][0]
-        return found
-
-    def _continues_at(self, index: int) -> bool:
-        """Return whether the log is near, and still has the entries that were read."""
-        log, last = self._log, self._log.commit_index
-        is_near = max(log.first_index, last - MAX_ENTRIES) <= index <= last + 1
-        return is_near and log.term_at(index - 1) == self._term
-
-
-def _changed_rows(group: LoggedGroup) -> frozenset[TableName] | None:
-    try:
-        found = None if group.bodies is None else group_tables(group.gtid, group.bodies)
-    except BinlogError:
-        return None
-    if found is None or found.is_statement or found.is_xa:
-        return None
-    # Any query may read a system table without naming it, as CONVERT_TZ() does.
-    return None if any(table.schema == "mysql" for table in found.tables or ()) else found.tables
 
 
 class Rebindings:
