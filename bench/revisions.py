@@ -76,6 +76,17 @@ def definitions(endpoint: Endpoint, seconds: int, inserts: int = 0) -> float:
     return count / elapsed
 
 
+def own_writes(endpoint: Endpoint, seconds: int) -> float:
+    """Return how many times a second a follower's client changes a row, and reads it."""
+    began, count = time.monotonic(), 0
+    with endpoint.connect(len(endpoint.ports) - 1) as connection:
+        while (elapsed := time.monotonic() - began) < seconds:
+            connection.query("UPDATE sbtest1 SET k = k + 1 WHERE id = 1")
+            connection.query("SELECT k FROM sbtest1 WHERE id = 1")
+            count += 1
+    return count / elapsed
+
+
 WORKLOADS: dict[str, Callable[[Endpoint, int], float]] = {
     "1 insert, leader": partial(transactions, "oltp_insert", 1, LEADER),
     "1 insert, follower": partial(transactions, "oltp_insert", 1, FOLLOWER),
@@ -84,6 +95,8 @@ WORKLOADS: dict[str, Callable[[Endpoint, int], float]] = {
     "12 read and write": lambda *where: transactions(
         "oltp_read_write", 12, ALL, *where, "--skip-trx=on", "--delete_inserts=0"
     ),
+    "12 transactions": partial(transactions, "oltp_read_write", 12, ALL),
+    "own writes": own_writes,
     "12 select": partial(transactions, "oltp_point_select", 12, ALL),
     "new sessions": sessions,
     "DDL": definitions,
