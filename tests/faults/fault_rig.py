@@ -98,6 +98,7 @@ class Member:
         self.database = HeldDatabase(server, self.rig.log, self.number, two_phase_alter=self.two_phase_alter)
         self.records = RecordStore.open(self.directory / "record")
         self.intent_mark = DurableIntentMark(self.records)
+        self.announce_limit, self.announcements = None, Changes()
         self.feed = Feed(
             self.view,
             user=FEED_LOGIN.user,
@@ -235,6 +236,7 @@ class Member:
 
     def announce_commits(self, limit):
         self.announce_limit = limit
+        self.announcements.notify()
 
     def peers(self) -> Sequence[Peer]:
         return [other.own for other in self.rig.alive if other is not self]

@@ -21,7 +21,7 @@ from wolfscale.replication.capture.flow_control import FlowControl
 from wolfscale.replication.capture.follower_speed import Follower
 from wolfscale.replication.capture.groups import CapturedGroup
 from wolfscale.replication.errors import Diverged
-from wolfscale.replication.lifecycle.announced_commits import announce_commits
+from wolfscale.replication.lifecycle.announced_commits import AnnouncedCommits
 from wolfscale.replication.lifecycle.context import DatabaseContext
 from wolfscale.replication.lifecycle.first_database import create_missing
 from wolfscale.replication.lifecycle.promotion import become_primary, drain
@@ -109,7 +109,8 @@ class PrimaryRole:
     """
 
     def __init__(self, context: DatabaseContext, term: int, announce: Callable[[Pacing], None]) -> None:
-        self._commits = commits = EngineCommits(context.database, context.cluster.log)
+        commits = EngineCommits(context.database, context.cluster.log)
+        self._announced = AnnouncedCommits(context.cluster, context.database, commits)
         reader = primary_position(commits, self._acknowledged)
         self.settler = Settler(context.database, context.records, context.intent_mark, reader)
         self._context = context
@@ -165,7 +166,7 @@ class PrimaryRole:
             node=context.cluster.name,
             start_capture=start_capture,
         )
-        nursery.start_soon(announce_commits, context.cluster, capture, self._commits)
+        nursery.start_soon(self._announced.run, capture)
         nursery.start_soon(self.settler.run)
         self._progress = Progress(
             context.database,
@@ -271,6 +272,7 @@ class PrimaryRole:
         return Settled(gtid=str(group.gtid), index=group.index, binlog=end)
 
     def _on_not_plain(self, group: CapturedGroup) -> None:
+        self._announced.note_not_plain(group)
         logged = short_group(self._context.cluster.log, group.gtid.sequence) if group.is_ddl else None
         if logged is not None and logged.alter is not None:
             self._context.open_alters.note(logged.alter)
