@@ -22,14 +22,27 @@ _WRONG = {
 }
 _EMPTY = 'data must be cloned reason="no data'
 _CLONED = "replication.cloning: cloned "
+_REPLAY_BEGINS = "nobody's data is beyond doubt: replaying here"
+_REPLAY_ENDS = re.compile(r"the cluster goes on with this member's data|: (started|cloned|repaired) ")
+_NO_GRANT = re.compile(r"a change is left out .*\berrno=114[17] .*no such grant defined")
+
+
+def repeated_revokes(lines: Iterable[Event]) -> Iterator[Event]:
+    """Yield the lines that say that a last resort has run a REVOKE again, which a crash had left in doubt."""
+    is_replaying = False
+    for line in lines:
+        is_replaying = _REPLAY_BEGINS in line.text or (is_replaying and not _REPLAY_ENDS.search(line.text))
+        if is_replaying and _NO_GRANT.search(line.text):
+            yield line
 
 
 def complaints(lines: Iterable[Event], empty_starts: int) -> Iterator[str]:
     """Yield what is wrong in the whole log of a node that has begun so often with an empty disk."""
-    is_empty = False
+    lines = list(lines)
+    is_empty, excused = False, set(repeated_revokes(lines))
     for line in lines:
         for what, pattern in _WRONG.items():
-            if re.search(pattern, line.text):
+            if re.search(pattern, line.text) and line not in excused:
                 yield f"{what}: {line}"
         if _CLONED in line.text and is_empty:
             is_empty, empty_starts = False, empty_starts - 1

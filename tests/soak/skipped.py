@@ -1,11 +1,11 @@
 """An operator clears what a last resort reports, which may be only what MariaDB leaves no evidence of."""
 
-import re
 from contextlib import suppress
 
 import pymysql
 import trio
 
+from tests.soak.node_logs import repeated_revokes
 from tests.soak.timeline import log_events
 from tests.soak.workloads.base import Stage
 from wolfscale.api.errors import ApiError
@@ -17,7 +17,6 @@ RENEWALS = {
     "demo.paused": ["TRUNCATE demo.paused", "INSERT INTO demo.paused VALUES (0, 0), (1, 0)"],
 }
 """These tables have neither transactions nor a key. The statements make all their copies equal."""
-_REPEATED_REVOKE = re.compile(r"no such grant defined")
 
 
 async def keep_clearing(stage: Stage) -> None:
@@ -38,7 +37,7 @@ async def _clear(stage: Stage, number: int, reports: tuple[SkippedStatus, ...]) 
         lines = log_events(report.member, cluster.logs()[report.member])
         assert report.tables is not None, report
         assert set(report.tables) <= set(RENEWALS), report
-        assert not report.definitions or any(_REPEATED_REVOKE.search(each.text) for each in lines), report
+        assert not report.definitions or any(repeated_revokes(lines)), report
         for table in report.tables:
             await cluster.on_writable(RENEWALS[table])
     for report in await VerifyClient(cluster.node(number).endpoint).accept_skipped():

@@ -16,6 +16,12 @@ from tests.soak.workloads.base import Ledger
 ACKNOWLEDGED, REFUSED, IN_DOUBT = 1, 2, 3
 EMPTY = 'info    replication.cloning: this MariaDB\'s data must be cloned reason="no data: it is absent"'
 CLONED = "info    replication.cloning: cloned donor=node-2"
+REPLAYING = "warning replication.lifecycle: nobody's data is beyond doubt: replaying here position=0-1-9"
+REPLAYED = "warning replication.lifecycle: the cluster goes on with this member's data position=0-1-10"
+NO_GRANT = (
+    'warning replication.repair: a change is left out tables="" errno=1141 '
+    "reason=\"Error 'There is no such grant defined for user 'soak_1' on host '%'' on query\" times=1"
+)
 
 
 @pytest.fixture
@@ -55,6 +61,11 @@ def test_ledger_that_contradicts_the_responses_is_refused(ledger, keys, words):
         ([EMPTY.replace("no data", "diverged")], 1),
         ([EMPTY.replace("no data", "unsettled: DDL; it cannot be repaired: the log no longer has it")], 0),
         ([EMPTY.replace("no data", "unsettled: DDL; it cannot be repaired: 3 attempts have failed")], 1),
+        ([REPLAYING, NO_GRANT, REPLAYED], 0),
+        ([NO_GRANT], 1),
+        ([REPLAYING, NO_GRANT, REPLAYED, NO_GRANT], 1),
+        ([REPLAYING, "info    app: started node=2", NO_GRANT], 1),
+        ([REPLAYING, NO_GRANT.replace("1141", "1050"), REPLAYED], 1),
         (["Traceback (most recent call last):"], 1),
         (['error   proxy: a session failed error=KeyError traceback="run (a.py:1)"'], 1),
         (["error   replication.verify: the members' data differs table=demo.prices members=node-2"], 0),
@@ -62,7 +73,7 @@ def test_ledger_that_contradicts_the_responses_is_refused(ledger, keys, words):
     ],
 )
 def test_log_of_a_node_with_one_empty_start_gets_its_complaints(lines, count):
-    events = [Event(0, "node-2", line) for line in lines]
+    events = [Event(at, "node-2", line) for at, line in enumerate(lines)]
     assert len(list(node_logs.complaints(events, empty_starts=1))) == count
 
 
