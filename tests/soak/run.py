@@ -20,13 +20,16 @@ from tests.soak.restores import Restores
 from tests.soak.shape import Shape
 from tests.soak.timeline import Timeline, log_events
 from tests.soak.workloads.base import Stage, Workload
+from tests.soak.workloads.bystanders import Bystanders
 from tests.soak.workloads.fresh_reads import FreshReads
 from tests.soak.workloads.histories import Orm, Transfers, Writers
 from tests.soak.workloads.multi_statements import MultiStatements
+from tests.soak.workloads.pollers import Pollers
 from tests.soak.workloads.programs import Batches, Calls, Reports, Visits
 from tests.soak.workloads.refills import Refills
 from tests.soak.workloads.scripted import Accounts, Exports, LongMigrations, Migrations, Orders
 from tests.soak.workloads.searches import Searches
+from tests.soak.workloads.tenants import Tenants
 from tests.soak.workloads.zones import Zones
 from tests.support.cluster.logs import assert_no_secret
 from tests.support.contents import contents
@@ -51,6 +54,9 @@ WORKLOADS = (
     Searches,
     Visits,
     Zones,
+    Pollers,
+    Bystanders,
+    Tenants,
 )
 ROUND_SECONDS = 120.0
 """The faults of a round last so long. Rounds bound the histories, and the log that a restore applies."""
@@ -104,6 +110,7 @@ class Run:
         cut_chance = random.Random(repr(chance.getstate()))  # it leaves the seed its other faults
         migration = CutMigration(self._stage, cut_chance)
         await migration.prepare()
+        await workloads[Bystanders].check_beside_heavy_work()
         await self._cluster.wait_at_rest()
         async with AsyncExitStack() as running:
             for workload in workloads.values():
@@ -121,6 +128,7 @@ class Run:
             # The leader is hit last and once, since its repair may take much of a round.
             for leads, is_freeze in ((False, True), (False, False), (True, number % 2 == 1)):
                 await workloads[FreshReads].wait_served()
+                workloads[Bystanders].is_calm = False
                 await self._faults.silence(chance, leads=leads, is_freeze=is_freeze)
             # In turns, the waves meet the recovery from a power cut, or it follows them.
             if cuts_power and number % 2 == 0:

@@ -17,6 +17,7 @@ from tests.soak.cluster import SoakCluster
 from tests.soak.freshness import Silence
 from tests.soak.timeline import Timeline
 from tests.support.cluster.clients import Client
+from tests.support.cluster.proxy import status
 from tests.support.mariadb import ScratchMariaDB
 from tests.support.waiting import PATIENCE, until
 from wolfscale.demo.servers import query_server
@@ -75,6 +76,11 @@ class Stage:
         with self.silence:
             yield
         silence.ended = time.time()
+
+    def term_of(self, client: Client) -> str:
+        """Return the term of the client's node, or "" if it may reach no leader."""
+        has_leader = status(client, "writable") == "ON" and not self.silence
+        return status(client, "term") if has_leader else ""
 
     def is_excused(self, error: Sequence) -> bool:
         """Return whether the faults can explain an error, which is given as its number and message."""

@@ -6,7 +6,7 @@ import time
 
 from tests.soak.workloads.base import Stage, Workload
 from tests.support.cluster.clients import Client
-from tests.support.cluster.proxy import rows, status
+from tests.support.cluster.proxy import rows
 
 SHARE_OF_REFILLS = 0.03
 """Refills are rare, since each moves the reads of all workloads to the leader."""
@@ -31,7 +31,7 @@ class Refills(Workload):
         """Both sets have refills with the term in which that happened."""
 
     def step(self, client: Client, chance: random.Random) -> None:
-        term = self._term(client)
+        term = self.stage.term_of(client)
         if chance.random() < SHARE_OF_REFILLS:
             number, found = next(self._numbers), self._finished
             rows(client, "LOCK TABLES refilled WRITE WAIT 5")
@@ -41,14 +41,9 @@ class Refills(Workload):
             rows(client, "UNLOCK TABLES")
         else:
             [(number,)], found = rows(client, "SELECT -refill FROM refilled"), self._seen_half_done
-        if number > 0 and term and term == self._term(client):
+        if number > 0 and term and term == self.stage.term_of(client):
             found.add((number, term))
 
     async def check(self, leader: int) -> None:
         passed = self._seen_half_done & self._finished
         assert not passed, f"reads have passed these locks: {passed}"
-
-    def _term(self, client: Client) -> str:
-        """Return the term of the client's node, or "" if it may reach no leader."""
-        has_leader = status(client, "writable") == "ON" and not self.stage.silence
-        return status(client, "term") if has_leader else ""

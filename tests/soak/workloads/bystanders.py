@@ -1,0 +1,155 @@
+"""A bystander reads a table that nothing changes, and is not harmed by the work on other tables."""
+
+import random
+from collections.abc import Awaitable, Callable
+from contextlib import closing
+from functools import partial
+
+import pymysql
+import trio
+
+from tests.soak.workloads.base import Stage, Workload, in_thread
+from tests.support.cluster.clients import Client
+from tests.support.cluster.proxy import rows, status
+from tests.support.waiting import until
+from wolfscale.demo.conditions import writable_node
+
+PAGES = 20
+PAGE = "SELECT id FROM pages WHERE id = 1"
+REPORT = "SELECT id, REPEAT('x', 16000) FROM pages"
+"""A proxy cannot hold back so long a result, to run the query again."""
+BRAKED = "UPDATE brake SET n = n + 1"
+"""A follower on which that row is locked applies nothing from here on."""
+HEAVY_WORK = {
+    "LOCK TABLES": ["LOCK TABLES heavy WRITE", "INSERT INTO heavy () VALUES ()"],
+    "a migration": [
+        "ALTER TABLE heavy ADD INDEX by_n (n)",
+        "DROP INDEX by_n ON heavy",
+        "OPTIMIZE TABLE heavy",
+    ],
+    "a commit of over 4 MiB": [
+        "INSERT INTO heavy (noise) SELECT REPEAT('x', 60000) FROM seq_1_to_72",
+        "TRUNCATE heavy",
+    ],
+}
+HOLDS, READS_A_HOLD = 3, 20
+"""A starved node may leave any one read to the leader, or miss which tables an entry changes."""
+
+
+class Bystanders(Workload):
+    """Each node has a reader, which may get no error before the round's first fault.
+
+    Attributes:
+        is_calm: No fault has been injected in this round.
+    """
+
+    SCHEMA = (
+        "DROP DATABASE IF EXISTS site",
+        "CREATE DATABASE site",
+        "USE site",
+        f"CREATE TABLE pages (id INT PRIMARY KEY) SELECT seq AS id FROM seq_1_to_{PAGES}",
+        "CREATE TABLE heavy (id INT AUTO_INCREMENT PRIMARY KEY, n INT, noise BLOB)",
+        "CREATE TABLE brake (id INT PRIMARY KEY, n INT) SELECT 1 AS id, 0 AS n",
+    )
+    DATABASE = "site"
+    PAUSE_SECONDS = 1.0
+
+    def __init__(self, stage: Stage, chance: random.Random) -> None:
+        self._cluster, self._shape = stage.cluster, stage.cluster.shape
+        self.CLIENTS = len(self._shape.entrances)
+        super().__init__(stage, chance)
+        self._connect = partial(stage.cluster.clients.connect, database=self.DATABASE)
+        self.is_calm = True
+
+    def step(self, client: Client, chance: random.Random) -> None:
+        try:
+            _visit(client, reports=chance.random() < 0.3)
+        except pymysql.MySQLError as error:
+            if self.is_calm and not self._shape.has_0_5_0:
+                raise AssertionError(f"no fault explains {error}") from error
+            raise
+
+    async def check_beside_heavy_work(self) -> None:
+        """Check that a follower answers the bystander itself while it cannot apply each kind of work.
+
+        Such a read has not waited for the work. No other workload may run: their account statements and views
+        rightly hold all reads, and their reads would be counted as the bystander's.
+        """
+        if self._shape.has_0_5_0:
+            return
+        for name, statements in HEAVY_WORK.items():
+            for _ in range(HOLDS):
+                leader = writable_node(await self._cluster.wait_at_rest())
+                voters = [n for n in self._shape.servers if n not in (leader, self._shape.learner)]
+                follower = self._chance.choice(voters)
+                self.stage.timeline.tell(self.name, f"node-{follower} is kept from applying {name}")
+                if await self._is_answered_beside(statements, leader, follower):
+                    break
+            else:
+                self.stage.timeline.problem(f"a read of another table waits for {name} on node-{follower}")
+
+    async def _is_answered_beside(self, statements: list[str], leader: int, follower: int) -> bool:
+        cluster, is_local = self._cluster, partial(in_thread, self._is_local, follower)
+        with closing(await cluster.admin(follower)) as brake, await in_thread(self._connect, leader) as job:
+            await self._warm_up(leader, follower)
+            for sql in ("BEGIN", "SELECT n FROM site.brake FOR UPDATE"):
+                await in_thread(rows, brake, sql)
+            async with trio.open_nursery() as nursery:
+                # A node that is not read stops noting which tables change.
+                nursery.start_soon(_repeat, is_local, done := trio.Event())
+                await cluster.run_on(leader, [BRAKED], self.DATABASE)
+                for sql in statements:
+                    # Only a proxy announces a lock, but it would make the other work wait for the follower.
+                    if statements[0].startswith("LOCK"):
+                        await in_thread(rows, job, sql)
+                    else:
+                        await cluster.run_on(leader, [sql], self.DATABASE)
+                done.set()
+            for _ in range(READS_A_HOLD):
+                if is_answered := await is_local():
+                    break
+                await trio.sleep(0.1)
+            for number in self._shape.entrances:
+                with await in_thread(self._connect, number) as client:
+                    await in_thread(partial(_visit, client, reports=True))
+            return is_answered
+
+    async def _warm_up(self, leader: int, follower: int) -> None:
+        """Take a follower past the first commit since it is read, which holds the reads of all tables."""
+        cluster, is_local = self._cluster, partial(in_thread, self._is_local, follower)
+
+        async def has_lease() -> bool:
+            return await is_local() and (await cluster.status_of(follower)).read_lease
+
+        # A starved follower may be refused a lease for minutes, and is read all the same.
+        with trio.move_on_after(2):
+            await until(has_lease)
+        await cluster.run_on(leader, [BRAKED], self.DATABASE)
+        await cluster.wait_at_rest()
+        await until(is_local, f"node-{follower} to answer a read")
+
+    def _is_local(self, number: int) -> bool:
+        # A session that has read on the leader may have to wait for what it has seen there.
+        with self._connect(number) as client:
+            before = status(client, "local_statements")
+            _visit(client, reports=False)
+            return status(client, "local_statements") != before
+
+    def _entrance(self, place: int, chance: random.Random) -> int:
+        return self._shape.entrances[place]
+
+
+def _visit(client: Client, *, reports: bool) -> None:
+    assert rows(client, PAGE) == [(1,)]
+    if reports:
+        rows(client, "START TRANSACTION READ ONLY")
+        assert len(rows(client, REPORT)) == PAGES
+        assert rows(client, PAGE) == [(1,)]
+        rows(client, "COMMIT")
+
+
+async def _repeat(read: Callable[[], Awaitable[object]], done: trio.Event) -> None:
+    while not done.is_set():
+        await read()
+        with trio.move_on_after(0.2):
+            await done.wait()
