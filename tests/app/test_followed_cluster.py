@@ -19,9 +19,11 @@ from wolfscale.node.membership.takeover import TERM_GAP
 from wolfscale.proxy.cluster.acknowledged import Acknowledged
 from wolfscale.proxy.cluster.control_stream import Caller, serve_control
 from wolfscale.proxy.cluster.kill_calls import KillCall, Killed
+from wolfscale.proxy.cluster.limits import SessionLimits
 from wolfscale.proxy.cluster.reader_choice import Limits
 from wolfscale.proxy.cluster.view import View, Views
 from wolfscale.proxy.errors import ControlLost
+from wolfscale.proxy.execution.access import Access
 from wolfscale.proxy.login.login_server import open_server
 
 BOUND = 60.0
@@ -382,6 +384,8 @@ async def test_login_goes_to_the_leader_if_the_follower_lacks_an_acknowledged_wr
         # The followers have applied 10, and know of no later commit, which may have changed a password.
         Acknowledged(cluster.numbers).note(acknowledged)
         with session_backends(cluster) as session:
-            _, leader, _ = await open_server(session, b"")
+            _, leader, _ = await open_server(
+                session, b"", lambda: Access.is_login_local(session, SessionLimits())
+            )
         assert leader is is_on_leader
         assert (network.opened[-1][0] == "a:7400") is is_on_leader

@@ -28,6 +28,7 @@ from wolfscale.proxy.cluster.lock_demand import LockDemand
 from wolfscale.proxy.cluster.statement_totals import StatementTable
 from wolfscale.proxy.entrance import accept_clients
 from wolfscale.proxy.errors import ProxyError
+from wolfscale.proxy.execution.access import Access
 from wolfscale.proxy.execution.sequences import Sequences
 from wolfscale.proxy.failover.head_start import HeadStart
 from wolfscale.proxy.failover.replay_starter import ReplayStarter
@@ -314,6 +315,7 @@ class Listener:
                         client.id,
                         recent_accounts=self._recent_accounts,
                         pool=self._worker.pool,
+                        is_local=functools.partial(Access.is_login_local, backends, self._worker.limits),
                         take_place=functools.partial(self._take_place, client, backends),
                     )
         except LoginRefused:

@@ -106,6 +106,8 @@ _READ, _TAKEN = Kind.READ, Snapshot.TAKEN
 _DIAGNOSTICS, _SETTINGS = Kind.DIAGNOSTICS, Kind.SETTINGS
 _CLUSTER, _STRONG, _ON_LEADER, _EVENTUAL = Level.CLUSTER, Level.STRONG, Level.LEADER, Level.EVENTUAL
 _PLAIN_READ = Statement(kind=_READ, reason="a plain read")
+ACCESS = Statement(kind=_READ, reason="checks access", reads=frozenset())
+"""A login, USE and SET ROLE are routed as this read of the accounts and databases, and of no table."""
 _PINNED = int(Effect.TEMPORARY_TABLES | Effect.PERHAPS_TEMPORARY_TABLES | Effect.TABLE_LOCKS)
 THIS_NODE_LEADS = ", and this node leads"
 _TOO_OLD = ", but the data of {here} may be too old (max_staleness_seconds)"
@@ -198,7 +200,11 @@ def _by_replica(
     confirms = sees_all = level is _STRONG
     if is_confirmed:
         confirms, sees_all = False, True
-    elif level is _CLUSTER and view.confirms_reads and (statement.reads or statement.reads is None):
+    elif (
+        level is _CLUSTER
+        and view.confirms_reads
+        and (statement.reads or statement.reads is None or statement is ACCESS)
+    ):
         confirms, sees_all = lease is None or not lease.holds(view.term), True
     remark = "" if snapshot else _why_not_local(view)
     if is_plain is False:
@@ -209,7 +215,7 @@ def _by_replica(
     if not remark:
         if limits.staleness.is_exceeded(progress.applied_sequence):
             remark, lags = _TOO_OLD, True
-        elif snapshot is None and limits.exceeds_max_lag(progress):
+        elif snapshot is None and limits.exceeds_max_lag(progress) and statement is not ACCESS:
             remark, lags = _TOO_FAR, True
     if remark:
         wait = wait_for_leader(statement, facts, view) if view.is_leader and view.writable else Wait.REPLICA

@@ -13,7 +13,6 @@ from wolfscale.mysql.constants import NATIVE_PASSWORD
 from wolfscale.mysql.handshake import parse_auth_switch
 from wolfscale.mysql.results import parse_error, parse_ok
 from wolfscale.mysql.session_track import parse_session_changes
-from wolfscale.proxy.login import authentication
 
 pytestmark = pytest.mark.mariadb
 
@@ -91,7 +90,7 @@ async def test_wrong_password_is_refused_by_the_server(servers: Pair, user: str)
         assert f"Access denied for user '{user}'" in refused.message
 
 
-async def test_account_that_is_not_applied_yet_is_waited_for(servers: Pair) -> None:
+async def test_account_that_is_not_applied_yet_is_found_on_the_leader(servers: Pair) -> None:
     async with cluster(servers) as proxy, raw_client(proxy) as client:
         servers.replica.execute("STOP SLAVE SQL_THREAD")
         try:
@@ -99,18 +98,14 @@ async def test_account_that_is_not_applied_yet_is_waited_for(servers: Pair) -> N
             await client.query("GRANT ALL ON demo.* TO late@'%'")
             answer = await _ask(client, "late", "tonight")
             await client.packets.write(answer)
+            assert (await client.packets.read())[:1] == b"\x00"
         finally:
             servers.replica.execute("START SLAVE SQL_THREAD")
-        assert (await client.packets.read())[:1] == b"\x00"
         servers.primary.execute("DROP USER late@'%'")
         servers.catch_up()
 
 
-async def test_account_that_the_replica_has_is_not_waited_for(
-    servers: Pair, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    # The wait would outlast the test's patience.
-    monkeypatch.setattr(authentication, "APPLY_SECONDS", 3600)
+async def test_account_that_the_replica_has_is_not_waited_for(servers: Pair) -> None:
     async with cluster(servers) as proxy, raw_client(proxy) as client:
         servers.replica.execute("STOP SLAVE SQL_THREAD")
         try:

@@ -61,3 +61,13 @@ async def test_new_password_opens_and_the_old_one_does_not(servers: Pair) -> Non
                 await proxy.run(log_in, password)
         with pytest.raises(Exception, match="Access denied"):
             await proxy.run(log_in, "first")
+
+
+def test_accounts_from_before_an_account_statement_prove_nothing() -> None:
+    recent, accounts = _recent(NATIVE), [Account(user="app", host="%", methods=(NATIVE,))]
+    recent.forget_before(7)
+    recent.note("app", accounts, 6)
+    assert recent.proven("app", _proof()) is None
+    recent.note("app", accounts, 7)
+    recent.forget_before(7)
+    assert recent.proven("app", _proof()) is not None

@@ -332,11 +332,11 @@ class Cluster:
         except (ConnectionLost, ServerError) as error:
             raise ControlLost(str(error)) from error
 
-    async def accounts(self, user: str) -> Sequence[Account]:
-        return parse_accounts(await self.account_rows(user))
+    async def accounts(self, user: str, *, on_leader: bool = False) -> Sequence[Account]:
+        return parse_accounts(await self.account_rows(user, on_leader=on_leader))
 
-    async def account_rows(self, user: str) -> list[dict[str, str | None]]:
-        async with await self.local.connect() as connection:
+    async def account_rows(self, user: str, *, on_leader: bool = False) -> list[dict[str, str | None]]:
+        async with await (self.pair.primary if on_leader else self.local).connect() as connection:
             result = await connection.query(
                 "SELECT User AS user, Host AS host, Priv AS priv FROM mysql.global_priv "
                 f"WHERE User IN ({literal(user)}, '')"

@@ -58,7 +58,7 @@ class OneServer:
     async def open_log(self, request: LogRequest) -> trio.abc.Stream:
         raise OSError("no node has a log here")
 
-    async def accounts(self, user: str) -> Sequence[Account]:
+    async def accounts(self, user: str, *, on_leader: bool = False) -> Sequence[Account]:
         stored = stored_hash(double_sha1(sha1_of_password(PASSWORD)))
         return [Account(user=user, host="%", methods=(Method(NATIVE_PASSWORD, stored),))]
 

@@ -13,6 +13,7 @@ whole package, and these rules hold:
   than it had reported.
 """
 
+from collections.abc import Awaitable, Callable
 from typing import Protocol
 
 import trio
@@ -20,6 +21,9 @@ import trio
 from wolfscale.mysql.binlog.log_request import LogRequest
 from wolfscale.proxy.cluster.node_link import NodeLink
 from wolfscale.proxy.cluster.view import Views
+
+IsLocal = Callable[[], Awaitable[bool]]
+"""This function waits for the local server, and returns whether it may check access (`execution.access`)."""
 
 
 class Backends(Protocol):

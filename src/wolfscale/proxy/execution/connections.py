@@ -18,7 +18,7 @@ from wolfscale.proxy.backend.connection import ROLLBACK, BackendConnection
 from wolfscale.proxy.backend.credentials import Credentials
 from wolfscale.proxy.backend.login import log_in
 from wolfscale.proxy.backend.pool import ConnectionPool
-from wolfscale.proxy.cluster.backends import Backends
+from wolfscale.proxy.cluster.backends import Backends, IsLocal
 from wolfscale.proxy.cluster.limits import SessionLimits
 from wolfscale.proxy.errors import (
     ConnectionKilled,
@@ -171,20 +171,34 @@ class Connections:
         self.on_moved()
         return True
 
-    async def local(self) -> BackendConnection | None:
-        """Return the connection for a local read, or None if none is available or this node is the leader."""
+    async def has_replica(self) -> bool:
+        """Select the server for reads, and return whether it is a replica that the session may use."""
         self.check_alive()
         await self.reselect_reader()
         view = self.backends.views.current
-        if view.is_leader and view.writable:
-            return None
-        if not self.may_read:
+        return not (view.is_leader and view.writable) and self.may_read
+
+    async def local(self, is_local: IsLocal) -> BackendConnection | None:
+        """Return the connection for a local read, or None if none is available or this node is the leader.
+
+        Args:
+            is_local: the decision for the connection's login, and for the settings that it lacks.
+        """
+        if not await self.has_replica():
             return None
         reader = self.reader
         if reader is not None and not reader.closed:
-            return reader
+            return reader if await self.may_replay(reader, is_local) else None
         await self._drop_reader()
-        return await self._open_local()
+        return await self._open_local(is_local)
+
+    async def may_replay(self, connection: BackendConnection, is_local: IsLocal) -> bool:
+        """Return whether a connection's server is fresh enough for the settings that the connection lacks."""
+        return (
+            connection is not self.reader
+            or not self._journal.checks_access_on(connection)
+            or await is_local()
+        )
 
     @property
     def may_read(self) -> bool:
@@ -196,11 +210,12 @@ class Connections:
             return not reader.sandboxed
         return self.credentials.reopens and not self._refused_locally
 
-    async def _open_local(self) -> BackendConnection | None:
+    async def _open_local(self, is_local: IsLocal) -> BackendConnection | None:
         """Open the local connection; if there are several servers, try them until one accepts the login."""
         backends = self.backends
         until = trio.current_time() + self._limits.open_seconds
-        while (view := backends.views.current).database_ready:
+        while backends.views.current.database_ready and await is_local():
+            view = backends.views.current
             try:
                 with self.waits.interruptible("Connecting to the local server"), trio.fail_at(until):
                     stream = await backends.open_local(self.credentials.proxy_header)

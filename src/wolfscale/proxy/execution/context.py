@@ -13,6 +13,7 @@ from wolfscale.proxy.cluster.lock_demand import LockDemand
 from wolfscale.proxy.cluster.statement_totals import StatementTable
 from wolfscale.proxy.cluster.view import Views
 from wolfscale.proxy.errors import OutcomeUnknown, ProxyError
+from wolfscale.proxy.execution.access import Access
 from wolfscale.proxy.execution.connections import Connections
 from wolfscale.proxy.execution.diagnostics import Diagnostics
 from wolfscale.proxy.execution.exchange import Exchange
@@ -134,6 +135,14 @@ class SessionContext:
     def follower_waits(self) -> FollowerWaits:
         """Return the object that delays the session for flow control."""
         return FollowerWaits(self.connections, self.facts, self.consistency, self.keepalive)
+
+    async def is_access_local(self) -> bool:
+        """Wait as a read of this session does, and return whether the local server may check access."""
+        return await Access(self.connections, self.consistency, self.limits).is_local()
+
+    async def is_login_local(self) -> bool:
+        """Wait as a new client's login does, and return whether the local server should check access."""
+        return await Access.is_login_local(self._backends, self.limits)
 
     def begin_anew(self, *, was_reset: bool) -> None:
         """Clear the session's state, except for its login and the settings that survive a reset."""

@@ -6,24 +6,26 @@ before a leader is elected, and without a majority no leader ever is.
 """
 
 from collections.abc import Callable
+from dataclasses import replace
 from functools import partial
 
 import trio
 
+from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.constants import Command
 from wolfscale.mysql.errors import ConnectionLost, RemoteProtocolError, ServerError
 from wolfscale.proxy.backend.requests import Request
 from wolfscale.proxy.cluster.consistency import SessionConsistency
 from wolfscale.proxy.errors import DataTooOld, NoLeader, NotOnChosenNode, OutcomeUnknown, TransactionLost
+from wolfscale.proxy.execution.access import checks_access
 from wolfscale.proxy.execution.chosen_node import run_on_chosen_node
 from wolfscale.proxy.execution.connections import Connections
 from wolfscale.proxy.execution.read_only_transactions import LocalTransactions
 from wolfscale.proxy.execution.runner import Runner
 from wolfscale.proxy.execution.services import Replay, Splits
 from wolfscale.proxy.execution.unparsed_reads import try_leader
-from wolfscale.proxy.routing import Route, Target, Wait, wait_for_replica
+from wolfscale.proxy.routing import Route, Target, Wait
 from wolfscale.proxy.rules.statement import Statement
-from wolfscale.proxy.sql.set_statement import Scope
 from wolfscale.proxy.state.settings_journal import belongs_to_leader
 from wolfscale.proxy.state.transaction.states import Split
 
@@ -139,6 +141,14 @@ class Executor:
             except (TransactionLost, OutcomeUnknown) as error:
                 await self.replay.recover(statement, error)
 
+    async def describe(
+        self, statement: Statement, tables: frozenset[TableName] | None, request: Request
+    ) -> None:
+        """Run a command that needs only the definitions of these tables, as `execute` does."""
+        # In a transaction, a read with known tables would take a snapshot and locks for them.
+        is_alone = self._facts.autocommit and self._facts.transaction.is_clean
+        await self.execute(replace(statement, reads=tables) if is_alone else statement, request)
+
     async def _dispatch(self, statement: Statement, request: Request, sql: bytes) -> None:
         transaction = self._facts.transaction
         if self._facts.chosen_node:
@@ -213,7 +223,9 @@ class Executor:
         if knows.leader or knows not in self._connections.held or knows.closed:
             return False
         try:
-            if knows is not self._context.last:
+            if knows is not self._context.last and await self._connections.may_replay(
+                knows, self._context.is_access_local
+            ):
                 await self._connections.bring_up_to_date(knows)
             await self._runner.run_on(knows, statement, request, sql)
         except (ConnectionLost, RemoteProtocolError):
@@ -223,12 +235,9 @@ class Executor:
 
     async def _run_setting(self, statement: Statement, request: Request, sql: bytes) -> bool:
         """Run a SET or USE on the local connection; it is replayed on the leader connection later."""
-        connection = await self._connections.local()
-        if connection is None:
-            return False
-        names_new = statement.schema or any(item.scope is Scope.ROLE for item in statement.assignments)
-        wait = wait_for_replica(self._consistency, self._context.views.progress.applied_sequence)
-        if names_new and not await self._context.freshness.wait(wait):
+        is_local = self._context.is_access_local
+        connection = await self._connections.local(is_local)
+        if connection is None or (checks_access(statement) and not await is_local()):
             return False
         try:
             await self._connections.bring_up_to_date(connection)

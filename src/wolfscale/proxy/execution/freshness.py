@@ -2,17 +2,20 @@
 
 import contextlib
 from collections.abc import Callable
+from typing import Protocol
 
 import trio
 
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ConnectionLost, ServerError
+from wolfscale.proxy.backend.connection import BackendConnection
+from wolfscale.proxy.cluster.backends import Backends
 from wolfscale.proxy.cluster.consistency import Level, SessionConsistency, sequence_of
 from wolfscale.proxy.cluster.limits import SessionLimits
 from wolfscale.proxy.cluster.read_lease import Confirmation, ReadLease
 from wolfscale.proxy.errors import ControlLost, ProxyError
-from wolfscale.proxy.execution.connections import Connections
 from wolfscale.proxy.execution.steps import Confirm, Steps
+from wolfscale.proxy.execution.waits import Waits
 from wolfscale.proxy.routing import FALLBACK, LOCAL, NO_WAIT, Route, Target, Wait, route, tables_to_see
 from wolfscale.proxy.rules.statement import Statement
 from wolfscale.proxy.rules.sync_wait import has_own_mask
@@ -37,12 +40,31 @@ class Unconfirmed(ProxyError):
         )
 
 
+class Reader(Protocol):
+    """A session's `Connections` wait for fresh data through this interface, and so does a login."""
+
+    @property
+    def backends(self) -> Backends:
+        """Return the access to the servers and the node."""
+        ...
+
+    @property
+    def waits(self) -> Waits:
+        """Return the current wait, which a KILL can interrupt."""
+        ...
+
+    @property
+    def writer(self) -> BackendConnection | None:
+        """Return the connection to the leader, if there is one."""
+        ...
+
+
 class Freshness:
     """This class delays a session's reads until their server has the commits that they must see."""
 
     def __init__(
         self,
-        connections: Connections,
+        connections: Reader,
         facts: RoutingFacts,
         journal: SettingsJournal,
         consistency: SessionConsistency,

@@ -93,7 +93,7 @@ class PreparedStatements:
             ProxyError: the statement is refused, or the session has too many prepared statements.
         """
         request = self.begin(statement, sql, renewal, level)
-        await self._executor.execute(preparing(statement), request)
+        await self._executor.describe(preparing(statement), statement.reads, request)
         self.finish(request, self._context.last)
 
     def begin(

@@ -25,6 +25,7 @@ from wolfscale.proxy.backend.connection import BackendConnection
 from wolfscale.proxy.backend.requests import Request
 from wolfscale.proxy.cluster.consistency import sequence_of
 from wolfscale.proxy.errors import ProxyError
+from wolfscale.proxy.execution.access import checks_access
 from wolfscale.proxy.execution.runner import Runner
 from wolfscale.proxy.routing import Target
 from wolfscale.proxy.rules.query_tokens import may_call_a_writer
@@ -129,7 +130,11 @@ class LocalTransactions:
                 and (Trait.ENDS_TRANSACTION in statement.traits or not state.logs_savepoints)
             )
             or (kind is Kind.DIAGNOSTICS and context.earlier.who_knows(statement.asks) is reader)
-            or (kind is Kind.SETTINGS and not belongs_to_leader(statement.assignments))
+            or (
+                kind is Kind.SETTINGS
+                and not belongs_to_leader(statement.assignments)
+                and (not checks_access(statement) or await context.is_access_local())
+            )
         ):
             await self._run_here(reader, statement, request, sql)
             return True
@@ -206,8 +211,13 @@ class LocalTransactions:
         may_decline: bool = False,
     ) -> bool:
         context, was_on_leader = self._context, self._transaction.state.on_leader
+        known = reader.applied_settings
+        replays = statement.kind is not Kind.TRANSACTION or not context.journal.checks_access_on(reader)
+        # Only this server has the snapshot. If it is late for a USE that the leader has allowed, it gets that
+        # again until it has caught up, and so keeps no outdated privileges.
+        is_late = replays and not await context.connections.may_replay(reader, context.is_access_local)
         try:
-            if reader.applied_settings != context.journal.last_number:
+            if replays and known != context.journal.last_number:
                 await context.connections.bring_up_to_date(reader)
             done = await self._runner.run_on(reader, statement, request, sql, may_decline=may_decline)
         except (ConnectionLost, RemoteProtocolError) as error:
@@ -218,6 +228,9 @@ class LocalTransactions:
             if may_decline:
                 return False  # the statement cannot be prepared on the replica
             raise
+        finally:
+            if is_late:
+                context.journal.note_pending(reader, known)
         writer = context.connections.writer
         if was_on_leader and not self._transaction.state.on_leader and writer is not None:
             await context.connections.roll_back_on(writer)

@@ -96,14 +96,18 @@ class Runner:
 
     async def run_locally(self, statement: Statement, request: Request, sql: bytes) -> bool:
         """Run a read on the local MariaDB; return False if the leader has to run it."""
-        while (connection := await self._connections.local()) is not None:
-            chosen = self.context.route(statement)
+        while await self._connections.has_replica():
+            views, chosen = self._views, self.context.route(statement)
             if chosen.target is not Target.LOCAL:
                 self._statistics.lagging_reads += chosen.lags
                 return False
             if not await self.context.freshness.before_replica(statement, chosen):
                 self._statistics.stale_reads += 1
                 return False
+            if (connection := await self._connections.local(self.context.is_access_local)) is None:
+                return False
+            if self._views is not views:
+                continue  # The session has moved to another replica.
             if not await self.context.name_checks.admit(statement):
                 return False
             try:

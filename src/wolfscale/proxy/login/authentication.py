@@ -48,8 +48,6 @@ SERVER_SECONDS = 10.0
 
 It sends none while an account statement awaits its commit.
 """
-APPLY_SECONDS = 10.0
-"""A login waits this long for the local MariaDB to apply an account that the leader already has."""
 _PARSEC_ACCOUNT = re.compile(r"VIA parsec USING '([^']*)'")
 _SHA2_FAST_SUCCESS = b"\x01\x03"
 """With this packet caching_sha2_password accepts the response; the OK follows without a client packet."""
@@ -91,11 +89,13 @@ class KeptChallenge:
         challenge: the 20 bytes that the client responds to.
         user: the name of the user who is logging in.
         backends: the source of the accounts.
+        on_leader: the leader's server handles the login.
     """
 
     challenge: bytes
     user: str
     backends: Backends
+    on_leader: bool
 
     async def answer(self, proof: AuthResponse, asked: bytes) -> bytes:
         """Convert the client's auth response to the kept challenge into a response to a server's challenge.
@@ -112,12 +112,7 @@ class KeptChallenge:
         """
         if asked == self.challenge or not proof.answer:
             return proof.answer
-        committed = self.backends.views.progress.known_sequence
-        found = proven(await find_accounts(self.backends, self.user), proof)
-        if found is None:
-            # The leader's MariaDB may have a newer account or password than the one beside the node.
-            await _wait_applied(self.backends, committed)
-            found = proven(await find_accounts(self.backends, self.user), proof)
+        found = proven(await find_accounts(self.backends, self.user, on_leader=self.on_leader), proof)
         if found is None or found.sha1_password is None:
             return proof.answer
         return scramble(found.sha1_password, asked)
@@ -294,66 +289,19 @@ def prove_certificate(
     return build_ok(replace(parse_ok(ok, capabilities), info=info), capabilities)
 
 
-async def find_accounts(backends: Backends, user: str) -> Sequence[Account]:
-    """Return all accounts that a client with this user name may be logged in to.
+async def find_accounts(backends: Backends, user: str, *, on_leader: bool) -> Sequence[Account]:
+    """Return all accounts that a client with this user name may be logged in to, locally or on the leader.
 
     Raises:
         BackendUnavailable: the accounts cannot be read now.
     """
     try:
+        if on_leader and not backends.views.current.is_leader:
+            return await backends.node.accounts(user, on_leader=True)
         node = backends.reading_node or backends.node
         return await node.accounts(user)
     except ControlLost as error:
         raise BackendUnavailable(f"The accounts cannot be read now: {error}") from error
-
-
-async def prove(
-    backends: Backends,
-    connection: BackendConnection,
-    user: str,
-    proof: AuthResponse,
-    accounts: Sequence[Account] | None = None,
-) -> Authenticated:
-    """Verify a login that a server has accepted against the accounts in the local MariaDB.
-
-    If the leader accepted the login and the check fails, the local server may be behind. The check is then
-    repeated after it has caught up.
-
-    Args:
-        backends: the source of the accounts.
-        connection: the connection that has logged in.
-        user: the name that the client gave.
-        proof: the client's last auth response.
-        accounts: an earlier result of `find_accounts`, if there is one.
-
-    Raises:
-        BackendUnavailable: the accounts cannot be read now, or the local server has not caught up in time.
-        ProxyError, ServerError, ConnectionLost: as `verify`.
-    """
-    committed = backends.views.progress.known_sequence
-    try:
-        return await verify(connection, accounts or await find_accounts(backends, user), user, proof)
-    except ProxyError:
-        if not connection.leader:
-            raise
-    await _wait_applied(backends, committed)
-    is_behind = backends.views.progress.applied_sequence < committed
-    try:
-        return await verify(connection, await find_accounts(backends, user), user, proof)
-    except ProxyError as error:
-        if not is_behind:
-            raise
-        raise BackendUnavailable(
-            "This node's MariaDB is behind the leader, and may lack the newest change of the account "
-            f"'{user}': try again, or connect to another node"
-        ) from error
-
-
-async def _wait_applied(backends: Backends, committed: int) -> None:
-    """Wait up to `APPLY_SECONDS` for the local MariaDB to apply a committed GTID sequence."""
-    views = backends.views
-    with trio.move_on_after(APPLY_SECONDS):
-        await views.wait_applied(lambda: views.progress.applied_sequence >= committed)
 
 
 async def verify(

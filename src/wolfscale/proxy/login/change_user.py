@@ -22,7 +22,7 @@ from wolfscale.proxy.login.authentication import (
     LoginRefused,
     authenticate,
     find_accounts,
-    prove,
+    verify,
 )
 from wolfscale.proxy.login.client_tls import is_secure
 from wolfscale.proxy.login.restrictions import leader_only, refuse_node_account
@@ -76,9 +76,9 @@ async def relay_change_user(
     if command.plugin:
         proof.plugin = command.plugin.decode(errors="replace")
     secure = is_secure(client)
-    kept = KeptChallenge(before.challenge, user, backends) if before.challenge else None
 
     async def change(carrier: BackendConnection, *, final: bool) -> bytes:
+        kept = KeptChallenge(before.challenge, user, backends, carrier.leader) if before.challenge else None
         # The old user's deferred commands must not be sent with the new user's first query.
         carrier.deferred = ()
         async with _without_role(carrier):
@@ -94,7 +94,8 @@ async def relay_change_user(
         connection = await leader()
         ok = await change(connection, final=True)
     try:
-        proven = await prove(backends, connection, user, proof)
+        accounts = await find_accounts(backends, user, on_leader=connection.leader)
+        proven = await verify(connection, accounts, user, proof)
     except ServerError as error:
         raise ProxyError(error.errno, error.sqlstate, error.message, fatal=True) from error
     credentials = replace(
@@ -114,7 +115,8 @@ async def _begins_on_leader(backends: Backends, user: str) -> bool:
 
     MariaDB counts an abandoned COM_CHANGE_USER against the client's host, and takes no PROXY header in it.
     """
-    methods = [method for account in await find_accounts(backends, user) for method in account.methods]
+    accounts = await find_accounts(backends, user, on_leader=False)
+    methods = [method for account in accounts for method in account.methods]
     needs_leader = [method.plugin in _FOR_ONE_CONNECTION for method in methods]
     return any(needs_leader) and (all(needs_leader) or backends.views.current.writable)
 

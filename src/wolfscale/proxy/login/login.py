@@ -5,9 +5,10 @@ locks and error numbers are MariaDB's own. TLS and compression end at the proxy.
 capabilities that it cannot relay, asks the server for session tracking, and keeps the auth response. With the
 stored hash, that response yields SHA1(password), which opens the session's other connections.
 
-The local server handles the login. If the response of the account's plugin is valid for one challenge only,
-the challenge must be the leader's, and the whole session runs on the leader. Without a leader, such a session
-stays local and gets an error when it would write.
+The local server handles the login, unless it may lack a change of the accounts (`execution.access`).
+If the response of the account's plugin is valid for one challenge only, the challenge must be the leader's,
+and the whole session runs on the leader. Without a leader, such a session stays local and gets an error when
+it would write.
 
 If the pool has a connection for the client's address, the proxy itself sends the server's recent greeting
 with a new challenge. A client whose native password it can verify then logs in on a pooled connection with
@@ -41,7 +42,7 @@ from wolfscale.proxy.backend.login import abandon_login, log_in_again
 from wolfscale.proxy.backend.pool import ConnectionPool
 from wolfscale.proxy.backend.server_tls import begin_tls
 from wolfscale.proxy.cluster.accounts import Account, Authenticated, AuthResponse
-from wolfscale.proxy.cluster.backends import Backends
+from wolfscale.proxy.cluster.backends import Backends, IsLocal
 from wolfscale.proxy.cluster.view import View
 from wolfscale.proxy.errors import ProxyError
 from wolfscale.proxy.login.authentication import (
@@ -51,9 +52,9 @@ from wolfscale.proxy.login.authentication import (
     authenticate,
     find_accounts,
     past_refused,
-    prove,
     prove_certificate,
     server_word,
+    verify,
 )
 from wolfscale.proxy.login.client_tls import ClientTls, InsecureTransport, is_secure, secure
 from wolfscale.proxy.login.compression import begin_compression
@@ -61,7 +62,6 @@ from wolfscale.proxy.login.login_server import (
     LoginServer,
     ask_leader,
     open_server,
-    wait_for_accounts,
 )
 from wolfscale.proxy.login.origin import Origin
 from wolfscale.proxy.login.recent_accounts import RecentAccounts
@@ -142,6 +142,7 @@ async def relay_login(
     *,
     recent_accounts: RecentAccounts,
     pool: ConnectionPool,
+    is_local: IsLocal,
     take_place: Callable[[BackendConnection, str], Awaitable[None]],
 ) -> LoggedIn:
     """Log a client in, on a pooled connection or on a new one.
@@ -154,6 +155,7 @@ async def relay_login(
         session_id: the connection id for the client's greeting.
         recent_accounts: the worker's cache of accounts.
         pool: the worker's pool of connections.
+        is_local: the decision between the local server and the leader's.
         take_place: the last check before the client's OK, given the connection and the user name.
 
     Raises:
@@ -162,17 +164,22 @@ async def relay_login(
         ConnectionLost: the client or the server went away.
         RemoteProtocolError: the client broke the protocol; the caller must send it this error's number.
     """
-    proxy_header = origin.certain_part
+    proxy_header, redefined = origin.certain_part, backends.views.progress.redefined
     async with contextlib.AsyncExitStack() as on_failure:
 
         async def connect() -> LoginServer:
-            opened = await _connect(client, backends, proxy_header)
+            opened = await _connect(client, backends, proxy_header, is_local)
             on_failure.push_async_exit(opened.close)
             return opened
 
         # Greet the client. If a pooled connection may serve it, no server is needed for that.
         server, greeting = None, recent_accounts.greeting
-        if greeting is not None and pool.has_local(origin.proxy_header) and await _is_current(backends):
+        if (
+            greeting is not None
+            and pool.has_local(origin.proxy_header)
+            and backends.views.current.database_ready
+            and await is_local()
+        ):
             # An eavesdropper could replay the response to a challenge that was used before.
             greeting = replace(greeting, salt=new_salt())
         else:
@@ -185,6 +192,7 @@ async def relay_login(
         response, proof, encrypted = handshake.response, handshake.proof(), is_secure(client)
         user = response.user_name
         refuse_node_account(backends, user)
+        recent_accounts.forget_before(backends.views.progress.redefined)
 
         if server is None:
             # Log in on a pooled connection of the same account, if the password can be checked here.
@@ -201,13 +209,13 @@ async def relay_login(
             if greeting.capabilities & ~NOT_RELAYED & ~server.greeting.capabilities:
                 await abandon_login(server.packets)
                 raise ConnectionLost("another server answers than the one that the client was greeted for")
-            kept = KeptChallenge(greeting.salt, user, backends)
+            kept = KeptChallenge(greeting.salt, user, backends, server.leader)
             response = replace(response, answer=await kept.answer(proof, server.greeting.salt))
 
         # Send the server the response. If the account requires TLS, MariaDB must see TLS on its own side.
         accounts: Sequence[Account] = ()
         if encrypted and server.greeting.capabilities & Capability.SSL:
-            accounts = await find_accounts(backends, user)
+            accounts = await find_accounts(backends, user, on_leader=server.leader)
         tls_account = any(account.tls for account in accounts)
         await _send_response(server, response, tls=tls_account)
 
@@ -224,20 +232,22 @@ async def relay_login(
             if leader is not None:
                 on_failure.push_async_exit(leader.close)
                 await abandon_login(server.packets)
-                server, first = leader, await past_refused(leader.packets, proof)
+                server, first, accounts = leader, await past_refused(leader.packets, proof), ()
             ok = await authenticate(client, server.packets, proof, secure=encrypted, final=True, first=first)
         server.has_accepted = True
 
         # Verify the client's auth response: on the server's unix socket, its OK is not enough.
         connection = _connection_to(server, response, ok)
         try:
-            proven = recent_accounts.proven(user, proof)
+            recent_accounts.forget_before(backends.views.progress.redefined)
+            is_here = not server.leader or backends.views.current.is_leader
+            proven = recent_accounts.proven(user, proof) if is_here else None
             if proven is None:
-                accounts = accounts or await find_accounts(backends, user)
-                recent_accounts.note(user, accounts)
-                if not server.leader or backends.views.current.is_leader:
+                accounts = accounts or await find_accounts(backends, user, on_leader=server.leader)
+                recent_accounts.note(user, accounts, redefined)
+                if is_here:
                     recent_accounts.note_greeting(server.greeting)
-                proven = await prove(backends, connection, user, proof, accounts)
+                proven = await verify(connection, accounts, user, proof)
             await connection.setup()
         except ServerError as error:
             raise ProxyError(error.errno, error.sqlstate, error.message, fatal=True) from error
@@ -248,17 +258,12 @@ async def relay_login(
         return logged_in
 
 
-async def _is_current(backends: Backends) -> bool:
-    """Wait briefly for the local MariaDB to catch up; return whether it has all accounts and serves."""
-    views = backends.views
-    needed = await wait_for_accounts(views)
-    return needed <= views.progress.applied_sequence and views.current.database_ready
-
-
-async def _connect(client: PacketStream, backends: Backends, proxy_header: bytes) -> LoginServer:
+async def _connect(
+    client: PacketStream, backends: Backends, proxy_header: bytes, is_local: IsLocal
+) -> LoginServer:
     """Connect to a server and read its greeting. If it sends an error instead, forward that to the client."""
     while True:
-        packets, leader, term = await open_server(backends, proxy_header)
+        packets, leader, term = await open_server(backends, proxy_header, is_local)
         try:
             return LoginServer(packets, leader, term, parse_greeting(await server_word(packets)))
         except BaseException as error:

@@ -13,15 +13,11 @@ from wolfscale.mysql.transport import PacketStream
 from wolfscale.proxy.backend.connection import RECEIVE_BYTES
 from wolfscale.proxy.backend.login import abandon_login
 from wolfscale.proxy.backend.server_tls import begin_tls
-from wolfscale.proxy.cluster.backends import Backends
-from wolfscale.proxy.cluster.view import Views
+from wolfscale.proxy.cluster.backends import Backends, IsLocal
 from wolfscale.proxy.errors import BackendUnavailable, ProxyError
 from wolfscale.proxy.login.authentication import server_word
 
 log = logs.logger("wolfscale.proxy.login.answering_server")
-
-BEHIND_SECONDS = 1.0
-"""A login waits this long for the local MariaDB to catch up, and then goes to the leader."""
 
 _without_files = logs.Repetition()
 _NO_PLUGIN = b"wolfscale"
@@ -49,25 +45,9 @@ class LoginServer:
             await abandon_login(self.packets)
 
 
-async def wait_for_accounts(views: Views) -> int:
-    """Wait briefly for the local MariaDB to apply the GTID sequence that a login needs, and return it.
-
-    An account, a grant or a database that was acknowledged before the client connected must exist. After one
-    wait has timed out, no login waits until the server has reached that position: a long ALTER TABLE would
-    otherwise delay every client.
-    """
-    needed = views.progress.known_sequence
-    if views.missed_at_login <= views.progress.applied_sequence < needed:
-        with trio.move_on_after(BEHIND_SECONDS):
-            await views.wait_applied(
-                lambda: views.progress.applied_sequence >= needed or not views.current.database_ready
-            )
-        if views.progress.applied_sequence < needed:
-            views.missed_at_login = needed
-    return needed
-
-
-async def open_server(backends: Backends, proxy_header: bytes) -> tuple[PacketStream, bool, int]:
+async def open_server(
+    backends: Backends, proxy_header: bytes, is_local: IsLocal
+) -> tuple[PacketStream, bool, int]:
     """Connect to a server for a login, waiting until one is available.
 
     The leader's server is chosen if the local one has not caught up in time.
@@ -75,15 +55,13 @@ async def open_server(backends: Backends, proxy_header: bytes) -> tuple[PacketSt
     Returns:
         The stream, whether the server is the leader's, and the term.
     """
-    backends.reselect_reader()
-    views = backends.views
-    needed = await wait_for_accounts(views)
-    behind = views.progress.applied_sequence < needed
+    is_leader_lost = False
     while True:
         backends.reselect_reader()
+        behind = not is_leader_lost and not await is_local()
         views = backends.views
         view = views.current
-        if view.database_ready and not (behind and view.writable and not view.is_leader):
+        if view.database_ready and not behind:
             try:
                 stream = await backends.open_local(proxy_header)
             except OSError as error:
@@ -97,7 +75,7 @@ async def open_server(backends: Backends, proxy_header: bytes) -> tuple[PacketSt
                 stream = await backends.open_leader(proxy_header)
             except OSError as error:
                 if behind:
-                    behind = False
+                    is_leader_lost = True
                     continue
                 if view is views.current:
                     raise BackendUnavailable(

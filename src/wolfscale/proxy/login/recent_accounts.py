@@ -21,6 +21,12 @@ class RecentAccounts:
     def __init__(self) -> None:
         self._known: dict[str, tuple[float, Sequence[Account]]] = {}
         self._greeted: tuple[float, Greeting | None] = 0.0, None
+        self._redefined = 0
+
+    def forget_before(self, redefined: int) -> None:
+        """Forget the accounts if `Progress.redefined` has grown, as it does with each account statement."""
+        if redefined > self._redefined:
+            self._known, self._redefined = {}, redefined
 
     def note_greeting(self, greeting: Greeting) -> None:
         """Cache the local server's greeting."""
@@ -32,11 +38,17 @@ class RecentAccounts:
         since, greeting = self._greeted
         return greeting if time.monotonic() - since <= KEPT_SECONDS else None
 
-    def note(self, user: str, accounts: Sequence[Account]) -> None:
-        """Cache the accounts for a user name, unless one of them authenticates by the unix socket."""
+    def note(self, user: str, accounts: Sequence[Account], redefined: int = 0) -> None:
+        """Cache the accounts for a user name, unless one of them authenticates by the unix socket.
+
+        Args:
+            user: the user name.
+            accounts: the accounts that it may match.
+            redefined: `Progress.redefined` before the login waited for its server.
+        """
         if len(self._known) >= MAX_ENTRIES:
             self._known.clear()
-        if not any(account.trusts_the_socket for account in accounts):
+        if redefined >= self._redefined and not any(account.trusts_the_socket for account in accounts):
             self._known[user] = time.monotonic(), accounts
 
     def have_passwords_only(self, user: str, *, secure: bool = False) -> bool:

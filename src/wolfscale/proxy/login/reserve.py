@@ -53,7 +53,7 @@ async def reserved_for(backends: Backends, connection: BackendConnection, user: 
         BackendUnavailable: the accounts cannot be read now.
         ServerError, ConnectionLost: the server has not named the account.
     """
-    accounts = await find_accounts(backends, user)
+    accounts = await find_accounts(backends, user, on_leader=connection.leader)
     if not any(account.administers_connections for account in accounts):
         return 0
     current = (await connection.value("CURRENT_USER()") or b"").decode()

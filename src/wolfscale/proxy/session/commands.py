@@ -4,7 +4,10 @@ COM_REFRESH asks for FLUSH and RESET operations by the bits of one byte. Source:
 protocol, COM_REFRESH; the bits are mysql_com.h's REFRESH_*.
 """
 
+import re
+
 from wolfscale.mysql.auth import PROOF_BYTES
+from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.commands import ChangeUser, parse_command
 from wolfscale.mysql.constants import Command
 from wolfscale.mysql.error_numbers import Errno
@@ -40,6 +43,7 @@ _FIELD_LIST = Statement(kind=Kind.READ, reason="describes a table", inspects=Tru
 _EITHER = Statement(kind=Kind.SETTINGS, reason="asks for what either server can say")
 _FLUSHING = Statement(kind=Kind.OTHER, reason="flushes what the leader's server keeps")
 _DEBUG = Statement(kind=Kind.OTHER, reason="has the leader's server describe itself in its own log")
+_PLAIN_NAME = re.compile(rb"\w{1,64}")
 GRANT = 0x01
 LOG = 0x02
 TABLES = 0x04
@@ -110,7 +114,7 @@ class Commands:
             case Command.CHANGE_USER:
                 await self._on_change_user(payload)
             case Command.FIELD_LIST:
-                await self._executor.execute(_FIELD_LIST, TextRequest(payload))
+                await self._executor.describe(_FIELD_LIST, _listed_table(payload), TextRequest(payload))
             case Command.STATISTICS:
                 await self._executor.execute(_EITHER, TextRequest(payload))
             case Command.SET_OPTION:
@@ -206,7 +210,7 @@ class Commands:
         await connections.drop_chosen()
         if connections.any is None:
             # Only a server can report the initial settings of a session.
-            await connections.local() or await connections.leader()
+            await connections.local(self._context.is_login_local) or await connections.leader()
         for connection in (connections.writer, connections.reader):
             if connection is None:
                 continue
@@ -232,7 +236,9 @@ class Commands:
             raise RemoteProtocolError("a malformed change of user")
         connection = self._connections.any
         if connection is None or connection.closed:
-            connection = await self._connections.local() or await self._connections.leader()
+            connection = await self._connections.local(self._context.is_login_local)
+        if connection is None or not (connection.leader or await self._context.is_login_local()):
+            connection = await self._connections.leader()
         try:
             connection, credentials, ok = await relay_change_user(
                 self._client,
@@ -255,6 +261,12 @@ class Commands:
         await connection.setup()
         self._context.settings.on_new_session(connection)
         await self._client.write(ok)
+
+
+def _listed_table(payload: bytes) -> frozenset[TableName] | None:
+    """Return the table of a COM_FIELD_LIST, or None if its name depends on the character set."""
+    name, _, _ = payload[1:].partition(b"\0")
+    return frozenset({TableName("", name.decode())}) if _PLAIN_NAME.fullmatch(name) else None
 
 
 def refresh_text(payload: bytes) -> bytes | None:

@@ -184,8 +184,13 @@ class SplitTransactions:
     async def _connect(self) -> None:
         connections = self._connections
         await connections.bring_up_to_date(await connections.leader())
-        if await connections.local() is None:
+        if await connections.local(self._context.is_access_local) is None:
             raise ConnectionLost("the local server cannot be reached")
+
+    async def _replay_settings(self, reader: BackendConnection) -> None:
+        if not await self._connections.may_replay(reader, self._context.is_access_local):
+            raise ConnectionLost("the local server may lack a change of the accounts")
+        await self._connections.bring_up_to_date(reader)
 
     def _admit(self, split: LocalPart, read: Statement) -> Steps[Route]:
         """Decide whether the local server has the leader's rows for a read, and prepare it if so."""
@@ -268,7 +273,7 @@ class SplitTransactions:
         if split.phase is LocalPhase.CLOSED:
             raise _InDoubt("the local transaction has ended")
         if reader.applied_settings != self._context.journal.last_number:
-            yield Await(partial(self._connections.bring_up_to_date, reader))
+            yield Await(partial(self._replay_settings, reader))
         if not isinstance(transaction.state, Split):
             transaction.on_split(split)
         self._context.statistics.split_transactions += 1

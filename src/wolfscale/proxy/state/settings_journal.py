@@ -242,6 +242,18 @@ class SettingsJournal:
         """Record that a connection has all entries so far, so that none of them is replayed there."""
         connection.applied_settings = self.last_number
 
+    def note_pending(self, connection: BackendConnection, known: int) -> None:
+        """Record that the entries after `known` must be replayed on a connection once more."""
+        connection.applied_settings = known
+
+    def checks_access_on(self, connection: BackendConnection) -> bool:
+        """Return whether the entries that a connection lacks set the default schema or the role."""
+        known = connection.applied_settings
+        return known != self.last_number and any(
+            entry.number > known and (entry.names == _SCHEMA or _ROLE in entry.names)
+            for entry in self._entries.values()
+        )
+
     def note_user_variables(self, writer: BackendConnection | None) -> None:
         """Record that the session has user variables, which its leader connection, if any, has already."""
         if self._has_variables_from or not len(self.user_variables):

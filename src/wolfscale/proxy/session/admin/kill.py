@@ -232,7 +232,7 @@ async def _error_of(context: SessionContext, query: bytes) -> int:
 async def _ask(context: SessionContext, query: bytes) -> list[tuple[bytes | None, ...]]:
     """Run a privilege query locally if possible: the accounts are the same there, and no leader is needed."""
     connections = context.connections
-    reader = await connections.local()
+    reader = await connections.local(context.is_login_local)
     if reader is not None:
         try:
             await connections.bring_up_to_date(reader)

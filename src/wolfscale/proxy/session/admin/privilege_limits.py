@@ -11,7 +11,6 @@ from wolfscale.mysql.own_queries import select
 from wolfscale.proxy.cluster.accounts import matched
 from wolfscale.proxy.execution.context import SessionContext
 from wolfscale.proxy.login.authentication import find_accounts
-from wolfscale.proxy.login.login_server import wait_for_accounts
 from wolfscale.proxy.rules.digest import MAX_WHOLE_BYTES
 from wolfscale.proxy.rules.own_tables import mentions_own_tables, own_tables_refusal
 from wolfscale.proxy.rules.refusals import Refusal, statements_in
@@ -65,12 +64,13 @@ async def _credentials_refusal(context: SessionContext, users: set[str]) -> Refu
     MariaDB lets every account with CREATE USER set the password of every other.
     """
     backends = context.connections.backends
-    await wait_for_accounts(backends.views)
+    on_leader = not await context.is_login_local()
     for user in users:
-        if any(each.user == user and each.is_superuser for each in await find_accounts(backends, user)):
+        accounts = await find_accounts(backends, user, on_leader=on_leader)
+        if any(each.user == user and each.is_superuser for each in accounts):
             [[current]] = await context.connections.ask_leader(select("CURRENT_USER()"))
             name = (current or b"").decode()
-            own = matched(await find_accounts(backends, name.rpartition("@")[0]), name)
+            own = matched(await find_accounts(backends, name.rpartition("@")[0], on_leader=on_leader), name)
             return None if any(account.has_super for account in own) else _OF_SUPERUSER
     return None
 

@@ -1,0 +1,62 @@
+"""A check of access is routed like a read of no table, and a login never waits long for a leader."""
+
+from types import SimpleNamespace
+
+import pytest
+import trio
+from msgspec.structs import replace
+
+from wolfscale.proxy.cluster.consistency import Level
+from wolfscale.proxy.cluster.limits import SessionLimits
+from wolfscale.proxy.cluster.read_lease import Confirmation
+from wolfscale.proxy.cluster.view import View, Views
+from wolfscale.proxy.execution.access import LOGIN_WAIT_SECONDS, Access
+
+pytestmark = pytest.mark.autojump
+
+FOLLOWER = View(
+    term=1,
+    leader="a",
+    writable=True,
+    database_ready=True,
+    votes=True,
+    confirms_reads=True,
+    committed_sequence=10,
+    applied_sequence=10,
+)
+
+
+async def login(*, holds=False, result=None, limits=None, **changes):
+    """Return whether a login is local, and its wait on the mock clock, if only rows have changed since 10."""
+
+    async def confirm(_term, **_options):
+        return result or await trio.sleep_forever()
+
+    views = Views(replace(FOLLOWER, **changes))
+    tables = SimpleNamespace(received=20, newest_change=lambda names, _: 10 if names == frozenset() else 20)
+    views.lease = SimpleNamespace(holds=lambda _: holds, confirm=confirm, tables=tables)
+    began = trio.current_time()
+    is_local = await Access.is_login_local(SimpleNamespace(views=views), limits or SessionLimits())
+    return is_local, trio.current_time() - began
+
+
+@pytest.mark.parametrize("level", [None, Level.STRONG, Level.LEADER])
+async def test_login_under_a_lease_waits_for_no_leader_and_no_rows(level):
+    limits = SessionLimits(consistency=level, max_lag=1)
+    assert await login(holds=True, limits=limits, committed_sequence=20) == (True, 0)
+
+
+async def test_login_without_a_lease_goes_to_the_leader_if_the_log_is_behind():
+    assert await login(result=Confirmation.RECEIVED) == (True, 0)
+    assert await login(result=Confirmation.BEHIND) == (False, 0)
+
+
+async def test_login_that_nobody_confirms_is_local():
+    assert await login(leader=None, writable=False) == (True, 0)
+    assert await login() == (True, LOGIN_WAIT_SECONDS)
+
+
+@pytest.mark.parametrize("level", list(Level))
+async def test_unconfirmed_login_needs_the_known_commits_at_every_level(level):
+    is_local, _ = await login(limits=SessionLimits(consistency=level), committed_sequence=11)
+    assert not is_local
