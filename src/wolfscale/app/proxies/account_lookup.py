@@ -52,7 +52,7 @@ class AccountLookup:
         self._limit = trio.CapacityLimiter(MAX_LOOK_UPS)
         node.handle_rpc(LEADERS, self._on_call)
 
-    async def accounts(self, user: str) -> list[dict[str, str]]:
+    async def accounts(self, user: str, *, on_leader: bool = False) -> list[dict[str, str]]:
         """Return the accounts that a login with this user name could match; see `Database.accounts`.
 
         Raises:
@@ -60,8 +60,9 @@ class AccountLookup:
             ServerError: MariaDB refused the query.
             RpcError: neither this node's MariaDB nor the leader's is available.
         """
-        with suppress(ConnectionLost, DatabaseUnavailable):
-            return await self._read(user)
+        if not on_leader:
+            with suppress(ConnectionLost, DatabaseUnavailable):
+                return await self._read(user)
         call = msgspec.msgpack.encode(AccountsCall(user=user))
         response = await self._node.call(
             None, LEADERS, call, timeout=LOOK_UP_SECONDS, at_term_end=AtTermEnd.REPEAT

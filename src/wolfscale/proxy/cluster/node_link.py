@@ -38,9 +38,9 @@ class NodeLink(NodeCalls):
         self.zones = ZoneVerdicts(self._check_zones)
         self._id_requests = IdRequests(self.ids)
 
-    async def accounts(self, user: str) -> Sequence[Account]:
+    async def accounts(self, user: str, *, on_leader: bool = False) -> Sequence[Account]:
         """Return the accounts that a client may be logged in to: those with its name, and anonymous ones."""
-        return parse_accounts(await self.account_rows(user))
+        return parse_accounts(await self.account_rows(user, on_leader=on_leader))
 
     async def take_ids(self, count: int) -> list[int]:
         """Return new ids as `ids` does, with one call for all sessions that wait."""
