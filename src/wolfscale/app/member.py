@@ -206,9 +206,6 @@ class _Member:
         self._locks = LockCalls(
             node, publisher, announcement, callers, lambda: parts.lifecycle.open_intents.count if parts else 0
         )
-        self._write_locks = WriteLockCalls(
-            node, publisher.views.progress, callers, announcement, self._publish_notice
-        )
         intents = IntentCalls(node, parts.lifecycle if parts else None, self._locks)
         errors = ErrorCalls(node, parts.lifecycle if parts else None)
         self._switch_overs = SwitchOvers(node, parts.lifecycle if parts else None, publisher.views)
@@ -219,6 +216,9 @@ class _Member:
         self._verifications = Verifications(node, parts.lifecycle if parts else None)
         server = (parts.database, parts.lifecycle) if parts else None
         self._zones = ZoneCalls(node, publisher.views.progress, server)
+        self._write_locks = WriteLockCalls(
+            node, publisher.views.progress, callers, announcement, self._publish_notice, self._zones
+        )
         self._backups = BackupDuty(config, secret, node, announcement, server)
         self._imports: ImportDuty | None = None
         self._statements = StatementCalls(node, callers)

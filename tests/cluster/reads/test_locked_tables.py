@@ -11,7 +11,7 @@ import trio
 from pymysql.constants import CLIENT
 
 from tests.support.cluster.http import Http
-from tests.support.cluster.proxy import reads_at, rows, standalone_proxy
+from tests.support.cluster.proxy import rows, standalone_proxy
 from tests.support.mariadb import ScratchMariaDB
 from tests.support.proxy.raw_client import RawClient
 from tests.support.waiting import until, until_blocking
@@ -28,6 +28,7 @@ SCHEMA = (
     "CREATE OR REPLACE TABLE prices (id INT PRIMARY KEY)",
     "CREATE OR REPLACE TABLE gate (n INT PRIMARY KEY) SELECT 0 n",
     "CREATE OR REPLACE VIEW priced AS SELECT id FROM prices",
+    "CREATE OR REPLACE VIEW gated AS SELECT n FROM gate",
     FILL,
 )
 READ_ONLY = "START TRANSACTION READ ONLY"
@@ -44,6 +45,10 @@ def outcome(client, sql):
         return rows(client, sql)
     except pymysql.MySQLError as error:
         return error.args[0]
+
+
+def reads_at(client, table="prices"):
+    return rows(client, f"WOLFSCALE EXPLAIN SELECT * FROM {table}")[0][0]
 
 
 def wait_local(client):
@@ -134,6 +139,7 @@ async def test_replica_that_is_amid_the_work_is_not_read_after_the_unlock(cluste
         await cluster.wait_row_count(followers[0], "SELECT * FROM demo.prices", 0)
         run(job, "UPDATE gate SET n = 1", FILL, "UNLOCK TABLES")
         wait_local(job)
+        run(job, "LOCK TABLES users WRITE", "UNLOCK TABLES")
         assert rows(reader, COUNT) == [(3,)]
         before = f"0-1-{(await cluster.status_of(followers[0])).applied.sequence}"
         assert await Http(cluster).rows(followers[0], COUNT, database="demo", after=before) == [[3]]
@@ -151,6 +157,151 @@ async def test_read_that_was_prepared_on_the_replica_waits(job, reader):
         wait_moved(reader)
         await client.execute(prepared)
         assert client.tracker.error.errno == 1205
+        other = await client.prepare("SELECT CONCAT(n) FROM demo.gate")
+        assert client.first_value(await client.execute(other)) == b"0"
+
+
+async def test_read_that_was_prepared_in_another_schema_runs_again(cluster, followers, job, reader):
+    waiting = "SELECT 1 FROM information_schema.processlist WHERE info LIKE 'SELECT CONCAT%FROM gate%'"
+    sql = "SELECT CONCAT(COUNT(*)) FROM gate, prices"
+    run(job, "CREATE OR REPLACE DATABASE twin", "USE twin", *SCHEMA, "USE demo")
+    await cluster.wait_level()
+    stream = await trio.open_tcp_stream(reader.host, reader.port)
+    async with await Connection.connect(user=ACCOUNT, password=PASSWORD, stream=stream) as connection:
+        client = RawClient(connection)
+        await client.query("USE demo")
+        prepared = await client.prepare(sql)
+        for each in "USE twin", sql:
+            await client.query(each)
+
+        async def read():
+            assert client.first_value(await client.execute(prepared)) == b"3"
+
+        await read()
+        with await cluster.admin(followers[0]) as replica:
+            run(replica, "LOCK TABLES demo.gate WRITE")
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(read)
+                await until(lambda: not nursery.child_tasks or rows(replica, waiting), "the read to wait")
+                run(job, "LOCK TABLES prices WRITE", "DELETE FROM prices")
+                await cluster.wait_row_count(followers[0], "SELECT * FROM demo.prices", 0)
+                run(replica, "UNLOCK TABLES")
+                await cluster.wait_row_count(followers[0], waiting, 0)
+                run(job, FILL, "UNLOCK TABLES")
+
+
+async def test_reads_of_other_tables_stay_on_the_replica(cluster, followers, job):
+    # Each replica's own row shows where a read has run.
+    for number in followers:
+        with await cluster.admin(number) as replica:
+            run(replica, "SET sql_log_bin = 0", "UPDATE demo.gate SET n = 7")
+    async with standalone_proxy(cluster) as proxy:
+        run(job, "LOCK TABLES priced WRITE, gate READ", "DELETE FROM priced")
+        await cluster.wait_level()
+        for connect in partial(cluster.clients.connect, followers[0]), proxy.connect:
+            for start in STARTS:
+                with connect() as reader:
+                    run(reader, "SET lock_wait_timeout = 0")
+                    assert outcome(reader, COUNT) == 1205
+                    until_blocking(partial(reads_own_row, reader, start), "a local read")
+
+
+def reads_own_row(reader, start):
+    run(reader, "COMMIT", *start)
+    return rows(reader, "SELECT * FROM gate, gated") == [(7, 7)]
+
+
+async def test_long_report_outlasts_locks_of_other_tables(cluster, followers, job, reader):
+    report = "SELECT REPEAT('x', 1000000) FROM gated, seq_1_to_5"
+    waiting = "SELECT 1 FROM information_schema.processlist WHERE info LIKE 'SELECT REPEAT%'"
+    run(reader, report, READ_ONLY)
+    with ThreadPoolExecutor() as threads, await cluster.admin(followers[0]) as replica:
+        run(replica, "LOCK TABLES demo.gate WRITE")
+        read = threads.submit(rows, reader, report)
+        await until(lambda: read.done() or rows(replica, waiting), "the read to reach the replica")
+        run(
+            job, "LOCK TABLES prices WRITE", "DELETE FROM prices", "UNLOCK TABLES", "LOCK TABLES prices WRITE"
+        )
+        await cluster.wait_row_count(followers[0], "SELECT * FROM demo.prices", 0)
+        run(replica, "UNLOCK TABLES")
+        assert len(read.result()) == 5
+
+
+@pytest.mark.parametrize(
+    "start",
+    [
+        (READ_ONLY, "SELECT * FROM gate"),
+        (READ_ONLY, "SELECT COUNT(*) FROM gate"),
+        (f"{READ_ONLY}, WITH CONSISTENT SNAPSHOT",),
+    ],
+)
+async def test_snapshot_from_amid_the_work_never_shows_the_locked_table(cluster, job, start):
+    # A new proxy has no transaction that it retries on the leader.
+    async with standalone_proxy(cluster) as proxy:
+        with proxy.connect() as reader:
+            wait_local(reader)
+            run(job, "LOCK TABLES prices WRITE", "DELETE FROM prices")
+            await cluster.wait_level()
+            run(reader, COUNT.replace("prices", "gate"), *start)
+            run(job, FILL, "UNLOCK TABLES")
+            wait_local(job)
+            assert rows(reader, "SELECT * FROM gated") == [(0,)]
+            assert outcome(reader, "SELECT COUNT(*) FROM priced") == 1213
+            run(reader, *start)
+            assert rows(reader, COUNT) == [(3,)]
+
+
+async def test_snapshot_from_before_the_lock_shows_the_locked_table(cluster, job, reader):
+    run(reader, READ_ONLY, "SELECT * FROM gate")
+    run(job, "LOCK TABLES prices WRITE", "DELETE FROM prices")
+    await cluster.wait_level()
+    run(job, "UNLOCK TABLES")
+    assert rows(reader, COUNT) == [(3,)]
+
+
+TRIGGER = "CREATE TRIGGER t AFTER DELETE ON a FOR EACH ROW"
+FUNCTION = "CREATE FUNCTION f() RETURNS INT DETERMINISTIC BEGIN DELETE FROM b; RETURN 1; END"
+MERGE = (
+    "ALTER TABLE {0} ENGINE=MyISAM; CREATE OR REPLACE TABLE {1} (n INT PRIMARY KEY) ENGINE=MERGE UNION=({0})"
+)
+REACHES = {
+    "trigger": f"{TRIGGER} DELETE FROM b",
+    "procedure": f"CREATE PROCEDURE `p é`() DELETE FROM reach.b; {TRIGGER} CALL `P é`",
+    "function of a view": f"{FUNCTION}; CREATE VIEW v AS SELECT f() n; {TRIGGER} SET @n = (SELECT n FROM v)",
+    "cascade": "ALTER TABLE b ADD FOREIGN KEY (n) REFERENCES a (n) ON DELETE CASCADE",
+    "part of a MERGE table": MERGE.format("a", "b"),
+    "MERGE table": MERGE.format("b", "a"),
+}
+
+
+@pytest.mark.parametrize("way", REACHES)
+async def test_lock_moves_the_reads_of_what_it_reaches(cluster, job, reader, way):
+    run(job, "CREATE OR REPLACE DATABASE reach", "USE reach")
+    run(job, *(f"CREATE TABLE {name} (n INT PRIMARY KEY) SELECT 1 n" for name in "ab"))
+    run(job, "LOCK TABLES a WRITE", "UNLOCK TABLES")
+    await cluster.wait_level()
+    run(reader, "SELECT * FROM reach.b", "SET lock_wait_timeout = 0")
+    run(job, REACHES[way], "LOCK TABLES a WRITE", "DELETE FROM a")
+    await cluster.wait_level()
+    # MariaDB itself lets readers into an InnoDB table that is locked only implicitly.
+    assert outcome(reader, "SELECT * FROM reach.b") == (1205 if "MERGE" in way else [])
+    assert reads_at(reader, "reach.b") == "leader"
+    assert (reads_at(reader) == "leader") == (way == "MERGE table")
+    run(job, "UNLOCK TABLES", "DROP TABLE b, a")
+
+
+async def test_lock_covers_a_trigger_that_was_created_while_it_waited(cluster, followers, job, reader):
+    waiting = "SELECT 1 FROM information_schema.processlist WHERE info LIKE 'LOCK TABLES%'"
+    with ThreadPoolExecutor() as threads, cluster.clients.connect(followers[0]) as other:
+        run(other, "LOCK TABLES gate WRITE")
+        work = threads.submit(run, job, "LOCK TABLES gate WRITE", "DELETE FROM gate")
+        await cluster.wait_row_count(await cluster.wait_writable(), waiting, 1)
+        run(
+            other, "CREATE TRIGGER late AFTER DELETE ON gate FOR EACH ROW DELETE FROM prices", "UNLOCK TABLES"
+        )
+        work.result()
+    await cluster.wait_level()
+    assert reads_at(reader) == "leader"
 
 
 @pytest.mark.parametrize(
@@ -165,7 +316,7 @@ def test_reads_return_to_the_replica_however_the_lock_ends(job, reader, end):
 
 
 def test_lock_that_fails_keeps_no_read_on_the_leader(job):
-    assert outcome(job, "LOCK TABLES missing WRITE") == 1146
+    assert outcome(job, "LOCK TABLES missing WRITE, prices WRITE") == 1146
     wait_local(job)
 
 

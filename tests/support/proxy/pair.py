@@ -391,7 +391,7 @@ class Cluster:
             written = WrittenGroup(sequence=group.gtid.sequence, plain=group.plain, events=events)
             yield written, thread_of_group(events)
 
-    async def write_locks(self, *, term: int, holder: int, holds: bool) -> None:
+    async def write_locks(self, *, term: int, holder: int, holds: bool, locks: object) -> None:
         pass
 
     async def lock_tables(self, *, term: int, begins: bool) -> None:

@@ -13,6 +13,7 @@ from wolfscale import __version__
 from wolfscale.app.node.identity import given_certificates
 from wolfscale.app.node.option_effects import option_effects
 from wolfscale.config import Config
+from wolfscale.locked_slots import LockedSlots
 from wolfscale.net.timers import sleep_aligned
 from wolfscale.node.storage.raft_storage import WAL_NAME
 from wolfscale.replication.members.backups import BackupNotice
@@ -45,7 +46,7 @@ class Announcement:
         backups: the node's part in the automatic backups; updated by `BackupDuty`.
         closed: the databases that an import closes; updated by `ImportDuty`.
         import_state: the state of that import; updated by `ImportDuty`.
-        locked_until: `Progress.locked_until` by the term that this node leads; updated by `WriteLockCalls`.
+        locked_slots: the write locks, by the term that this node leads; updated by `WriteLockCalls`.
         locks_first: whether the node's transactions owe no locks and incur none; updated by `LockCalls`.
         wants_vote: whether the member asks for a vote if it has none; updated by `SiteCalls`.
         side_tasks: the node's side tasks, whose failures are announced.
@@ -62,7 +63,7 @@ class Announcement:
         self.hears: dict[str, bool] = {}
         self.backups = BackupNotice()
         self.closed: tuple[str, ...] = ()
-        self.locked_until: dict[int, int] = {}
+        self.locked_slots: dict[int, LockedSlots] = {}
         self.locks_first = False
         self.import_state = b""
         self.directories = [config.data_dir, config.data_dir / WAL_NAME]
@@ -108,6 +109,7 @@ class Announcement:
         if notice.hardening is not None and notice.hardening != self._hardening:
             self._hardening = notice.hardening
             self._option_effects = tuple(option_effects(self._config, notice.hardening))
+        locked = self.locked_slots.get(notice.term)
         host = msgspec.structs.replace(
             self._host,
             clock=time.time(),
@@ -130,7 +132,8 @@ class Announcement:
             backups=self.backups,
             closed=self.closed,
             import_state=self.import_state,
-            locked_until=self.locked_until.get(notice.term, 0),
+            locked_until=locked.newest if locked else 0,
+            locked_slots=locked,
             locks_first=self.locks_first,
             priority=self._priority,
             wants_vote=self.wants_vote,

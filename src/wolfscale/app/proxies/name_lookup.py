@@ -13,11 +13,16 @@ from wolfscale.mysql.catalog import Query, is_table
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.literals import literal
 from wolfscale.proxy.cluster.plain_names import Plainness
+from wolfscale.proxy.cluster.table_changes import slot_of
 from wolfscale.proxy.cluster.view import Views
 from wolfscale.proxy.rules.query_tokens import tables_of_plain_view
 from wolfscale.replication.log.recent_changes import Rebindings
 
 _tables_of = functools.lru_cache(maxsize=256)(tables_of_plain_view)
+SHARES_ROWS = (
+    "engine NOT IN ('InnoDB', 'MyISAM', 'Aria', 'MEMORY', 'CSV', 'ARCHIVE', 'BLACKHOLE', 'SEQUENCE')"
+)
+"""This condition holds for a table that may have the rows of other tables, as a MERGE table does."""
 _OF_SESSION = "generation_expression REGEXP " + literal('@[@`"]|connection_id[(]')
 
 
@@ -50,17 +55,32 @@ class NameLookup:
         applied = self._views.progress.applied_sequence
         stable = applied if since is None else min(applied, since)
         found: list[tuple[bool | None, list[TableName]]] = []
+        slots: list[tuple[int, ...] | None] = []
         for name in names:
             try:
                 reached = await self._meanings(name)
-                found.append((await self._is_plain(reached, stable), reached))
+                verdict = await self._is_plain(reached, stable)
+                slots.append(await self._slots(reached) if verdict else None)
+                found.append((verdict, reached))
             except _InDoubt:
+                slots.append(None)
                 found.append((None, []))
         # The server may have applied DDL while it was asked.
         plain = [is_plain if self._are_stable(reached, stable) else None for is_plain, reached in found]
         if None in plain:
             self._views.on_waits_for_server()
-        return Plainness(rebound=self._rebindings.newest, plain=plain)
+        return Plainness(rebound=self._rebindings.newest, plain=plain, slots=slots)
+
+    async def _slots(self, tables: list[TableName]) -> tuple[int, ...] | None:
+        """Return the slots of some tables, or None if a write to another table can change one of them."""
+        for table in tables:
+            # A column's default may advance a sequence.
+            if table.is_valid and "1" in await self._values(
+                f"SELECT {SHARES_ROWS} OR table_type = 'SEQUENCE' FROM information_schema.tables "
+                f"WHERE {is_table(table)}"
+            ):
+                return None
+        return tuple(map(slot_of, tables))
 
     def _are_stable(self, tables: list[TableName], sequence: int) -> bool:
         return all(self._rebindings.sequence_of(table) <= sequence for table in tables)

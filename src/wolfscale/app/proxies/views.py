@@ -17,6 +17,7 @@ from wolfscale.app.node.leader_change import missing_for_majority
 from wolfscale.app.proxies.read_leases import ReadLeases
 from wolfscale.changes import Changes
 from wolfscale.config import Config
+from wolfscale.locked_slots import LockedSlots
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.net.timers import sleep_aligned
 from wolfscale.node.node import Node
@@ -79,6 +80,7 @@ class ViewPublisher:
         self.rebindings = self._statements.rebindings
         self._unlogged_lock = 0
         self._locks_first = False
+        self._locks: LockedSlots | None = None
         self._decode_notice = lru_cache(maxsize=1)(decode_notice)
         self._election_seconds = config.cluster.election_timeout_ms / 1000
         self.leases = ReadLeases(node, numbers, self._election_seconds)
@@ -173,17 +175,23 @@ class ViewPublisher:
         applied = 0 if lifecycle is None else lifecycle.applied_sequence
         self._progress.note_redefined(self._statements.newest())
         self._progress.note_rebound(self.rebindings.newest)
-        # Locks end with their leader, but the replica may still be applying what was done under them.
-        self._progress.note_locked_until(self._locked_until() or min(self._progress.locked_until, committed))
+        if (locks := self._announced_locks()) is None and (until := self._progress.locked_until):
+            # Locks end with their leader, but the replica may still be applying what was done under them.
+            locks = LockedSlots.unknown(self._node.term, min(until, committed))
+        if locks is not None:
+            self._locks = locks
+            self._progress.note_locks(locks, committed)
         self._progress.note(term=self._node.term, committed=committed, applied=applied)
 
-    def _locked_until(self) -> int:
-        """Return what the leader has announced of write locks in this term; 0 if nothing."""
+    def _announced_locks(self) -> LockedSlots | None:
+        """Return what the leader has announced of write locks in this term, if anything."""
         node = self._node
         if node.is_leader:
-            return self._announcement.locked_until.get(node.term, 0)
+            return self._announcement.locked_slots.get(node.term)
         notice = self._leader_notice()
-        return notice.locked_until if notice.term == node.term else 0
+        if not notice.locked_until or notice.term != node.term:
+            return None
+        return notice.locked_slots or LockedSlots.unknown(notice.term, notice.locked_until)
 
     def _update_followers(self, view: View) -> None:
         view = msgspec.structs.replace(
@@ -195,6 +203,7 @@ class ViewPublisher:
             database_socket=None,
             rebound=self._progress.rebound,
             locked_until=self._progress.locked_until,
+            locked_slots=self._locks,
             committed_sequence=self._progress.committed_sequence,
             applied_sequence=self._progress.applied_sequence,
         )

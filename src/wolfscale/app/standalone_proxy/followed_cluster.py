@@ -19,6 +19,7 @@ import trio
 from wolfscale import logs
 from wolfscale.app.proxies.leader_links import LeaderLinks
 from wolfscale.errors import first_leaf
+from wolfscale.locked_slots import STILL_LOCKED
 from wolfscale.node.errors import NodeError, StreamRefused
 from wolfscale.node.membership.takeover import TERM_GAP
 from wolfscale.node.peers.dialer import Dialer
@@ -26,7 +27,6 @@ from wolfscale.proxy.cluster.control_stream import ControlClient, Handler
 from wolfscale.proxy.cluster.declared_calls import DECLARATIONS, OnNewTerm
 from wolfscale.proxy.cluster.isolation import Contact, Isolation
 from wolfscale.proxy.cluster.kill_calls import Killed
-from wolfscale.proxy.cluster.progress import STILL_LOCKED
 from wolfscale.proxy.cluster.reader_choice import (
     Candidate,
     Delay,
@@ -349,11 +349,18 @@ class FollowedCluster:
         """Handle a node's request; report sessions to one node only, so that no session is counted twice."""
         if name == "hear_of_write_locks":
             with trio.move_on_after(QUERY_SECONDS):
-                await self.views.changes.wait_until(lambda: self.views.current.locked_until == STILL_LOCKED)
+                await self.views.changes.wait_until(lambda: self._has_heard(arguments.get("version")))
             return True
         if self.handler is None or node is not self._asked:
             return {"sessions": [], "uploads": 0}.get(name, msgspec.to_builtins(Killed()))
         return await self.handler(name, arguments)
+
+    def _has_heard(self, version: Sequence[int] | None) -> bool:
+        """Return whether the views have a version of the write locks; an older leader names none."""
+        view = self.views.current
+        if version is None:
+            return view.locked_until == STILL_LOCKED
+        return view.write_locks.version >= tuple(version)
 
     @property
     def node_views(self) -> list[View]:

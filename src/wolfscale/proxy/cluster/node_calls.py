@@ -8,6 +8,7 @@ import msgspec
 
 from wolfscale.mysql.binlog.rows import WrittenGroup
 from wolfscale.mysql.changed_tables import TableName
+from wolfscale.mysql.table_locks import TableLock
 from wolfscale.mysql.writes import Write
 from wolfscale.proxy.cluster.declared_calls import OnNewTerm, call
 from wolfscale.proxy.cluster.error_reports import ErrorReport
@@ -136,8 +137,13 @@ class NodeCalls:
         """
 
     @call("write_locks", needs_leader=True, on_new_term=OnNewTerm.FAIL)
-    async def report_write_locks(self, *, term: int, holder: int, holds: bool) -> None:
-        """Have all reads come to the leader for `write_locks.LAPSE_SECONDS`, or no more for this holder."""
+    async def report_write_locks(
+        self, *, term: int, holder: int, holds: bool, locks: Sequence[TableLock] | None = None
+    ) -> None:
+        """Have reads come to the leader for `write_locks.LAPSE_SECONDS`, or no more for this holder.
+
+        The holder has `locks` besides those that it has reported before; None stands for all tables.
+        """
 
     @call("is_overtaken", needs_leader=True)
     async def is_overtaken(self, *, term: int, tables: Sequence[TableName], after: int) -> bool:

@@ -6,6 +6,7 @@ import msgspec
 
 from wolfscale.mysql.binlog.rows import WrittenGroup
 from wolfscale.mysql.changed_tables import TableName
+from wolfscale.mysql.table_locks import TableLock
 from wolfscale.mysql.writes import Write
 from wolfscale.proxy.cluster.accounts import Account, parse_accounts
 from wolfscale.proxy.cluster.declared_calls import UNKNOWN_REQUEST
@@ -60,9 +61,11 @@ class NodeLink(NodeCalls):
         """Send `report_table_locks`, unless the node is of a release that lacks it."""
         await _unless_unknown(self.report_table_locks(term=term, begins=begins))
 
-    async def write_locks(self, *, term: int, holder: int, holds: bool) -> None:
+    async def write_locks(
+        self, *, term: int, holder: int, holds: bool, locks: Sequence[TableLock] | None
+    ) -> None:
         """Send `report_write_locks`, unless the node is of a release that lacks it."""
-        await _unless_unknown(self.report_write_locks(term=term, holder=holder, holds=holds))
+        await _unless_unknown(self.report_write_locks(term=term, holder=holder, holds=holds, locks=locks))
 
     async def _check_zones(self, *, term: int, writes: Sequence[Write]) -> ZoneVerdict:
         try:

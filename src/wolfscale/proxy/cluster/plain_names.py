@@ -18,11 +18,13 @@ _NONE = frozenset[TableName]()
 class Plainness(msgspec.Struct, frozen=True, kw_only=True):
     """This response says for each of some names whether it is plain; None if the node cannot tell now.
 
-    It holds while `Progress.rebound` is no more than `rebound`.
+    It holds while `Progress.rebound` is no more than `rebound`. For each plain name, `slots` has those of the
+    tables that it reaches, or None if they are not known; an older node sends none.
     """
 
     rebound: int
     plain: list[bool | None]
+    slots: list[tuple[int, ...] | None] = []
 
 
 class PlainNames:
@@ -33,7 +35,7 @@ class PlainNames:
         asking: the lock of the session that asks the node, whose response often serves those that wait.
     """
 
-    __slots__ = ("_count", "_other_until", "_plain", "_progress", "asking", "rebound")
+    __slots__ = ("_count", "_other_until", "_plain", "_progress", "_slots", "asking", "rebound")
 
     def __init__(self, progress: Progress) -> None:
         self.rebound = self._count = 0
@@ -41,6 +43,8 @@ class PlainNames:
         self._progress = progress
         self._plain: dict[bytes, set[TableName]] = {}
         self._other_until: dict[tuple[bytes, TableName], float] = {}
+        self._slots: dict[tuple[bytes, TableName], tuple[int, ...] | None] = {}
+        """These outlast `clear` for the reads that are running, which fail if their own names are rebound."""
 
     def are_plain(self, names: frozenset[TableName], schema: bytes) -> bool | None:
         """Return whether all names are plain, or None if the node must be asked."""
@@ -53,18 +57,28 @@ class PlainNames:
         now = monotonic()
         return False if any(self._other_until.get((schema, name), 0) > now for name in names) else None
 
+    def slots_of(self, names: frozenset[TableName], schema: bytes) -> list[int] | None:
+        """Return the slots of the tables that names reached when they were last plain; None if unknown."""
+        found = [self._slots.get((schema, name)) or () for name in names]
+        return [slot for slots in found for slot in slots] if all(found) else None
+
     def note(self, names: Sequence[TableName], schema: bytes, response: Plainness) -> None:
         """Remember a response of the node."""
+        if len(self._slots) > MAX_NAMES:
+            self._slots = {}
+            self.clear()
         if response.rebound != self.rebound or self._count > MAX_NAMES:
             self.clear()
             self.rebound = response.rebound
         self._count += len(names)
-        for name, is_plain in zip(names, response.plain, strict=True):
+        reached = response.slots or [None] * len(names)
+        for name, is_plain, slots in zip(names, response.plain, reached, strict=True):
             if is_plain:
+                self._slots[schema, name] = slots
                 self._plain.setdefault(schema, set()).add(name)
             elif is_plain is not None:
                 self._other_until[schema, name] = monotonic() + OTHER_SECONDS
 
     def clear(self) -> None:
-        """Forget all responses."""
+        """Forget which names are plain."""
         self._plain, self._other_until, self._count = {}, {}, 0

@@ -5,10 +5,13 @@ for no message and no task. A worker that still has to wait registers that in th
 notified.
 """
 
+from collections.abc import Iterable
+
+from wolfscale.locked_slots import ANY_TABLE, STILL_LOCKED, LockedSlots
 from wolfscale.proxy.cluster.shared_numbers import TERMS, SharedNumbers
 
-STILL_LOCKED = 1 << 62
-"""`Progress.locked_until` has this value, which no replica reaches, while a session holds write locks."""
+_MISSED = ANY_TABLE - 1
+"""This slot stands for the locks that the leader had forgotten before this process heard of them."""
 
 
 class Progress:
@@ -21,7 +24,9 @@ class Progress:
         "_committed",
         "_committed_by_term",
         "_definitions",
+        "_locked_slots",
         "_locked_until",
+        "_locks",
         "_newest_term",
         "_place",
         "_rebound",
@@ -42,7 +47,8 @@ class Progress:
         self._rebound = numbers.rebound
         self._redefined = numbers.redefined
         self._definitions = numbers.definitions
-        self._locked_until = numbers.locked_until
+        self._locked_until, self._locked_slots = numbers.locked_until, numbers.locked_slots
+        self._locks = LockedSlots()
         self._newest_term = -1
         self._clients, self._acknowledged = numbers.clients, numbers.acknowledged
         self._waiting, self._place = numbers.waiting, place
@@ -93,9 +99,28 @@ class Progress:
         """
         return self._locked_until[0]
 
-    def note_locked_until(self, sequence: int) -> None:
-        """Publish another value of `locked_until`."""
-        self._locked_until[0] = sequence
+    def is_locked(self, slots: Iterable[int] | None, applied: int) -> bool:
+        """Return whether a replica at or after a position may show half-done work in these slots, or any."""
+        return applied < self._locked_until[0] and (
+            slots is None or any(applied < self._locked_slots[slot] for slot in (ANY_TABLE, _MISSED, *slots))
+        )
+
+    def note_locks(self, locks: LockedSlots, committed: int) -> None:
+        """Publish the leader's list of write locks. Those of earlier lists are kept, for long reads."""
+        former, numbers = self._locks, self._locked_slots
+        if locks == former:
+            return
+        if locks.forgotten > former.released or locks.version[0] != former.version[0]:
+            numbers[_MISSED] = max(numbers[_MISSED], locks.forgotten)
+        ended = {
+            slot: max(committed, locks.forgotten) for slot, until in former.until if until == STILL_LOCKED
+        }
+        for slot, until in locks.until:
+            numbers[slot] = until
+            ended.pop(slot, None)
+        for slot, until in ended.items():
+            numbers[slot] = until
+        self._locks, self._locked_until[0] = locks, locks.newest
 
     @property
     def known_sequence(self) -> int:

@@ -14,6 +14,7 @@ from typing import TypeVar
 
 import msgspec
 
+from wolfscale.locked_slots import LockedSlots
 from wolfscale.proxy.cluster.view import View
 
 DELAY_SECONDS = 2.0
@@ -190,5 +191,12 @@ def reader_view(base: View, view: View, *, ready: bool, crowded: bool = False) -
         rebound=view.rebound,
         applied_sequence=view.applied_sequence,
         locked_until=max(base.locked_until, view.locked_until),
+        locked_slots=_newer_locks(base, view),
         crowded=ready and crowded,
     )
+
+
+def _newer_locks(base: View, view: View) -> LockedSlots | None:
+    """Return the later of two nodes' lists of write locks, or None unless one leader's list covers both."""
+    newer = max(base.write_locks, view.write_locks, key=lambda locks: locks.version)
+    return newer if base.term == view.term and newer.version[1] else None

@@ -3,8 +3,8 @@
 Each number has 8 bytes in native order, so that it is read and written atomically, and has one writer, so
 that no lock is needed. First come three numbers per process: its acknowledged GTID sequence, its clients, and
 its tasks that wait for progress. Then come the applied position of the node's MariaDB, the log's commit
-position and its newest DDL, the version of the definitions, the numbers of `table_changes`, and the commit
-position of each recent term.
+position and its newest DDL, the version of the definitions, the numbers of write locks and of
+`table_changes`, and the commit position of each recent term.
 """
 
 import mmap
@@ -18,7 +18,8 @@ TERMS = 1 << 16
 TABLE_SLOTS = 1 << 16
 _FOR_PROCESS = 3
 _SINGLES = 14
-_OTHERS = _SINGLES + 2 * TABLE_SLOTS + TERMS
+_FOR_LOCKS = TABLE_SLOTS + 2
+_OTHERS = _SINGLES + _FOR_LOCKS + 2 * TABLE_SLOTS + TERMS
 
 
 def shared_memory(processes: int) -> int:
@@ -50,6 +51,7 @@ class SharedNumbers:
         rebound: one number, see `Progress.rebound`.
         redefined: one number, see `Progress.redefined`.
         locked_until: one number, see `Progress.locked_until`.
+        locked_slots: that number for each slot of a table, and then two that hold for all tables.
         examined, barrier, visible, received, scanned, tables, table_times: see `PublishedChanges`.
         lease_until, lease_term: the end of the node's read lease in microseconds since boot, and its term.
         lease_wanted: a flag that any worker sets and the node clears; a lost update does no harm.
@@ -61,7 +63,7 @@ class SharedNumbers:
         *("lease_term", "lease_until", "lease_wanted", "received", "scanned"),
         *("acknowledged", "applied", "barrier", "clients", "committed", "committed_by_term", "definitions"),
         *("examined", "rebound", "redefined", "table_times", "tables", "visible", "waiting"),
-        "locked_until",
+        *("locked_slots", "locked_until"),
     )
 
     def __init__(self, descriptor: int | None = None) -> None:
@@ -88,5 +90,6 @@ class SharedNumbers:
         self.lease_until, self.lease_term, self.lease_wanted = rest[9:10], rest[10:11], rest[11:12]
         self.rebound, self.locked_until = rest[12:13], rest[13:14]
         rest = rest[_SINGLES:]
+        self.locked_slots, rest = rest[:_FOR_LOCKS], rest[_FOR_LOCKS:]
         self.tables, self.table_times = rest[:TABLE_SLOTS], rest[TABLE_SLOTS : 2 * TABLE_SLOTS]
         self.committed_by_term = rest[2 * TABLE_SLOTS :]

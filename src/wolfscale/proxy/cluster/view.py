@@ -7,6 +7,7 @@ import msgspec
 import trio
 
 from wolfscale.changes import Changes
+from wolfscale.locked_slots import LockedSlots
 from wolfscale.pacing import Pacing
 from wolfscale.proxy.cluster.plain_names import PlainNames
 from wolfscale.proxy.cluster.progress import Progress
@@ -55,6 +56,7 @@ class View(msgspec.Struct, frozen=True, kw_only=True):
         time_zone: the name of the global time zone of this node's MariaDB; empty when unknown.
         locks_first: transactions must owe no locks, since the leader may not ask this node for them.
         locked_until: see `Progress.locked_until`; 0 if `Views.progress` is shared with the node.
+        locked_slots: the tables to which that number applies; None for all.
     """
 
     node: str = ""
@@ -89,7 +91,13 @@ class View(msgspec.Struct, frozen=True, kw_only=True):
     closed: tuple[str, ...] = ()
     locks_first: bool = False
     locked_until: int = 0
+    locked_slots: LockedSlots | None = None
     time_zone: str = ""
+
+    @property
+    def write_locks(self) -> LockedSlots:
+        """Return the write locks that a standalone proxy is told of, by a node of any release."""
+        return self.locked_slots or LockedSlots.unknown(self.term, self.locked_until)
 
     @property
     def alters_wait(self) -> bool:
@@ -160,7 +168,7 @@ class Views:
             self.names.clear()  # A repair changes definitions without the log.
         if self._comes_with_views:
             self.progress.note_rebound(view.rebound or 0)
-            self.progress.note_locked_until(view.locked_until)
+            self.progress.note_locks(view.write_locks, view.committed_sequence)
             self.progress.note(
                 term=view.term, committed=view.committed_sequence, applied=view.applied_sequence
             )

@@ -1,6 +1,6 @@
 """A worker tells the leader while any of its sessions holds or awaits `LOCK TABLES ... WRITE`.
 
-Replicas have no such locks, so the cluster's reads run on the leader meanwhile (`app.proxies.write_locks`).
+Replicas have no such locks, so reads of those tables run on the leader meanwhile (`app.proxies.write_locks`).
 """
 
 import secrets
@@ -23,17 +23,22 @@ LAPSE_SECONDS = 10.0
 class WriteLocks:
     """This object renews and ends the reports that one worker's sessions send before they lock tables."""
 
-    __slots__ = ("_changes", "_holder", "_locking")
+    __slots__ = ("_are_held", "_changes", "_ended", "_holder", "_locking")
 
     def __init__(self) -> None:
         self._holder = 0
         """This number is new after each release, so that a release that arrives late ends no later lock."""
+        self._ended = 0
+        """This former holder has yet to be released."""
+        self._are_held: Callable[[], bool] = lambda: True
         self._locking = 0
         self._changes = Changes()
 
     @contextmanager
     def locking(self) -> Iterator[int]:
         """Yield the holder that a session must report, which lasts at least until the end of the block."""
+        # A dump locks its next table too soon for the poll, and one holder would collect them all.
+        self._end_if_idle()
         self._holder = self._holder or 1 + secrets.randbits(62)
         self._locking += 1
         self._changes.notify()
@@ -47,15 +52,23 @@ class WriteLocks:
 
         async def report(holder: int, *, holds: bool) -> None:
             with suppress(ControlLost):
-                await backends.node.write_locks(term=backends.views.current.term, holder=holder, holds=holds)
+                await backends.node.write_locks(
+                    term=backends.views.current.term, holder=holder, holds=holds, locks=()
+                )
 
+        self._are_held = are_held
         while True:
             await self._changes.wait_until(lambda: self._holder != 0)
             reported_at = trio.current_time()
-            while self._locking or are_held():
+            while not self._ended:
                 if trio.current_time() >= reported_at + RENEW_SECONDS:
                     reported_at = trio.current_time()
                     await report(self._holder, holds=True)
                 await trio.sleep(POLL_SECONDS)
-            holder, self._holder = self._holder, 0
-            await report(holder, holds=False)
+                self._end_if_idle()
+            await report(self._ended, holds=False)
+            self._ended = 0
+
+    def _end_if_idle(self) -> None:
+        if self._holder and not (self._ended or self._locking or self._are_held()):
+            self._ended, self._holder = self._holder, 0

@@ -24,7 +24,7 @@ from wolfscale.proxy.execution.stateless_calls import StatelessCalls
 from wolfscale.proxy.execution.statement_meter import StatementMeter
 from wolfscale.proxy.rules.statement import RUNS_PROGRAMS, UNKNOWN, Effect, Kind, Statement, Trait
 from wolfscale.proxy.sql.set_statement import Scope
-from wolfscale.proxy.state.locked_reads import heeds_write_locks
+from wolfscale.proxy.state.locked_reads import heeds_write_locks, keeps_snapshot, takes_snapshot
 from wolfscale.proxy.state.prepared_statement import Prepared
 from wolfscale.proxy.state.reuse import is_reusable_after
 from wolfscale.proxy.state.tracking import SettingsTracker
@@ -159,6 +159,11 @@ class Exchange:
         self._views = self._backends.views
         if not connection.leader:
             self._applied = self._views.progress.applied_sequence if applied is None else applied
+            if self._facts.locked_snapshot is not None:
+                if keeps_snapshot(self._facts):
+                    self._applied = self._facts.locked_snapshot
+                else:
+                    self._facts.locked_snapshot = None
         self.connection, self.statement, self.command, self.sql = connection, statement, command, sql
         connection.tracker.begin(command, head, opens_cursor=opens_cursor)
         self._rewriter = self._unlocked = self._flags = None
@@ -253,12 +258,14 @@ class Exchange:
     def _check_write_locks(self) -> None:
         """Reject the response to a read that may have begun after the replica got work under a write lock."""
         connection, statement, facts = self.connection, self.statement, self._facts
+        if takes_snapshot(facts, self._views):
+            facts.locked_snapshot = self._applied
         facts.met_write_locks = (
             statement.kind is _READ
             and self.command in (Command.QUERY, Command.STMT_EXECUTE)
             and connection is self._connections.reader
             and heeds_write_locks(
-                statement, facts, self._consistency, self._backends.views, self._settings.journal.schema
+                statement, facts, self._consistency, self._views, self._settings.journal.schema, self._applied
             )
         )
         # Only a complete response can be declined.

@@ -11,6 +11,7 @@ from wolfscale.mysql.changed_tables import MAX_CHARACTERS, TableName, changed_ta
 from wolfscale.mysql.constants import Command
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.lexer import decode_sql, tokenize
+from wolfscale.mysql.table_locks import TableLock, table_locks
 from wolfscale.proxy.backend.connection import BackendConnection
 from wolfscale.proxy.backend.requests import Request
 from wolfscale.proxy.cluster.backends import Backends
@@ -79,23 +80,44 @@ class IntentMark:
 
     @asynccontextmanager
     async def locking(
-        self, writer: BackendConnection, demand: LockDemand, *, writes: bool
+        self, writer: BackendConnection, demand: LockDemand, sql: bytes = b"", *, writes: bool
     ) -> AsyncIterator[None]:
         """Prepare the cluster for the table locks that the enclosed block takes. It raises as `around` does.
 
-        Split transactions take their owed locks; with `writes`, all reads come to the leader too.
+        Split transactions take their owed locks; with `writes`, reads of the tables come to the leader too.
         """
         backends, waits, term = self._backends, self._connections.waits, writer.term
         with demand.write_locks.locking() if writes else contextlib.nullcontext(0) as holder:
+            locks = self._locks(writer, sql) if writes else None
+
+            async def report() -> None:
+                await backends.node.write_locks(term=term, holder=holder, holds=True, locks=locks)
+
             with waits.named("Waiting for table metadata lock"):
                 if writes:
-                    await self.ask(
-                        lambda: backends.node.write_locks(term=term, holder=holder, holds=True), term
-                    )
+                    await self.ask(report, term)
                 await self.ask(lambda: backends.node.lock_tables(term=term, begins=True), term)
             waits.check()
             demand.on_lock_tables()
             yield
+            if locks and self._settings.facts.has_write_locks:
+                # A table may have got a trigger while the statement waited. The next one is not sent yet.
+                try:
+                    await report()
+                except ControlLost:
+                    self._connections.mark_broken()
+
+    def _locks(self, writer: BackendConnection, sql: bytes) -> tuple[TableLock, ...] | None:
+        """Return the locks that a statement names, or None if they are not certain."""
+        settings, prepared_in = self._settings, self._settings.facts.prepared_in
+        # A statement may have been prepared in another character set.
+        is_utf8 = prepared_in is None and writer.variables.get(b"character_set_client", b"").startswith(
+            b"utf8"
+        )
+        if not (is_utf8 or sql.isascii()):
+            return None
+        schema = settings.journal.schema if prepared_in is None else prepared_in
+        return table_locks(sql.decode(errors="replace"), schema.decode(errors="replace"), settings.mode)
 
     def _tables(self, writer: BackendConnection, payload: bytes) -> frozenset[TableName] | None:
         """Return the tables that a command's only statement names, or None for any other command."""

@@ -20,6 +20,8 @@ class RoutingFacts:
         effects: the state that earlier statements have left on the leader.
         has_write_locks: whether the session may have tables locked for writing.
         met_write_locks: whether another session's write locks have spoiled the local run of this read.
+        locked_snapshot: a GTID sequence that the snapshot of the local read-only transaction includes, if it
+            may have been taken amid work under a write lock; otherwise None.
         isolation: the session's isolation level, as MariaDB spells it.
         system_schema: whether the default schema is a system schema, so that unqualified names may refer to
             system tables.
@@ -39,6 +41,7 @@ class RoutingFacts:
     effects: Effect = Effect.NONE
     has_write_locks: bool = False
     met_write_locks: bool = False
+    locked_snapshot: int | None = None
     isolation: bytes = REPEATABLE_READ
     system_schema: bool = False
     profiles: bool = False

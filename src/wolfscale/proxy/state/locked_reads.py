@@ -1,6 +1,8 @@
 """This rule decides which reads leave their replica because of `LOCK TABLES ... WRITE` (pure)."""
 
+from wolfscale.mysql.changed_tables import TableName
 from wolfscale.proxy.cluster.consistency import Level, SessionConsistency
+from wolfscale.proxy.cluster.table_changes import slot_of
 from wolfscale.proxy.cluster.view import Views
 from wolfscale.proxy.rules.statement import Statement, Trait
 from wolfscale.proxy.state.facts import RoutingFacts
@@ -10,17 +12,58 @@ _NEW_SNAPSHOTS = (Snapshot.NEXT_READ, Snapshot.EACH_READ)
 
 
 def heeds_write_locks(
-    read: Statement, facts: RoutingFacts, consistency: SessionConsistency, views: Views, _schema: bytes
+    read: Statement,
+    facts: RoutingFacts,
+    consistency: SessionConsistency,
+    views: Views,
+    schema: bytes,
+    sent_at: int | None = None,
 ) -> bool:
-    """Return whether a read needs the leader while its replica is short of `Progress.locked_until`.
+    """Return whether a read needs the leader, since its replica may show it half-done work.
 
-    The tables do not matter, since a lock reaches further than its statement shows: by views and triggers.
+    `sent_at` is the replica's position from before the read was sent, or None if it is yet to be sent.
     """
-    state, view = facts.transaction.state, views.current
+    if not (Trait.USES_TABLES in read.traits or read.read_only_start) or consistency.now is Level.EVENTUAL:
+        return False
+    if keeps_snapshot(facts):
+        applied = facts.locked_snapshot
+    elif not takes_snapshot(facts, views):
+        return False
+    elif facts.met_write_locks:
+        return True
+    else:
+        applied = views.progress.applied_sequence if sent_at is None else sent_at
+    if applied is None:
+        return False
+    slots: list[int] | None
+    if sent_at is None and views.names.are_plain(read.opens, schema) is None:
+        # The node is asked only for a read with a local route, which is checked again afterwards.
+        default = schema.decode(errors="replace")
+        slots = [slot_of(TableName(name.schema or default, name.name)) for name in read.opens]
+    else:
+        slots = views.names.slots_of(read.opens, schema)
+    return views.progress.is_locked(slots, applied)
+
+
+def has_locked_snapshot(
+    read: Statement, facts: RoutingFacts, consistency: SessionConsistency, views: Views, schema: bytes
+) -> bool:
+    """Return whether the snapshot that a transaction must keep may have half-done work in a read's tables."""
     return (
-        (Trait.USES_TABLES in read.traits or read.read_only_start)
-        and (state is IDLE or (isinstance(state, ReadOnly) and state.snapshot in _NEW_SNAPSHOTS))
-        and consistency.now is not Level.EVENTUAL
-        and view.writable
-        and not view.cut_off
+        facts.locked_snapshot is not None
+        and keeps_snapshot(facts)
+        and heeds_write_locks(read, facts, consistency, views, schema)
     )
+
+
+def keeps_snapshot(facts: RoutingFacts) -> bool:
+    """Return whether the session is in a local read-only transaction that may have its snapshot already."""
+    state = facts.transaction.state
+    return isinstance(state, ReadOnly) and state.snapshot not in _NEW_SNAPSHOTS
+
+
+def takes_snapshot(facts: RoutingFacts, views: Views) -> bool:
+    """Return whether a local read would take a new snapshot, and the leader could run it instead."""
+    state, view = facts.transaction.state, views.current
+    is_new = state is IDLE or (isinstance(state, ReadOnly) and state.snapshot in _NEW_SNAPSHOTS)
+    return is_new and view.writable and not view.cut_off

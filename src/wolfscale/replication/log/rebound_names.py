@@ -1,7 +1,7 @@
 """A statement *rebinds* a name if a read of that name may evaluate other SQL afterwards (pure).
 
-Such SQL is the query of a view, or a virtual column that reads a variable. A name too many only sends reads
-to the leader until the replica has applied the statement.
+Such SQL is the query of a view, a virtual column that reads a variable, or the list of a MERGE table. A name
+too many only sends reads to the leader until the replica has applied the statement.
 """
 
 import re
@@ -13,10 +13,17 @@ _NAME = r"""(`(?:[^`]|``)+`|"(?:[^"]|"")+"|[^ .(]+)"""
 _views = re.compile(rf" SQL SECURITY \w+ VIEW (?:IF NOT EXISTS )?(?:{_NAME}\.)?{_NAME}").findall
 """MariaDB logs the beginning of CREATE VIEW and ALTER VIEW in its own words, in UTF-8."""
 _words = re.compile(
-    r"RENAME\b(?!\s+(?:COLUMN|INDEX|KEY)\s)|(?:CREATE|LIKE|CONVERT|PARTITION|AS|CONNECTION_ID)\b|@"
+    r"RENAME\b(?!\s+(?:COLUMN|INDEX|KEY)\s)|(?:CREATE|LIKE|CONVERT|PARTITION|AS|CONNECTION_ID|UNION)\b|@"
 ).findall
-_OF_TABLES = ({"RENAME"}, {"CREATE", "LIKE"}, {"CONVERT", "PARTITION"}, {"AS", "@"}, {"AS", "CONNECTION_ID"})
-"""DDL with one of these sets of words may move or copy a definition, or write such a virtual column."""
+_OF_TABLES = (
+    {"RENAME"},
+    {"CREATE", "LIKE"},
+    {"CONVERT", "PARTITION"},
+    {"AS", "@"},
+    {"AS", "CONNECTION_ID"},
+    {"UNION"},
+)
+"""DDL with one of these sets of words may move or copy a definition, or write such a column or list."""
 
 
 def rebound_names(statement: Statement) -> frozenset[TableName] | None:

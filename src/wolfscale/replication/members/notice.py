@@ -5,6 +5,7 @@ from enum import IntEnum, StrEnum
 
 import msgspec
 
+from wolfscale.locked_slots import LockedSlots
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.redaction import shorten
 from wolfscale.pacing import Pacing
@@ -377,7 +378,7 @@ class MemberNotice(msgspec.Struct, frozen=True, kw_only=True):
         import_state: the state of that import as JSON; empty without one.
         locked_until: the GTID sequence that a replica must have applied to show no half-done work of
             `LOCK TABLES ... WRITE` in `term`; beyond any while such a lock is held.
-        locked_slots: the slots of the tables that this work may change; None for any table.
+        locked_slots: the tables that this work may change; None for any table.
         locks_first: whether the member's transactions owe the leader no metadata locks, and incur none.
         last_resorts: what the member knows of last resorts; None for a witness, and for an old version.
     """
@@ -430,7 +431,7 @@ class MemberNotice(msgspec.Struct, frozen=True, kw_only=True):
     closed: tuple[str, ...] = ()
     import_state: bytes = b""
     locked_until: int = 0
-    locked_slots: tuple[int, ...] | None = None
+    locked_slots: LockedSlots | None = None
     locks_first: bool = False
     last_resorts: LastResorts | None = None
 
