@@ -16,7 +16,7 @@ from wolfscale.proxy.rules.statement import Effect, Kind, Statement, Trait
 from wolfscale.proxy.rules.sync_wait import has_own_mask
 from wolfscale.proxy.sql.set_statement import Scope
 from wolfscale.proxy.state.facts import RoutingFacts
-from wolfscale.proxy.state.locked_reads import heeds_write_locks
+from wolfscale.proxy.state.locked_reads import has_locked_snapshot, heeds_write_locks
 from wolfscale.proxy.state.settings_journal import belongs_to_leader
 from wolfscale.proxy.state.transaction.machine import (
     READ_COMMITTED,
@@ -191,6 +191,8 @@ def _by_replica(
     view, state = views.current, facts.transaction.state
     snapshot = state.snapshot if state is not IDLE and isinstance(state, ReadOnly) else None
     is_plain = not statement.opens or views.names.are_plain(statement.opens, schema)
+    if snapshot and has_locked_snapshot(statement, facts, consistency, views, schema):
+        return Route(FALLBACK, reason, Wait.REPLICA, remark=_LOCKED)
     if snapshot is _TAKEN and is_plain is not False:
         return Route(LOCAL, reason, asks_names=not is_plain)
 

@@ -30,6 +30,7 @@ from wolfscale.proxy.execution.runner import Runner
 from wolfscale.proxy.routing import Target
 from wolfscale.proxy.rules.query_tokens import may_call_a_writer
 from wolfscale.proxy.rules.statement import UNKNOWN, Kind, Statement, Trait
+from wolfscale.proxy.state.locked_reads import has_locked_snapshot, heeds_write_locks
 from wolfscale.proxy.state.settings_journal import belongs_to_leader
 from wolfscale.proxy.state.transaction.machine import READ_COMMITTED, REPEATABLE_READ, level_statement
 from wolfscale.proxy.state.transaction.states import ReadOnly, Snapshot
@@ -145,8 +146,13 @@ class LocalTransactions:
                 self._transaction.on_snapshot(Snapshot.TAKEN)
                 is_fresh = True
             is_local = is_fresh and await context.name_checks.admit(statement)
+            read = statement, context.facts, context.consistency, context.views, context.journal.schema
+            is_local = is_local and not heeds_write_locks(*read)
             if is_local and await self._run_here(reader, statement, request, sql, may_decline=True):
                 return True
+            if has_locked_snapshot(*read):
+                self._prefer_leader(statement, briefly=True)
+                raise SnapshotElsewhere  # An equal snapshot would have the same half-done work.
         can_restart = state.snapshot is Snapshot.NEXT_READ and context.facts.isolation == _isolation(state)
         if can_restart and _may_read_rows(statement):
             await self._move_to_leader()
@@ -169,10 +175,10 @@ class LocalTransactions:
             await self._context.connections.ask_leader(_COMMIT, level_statement(level), begin)
         self._transaction.on_leader_part()
 
-    def _prefer_leader(self, cause: Statement) -> None:
+    def _prefer_leader(self, cause: Statement, *, briefly: bool = False) -> None:
         """Have the user's further transactions begin on the leader, so that a retry of this one succeeds."""
         users, user = self._began[0].profile.leader_users, self._context.connections.user_name
-        seconds = UNVOUCHED_SECONDS if self._context.route(cause).asks_names else inf
+        seconds = UNVOUCHED_SECONDS if briefly or self._context.route(cause).asks_names else inf
         users[user] = max(users.get(user, 0.0), monotonic() + seconds)
 
     async def _take_equal_snapshot(self, state: ReadOnly) -> None:

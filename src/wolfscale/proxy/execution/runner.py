@@ -204,7 +204,7 @@ class Runner:
                 continue
             try:
                 locking = (
-                    self._locking(writer, statement)
+                    self._locking(writer, statement, sql)
                     if statement.effects & Effect.TABLE_LOCKS
                     else nullcontext()
                 )
@@ -272,9 +272,11 @@ class Runner:
     def _needs_successor(self, statement: Statement) -> bool:
         return wait_for_leader(statement, self._facts, self._views.current) is Wait.SUCCESSOR
 
-    def _locking(self, writer: BackendConnection, statement: Statement) -> AbstractAsyncContextManager[None]:
+    def _locking(
+        self, writer: BackendConnection, statement: Statement, sql: bytes
+    ) -> AbstractAsyncContextManager[None]:
         writes = Trait.LOCKS_FOR_WRITING in statement.traits
-        return self._intent_mark.locking(writer, self.context.lock_demand, writes=writes)
+        return self._intent_mark.locking(writer, self.context.lock_demand, sql, writes=writes)
 
     async def _check_open(
         self, writer: BackendConnection, statement: Statement, request: Request, sql: bytes

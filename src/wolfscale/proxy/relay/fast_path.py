@@ -180,16 +180,15 @@ class FastPath(ResponsePath):
         return self._send_execution(prepared, data, connection)
 
     def _send_execution(self, prepared: Prepared, data: bytes, connection: BackendConnection) -> Verdict:
-        if prepared.schema != self._schema and not self._context.zone_checks.admits(
-            prepared.statement, connection, prepared.schema
-        ):
-            return FALL_BACK
+        statement = prepared.statement
+        if prepared.schema != self._schema:
+            if not self._context.zone_checks.admits(statement, connection, prepared.schema):
+                return FALL_BACK
+            statement = prepared.routed  # The response is checked by the tables that it has opened.
         executed = executed_in_place(data, prepared, connection)
         if executed is None:
             return FALL_BACK
-        return self._send(
-            _STMT_EXECUTE, prepared.statement, connection, prepared.sql, executed, prepared.schema
-        )
+        return self._send(_STMT_EXECUTE, statement, connection, prepared.sql, executed, prepared.schema)
 
     def _connection_for(self, statement: Statement) -> BackendConnection | None:
         """Return the connection that can take a statement at once, or None if there is work first."""
