@@ -230,11 +230,13 @@ def _by_replica(
     wait, applied = NO_WAIT, progress.applied_sequence
     if not sees_all:
         wait = wait_for_replica(consistency, applied)
-    elif applied < consistency.required or (
-        lease is not None
-        and applied < lease.tables.received
-        and applied < lease.tables.newest_change(tables_to_see(statement, facts), schema)
-    ):
+        # A query of no table, such as a pool's SELECT 1, needs no lease, and no change of a table either.
+        if wait is not NO_WAIT and level is _CLUSTER and view.confirms_reads and lease is not None:
+            is_applied = lease.tables.are_applied(statement.reads, schema, applied, consistency.bound)
+            wait = NO_WAIT if is_applied else wait
+    elif lease is None:
+        wait = Wait.RECEIVED if applied < consistency.required else NO_WAIT
+    elif not lease.tables.are_applied(tables_to_see(statement, facts), schema, applied, consistency.required):
         wait = Wait.RECEIVED
     if confirms and level is _STRONG:
         remark = ", once it has applied what a majority confirms as committed"

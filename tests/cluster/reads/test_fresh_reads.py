@@ -101,6 +101,31 @@ async def test_read_waits_only_for_the_changes_of_its_own_tables(cluster, client
         assert waiting.result(PATIENCE) == [(1,)]
 
 
+async def test_other_tables_are_read_while_a_new_leader_catches_up(cluster, clients):
+    leader, *followers = clients
+    await cluster.wait_level()
+    term = (await cluster.status_of(leader)).term
+    with ExitStack() as stack:
+        for number in followers:
+            admin = stack.enter_context(closing(await cluster.admin(number)))
+            rows(admin, "BEGIN")
+            rows(admin, "SELECT n FROM demo.counter FOR UPDATE")
+        rows(clients[followers[0]], INCREMENT)
+        await cluster.run_on(leader, ["OPTIMIZE TABLE copied"], "demo")
+        cluster.pause(leader, Part.NODE)
+        stack.callback(cluster.resume, leader, Part.NODE)
+
+        async def is_elected():
+            return (await cluster.status_of(followers[0])).term > term
+
+        await until(is_elected)
+        for number in followers:
+            for client in clients[number], stack.enter_context(cluster.clients.connect(number)):
+                assert rows(client, "SELECT n FROM quiet") == rows(client, "SELECT 0") == [(0,)]
+            assert await cluster.query(number, READ, "demo") == ((0,),)
+    await cluster.wait_serving()
+
+
 @pytest.mark.parametrize("place", [1, 0], ids=["follower", "leader"])
 async def test_frozen_holder_is_passed_by_commits_and_wakes_without_a_lease(cluster, clients, place):
     frozen, other = list(clients)[place], list(clients)[2]

@@ -199,56 +199,24 @@ async def test_reads_of_other_tables_stay_on_the_replica(cluster, followers, job
         run(job, "LOCK TABLES priced WRITE, gate READ", "DELETE FROM priced")
         await cluster.wait_level()
         for connect in partial(cluster.clients.connect, followers[0]), proxy.connect:
-            for start in STARTS:
-                with connect() as reader:
-                    run(reader, "SET lock_wait_timeout = 0")
-                    assert outcome(reader, COUNT) == 1205
-                    until_blocking(partial(reads_own_row, reader, start), "a local read")
+            with connect() as reader:
+                run(reader, "SET lock_wait_timeout = 0")
+                assert outcome(reader, COUNT) == 1205
+                until_blocking(partial(reads_own_row, reader), "a local read")
 
 
-def reads_own_row(reader, start):
-    run(reader, "COMMIT", *start)
+def reads_own_row(reader):
     return rows(reader, "SELECT * FROM gate, gated") == [(7, 7)]
 
 
-async def test_long_report_outlasts_locks_of_other_tables(cluster, followers, job, reader):
-    report = "SELECT REPEAT('x', 1000000) FROM gated, seq_1_to_5"
-    waiting = "SELECT 1 FROM information_schema.processlist WHERE info LIKE 'SELECT REPEAT%'"
-    run(reader, report, READ_ONLY)
-    with ThreadPoolExecutor() as threads, await cluster.admin(followers[0]) as replica:
-        run(replica, "LOCK TABLES demo.gate WRITE")
-        read = threads.submit(rows, reader, report)
-        await until(lambda: read.done() or rows(replica, waiting), "the read to reach the replica")
-        run(
-            job, "LOCK TABLES prices WRITE", "DELETE FROM prices", "UNLOCK TABLES", "LOCK TABLES prices WRITE"
-        )
-        await cluster.wait_row_count(followers[0], "SELECT * FROM demo.prices", 0)
-        run(replica, "UNLOCK TABLES")
-        assert len(read.result()) == 5
-
-
-@pytest.mark.parametrize(
-    "start",
-    [
-        (READ_ONLY, "SELECT * FROM gate"),
-        (READ_ONLY, "SELECT COUNT(*) FROM gate"),
-        (f"{READ_ONLY}, WITH CONSISTENT SNAPSHOT",),
-    ],
-)
-async def test_snapshot_from_amid_the_work_never_shows_the_locked_table(cluster, job, start):
-    # A new proxy has no transaction that it retries on the leader.
-    async with standalone_proxy(cluster) as proxy:
-        with proxy.connect() as reader:
-            wait_local(reader)
-            run(job, "LOCK TABLES prices WRITE", "DELETE FROM prices")
-            await cluster.wait_level()
-            run(reader, COUNT.replace("prices", "gate"), *start)
-            run(job, FILL, "UNLOCK TABLES")
-            wait_local(job)
-            assert rows(reader, "SELECT * FROM gated") == [(0,)]
-            assert outcome(reader, "SELECT COUNT(*) FROM priced") == 1213
-            run(reader, *start)
-            assert rows(reader, COUNT) == [(3,)]
+@pytest.mark.parametrize("before", [0, 1])
+async def test_transaction_that_begins_amid_the_work_gets_what_one_server_gives(cluster, job, reader, before):
+    start = READ_ONLY, "SELECT * FROM gate"
+    run(reader, "SET lock_wait_timeout = 0", *start[:before])
+    run(job, "LOCK TABLES prices WRITE", "DELETE FROM prices")
+    await cluster.wait_level()
+    run(reader, *start[before:])
+    assert outcome(reader, COUNT) == 1205
 
 
 async def test_snapshot_from_before_the_lock_shows_the_locked_table(cluster, job, reader):
@@ -342,3 +310,27 @@ async def test_reads_go_on_when_the_lock_is_lost_with_the_majority(cluster, foll
     await cluster.wait_serving()
     with cluster.clients.connect(cluster.followers(await cluster.wait_writable())[0]) as later:
         wait_local(later)
+
+
+# This test comes last, since the user's next read-only transactions begin on the leader.
+async def test_long_report_outlasts_locks_of_other_tables(cluster, followers, job, reader):
+    report = "SELECT REPEAT('x', 1000000) FROM gated, seq_1_to_5"
+    waiting = "SELECT 1 FROM information_schema.processlist WHERE info LIKE 'SELECT REPEAT%'"
+    run(reader, report, READ_ONLY)
+    with ThreadPoolExecutor() as threads, await cluster.admin(followers[0]) as replica:
+        run(replica, "LOCK TABLES demo.gate WRITE")
+        read = threads.submit(rows, reader, report)
+        await until(lambda: read.done() or rows(replica, waiting), "the read to reach the replica")
+        run(
+            job, "LOCK TABLES prices WRITE", "DELETE FROM prices", "UNLOCK TABLES", "LOCK TABLES prices WRITE"
+        )
+        await cluster.wait_row_count(followers[0], "SELECT * FROM demo.prices", 0)
+        run(replica, "UNLOCK TABLES")
+        assert len(read.result()) == 5
+    run(job, FILL, "UNLOCK TABLES")
+    wait_local(job)
+    assert rows(reader, "SELECT * FROM gated") == [(0,)]
+    # The snapshot has the half-done work.
+    assert outcome(reader, "SELECT COUNT(*) FROM priced") == 1213
+    run(reader, READ_ONLY)
+    assert rows(reader, COUNT) == [(3,)]

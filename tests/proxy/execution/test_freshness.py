@@ -36,10 +36,10 @@ def freshness(views: Views, written: int) -> Freshness:
     return freshness_of(views, consistency)
 
 
-def freshness_of(views: Views, consistency: SessionConsistency) -> Freshness:
+def freshness_of(views: Views, consistency: SessionConsistency, seconds=SECONDS) -> Freshness:
     connections: Any = SimpleNamespace(waits=Waits(), writer=None, backends=SimpleNamespace(views=views))
     return Freshness(
-        connections, RoutingFacts(), SettingsJournal(), consistency, SessionLimits(replica_seconds=SECONDS)
+        connections, RoutingFacts(), SettingsJournal(), consistency, SessionLimits(replica_seconds=seconds)
     )
 
 
@@ -131,3 +131,12 @@ async def test_read_that_loses_the_leader_goes_back_to_a_server_that_lacks_anoth
     read = ReadAwaitingLeader(connections, consistency, routed, SessionLimits().leader_seconds, 0)
     with trio.fail_at(read.until), pytest.raises(ReplicaAvailable):
         await read.until_writable()
+
+
+@pytest.mark.autojump
+@pytest.mark.parametrize(
+    ("changes", "seconds"), [({}, 0.02), ({"writable": False}, 1), ({"elsewhere": True}, 1)]
+)
+async def test_short_wait_ends_at_the_leader_and_gives_no_write_up(changes, seconds):
+    views = Views(msgspec.structs.replace(at(12, committed=12), **changes))
+    assert await waited(freshness_of(views, beside_a_writer(13), 0.02)) == (False, seconds)

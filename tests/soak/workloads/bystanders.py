@@ -1,7 +1,6 @@
 """A bystander reads a table that nothing changes, and is not harmed by the work on other tables."""
 
 import random
-from collections.abc import Awaitable, Callable
 from contextlib import closing
 from functools import partial
 
@@ -72,7 +71,7 @@ class Bystanders(Workload):
     async def check_beside_heavy_work(self) -> None:
         """Check that a follower answers the bystander itself while it cannot apply each kind of work.
 
-        Such a read has not waited for the work. No other workload may run: their account statements and views
+        Such a read has not waited for the work. No other workload may run: their account statements
         rightly hold all reads, and their reads would be counted as the bystander's.
         """
         if self._shape.has_0_5_0:
@@ -91,20 +90,16 @@ class Bystanders(Workload):
     async def _is_answered_beside(self, statements: list[str], leader: int, follower: int) -> bool:
         cluster, is_local = self._cluster, partial(in_thread, self._is_local, follower)
         with closing(await cluster.admin(follower)) as brake, await in_thread(self._connect, leader) as job:
-            await self._warm_up(leader, follower)
+            await until(is_local, f"node-{follower} to answer a read")
             for sql in ("BEGIN", "SELECT n FROM site.brake FOR UPDATE"):
                 await in_thread(rows, brake, sql)
-            async with trio.open_nursery() as nursery:
-                # A node that is not read stops noting which tables change.
-                nursery.start_soon(_repeat, is_local, done := trio.Event())
-                await cluster.run_on(leader, [BRAKED], self.DATABASE)
-                for sql in statements:
-                    # Only a proxy announces a lock, but it would make the other work wait for the follower.
-                    if statements[0].startswith("LOCK"):
-                        await in_thread(rows, job, sql)
-                    else:
-                        await cluster.run_on(leader, [sql], self.DATABASE)
-                done.set()
+            await cluster.run_on(leader, [BRAKED], self.DATABASE)
+            for sql in statements:
+                # Only a proxy announces a lock, but it would make the other work wait for the follower.
+                if statements[0].startswith("LOCK"):
+                    await in_thread(rows, job, sql)
+                else:
+                    await cluster.run_on(leader, [sql], self.DATABASE)
             for _ in range(READS_A_HOLD):
                 if is_answered := await is_local():
                     break
@@ -114,22 +109,7 @@ class Bystanders(Workload):
                     await in_thread(partial(_visit, client, reports=True))
             return is_answered
 
-    async def _warm_up(self, leader: int, follower: int) -> None:
-        """Take a follower past the first commit since it is read, which holds the reads of all tables."""
-        cluster, is_local = self._cluster, partial(in_thread, self._is_local, follower)
-
-        async def has_lease() -> bool:
-            return await is_local() and (await cluster.status_of(follower)).read_lease
-
-        # A starved follower may be refused a lease for minutes, and is read all the same.
-        with trio.move_on_after(2):
-            await until(has_lease)
-        await cluster.run_on(leader, [BRAKED], self.DATABASE)
-        await cluster.wait_at_rest()
-        await until(is_local, f"node-{follower} to answer a read")
-
     def _is_local(self, number: int) -> bool:
-        # A session that has read on the leader may have to wait for what it has seen there.
         with self._connect(number) as client:
             before = status(client, "local_statements")
             _visit(client, reports=False)
@@ -146,10 +126,3 @@ def _visit(client: Client, *, reports: bool) -> None:
         assert len(rows(client, REPORT)) == PAGES
         assert rows(client, PAGE) == [(1,)]
         rows(client, "COMMIT")
-
-
-async def _repeat(read: Callable[[], Awaitable[object]], done: trio.Event) -> None:
-    while not done.is_set():
-        await read()
-        with trio.move_on_after(0.2):
-            await done.wait()

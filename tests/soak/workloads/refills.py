@@ -9,7 +9,7 @@ from tests.support.cluster.clients import Client
 from tests.support.cluster.proxy import rows
 
 SHARE_OF_REFILLS = 0.03
-"""Refills are rare, since each moves the reads of all workloads to the leader."""
+"""Refills are rare, since each moves the new read-only transactions of all workloads to the leader."""
 
 
 class Refills(Workload):

@@ -183,6 +183,15 @@ class TableChanges(PublishedChanges):
         """Return the slots of a table with its schema, or None if `learn` must come first."""
         return self._sources.get(table) if self._sources_at == self._barrier[0] else None
 
+    def are_applied(
+        self, tables: frozenset[TableName] | None, schema: bytes, applied: int, seen: int
+    ) -> bool:
+        """Return whether a replica has the received changes of these tables, and those up to `seen`."""
+        received = self._received[0]
+        if received < seen:
+            return applied >= seen
+        return applied >= received or applied >= self.newest_change(tables, schema)
+
     def newest_change(self, tables: frozenset[TableName] | None, schema: bytes) -> int:
         """Return the newest received GTID sequence that may have changed one of these tables, or any.
 

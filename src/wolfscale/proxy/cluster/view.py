@@ -122,7 +122,6 @@ class Views:
         place: this worker's slot among those that follow the node.
         on_waits_for_server: the callback of `wait_applied`, which makes the node poll its MariaDB more often.
         missed_sequence: a GTID sequence that a read timed out waiting for on this node's MariaDB; 0 if none.
-        missed_at_login: a GTID sequence that a login timed out waiting for; 0 if none.
     """
 
     __slots__ = (
@@ -131,7 +130,6 @@ class Views:
         "changes",
         "current",
         "lease",
-        "missed_at_login",
         "missed_sequence",
         "names",
         "on_waits_for_server",
@@ -153,7 +151,6 @@ class Views:
         self.lease: ReadLease | None = None
         self.place = 0
         self.missed_sequence = 0
-        self.missed_at_login = 0
         self.on_waits_for_server: Callable[[], None] = lambda: None
         self._comes_with_views = progress is None
         self._leader_changes = Changes()

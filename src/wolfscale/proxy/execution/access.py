@@ -20,7 +20,7 @@ from wolfscale.proxy.state.facts import RoutingFacts
 from wolfscale.proxy.state.settings_journal import SettingsJournal
 
 LOGIN_WAIT_SECONDS = 1.0
-"""A login waits at most this long for a confirmation, and then as long for the local server."""
+"""A login waits at most this long for a confirmation, and then at most as long for the local server."""
 
 # No transaction, lock or default schema has a bearing on what a server knows of accounts.
 _NO_FACTS, _NO_SETTINGS = RoutingFacts(), SettingsJournal()
@@ -65,7 +65,7 @@ class Access(Freshness):
         views, consistency = self._backends.views, self._consistency
         if consistency.now is Level.CLUSTER and views.current.leader is not None:
             with trio.move_on_after(LOGIN_WAIT_SECONDS):
-                chosen = await self._confirmed(ACCESS, LOCAL)
+                chosen = await self._confirmed(ACCESS)
                 if views.current.confirms_reads:
                     return chosen
         # No level lets a client in with a password whose change is known here to be committed.

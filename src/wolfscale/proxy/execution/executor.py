@@ -87,6 +87,8 @@ class ReadAwaitingLeader:
                 served = False
             if trio.current_time() >= retry_at:
                 self._consistency.on_never_applied(connections.backends.views.progress.committed_sequence)
+                if self._route().wait is Wait.RECEIVED:
+                    raise ReplicaAvailable  # The node may know by now that its tables are not concerned.
             serves = self._serves()
             if serves and (not served or trio.current_time() >= retry_at):
                 raise ReplicaAvailable

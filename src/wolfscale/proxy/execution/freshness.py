@@ -16,7 +16,7 @@ from wolfscale.proxy.cluster.read_lease import Confirmation, ReadLease
 from wolfscale.proxy.errors import ControlLost, ProxyError
 from wolfscale.proxy.execution.steps import Confirm, Steps
 from wolfscale.proxy.execution.waits import Waits
-from wolfscale.proxy.routing import FALLBACK, LOCAL, NO_WAIT, Route, Target, Wait, route, tables_to_see
+from wolfscale.proxy.routing import LOCAL, NO_WAIT, Route, Wait, route, tables_to_see
 from wolfscale.proxy.rules.statement import Statement
 from wolfscale.proxy.rules.sync_wait import has_own_mask
 from wolfscale.proxy.state.facts import RoutingFacts
@@ -79,7 +79,7 @@ class Freshness:
 
     def confirm_at_once(self, read: Statement, unconfirmed: Route) -> Steps[Route]:
         """Confirm a read for the relay and return its route, which is `unconfirmed` if it needs the task."""
-        if (lease := self._lease_for(unconfirmed.target)) is None:
+        if (lease := self._lease) is None:
             return unconfirmed
         try:
             yield Confirm(lease, self._backends.views.current.term)
@@ -98,7 +98,7 @@ class Freshness:
         if (chosen := self._route(read)).confirms and has_own_mask(read.passing):
             await self._confirm()
         elif chosen.confirms:
-            await self._confirmed(read, FALLBACK if chosen.target is LOCAL else chosen.target)
+            await self._confirmed(read)
 
     async def before_replica(self, read: Statement, chosen: Route) -> bool:
         """Wait for all that a read with a local route needs, and return whether the replica may run it.
@@ -106,7 +106,7 @@ class Freshness:
         Raises:
             Unconfirmed: no majority confirms what is committed.
         """
-        confirmed = await self._confirmed(read, LOCAL) if chosen.confirms else chosen
+        confirmed = await self._confirmed(read) if chosen.confirms else chosen
         if confirmed is None or confirmed.target is not LOCAL:
             return False
         if confirmed.wait is NO_WAIT:
@@ -129,20 +129,19 @@ class Freshness:
         views, schema = self._backends.views, self._journal.schema
         return route(read, self._facts, self._consistency, views, self._limits, schema, is_confirmed)
 
-    def _lease_for(self, target: Target) -> ReadLease | None:
-        """Return the node's lease if its requests can confirm a read on this server, or else None."""
+    @property
+    def _lease(self) -> ReadLease | None:
+        """Return the node's lease if its requests can confirm a read, or else None."""
         views = self._backends.views
-        # The leader's MariaDB may not show yet what a strong read on a replica has returned.
-        suffices = target is not FALLBACK or self._consistency.now is Level.CLUSTER
-        return views.lease if suffices and views.current.confirms_reads else None
+        return views.lease if views.current.confirms_reads else None
 
-    async def _confirmed(self, read: Statement, target: Target) -> Route | None:
+    async def _confirmed(self, read: Statement) -> Route | None:
         """Return a read's route once it needs no more confirmation; None if this node's log is behind."""
         views, level = self._backends.views, self._consistency.now
         seconds = CONFIRM_SECONDS + 3 * views.current.election_seconds
         with self._connections.waits.interruptible(CONFIRMATION), trio.move_on_after(seconds):
             while (chosen := self._route(read)).confirms:
-                if (lease := self._lease_for(target)) is not None:
+                if (lease := self._lease) is not None:
                     result = await self._ask_unless_cut_off(lease)
                     if result is Confirmation.BEHIND:
                         return None
@@ -189,42 +188,56 @@ class Freshness:
         if views.lease is None:
             return await self.wait(Wait.APPLY)
         changes, tables, schema = views.lease.tables, tables_to_see(read, self._facts), self._journal.schema
-        if tables and changes.barrier <= views.progress.applied_sequence:
+        if tables is not None and changes.wholesale <= views.progress.applied_sequence:
             with contextlib.suppress(ControlLost):
                 await changes.learn_read(tables, schema)
+        is_received = consistency.required <= changes.received
         newest = changes.newest_change(tables, schema)
 
         def required() -> int:
             # An entry that is not committed may be replaced, or wait for a leader that never comes.
             if consistency.now is Level.CLUSTER and not views.current.confirms_reads:
                 return consistency.bound
-            return max(consistency.required, min(newest, changes.received))
+            return min(newest, changes.received) if is_received else consistency.required
 
         return await self._wait_applied(required)
 
     async def _wait_applied(self, required: Callable[[], int]) -> bool:
-        """Wait, with a timeout, for the local MariaDB to apply a GTID sequence, and return whether it has.
+        """Wait for the local MariaDB to apply a GTID sequence, and return whether it has in time.
 
-        After one wait has timed out, no session waits again until the server has applied that position, since
-        the server is then probably minutes behind in a long ALTER TABLE.
+        The wait is short if the leader can respond instead. After one has timed out, no session waits again
+        until the server has applied that position, since it may be minutes behind in a long ALTER TABLE.
         """
-        views = self._backends.views
+        views, limits = self._backends.views, self._limits
 
         def has_applied() -> bool:
             return views.progress.applied_sequence >= required()
 
-        if not has_applied() and views.progress.applied_sequence >= views.missed_sequence:
-            waiting = self._connections.waits.interruptible("Waiting for the local server to catch up")
-            with waiting, trio.move_on_after(self._limits.replica_seconds):
-                await views.wait_applied(lambda: has_applied() or not views.current.database_ready)
-            if not has_applied():
-                committed = views.progress.committed_sequence
-                views.missed_sequence = min(required(), committed)
-                # If the log is merely late, the leader runs the read. Only a standalone proxy outlives its
-                # cluster.
-                if views.current.elsewhere or not views.current.writable:
-                    self._consistency.on_never_applied(committed)
-        return has_applied()
+        def is_over() -> bool:
+            return has_applied() or not views.current.database_ready
+
+        def has_leader() -> bool:
+            # Only a standalone proxy outlives its cluster, and so may wait for what no leader has.
+            is_in_doubt = views.current.elsewhere and required() > views.progress.committed_sequence
+            return views.current.writable and not is_in_doubt
+
+        if has_applied():
+            return True
+        if views.progress.applied_sequence < views.missed_sequence:
+            return False
+        waiting = self._connections.waits.interruptible("Waiting for the local server to catch up")
+        with waiting, trio.move_on_after(limits.node_seconds):
+            with trio.move_on_after(limits.replica_seconds):
+                await views.wait_applied(is_over)
+            if not is_over():
+                await views.wait_applied(lambda: is_over() or has_leader())
+        if has_applied():
+            return True
+        committed = views.progress.committed_sequence
+        views.missed_sequence = min(required(), committed)
+        if not has_leader():
+            self._consistency.on_never_applied(committed)
+        return False
 
     async def _leader_position(self) -> int:
         """Return the leader's GTID sequence, which covers everything that the leader showed this session."""
@@ -232,7 +245,7 @@ class Freshness:
         if writer is not None and not writer.closed and writer.term == self._backends.views.current.term:
             # If the leader hangs, the timeout abandons the query and the connection with it.
             with (
-                trio.move_on_after(self._limits.replica_seconds),
+                trio.move_on_after(self._limits.node_seconds),
                 contextlib.suppress(ConnectionLost, ServerError),
             ):
                 position = await writer.value("@@GLOBAL.gtid_binlog_pos") or b""
@@ -240,6 +253,6 @@ class Freshness:
         if self._backends.views.current.elsewhere:
             # Only a majority can confirm a position that covers what the previous server showed.
             waiting = self._connections.waits.interruptible(CONFIRMATION)
-            with waiting, trio.move_on_after(self._limits.replica_seconds), contextlib.suppress(ControlLost):
+            with waiting, trio.move_on_after(self._limits.node_seconds), contextlib.suppress(ControlLost):
                 return await self._backends.node.read_position()
         return self._backends.views.progress.committed_sequence

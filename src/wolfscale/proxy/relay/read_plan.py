@@ -66,10 +66,7 @@ class ReadPlan:
             return False
         if lease is None:
             return wait_for_replica(self._consistency, applied) is NO_WAIT
-        return applied >= self._consistency.required and (
-            applied >= lease.tables.received
-            or applied >= lease.tables.newest_change(read.reads, self._schema)
-        )
+        return lease.tables.are_applied(read.reads, self._schema, applied, self._consistency.required)
 
 
 def plan_for(read: Statement, context: SessionContext, connection: BackendConnection) -> ReadPlan | None:
