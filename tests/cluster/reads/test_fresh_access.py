@@ -173,6 +173,7 @@ def test_changes_of_other_tables_send_nothing_to_the_leader(tenant):
 
     until_blocking(stays_local)
     with tenant.held():
+        tenant.change("CREATE TABLE $.other (id INT PRIMARY KEY)")
         until_blocking(stays_local)
 
 
