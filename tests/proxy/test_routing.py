@@ -9,7 +9,7 @@ from wolfscale.pacing import Pacing
 from wolfscale.proxy.cluster.consistency import Level, SessionConsistency
 from wolfscale.proxy.cluster.limits import SessionLimits
 from wolfscale.proxy.cluster.view import View, Views
-from wolfscale.proxy.delays import waits_for_followers, waits_for_switchover
+from wolfscale.proxy.delays import FOR_SWITCHOVER, alter_wait, waits_for_followers
 from wolfscale.proxy.routing import Target, Wait, route
 from wolfscale.proxy.rules.classifier import Classifier
 from wolfscale.proxy.rules.statement import Effect, Kind, Statement, Trait
@@ -119,20 +119,20 @@ def test_large_writer_and_alter_wait_for_followers_only_without_locks(sql, wrote
     consistency = SessionConsistency()
     for sequence in wrote:
         consistency.on_written(sequence)
-    session = Classifier().classify(sql.encode(), LexerMode()), RoutingFacts(**facts), consistency
-    assert waits_for_followers(*session, view) is waits
-    assert not waits_for_followers(*session, msgspec.structs.replace(view, writable=False))
+    statement = Classifier().classify(sql.encode(), LexerMode())
+    for each in (view, msgspec.structs.replace(view, writable=False)):
+        as_writer = waits_for_followers(statement, RoutingFacts(**facts), consistency, each)
+        as_alter = Trait.ALTERS in statement.traits and bool(alter_wait(RoutingFacts(**facts), each))
+        assert (as_writer or as_alter) is (waits and each.writable)
 
 
 def test_leader_that_prepares_a_switchover_gets_all_but_an_alter_that_can_wait():
-    alter = Statement(kind=Kind.WRITE, reason="", traits=frozenset({Trait.ALTERS}))
     view = msgspec.structs.replace(FOLLOWER, holds_alters=True)
-    assert waits_for_switchover(alter, RoutingFacts(), view)
-    assert not waits_for_switchover(alter, RoutingFacts(), FOLLOWER)
-    assert not waits_for_switchover(alter, RoutingFacts(), msgspec.structs.replace(view, cut_off=True))
-    assert not waits_for_switchover(alter, RoutingFacts(effects=Effect.TABLE_LOCKS), view)
-    assert not waits_for_switchover(alter, RoutingFacts(transaction=Transaction(Open())), view)
-    assert not waits_for_switchover(BEGIN, RoutingFacts(), view)
+    assert alter_wait(RoutingFacts(), view) == FOR_SWITCHOVER
+    assert not alter_wait(RoutingFacts(), FOLLOWER)
+    assert not alter_wait(RoutingFacts(), msgspec.structs.replace(view, cut_off=True))
+    assert not alter_wait(RoutingFacts(effects=Effect.TABLE_LOCKS), view)
+    assert not alter_wait(RoutingFacts(transaction=Transaction(Open())), view)
 
 
 WITH_CHOSEN_NODE = {

@@ -6,19 +6,18 @@ from wolfscale.proxy.rules.statement import Effect, Kind, Statement, Trait
 from wolfscale.proxy.state.facts import RoutingFacts
 from wolfscale.proxy.state.transaction.states import IDLE, Begun
 
+FOR_FOLLOWERS = "Waiting for followers to catch up"
+FOR_SWITCHOVER = "Waiting for a leader"
 _ON_TABLES = Effect.TABLE_LOCKS | Effect.HANDLERS
 
 
 def waits_for_followers(
     statement: Statement, facts: RoutingFacts, consistency: SessionConsistency, view: View
 ) -> bool:
-    """Return whether flow control delays a statement: an ALTER, or a large writer's next transaction."""
+    """Return whether flow control delays a statement that begins a large writer's next transaction."""
     pacing = view.pacing
-    if not (pacing.alters or pacing.writers) or not view.writable or facts.chosen_node:
+    if not pacing.writers or not view.writable or facts.chosen_node or Trait.ALTERS in statement.traits:
         return False
-    if pacing.alters and Trait.ALTERS in statement.traits:
-        # Migration tools exclude each other by a named lock, which they hold for all their statements.
-        return holds_no_lock(facts, _ON_TABLES)
     may_open = not facts.autocommit or facts.transaction.state.in_trans
     return (
         (
@@ -37,10 +36,14 @@ def holds_no_lock(facts: RoutingFacts, locks: Effect = _ON_TABLES | Effect.USER_
     return (state is IDLE or isinstance(state, Begun)) and not facts.effects & locks
 
 
-def waits_for_switchover(statement: Statement, facts: RoutingFacts, view: View) -> bool:
-    """Return whether an ALTER is kept from a leader that would interrupt it; none waits with locks."""
-    return (
-        view.alters_wait
-        and Trait.ALTERS in statement.traits
-        and not (facts.transaction.state.is_pinned or facts.effects & Effect.TABLE_LOCKS)
-    )
+def alter_wait(facts: RoutingFacts, view: View) -> str:
+    """Return the state in which an ALTER of a replicated table waits, or "" if it may begin.
+
+    It waits while the leader would interrupt it, or no follower could begin it beside the leader. A named
+    lock does not exempt it, since migration tools hold one for all their statements.
+    """
+    if facts.transaction.state.is_pinned or facts.effects & Effect.TABLE_LOCKS:
+        return ""
+    if view.alters_wait:
+        return FOR_SWITCHOVER
+    return FOR_FOLLOWERS if view.pacing.alters and view.writable and holds_no_lock(facts, _ON_TABLES) else ""

@@ -9,7 +9,7 @@ has committed the last fragment, the capture acknowledges the group, and only th
 every other node, `feed` acts as a binlog server and sends the committed groups to the local MariaDB.
 
 The folders are layers, and each imports only from those after it: `lifecycle`, `alters` and `repair`,
-`comparison`, `feed`, `recovery`, `mariadb`, `capture` and `members`, `log`.
+`comparison`, `feed`, `recovery`, `mariadb`, `capture`, `members`, `log`.
 
 `errors` and `server_errors` define the exceptions. Importing this package imports none of its modules.
 """

@@ -1,4 +1,4 @@
-"""While both followers stand still after a large commit, only its session and ALTER statements wait."""
+"""While both followers stand still after a large commit, only its job and ALTER statements wait."""
 
 from contextlib import AsyncExitStack
 
@@ -9,7 +9,9 @@ from tests.support.cluster.commands import run
 from tests.support.cluster.comparing import assert_identical
 from tests.support.waiting import until_equal
 from wolfscale.mysql.errors import ServerError
-from wolfscale.proxy.execution.follower_waits import AFTER_COMMIT, BEFORE_STATEMENT
+from wolfscale.proxy.delays import FOR_FOLLOWERS
+from wolfscale.proxy.execution.follower_waits import AFTER_COMMIT
+from wolfscale.replication.capture.pacer import MAX_UNSETTLED
 
 pytestmark = pytest.mark.cluster
 
@@ -34,7 +36,7 @@ async def test_heavy_sessions_wait_without_locks_and_small_commits_pass(cluster,
 
     async def waiting():
         [rows] = await run(cluster, leader, ["SHOW FULL PROCESSLIST"])
-        return {row[0]: row[6] for row in rows if row[6] in (BEFORE_STATEMENT, AFTER_COMMIT)}
+        return {row[0]: row[6] for row in rows if row[6] in (FOR_FOLLOWERS, AFTER_COMMIT)}
 
     async with AsyncExitStack() as stack:
         job, second_job, migration, other = [
@@ -45,9 +47,9 @@ async def test_heavy_sessions_wait_without_locks_and_small_commits_pass(cluster,
         await job.query(LARGE)
         async with trio.open_nursery() as nursery:
             nursery.start_soon(interrupted, job, SMALL)
-            await until_equal(waiting, {job.connection_id: BEFORE_STATEMENT})
+            await until_equal(waiting, {job.connection_id: FOR_FOLLOWERS})
             await other.query(f"KILL QUERY {job.connection_id}")
-        expected = {job.connection_id: BEFORE_STATEMENT, migration.connection_id: BEFORE_STATEMENT}
+        expected = {job.connection_id: FOR_FOLLOWERS, migration.connection_id: FOR_FOLLOWERS}
         async with trio.open_nursery() as nursery:
             nursery.start_soon(job.query, SMALL)
             nursery.start_soon(migration.query, ALTER)
@@ -67,5 +69,49 @@ async def test_heavy_sessions_wait_without_locks_and_small_commits_pass(cluster,
     await cluster.wait_level()
     assert await cluster.query(leader, "SELECT COUNT(*), COUNT(n) FROM demo.heavy") == ((62, 0),)
     await cluster.on_writable(["DROP TABLE demo.heavy"])
+    await cluster.wait_level()
+    await assert_identical(cluster)
+
+
+async def test_temporary_tables_and_uploads_to_other_tables_do_not_wait(cluster):
+    leader = await cluster.wait_writable()
+    await run(
+        cluster, leader, ["CREATE TABLE heavy (id SERIAL, pad LONGBLOB)", "CREATE TABLE files LIKE heavy"]
+    )
+    await cluster.wait_level()
+    for number in cluster.followers(leader):
+        await cluster.query(number, "STOP SLAVE SQL_THREAD")
+    await run(cluster, leader, [LARGE])
+
+    async with await cluster.clients.open(leader) as client:
+
+        async def state():
+            [rows] = await run(cluster, leader, ["SHOW FULL PROCESSLIST"])
+            return next(row[6] for row in rows if row[0] == client.connection_id)
+
+        async def never_waits():
+            while True:
+                assert await state() not in (FOR_FOLLOWERS, AFTER_COMMIT, "Writing the intent mark")
+
+        # The last of these waits for its intent mark, but not for ever.
+        await run(cluster, leader, ["TRUNCATE files"] * (MAX_UNSETTLED + 1))
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(never_waits)
+            for _ in range(2):
+                await client.query(f"INSERT INTO files (pad) VALUES ('{'x' * 500_000}')")
+            logged = (await client.query("SELECT @@last_gtid")).rows
+            await client.query("CREATE TEMPORARY TABLE heavy (id INT)")
+            await client.query(ALTER)
+            await client.query("CREATE UNIQUE INDEX i ON demo.heavy (n)")
+            await client.query("DROP INDEX i ON heavy")
+            await client.query("ALTER TABLE heavy RENAME TO light")
+            assert (await client.query("SELECT @@last_gtid")).rows == logged
+            nursery.cancel_scope.cancel()
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(client.query, ALTER)
+            await until_equal(state, FOR_FOLLOWERS)
+            for number in cluster.followers(leader):
+                await cluster.query(number, "START SLAVE")
+    await cluster.on_writable(["DROP TABLE demo.heavy, demo.files"])
     await cluster.wait_level()
     await assert_identical(cluster)

@@ -10,8 +10,11 @@ from dataclasses import dataclass, field
 from itertools import pairwise
 
 from wolfscale.replication.capture.flow_control import FlowControl
-from wolfscale.replication.capture.follower_speed import Follower
 from wolfscale.replication.lifecycle.leader_choice import URGENT_SECONDS
+from wolfscale.replication.log.fragments import MAX_SLICE_BYTES
+from wolfscale.replication.log.heavy_groups import HeavyGroup
+from wolfscale.replication.members.backlog import Backlog
+from wolfscale.replication.members.notice import LockNotice, MemberNotice
 
 LIMIT_SECONDS = 5.0
 STEP_SECONDS = 0.02
@@ -30,6 +33,7 @@ class Transaction:
     apply_seconds: float
     plain: bool = True
     waits: str = ""
+    table: str = "t"
 
 
 @dataclass(slots=True, kw_only=True)
@@ -41,9 +45,12 @@ class Replica:
     blocked: bool = False
     """It applies nothing; `tells_lock` is whether its notice says so."""
     tells_lock: bool = True
+    tells_rates: bool = True
+    """Versions up to 0.5.0 do not."""
+    backlog: Backlog = field(default_factory=Backlog)
     done_seconds: float = 0.0
     positions: deque[tuple[float, int]] = field(default_factory=deque)
-    notice: Follower = field(default_factory=lambda: Follower(applied_sequence=FIRST_SEQUENCE))
+    notice: MemberNotice = field(default_factory=lambda: MemberNotice(applied_sequence=FIRST_SEQUENCE))
     next_notice: float = 0.0
 
 
@@ -97,7 +104,7 @@ class Model:
     def slowed(self) -> bool:
         return self.flow.rate != math.inf
 
-    def _best(self) -> Follower | None:
+    def _best(self) -> MemberNotice | None:
         notices = (replica.notice for replica in self.replicas)
         return max(notices, key=lambda notice: notice.applied_sequence, default=None)
 
@@ -110,9 +117,10 @@ class Model:
                 self.held_seconds += STEP_SECONDS
                 return
             sequence = FIRST_SEQUENCE + len(self._apply_seconds)
-            self.flow.count(self.now, sequence, transaction.size, plain=transaction.plain)
+            self.flow.count(self.now, sequence, transaction.size, transaction.table)
             seconds = transaction.apply_seconds * self._random.uniform(0.8, 1.2)
             self._apply_seconds.append(self._apply_seconds[-1] + seconds)
+            self._note_heavy(sequence, transaction)
             self.commits.append(self.now)
             self._proposed += 1
         first = FIRST_SEQUENCE + len(self._apply_seconds) - len(self._batch)
@@ -120,6 +128,17 @@ class Model:
             sequence: each for sequence, (each, repeat) in enumerate(self._batch, first) if repeat
         }
         self._batch, self._proposed = [], 0
+
+    def _note_heavy(self, sequence: int, transaction: Transaction) -> None:
+        if not transaction.plain:
+            group = HeavyGroup(sequence=sequence, seconds=transaction.apply_seconds)
+            self.flow.pacer.add_ddl(sequence, group.seconds)
+        elif transaction.size > MAX_SLICE_BYTES:
+            group = HeavyGroup(sequence=sequence, size_bytes=transaction.size)
+        else:
+            return
+        for replica in self.replicas:
+            replica.backlog.heavy[sequence] = group
 
     def _release(self) -> None:
         if self._waiting:
@@ -139,7 +158,24 @@ class Model:
         is_due = self.now >= replica.next_notice
         if is_due or (self.flow.pacer.pacing.writers and self.now % URGENT_SECONDS < STEP_SECONDS):
             replica.next_notice += is_due
-            replica.notice = Follower(
-                applied_sequence=FIRST_SEQUENCE + positions[0][1],
-                blocked=replica.blocked and replica.tells_lock,
-            )
+            replica.notice = self._notice(replica, positions[0][1])
+
+    def _notice(self, replica: Replica, place: int) -> MemberNotice:
+        """Feed the replica's backlog as `ReplicaLag` does, which sees into a group after two polls."""
+        backlog, locked = replica.backlog, replica.blocked and replica.tells_lock
+        applied, committed = FIRST_SEQUENCE + place, FIRST_SEQUENCE + len(self.commits)
+        backlog.note_committed(self.now, committed)
+        backlog.note_applied(self.now, applied, locked=locked)
+        if (group := backlog.heavy.get(applied + 1)) and not replica.blocked:
+            start, end = self._apply_seconds[place : place + 2]
+            if start + 1.5 * replica.speed < replica.done_seconds < end:
+                share = (replica.done_seconds - start) / (end - start)
+                backlog.note_progress(self.now, group, share, replica.speed / (end - start))
+        return MemberNotice(
+            applied_sequence=applied,
+            committed_sequence=committed,
+            lag_seconds=backlog.lag_seconds(self.now, applied),
+            catch_up_seconds=backlog.estimate(self.now, applied, committed - applied).seconds,
+            apply_rates=backlog.rates if replica.tells_rates else None,
+            lock=LockNotice() if locked else None,
+        )

@@ -7,7 +7,7 @@ import pytest
 
 from tests.replication.capture.flow_model import LIMIT_SECONDS, Model, Replica, Transaction
 from wolfscale.replication.capture.flow_control import PACED_GROUPS
-from wolfscale.replication.capture.follower_speed import MAX_MARKS, Follower, WorkHistory
+from wolfscale.replication.capture.work_history import GROUP_WORK, MAX_MARKS, WorkHistory
 from wolfscale.replication.lifecycle.primary import best_follower
 from wolfscale.replication.members.cluster import Peer
 from wolfscale.replication.members.notice import LockNotice, MemberNotice
@@ -22,6 +22,7 @@ LONG_STATEMENTS = {
     "update without a key": Transaction(size=50_000, write_seconds=0, apply_seconds=60),
 }
 seeds = pytest.mark.parametrize("seed", range(2))
+versions = pytest.mark.parametrize("tells_rates", [True, False], ids=["current", "0.5.0"])
 long_statements = pytest.mark.parametrize("statement", LONG_STATEMENTS.values(), ids=LONG_STATEMENTS)
 
 
@@ -44,7 +45,7 @@ def test_lag_is_bounded_for_any_writers_and_they_go_as_fast_as_the_follower(seed
         write_seconds=apply_seconds * writers / ratio,
         apply_seconds=apply_seconds,
     )
-    model = Model(seed, [Replica(), Replica(speed=choose.uniform(0.1, 1))])
+    model = Model(seed, [Replica(tells_rates=seed % 3 > 0), Replica(speed=choose.uniform(0.1, 1))])
     model.write(transaction, writers=writers)
     model.run(200)
     assert model.longest_backlog(since=150) < LIMIT_SECONDS + 1 + PACED_GROUPS * apply_seconds
@@ -103,8 +104,9 @@ def test_follower_that_keeps_up_but_reports_late_slows_nobody_at_the_lowest_limi
 
 @seeds
 @long_statements
-def test_long_statement_slows_nobody(seed: int, statement: Transaction) -> None:
-    model = Model(seed, [Replica()])
+@versions
+def test_long_statement_slows_nobody(seed: int, statement: Transaction, tells_rates) -> None:
+    model = Model(seed, [Replica(tells_rates=tells_rates)])
     model.write(SMALL, writers=2)
     model.run(10)
     model.write(statement, repeat=False)
@@ -116,8 +118,9 @@ def test_long_statement_slows_nobody(seed: int, statement: Transaction) -> None:
 
 
 @seeds
-def test_long_ddl_statements_in_a_row_slow_nobody(seed: int) -> None:
-    model = Model(seed, [Replica()])
+@versions
+def test_long_ddl_statements_in_a_row_slow_nobody(seed: int, tells_rates) -> None:
+    model = Model(seed, [Replica(tells_rates=tells_rates)])
     model.write(SMALL)
     for _ in range(4):
         model.write(ALTER, repeat=False)
@@ -166,12 +169,12 @@ def test_nothing_waits_after_the_end_or_without_a_follower() -> None:
 
 
 def test_history_of_a_long_tenure_is_bounded_and_still_right() -> None:
-    history = WorkHistory(0.0, 10)
+    history = WorkHistory(10)
     for number in range(1, 10 * MAX_MARKS):
-        history.add(number, 10 + number, 100, plain=True)
-        history.mark(number)
+        history.add(10 + number, 2000 - GROUP_WORK)
+        history.mark()
     assert len(history._marks) <= MAX_MARKS
-    assert [round(history.work_up_to(sequence)) for sequence in (5, 10, 1010)] == [-500, 0, 100_000]
+    assert [round(history.up_to(sequence).work) for sequence in (5, 10, 1010)] == [-10_000, 0, 2_000_000]
 
 
 def test_best_follower_is_the_most_advanced_replica_that_votes() -> None:
@@ -181,4 +184,4 @@ def test_best_follower_is_the_most_advanced_replica_that_votes() -> None:
 
     unable = [peer(8, votes=False), peer(9, DatabaseState.CLONING)]
     assert best_follower(unable) is None
-    assert best_follower([peer(3), *unable, peer(5)]) == Follower(applied_sequence=5, blocked=True)
+    assert best_follower([peer(3), *unable, peer(5)]) == peer(5).notice

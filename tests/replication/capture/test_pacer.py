@@ -7,20 +7,30 @@ import pytest
 
 from tests.replication.capture.flow_model import LIMIT_SECONDS, Model, Replica, Transaction
 from wolfscale.pacing import Pacing
-from wolfscale.replication.capture.follower_speed import Follower
-from wolfscale.replication.capture.pacer import LARGE_BYTES, MAX_SECONDS, Pacer
+from wolfscale.replication.capture.flow_control import FlowControl
+from wolfscale.replication.capture.pacer import (
+    MAX_DDL_WAIT_SECONDS,
+    MAX_SECONDS,
+    MAX_UNSETTLED,
+    REPAIR_PAUSE_SECONDS,
+)
+from wolfscale.replication.capture.work_history import LARGE_BYTES
+from wolfscale.replication.members.notice import ApplyRates, LockNotice, MemberNotice
 
 SMALL = Transaction(size=300, write_seconds=0.1, apply_seconds=0.001)
 HUGE = 1 << 30
 
 
-@pytest.mark.parametrize(("waits", "transactions"), [("writers", 1), ("responses", 2)])
+@pytest.mark.parametrize(
+    ("waits", "transactions", "tells_rates"),
+    [("writers", 1, True), ("responses", 2, True), ("writers", 1, False)],
+)
 @pytest.mark.parametrize("megabytes_a_second", [1, 4, 30])
 @pytest.mark.parametrize("seconds", [0.2, 3, 30])
 def test_job_is_held_to_the_follower_and_small_commits_keep_their_speed(
-    seconds, megabytes_a_second, waits, transactions
+    seconds, megabytes_a_second, waits, transactions, tells_rates
 ):
-    model = Model(0, [Replica()])
+    model = Model(0, [Replica(tells_rates=tells_rates)])
     size = int(seconds * megabytes_a_second * 1e6)
     model.write(SMALL, writers=2)
     model.write(Transaction(size=size, write_seconds=seconds / 4, apply_seconds=seconds, waits=waits))
@@ -34,6 +44,13 @@ def test_job_is_held_to_the_follower_and_small_commits_keep_their_speed(
     assert model.replicas[0].done_seconds > 0.7 * model.now
 
 
+def test_job_gets_no_new_head_start_each_time_the_follower_has_caught_up():
+    model = Model(0, [Replica()])
+    model.write(Transaction(size=4 << 20, write_seconds=0.2, apply_seconds=7, waits="writers"))
+    model.run(200)
+    assert model.longest_backlog(since=80) < 1.2 * (7 + LIMIT_SECONDS)
+
+
 @pytest.mark.parametrize("size", [LARGE_BYTES, 1 << 20, 4 << 20])
 def test_job_that_the_follower_keeps_up_with_keeps_its_speed(size):
     job = Transaction(size=size, write_seconds=size / 30e6, apply_seconds=size / 100e6)
@@ -45,33 +62,63 @@ def test_job_that_the_follower_keeps_up_with_keeps_its_speed(size):
     assert len(paced.commits) > 0.9 * len(free.commits)
 
 
-def test_fast_load_earns_no_credit_for_the_job_after_it():
-    pacer = Pacer(LIMIT_SECONDS, lambda _pacing: None)
-    pacer.add(0, 2, HUGE)
-    pacer.observe(1, Follower(applied_sequence=2))
-    pacer.add(2, 3, 25 << 20)
-    assert pacer.pacing.writers == (3,)
+def pacer_after(*groups, limit_seconds=LIMIT_SECONDS):
+    """The follower is at sequence 1, and these pairs of size and table follow."""
+    flow = FlowControl(limit_seconds, lambda: MemberNotice(applied_sequence=1), now=0, sequence=1)
+    flow.poll(0)
+    for sequence, (size, table) in enumerate(groups, 2):
+        flow.count(0, sequence, size, table)
+    return flow.pacer
 
 
 def behind(limit_seconds=LIMIT_SECONDS):
-    pacer = Pacer(limit_seconds, lambda _pacing: None)
-    pacer.observe(0, Follower(applied_sequence=1))
-    pacer.add(0, 2, HUGE)
-    pacer.add(0, 3, LARGE_BYTES)
-    return pacer
+    return pacer_after((HUGE, "t"), (LARGE_BYTES, "t"), limit_seconds=limit_seconds)
+
+
+def lagging(bytes_per_second):
+    rates = (
+        ApplyRates(groups_per_second=2000, bytes_per_second=bytes_per_second) if bytes_per_second else None
+    )
+    return MemberNotice(
+        applied_sequence=1, committed_sequence=9, lag_seconds=30, catch_up_seconds=60, apply_rates=rates
+    )
+
+
+def test_fast_load_earns_no_credit_for_the_job_after_it():
+    pacer = pacer_after((25 << 20, "t"))
+    pacer.observe(2, lagging(HUGE))
+    assert pacer.pacing.writers == (2,)
+
+
+@pytest.mark.parametrize("bytes_per_second", [10e6, None], ids=["current", "0.5.0"])
+def test_upload_does_not_wait_for_ddl(bytes_per_second):
+    pacer = pacer_after((200, ""), (100_000, "files"), (4 << 20, "files"))
+    pacer.add_ddl(2, 60)
+    pacer.observe(6, lagging(bytes_per_second))
+    assert pacer.pacing == Pacing(alters=True)
+
+
+def test_upload_does_not_wait_for_a_job_on_another_table():
+    pacer = pacer_after((HUGE, "t"), (4 << 20, "files"), (4 << 20, "t"))
+    assert pacer.pacing == Pacing(writers=(2, 4), responses=(4,), alters=True)
+
+
+def test_job_that_changes_its_table_is_held_at_the_same_backlog():
+    pacer = pacer_after(*((3 << 20, table) for table in "abcdefgh"))
+    assert pacer.pacing == pacer_after(*[(3 << 20, "t")] * 8).pacing != Pacing()
 
 
 def test_waits_are_bounded_by_the_size_of_the_commit_while_the_follower_stands_still():
     pacer = behind()
     assert pacer.pacing == Pacing(writers=(2, 3), responses=(3,), alters=True)
-    pacer.observe(0.25, Follower(applied_sequence=1))
+    pacer.observe(0.25, MemberNotice(applied_sequence=1))
     assert pacer.pacing == Pacing(writers=(2,), alters=True)
-    pacer.observe(MAX_SECONDS, Follower(applied_sequence=1))
+    pacer.observe(MAX_SECONDS, MemberNotice(applied_sequence=1))
     assert pacer.pacing == Pacing()
 
 
 @pytest.mark.parametrize(
-    "follower", [None, Follower(applied_sequence=1, blocked=True), Follower(applied_sequence=3)]
+    "follower", [None, MemberNotice(applied_sequence=1, lock=LockNotice()), MemberNotice(applied_sequence=3)]
 )
 def test_nobody_waits_for_a_follower_that_is_gone_blocked_or_done(follower):
     pacer = behind()
@@ -81,18 +128,43 @@ def test_nobody_waits_for_a_follower_that_is_gone_blocked_or_done(follower):
 
 def test_nobody_waits_without_flow_control():
     pacer = behind(math.inf)
-    pacer.add_ddl(0, 4, 3600)
-    pacer.observe(100, Follower(applied_sequence=1, catch_up_seconds=3600))
+    pacer.add_ddl(4, 3600)
+    pacer.observe(100, MemberNotice(applied_sequence=1, catch_up_seconds=3600))
     assert pacer.pacing == Pacing()
 
 
 def test_alter_waits_for_a_long_one_before_it_and_for_any_long_backlog():
-    announced = []
-    pacer = Pacer(LIMIT_SECONDS, announced.append)
-    pacer.observe(0, Follower(applied_sequence=1))
-    pacer.add_ddl(0, 2, 1)
-    assert not announced
-    pacer.add_ddl(60, 3, 60)
-    pacer.observe(61, Follower(applied_sequence=3))
-    pacer.observe(62, Follower(applied_sequence=3, catch_up_seconds=30))
-    assert [pacing.alters for pacing in announced] == [True, False, True]
+    pacer = pacer_after()
+
+    def waits(**notice):
+        pacer.observe(0, MemberNotice(**notice))
+        return pacer.pacing.alters
+
+    pacer.add_ddl(2, 1)
+    assert not waits(applied_sequence=1)
+    pacer.add_ddl(3, 60)
+    assert waits(applied_sequence=1)
+    assert not waits(applied_sequence=3)
+    assert waits(applied_sequence=3, catch_up_seconds=30)
+
+
+@pytest.mark.parametrize("follower", [None, MemberNotice(settled_index=1)])
+def test_ddl_waits_until_the_follower_has_settled_enough_or_is_gone(follower):
+    pacer = pacer_after(limit_seconds=math.inf)
+    for index in range(MAX_UNSETTLED):
+        assert not pacer.pacing.ddl
+        pacer.add_not_plain(0, index + 1, delays_repair=False)
+    assert pacer.pacing.ddl
+    pacer.observe(0, follower)
+    assert not pacer.pacing.ddl
+
+
+@pytest.mark.parametrize(("count", "seconds"), [(4, 4 * REPAIR_PAUSE_SECONDS), (40, MAX_DDL_WAIT_SECONDS)])
+def test_pauses_for_a_repair_add_up_to_a_bound(count, seconds):
+    pacer = pacer_after()
+    for index in range(count):
+        pacer.add_not_plain(0, index, delays_repair=True)
+    pacer.observe(seconds - 0.01, None)
+    assert pacer.pacing.ddl
+    pacer.observe(seconds + 0.01, None)
+    assert not pacer.pacing.ddl

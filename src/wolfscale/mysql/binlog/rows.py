@@ -139,6 +139,14 @@ def rows_per_byte(events: bytes | memoryview, sample_bytes: int = 16 * 1024) -> 
     return rows / (end - first) if rows else 0.0
 
 
+def main_table(events: bytes | memoryview) -> str:
+    """Return the name of the table with the rows in the middle of a group's first slice, or "" if unknown."""
+    with suppress(BinlogError, RemoteProtocolError):  # the slice may end in any event
+        for _, table_map, _, _ in _rows_events(events, len(events) // 2):
+            return str(_mapped_table(table_map))
+    return ""
+
+
 def row_images(table_map: bytes, event: bytes) -> tuple[bytes, list[bytes], list[list[bytes]]]:
     """Split a rows event into its number of columns, one or two bitmaps, and as many images of each row.
 

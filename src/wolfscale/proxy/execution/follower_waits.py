@@ -10,14 +10,19 @@ import trio
 
 from wolfscale.proxy.cluster.consistency import SessionConsistency
 from wolfscale.proxy.consequences import is_response_delayed
-from wolfscale.proxy.delays import holds_no_lock, waits_for_followers
+from wolfscale.proxy.delays import (
+    FOR_FOLLOWERS,
+    FOR_SWITCHOVER,
+    alter_wait,
+    holds_no_lock,
+    waits_for_followers,
+)
 from wolfscale.proxy.errors import ConnectionKilled, QueryInterrupted
 from wolfscale.proxy.execution.connections import Connections, Phase
 from wolfscale.proxy.execution.keepalive import Keepalive
 from wolfscale.proxy.rules.statement import Statement
 from wolfscale.proxy.state.facts import RoutingFacts
 
-BEFORE_STATEMENT = "Waiting for followers to catch up"
 AFTER_COMMIT = "Committed, waiting for followers to catch up"
 POLL_SECONDS = 0.25
 """A waiting session looks this often whether its proxy is stopping."""
@@ -47,9 +52,18 @@ class FollowerWaits:
         """
         facts, consistency, backends = self._facts, self._consistency, self._backends
         await self._wait(
-            BEFORE_STATEMENT,
+            FOR_FOLLOWERS,
             lambda: waits_for_followers(statement, facts, consistency, backends.views.current),
         )
+
+    async def before_alter(self) -> None:
+        """Wait until an ALTER of a replicated table may be sent. It raises as `before_statement` does."""
+        facts, views = self._facts, self._backends.views
+        while True:
+            await self._wait(FOR_FOLLOWERS, lambda: alter_wait(facts, views.current) == FOR_FOLLOWERS)
+            if alter_wait(facts, views.current) != FOR_SWITCHOVER:
+                return
+            await self._connections.wait_for_switchover()
 
     async def before_response(self, gtid: str) -> None:
         """Wait until the client may learn of its commit; after a KILL it gets that response too."""

@@ -23,10 +23,12 @@ from wolfscale.mysql.binlog.events import is_statement
 from wolfscale.mysql.binlog.groups import GroupSlice
 from wolfscale.mysql.binlog.gtid import Gtid
 from wolfscale.mysql.binlog.primary_dump import Checkpoint
+from wolfscale.mysql.binlog.rows import main_table
 from wolfscale.pacing import Pacing
-from wolfscale.replication.capture.follower_speed import GROUP_WORK, Follower, FollowerSpeed, WorkHistory
 from wolfscale.replication.capture.groups import CaptureStatistics
-from wolfscale.replication.capture.pacer import LARGE_BYTES, Pacer
+from wolfscale.replication.capture.pacer import Pacer
+from wolfscale.replication.capture.work_history import GROUP_WORK, LARGE_BYTES, WorkHistory
+from wolfscale.replication.members.notice import MemberNotice
 
 POLL_SECONDS = 0.1
 """Flow control polls the follower's position this often while groups arrive."""
@@ -48,6 +50,8 @@ LONG_WAIT_SECONDS = 1.0
 The limit doubles with each large group that the follower has yet to apply. So a single large group stops no
 writer, and a stream of them is still throttled.
 """
+STANDSTILL_SECONDS, SLOWER_THAN_EXPECTED = 2.5, 3
+"""A follower is stuck after this time at one group, plus this multiple of what the group's size explains."""
 PACED_GROUPS = 4
 """This many large groups beyond the limit delay no others, since their writers should be waiting."""
 Piece = GroupSlice | Checkpoint
@@ -74,19 +78,21 @@ class FlowControl:
     def __init__(
         self,
         limit_seconds: float,
-        best_follower: Callable[[], Follower | None],
+        best_follower: Callable[[], MemberNotice | None],
         *,
         now: float,
         sequence: int,
         announce: Callable[[Pacing], None] = lambda _pacing: None,
     ) -> None:
         self.rate = math.inf
-        self.pacer = Pacer(limit_seconds, announce)
+        self._history = WorkHistory(sequence)
+        self.pacer = Pacer(limit_seconds, self._history, announce)
         self._limit_seconds = limit_seconds
         self._best_follower = best_follower
-        self._history = WorkHistory(now, sequence)
-        self._speed = FollowerSpeed(self._history)
-        self._polled_at = self._waited_at = self._free_at = now
+        # These describe the follower when its position last advanced.
+        self._applied, self._apply_rate, self._backlog_seconds = 0, math.inf, 0.0
+        self._stuck_at = self._behind_since = math.inf
+        self._polled_at = self._waited_at = self._free_at = self._advanced_at = now
         self._large: list[int] = []  # the sequences of groups whose wait was cut short
 
     def poll(self, now: float) -> bool:
@@ -105,21 +111,20 @@ class FlowControl:
         self._waited_at = now
         return min(self._free_at - now, POLL_SECONDS)
 
-    def note_size(self, now: float, sequence: int, size: int) -> None:
+    def note_size(self, now: float, sequence: int, size: int, table: str) -> None:
         """Note a group's size so far, so that the proxies hear of a large one before its commit."""
         if size >= LARGE_BYTES and sequence > self._history.sequence:
-            self.pacer.add(now, sequence, size)
+            self.pacer.add(now, sequence, size, table)
 
-    def count(self, now: float, sequence: int, size: int, *, plain: bool) -> None:
+    def count(self, now: float, sequence: int, size: int, table: str) -> None:
         """Count a group of `size` bytes that has entered the log."""
         if sequence <= self._history.sequence:
             return  # the primary resent the group after a reconnect
-        self.note_size(now, sequence, size)
-        work = size + GROUP_WORK
-        self._history.add(now, sequence, work, plain=plain)
+        self.note_size(now, sequence, size, table)
+        self._history.add(sequence, size)
         if self.rate == math.inf:
             return
-        seconds, longest = work / self.rate, LONG_WAIT_SECONDS * 2 ** len(self._large)
+        seconds, longest = (size + GROUP_WORK) / self.rate, LONG_WAIT_SECONDS * 2 ** len(self._large)
         if seconds > longest:
             self._large.append(sequence)
         if size < LARGE_BYTES or self.pacer.is_overrun(PACED_GROUPS):
@@ -131,33 +136,43 @@ class FlowControl:
 
     def _look(self, now: float) -> None:
         elapsed, self._polled_at = now - self._polled_at, now
-        history, speed, follower = self._history, self._speed, self._best_follower()
-        history.mark(now)
-        speed.observe(now, follower)
+        follower = self._best_follower()
+        self._history.mark()
+        self._weigh_backlog(now, follower)
         self.pacer.observe(now, follower)
-        behind = speed.backlog_seconds > self._limit_seconds
+        behind = self._backlog_seconds > self._limit_seconds
+        self._behind_since = min(self._behind_since, now) if behind else math.inf
         if self.rate == math.inf:
-            if behind:
-                last_second = history.work - history.work_up_to(history.sequence_at(now - 1))
-                self.rate = max(self._wanted_rate(), last_second)
+            # A second notice must confirm the backlog, since a short stall makes a follower seem slow.
+            if self._advanced_at > self._behind_since:
+                self.rate = SLOWER_PER_SECOND * self._wanted_rate()
                 self._waited_at = now
             return
         if follower is None or (not behind and now - self._waited_at > UNUSED_SECONDS):
             self.rate, self._free_at, self._large = math.inf, now, []
             return
         self._large = [sequence for sequence in self._large if sequence > follower.applied_sequence]
-        if not speed.backlog_seconds:
+        if not self._backlog_seconds:
             self._free_at = min(self._free_at, now + LONG_WAIT_SECONDS)
         steps = min(elapsed, UNUSED_SECONDS)
         slowest, fastest = self.rate / SLOWER_PER_SECOND**steps, self.rate * FASTER_PER_SECOND**steps
         self.rate = min(max(self._wanted_rate(), slowest), fastest)
 
+    def _weigh_backlog(self, now: float, follower: MemberNotice | None) -> None:
+        if follower is not None and follower.applied_sequence != self._applied:
+            history, self._applied, self._advanced_at = self._history, follower.applied_sequence, now
+            self._apply_rate, done = history.apply_rate(follower), history.up_to(self._applied).work
+            self._backlog_seconds = (history.work - done) / self._apply_rate
+            expected = (history.up_to(self._applied + 1).work - done) / self._apply_rate
+            self._stuck_at = now + STANDSTILL_SECONDS + SLOWER_THAN_EXPECTED * expected
+        elif follower is None or follower.lock or now > self._stuck_at:
+            self._backlog_seconds = 0.0
+
     def _wanted_rate(self) -> float:
-        speed = self._speed
-        if not speed.backlog_seconds:
+        if not self._backlog_seconds:
             return math.inf
-        share = max(MIN_SHARE, (AIM * self._limit_seconds / speed.backlog_seconds) ** 2)
-        return max(MIN_RATE, share * speed.apply_rate)
+        share = max(MIN_SHARE, (AIM * self._limit_seconds / self._backlog_seconds) ** 2)
+        return max(MIN_RATE, share * self._apply_rate)
 
 
 class Gate:
@@ -184,6 +199,7 @@ class Gate:
         self._synced: Gtid | None = None
         self._pieces: list[Piece] = []
         self._group_bytes = 0
+        self._table = ""
         self._wait_seconds = 0.0
 
     @property
@@ -230,9 +246,10 @@ class Gate:
                     self._group_bytes, self._wait_seconds = 0, flow_control.wait_seconds(now)
                     if self._wait_seconds:
                         return place
+                    self._table = main_table(piece.data) if len(piece.data) >= LARGE_BYTES else ""
                 self._group_bytes += len(piece.data)
                 if piece.end is not None:
-                    flow_control.count(now, piece.gtid.sequence, self._group_bytes, plain=piece.end.plain)
+                    flow_control.count(now, piece.gtid.sequence, self._group_bytes, self._table)
                 else:
-                    flow_control.note_size(now, piece.gtid.sequence, self._group_bytes)
+                    flow_control.note_size(now, piece.gtid.sequence, self._group_bytes, self._table)
         return len(self._pieces)

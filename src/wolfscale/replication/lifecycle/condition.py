@@ -171,6 +171,7 @@ class Condition:
             committed_sequence=self.committed.value,
             lag_seconds=lag_seconds,
             catch_up_seconds=round(estimate.seconds, 3) if estimate else None,
+            apply_rates=self.lag.backlog.rates,
             slowest_sequence=estimate.slowest_sequence if estimate else 0,
             settled_index=record.settled.index,
             repair_applies_ddl=self.repairing and context.feed.gate.in_use,

@@ -6,7 +6,6 @@ from wolfscale.changes import Changes
 from wolfscale.replication.alters.open_alters import OpenAlters
 from wolfscale.replication.alters.schema_changes import SchemaChanges
 from wolfscale.replication.feed.barriers import FeedBarriers
-from wolfscale.replication.lifecycle.ddl_throttle import DdlThrottle
 from wolfscale.replication.lifecycle.first_database import Application
 from wolfscale.replication.lifecycle.global_settings import GlobalSettings
 from wolfscale.replication.lifecycle.statistics import LifecycleStatistics
@@ -40,7 +39,6 @@ class DatabaseContext(RepairContext):
         barriers: the conditions that the feed waits for before it sends certain groups.
         intent_mark: the DDL-in-progress marker on disk.
         intents: the sessions for which that marker is set.
-        definitions: the throttle that makes DDL wait for the followers.
         open_alters: the long ALTER statements that the primary is running.
         not_plain_captured: the notifier for each non-transactional group, before it is acknowledged.
         emptied_tables: the MEMORY tables whose rows were lost when the server started.
@@ -59,7 +57,6 @@ class DatabaseContext(RepairContext):
     barriers: FeedBarriers
     intent_mark: DurableIntentMark
     intents: OpenIntents
-    definitions: DdlThrottle
     open_alters: OpenAlters
     not_plain_captured: Changes
     emptied_tables: EmptiedTables

@@ -27,7 +27,6 @@ from wolfscale.replication.lifecycle.clone_need import Cloning
 from wolfscale.replication.lifecycle.clone_step import CloneStep
 from wolfscale.replication.lifecycle.condition import DEPOSED, Condition
 from wolfscale.replication.lifecycle.context import DatabaseContext
-from wolfscale.replication.lifecycle.ddl_throttle import DdlThrottle
 from wolfscale.replication.lifecycle.failures import FailureHandler
 from wolfscale.replication.lifecycle.fencing import fence
 from wolfscale.replication.lifecycle.first_database import Application
@@ -146,8 +145,6 @@ class Lifecycle:
         """The statistics count recoveries, promotions and clones since the node started."""
         self.open_intents = OpenIntents(database, intent_mark)
         """The open intents track the non-transactional statements that are running on this primary."""
-        self.definitions = DdlThrottle(cluster.peers)
-        """The throttle makes DDL statements wait for the followers."""
         self.not_plain_captured = Changes()
         """This notifier fires for each non-transactional group of the primary, before it is acknowledged."""
         self.settings = GlobalSettings(database, self.open_intents)
@@ -183,7 +180,6 @@ class Lifecycle:
             barriers=self.feed_barriers,
             intent_mark=intent_mark,
             intents=self.open_intents,
-            definitions=self.definitions,
             open_alters=OpenAlters(),
             not_plain_captured=self.not_plain_captured,
             emptied_tables=EmptiedTables(database, self.open_intents),

@@ -18,7 +18,6 @@ from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.pacing import Pacing
 from wolfscale.replication.capture.capture import Capture
 from wolfscale.replication.capture.flow_control import FlowControl
-from wolfscale.replication.capture.follower_speed import Follower
 from wolfscale.replication.capture.groups import CapturedGroup
 from wolfscale.replication.errors import Diverged
 from wolfscale.replication.lifecycle.context import DatabaseContext
@@ -34,6 +33,7 @@ from wolfscale.replication.mariadb.primary_position import EngineCommits
 from wolfscale.replication.mariadb.scheduled_events import ScheduledEvents
 from wolfscale.replication.mariadb.watchdog import Progress
 from wolfscale.replication.members.cluster import Peer
+from wolfscale.replication.members.notice import MemberNotice
 from wolfscale.replication.members.ranking import ranked
 from wolfscale.replication.recovery.boot import end_tenure
 from wolfscale.replication.recovery.decision import Position
@@ -86,17 +86,10 @@ class EnabledEvents:
         self._over = True
 
 
-def best_follower(peers: Iterable[Peer]) -> Follower | None:
-    """Return the replica that has applied the most among those that could be elected."""
+def best_follower(peers: Iterable[Peer]) -> MemberNotice | None:
+    """Return the notice of the replica that has applied the most among those that could be elected."""
     notices = [peer.notice for peer in ranked(peers)]
-    best = max(notices, key=lambda notice: notice.applied_sequence, default=None)
-    if best is None:
-        return None
-    return Follower(
-        applied_sequence=best.applied_sequence,
-        blocked=best.lock is not None,
-        catch_up_seconds=best.catch_up_seconds or 0.0,
-    )
+    return max(notices, key=lambda notice: (notice.applied_sequence, notice.settled_index), default=None)
 
 
 class PrimaryRole:
@@ -186,6 +179,7 @@ class PrimaryRole:
 
     async def _pace(self, flow_control: FlowControl, capture: Capture) -> None:
         """Release the waiting sessions when the followers catch up, even if nobody else commits."""
+        self._announce(flow_control.pacer.pacing)  # an earlier term may have ended during a pause of DDL
         try:
             while True:
                 if not flow_control.poll(trio.current_time()):
@@ -284,10 +278,13 @@ class PrimaryRole:
             if logged.alter.phase is Phase.START:
                 self._newest_start = group.gtid
                 return
-        self._context.definitions.note(group.index, is_ddl=group.is_ddl)
-        if group.is_ddl and self._flow_control is not None:
-            for heavy in heavy_groups(self._context.cluster.log, group.index, group.index)[0]:
-                self._flow_control.pacer.add_ddl(trio.current_time(), heavy.sequence, heavy.seconds)
+        assert self._flow_control is not None
+        cluster, pacer = self._context.cluster, self._flow_control.pacer
+        if group.is_ddl:
+            for heavy in heavy_groups(cluster.log, group.index, group.index)[0]:
+                pacer.add_ddl(heavy.sequence, heavy.seconds)
+        delays_repair = group.is_ddl and any(peer.notice.repair_applies_ddl for peer in cluster.peers())
+        pacer.add_not_plain(trio.current_time(), group.index, delays_repair=delays_repair)
         if group.statement is not None:
             self._sequence_marks.note_definition(group.statement.sql)
 

@@ -45,7 +45,7 @@ class ReplicaLag:
         self._context = context
         self._committed = committed
         self._applied_sequence = applied_sequence
-        self._backlog = Backlog(self._head_start)
+        self.backlog = Backlog(self._head_start)
         self._next_index = 0
         self._counters: deque[RowCounters] = deque(maxlen=RATE_POLLS)
         self._alter_pace = AlterPace()
@@ -53,7 +53,7 @@ class ReplicaLag:
         record = context.records.current
         if (settled := parse_position(record.settled.gtid)) is not None and record.settled_at:
             away = max(0.0, time.time() - record.settled_at)
-            self._backlog.note_committed(trio.current_time() - away, settled.sequence)
+            self.backlog.note_committed(trio.current_time() - away, settled.sequence)
 
     def measure(self) -> None:
         """Sample the committed and applied positions; call this about once a second."""
@@ -61,8 +61,8 @@ class ReplicaLag:
         # A member that was down has an outdated log too. A member without peers learns of no commit.
         reported = [peer.notice.committed_sequence for peer in cluster.peers()]
         if reported or cluster.is_leader:
-            self._backlog.note_committed(now, max([self._committed.value, *reported]))
-        self._backlog.note_applied(now, self._applied_sequence(), locked=self._context.held_up.lasts)
+            self.backlog.note_committed(now, max([self._committed.value, *reported]))
+        self.backlog.note_applied(now, self._applied_sequence(), locked=self._context.held_up.lasts)
         if (primary := primary_of(cluster)) is not None:
             self._alter_pace.note_leader(primary.notice)
 
@@ -71,10 +71,10 @@ class ReplicaLag:
         applied, now = self._applied_sequence(), trio.current_time()
         if applied is None:
             return None, None
-        groups = max(self._committed.value, self._backlog.committed_sequence) - applied
+        groups = max(self._committed.value, self.backlog.committed_sequence) - applied
         if groups <= 0:
             return 0.0, Estimate(0.0)
-        return round(self._backlog.lag_seconds(now, applied), 3), self._backlog.estimate(now, applied, groups)
+        return round(self.backlog.lag_seconds(now, applied), 3), self.backlog.estimate(now, applied, groups)
 
     async def run(self) -> None:
         """Find the heavy groups of a replica that lags, and follow its progress in them, until cancelled."""
@@ -87,17 +87,17 @@ class ReplicaLag:
             if applied is None or applied >= goal:
                 continue
             await self._search(applied)
-            group = self._backlog.heavy.get(applied + 1)
+            group = self.backlog.heavy.get(applied + 1)
             if group is None or self._context.held_up.lasts:
                 self._counters.clear()
             elif group.size_bytes:
                 with suppress(ServerError, ConnectionLost):  # the role's other tasks deal with failures
                     await self._follow_rows(group)
             elif progress := self._alter_pace.progress(group, self._context.schema_changes.notice()):
-                self._backlog.note_progress(trio.current_time(), group, *progress)
+                self.backlog.note_progress(trio.current_time(), group, *progress)
 
     async def _search(self, applied: int) -> None:
-        log, heavy = self._context.cluster.log, self._backlog.heavy
+        log, heavy = self._context.cluster.log, self.backlog.heavy
         after, last = log.find_sequence(applied) or 0, log.find_sequence(self._committed.value) or 0
         deadline = trio.current_time() + SEARCH_SECONDS
         while len(heavy) < MAX_HEAVY_GROUPS and trio.current_time() < deadline:
@@ -122,7 +122,7 @@ class ReplicaLag:
                 self._rows = {group.sequence: estimated_rows(self._context.cluster.log, group)}
             if total := self._rows[group.sequence]:
                 rows, rows_per_second = progress
-                self._backlog.note_progress(counters.at, group, rows / total, rows_per_second / total)
+                self.backlog.note_progress(counters.at, group, rows / total, rows_per_second / total)
         earlier.append(counters)
 
     def _head_start(self, sequence: int) -> float:

@@ -12,6 +12,7 @@ from collections.abc import Callable
 from typing import NamedTuple
 
 from wolfscale.replication.log.heavy_groups import HeavyGroup
+from wolfscale.replication.members.notice import ApplyRates
 
 USUAL_ENTRIES_PER_SECOND = 2000.0
 """A replica that keeps up is assumed to apply at least this many log entries a second."""
@@ -143,6 +144,11 @@ class Backlog:
     def committed_sequence(self) -> int:
         """Return the newest GTID sequence number that was noted as committed."""
         return self._samples[-1].committed_sequence if self._samples else 0
+
+    @property
+    def rates(self) -> ApplyRates:
+        """Return the replica's rates, by which the leader's flow control goes too."""
+        return ApplyRates(groups_per_second=self._groups.value, bytes_per_second=self._bytes.value)
 
     def lag_seconds(self, now: float, applied_sequence: int) -> float:
         """Return how long ago the first group after `applied_sequence` was committed."""

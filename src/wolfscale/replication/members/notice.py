@@ -311,6 +311,13 @@ class Verification(msgspec.Struct, frozen=True, kw_only=True):
         return self.version, bool(self.followed or self.cleared or self.clones)
 
 
+class ApplyRates(msgspec.Struct, frozen=True, kw_only=True):
+    """A replica applies groups at the first rate, and the bytes of its heavy groups at the second."""
+
+    groups_per_second: float
+    bytes_per_second: float
+
+
 class MemberNotice(msgspec.Struct, frozen=True, kw_only=True):
     """A notice is the status of one member's database, as its peers see it.
 
@@ -332,6 +339,7 @@ class MemberNotice(msgspec.Struct, frozen=True, kw_only=True):
             the server is not a replica, or an old version does not report it.
         catch_up_seconds: the estimated time to apply everything committed if writes stopped now; None in the
             same cases as `lag_seconds`.
+        apply_rates: the rates on which that estimate rests; None if an old version does not report them.
         slowest_sequence: the GTID sequence number of the large transaction or DDL that has the greatest part
             in that time; 0 unless such groups account for most of it.
         settled_index: the log index up to which the server's data survives a power cut.
@@ -393,6 +401,7 @@ class MemberNotice(msgspec.Struct, frozen=True, kw_only=True):
     committed_sequence: int = 0
     lag_seconds: float | None = None
     catch_up_seconds: float | None = None
+    apply_rates: ApplyRates | None = None
     slowest_sequence: int = 0
     settled_index: int = 0
     repair_applies_ddl: bool = False
