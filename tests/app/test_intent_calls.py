@@ -33,7 +33,7 @@ class _Lifecycle:
     """A primary's, with the parts that are asked here."""
 
     def __init__(self) -> None:
-        self.definitions = self.open_intents = self
+        self.changes = self.open_intents = self
         self.writable = True
         self.while_waiting: Callable[[], None] = lambda: None
         self.open: list[int] = []
@@ -41,7 +41,7 @@ class _Lifecycle:
     async def takes_statements_of(self, _connection_id: int) -> bool:
         return self.writable
 
-    async def turn(self) -> None:
+    async def wait_until(self, _condition: object) -> None:
         self.while_waiting()
 
     async def demand(self) -> None:

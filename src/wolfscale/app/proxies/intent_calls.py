@@ -3,10 +3,12 @@
 from collections.abc import Iterable, Sequence
 
 import msgspec
+import trio
 
 from wolfscale.app.proxies.split.lock_calls import LockCalls
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.node.node import Node
+from wolfscale.replication.capture.pacer import MAX_DDL_WAIT_SECONDS
 from wolfscale.replication.errors import DatabaseUnavailable
 from wolfscale.replication.lifecycle.lifecycle import Lifecycle
 
@@ -77,8 +79,9 @@ class IntentCalls:
     async def _on_begin(self, payload: bytes) -> bytes:
         call = msgspec.msgpack.decode(payload, type=IntentCall)
         lifecycle = await self._primary_of(call)
-        await lifecycle.definitions.turn()
-        # The DDL throttle may wait for seconds, which is long enough for a switchover.
+        with trio.move_on_after(MAX_DDL_WAIT_SECONDS):
+            await lifecycle.changes.wait_until(lambda: not lifecycle.pacing.ddl)
+        # That wait is long enough for a switchover.
         await self._primary_of(call)
         await lifecycle.open_intents.begin(call.connection_id, call.tables)
         await self._locks.demand()

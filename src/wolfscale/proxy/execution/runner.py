@@ -24,7 +24,7 @@ from wolfscale.proxy.backend.remote_login import RemoteLoginRefused, finish_logi
 from wolfscale.proxy.backend.requests import CommandCutShort, NotExecuted, Request, TextRequest
 from wolfscale.proxy.backend.response import PartlySent, relay_response
 from wolfscale.proxy.cluster.view import Views
-from wolfscale.proxy.delays import waits_for_switchover
+from wolfscale.proxy.delays import FOR_SWITCHOVER, alter_wait
 from wolfscale.proxy.errors import ClosedDatabase, NoLeader, RefusedStatement
 from wolfscale.proxy.execution.context import SessionContext
 from wolfscale.proxy.execution.intent_mark import IntentMark, LeaderReplaced
@@ -154,8 +154,10 @@ class Runner:
         zones = self.context.zone_checks
         pipelined = pipelined and zones.admits(statement, self.context.last, self.context.journal.schema)
         while True:
-            if waits_for_switchover(statement, self._facts, self._views.current):
-                await self._connections.wait_for_switchover()
+            alters = Trait.ALTERS in statement.traits
+            temporary_on = await self._holder_of_temporary(request, sql) if alters else None
+            if alters and temporary_on is None:
+                await self.context.follower_waits.before_alter()
             if has_waited := self._needs_successor(statement):
                 await self._connections.wait_for_successor()
             term = self._views.current.term
@@ -208,8 +210,9 @@ class Runner:
                     if statement.effects & Effect.TABLE_LOCKS
                     else nullcontext()
                 )
+                is_marked = statement.intent and writer is not temporary_on
                 around: AbstractAsyncContextManager[None] = (
-                    self._intent_mark.around(writer, request, payload) if statement.intent else nullcontext()
+                    self._intent_mark.around(writer, request, payload) if is_marked else nullcontext()
                 )
                 around = self.recovery.second_run(writer, statement) or around
                 steps: AbstractAsyncContextManager[tuple[Request, bytes]] = nullcontext((request, payload))
@@ -230,9 +233,8 @@ class Runner:
                         intent_mark=partial(self._intent_mark.around, writer, request),
                     ).around(statement, request, payload)
                 async with locking, steps as command, around:
-                    if alteration is None and waits_for_switchover(
-                        statement, self._facts, self._views.current
-                    ):
+                    may_wait = alters and is_marked and alteration is None
+                    if may_wait and alter_wait(self._facts, self._views.current) == FOR_SWITCHOVER:
                         continue  # The switchover began while the statement waited for its intent mark.
                     done = await self._send(
                         writer,
@@ -268,6 +270,19 @@ class Runner:
                 )
             if scope.cancelled_caught:
                 raise NoLeader(self.context.limits.leader_seconds, "the leader's MariaDB is read-only")
+
+    async def _holder_of_temporary(self, request: Request, sql: bytes) -> BackendConnection | None:
+        """Return the connection whose temporary table an ALTER changes, which is not logged; else None."""
+        writer = self._connections.writer
+        may_exist = self._facts.effects & (Effect.TEMPORARY_TABLES | Effect.PERHAPS_TEMPORARY_TABLES)
+        if not may_exist or writer is None or writer.closed or writer.term != self._views.current.term:
+            return None
+        try:
+            await self._connections.bring_up_to_date(writer)
+            return writer if await self.context.table_checks.alters_temporary(writer, request, sql) else None
+        except (ConnectionLost, RemoteProtocolError):
+            writer.closed = True
+            return None
 
     def _needs_successor(self, statement: Statement) -> bool:
         return wait_for_leader(statement, self._facts, self._views.current) is Wait.SUCCESSOR

@@ -35,7 +35,14 @@ from wolfscale.proxy.errors import RefusedStatement
 from wolfscale.proxy.execution.prepared_requests import ExecuteRequest
 from wolfscale.proxy.rules.alterations import Alteration, nested_alteration, parse_alteration
 from wolfscale.proxy.rules.statement import Effect, Statement
-from wolfscale.proxy.rules.table_definitions import LoggedTables, TableCopy, expression_settings, qualified
+from wolfscale.proxy.rules.table_definitions import (
+    LoggedTables,
+    TableCopy,
+    altered_table,
+    expression_settings,
+    indexed_table,
+    qualified,
+)
 from wolfscale.proxy.rules.table_queries import TableQueries
 from wolfscale.proxy.sql.splitting import split_statements
 from wolfscale.proxy.state.tracking import SettingsTracker
@@ -121,6 +128,12 @@ class TableChecks:
         if alteration is None:
             return ordered
         return await self._plan(writer, alteration, fills=fills)
+
+    async def alters_temporary(self, writer: BackendConnection, request: Request, sql: bytes) -> bool:
+        """Return whether SQL is certainly one ALTER of a temporary table of this connection."""
+        tokens = self._only_statement(writer, request, sql)
+        table = altered_table(tokens, 0) or indexed_table(tokens)
+        return table is not None and bool(await self._temporary_definition(writer, qualified(*table[:2])))
 
     async def _nested_in_order(self, writer: BackendConnection, request: Request, sql: bytes) -> bytes | None:
         """Return SQL whose ALTER TABLE cannot run in steps with an ORDER BY, if it needs and can have one."""

@@ -227,6 +227,13 @@ def altered_table(tokens: Sequence[Token], start: int) -> tuple[str | None, str,
     return _table_name(tokens, place + (3 if starts_with(tokens[place + 1 :], ("IF", "EXISTS")) else 1))
 
 
+def indexed_table(tokens: Sequence[Token]) -> tuple[str | None, str, int] | None:
+    """Return the same as `altered_table` for a CREATE INDEX or DROP INDEX."""
+    words = [token.word for token in tokens]
+    is_index = "INDEX" in words[1:3] and words[0] in ("CREATE", "DROP") and "ON" in words
+    return _table_name(tokens, words.index("ON") + 1) if is_index else None
+
+
 def _alterations(tokens: Sequence[Token]) -> Iterator[tuple[tuple[str | None, str], Sequence[Token]]]:
     """Yield the table and the tokens of each ALTER TABLE in the SQL."""
     for start, token in enumerate(tokens):
