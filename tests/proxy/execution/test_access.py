@@ -9,6 +9,7 @@ from msgspec.structs import replace
 from wolfscale.proxy.cluster.consistency import Level
 from wolfscale.proxy.cluster.limits import SessionLimits
 from wolfscale.proxy.cluster.read_lease import Confirmation
+from wolfscale.proxy.cluster.table_changes import TableChanges
 from wolfscale.proxy.cluster.view import View, Views
 from wolfscale.proxy.execution.access import LOGIN_WAIT_SECONDS, Access
 
@@ -33,7 +34,9 @@ async def login(*, holds=False, result=None, limits=None, **changes):
         return result or await trio.sleep_forever()
 
     views = Views(replace(FOLLOWER, **changes))
-    tables = SimpleNamespace(received=20, newest_change=lambda names, _: 10 if names == frozenset() else 20)
+    tables = TableChanges(None)
+    tables.note_barrier(10, is_wholesale=True)
+    tables.note_received(20, is_scanned=True)
     views.lease = SimpleNamespace(holds=lambda _: holds, confirm=confirm, tables=tables)
     began = trio.current_time()
     is_local = await Access.is_login_local(SimpleNamespace(views=views), limits or SessionLimits())

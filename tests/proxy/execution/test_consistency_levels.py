@@ -83,15 +83,15 @@ async def test_strong_read_beside_the_leader_is_confirmed_too(servers: Pair) -> 
         await proxy.run(client)
 
 
-async def test_reads_that_fall_back_to_the_leader_wait_for_it_once(servers: Pair) -> None:
+async def test_reads_that_fall_back_to_the_leader_ask_for_no_position(servers: Pair) -> None:
     async with cluster(servers) as proxy:
         servers.catch_up()
         proxy.confirmed = 1
         with await proxy.run(proxy.connect) as connection:
-            for is_ready, asked in ((True, 0), (False, 1), (False, 1), (True, 1), (False, 2)):
+            for is_ready in (True, False, True, False):
                 proxy.change(database_ready=is_ready)
                 assert await proxy.run(lambda: rows(connection, COUNT)) == [(3,)]
-                assert proxy.positions_asked == asked
+                assert proxy.positions_asked == 0
 
 
 async def test_hint_holds_for_its_own_query_only(servers: Pair) -> None:
