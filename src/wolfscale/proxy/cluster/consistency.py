@@ -117,7 +117,8 @@ class SessionConsistency:
         """Record that a statement on the leader ended without a GTID of its own.
 
         Args:
-            committed_sequence: the commit position that this node knows; the leader showed at least that.
+            committed_sequence: the commit position that came with the response, or else this node's. A
+                follower learns of commits later, and perhaps not before it loses the leader.
         """
         if committed_sequence > self.required:
             self.required = committed_sequence

@@ -325,7 +325,9 @@ class Exchange:
         if connection.leader:
             self._statistics.leader_statements += 1
             connection.last_insert_id = connection.tracker.last_insert_id or connection.last_insert_id
-            self._consistency.on_leader_read(self._views.progress.committed_sequence)
+            self._consistency.on_leader_read(
+                connection.committed_sequence or self._views.progress.committed_sequence
+            )
         else:
             self._statistics.local_statements += 1
         return True
@@ -381,7 +383,9 @@ class Exchange:
             writer.may_have_logged = True
         kind = statement.kind
         if kind is _READ or kind is _WRITE or gtid or response.error or not _shows_nothing(statement):
-            self._consistency.on_leader_read(self._backends.views.progress.committed_sequence)
+            self._consistency.on_leader_read(
+                writer.committed_sequence or self._backends.views.progress.committed_sequence
+            )
 
     def abandon(self) -> None:
         """End a command for which the client gets an error of the proxy instead of a server's response."""
