@@ -25,6 +25,7 @@ from wolfscale.mysql.results import Column, Ok, build_error, build_ok, parse_ok
 from wolfscale.mysql.session_track import SessionChanges, build_session_changes
 from wolfscale.mysql.tracker import ResponseTracker
 from wolfscale.proxy.backend.response import Rewriter
+from wolfscale.proxy.cluster.confirmed_socket import Heads, confirmed
 from wolfscale.proxy.relay.response_path import Verdict
 from wolfscale.proxy.rules.statement import Effect, Kind, Statement
 from wolfscale.proxy.state.transaction.machine import Transaction
@@ -249,6 +250,14 @@ def test_ok_is_held_until_the_log_has_committed_its_gtid() -> None:
     assert session.fast_path.data == answer
     assert session.context.consistency.required == 7
     assert session.statistics.leader_statements == 1
+
+
+def test_read_on_the_leader_requires_the_commits_that_the_follower_has_yet_to_hear_of():
+    session = following(TRACKING, committed_sequence=6)
+    session.writer._heads = heads = Heads()
+    session.begin(session.writer, PLAIN_READ, Command.QUERY)
+    assert session.fast_path.response(heads.feed(confirmed(result(TRACKING, b"x"), 7))) is Verdict.DONE
+    assert session.context.consistency.required == 7
 
 
 def test_ok_whose_term_ends_uncommitted_is_left_to_the_task() -> None:
