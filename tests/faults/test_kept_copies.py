@@ -75,6 +75,8 @@ async def test_rows_that_a_crash_may_explain_are_replaced_unless_a_third_member_
         await unlogged(crashing, "TRUNCATE u")
         await crash(crashing, "tu")
         crashing.start()
+        # A comparison before the repair has ended has only two members, and decides nothing.
+        await rig.until(lambda: any(each.sound for each in leader.lifecycle.findings.current.differing))
         assert (await verdict_on(rig, "t")).members == (leader.name,)
         assert (await counts(rig), await counts(rig, "u")) == ([6, 9, 9], [9, 9, 9])
 
