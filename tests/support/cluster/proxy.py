@@ -69,6 +69,7 @@ async def standalone_proxy(
     [port] = free_ports(1)
     directory = cluster.plan.directory
     config, log = directory / f"proxy-{port}.toml", directory / f"proxy-{port}.log"
+    settings.setdefault("read_wait_ms", 1000)  # as in `ClusterUnderTest`
     keys = "".join(f"{name} = {value}\n" for name, value in settings.items())
     addresses = [cluster.node(number).peer_address for number in peers]
     config.write_text(
