@@ -19,6 +19,7 @@ from dataclasses import replace
 
 from wolfscale.mysql.constants import Command
 from wolfscale.mysql.error_numbers import Errno
+from wolfscale.mysql.errors import ServerError
 from wolfscale.mysql.lexer import (
     LexerMode,
     Token,
@@ -133,7 +134,15 @@ class TableChecks:
         """Return whether SQL is certainly one ALTER of a temporary table of this connection."""
         tokens = self._only_statement(writer, request, sql)
         table = altered_table(tokens, 0) or indexed_table(tokens)
-        return table is not None and bool(await self._temporary_definition(writer, qualified(*table[:2])))
+        if table is None:
+            return False
+        # `ask` sets tracked variables, which a later OK would report to the client.
+        query = f"SHOW CREATE TABLE {qualified(*table[:2])}".encode("latin-1")
+        try:
+            [row] = await writer.run((_QUERY + query,))
+        except ServerError:
+            return False
+        return (row[1] or b"").startswith(b"CREATE TEMPORARY TABLE")
 
     async def _nested_in_order(self, writer: BackendConnection, request: Request, sql: bytes) -> bytes | None:
         """Return SQL whose ALTER TABLE cannot run in steps with an ORDER BY, if it needs and can have one."""
