@@ -58,10 +58,12 @@ class FollowerWaits:
 
     async def before_alter(self) -> None:
         """Wait until an ALTER of a replicated table may be sent. It raises as `before_statement` does."""
-        facts, views = self._facts, self._backends.views
+        facts, backends = self._facts, self._backends
         while True:
-            await self._wait(FOR_FOLLOWERS, lambda: alter_wait(facts, views.current) == FOR_FOLLOWERS)
-            if alter_wait(facts, views.current) != FOR_SWITCHOVER:
+            await self._wait(
+                FOR_FOLLOWERS, lambda: alter_wait(facts, backends.views.current) == FOR_FOLLOWERS
+            )
+            if alter_wait(facts, backends.views.current) != FOR_SWITCHOVER:
                 return
             await self._connections.wait_for_switchover()
 

@@ -153,8 +153,8 @@ class Runner:
         # A connection reports its time zone only when its login has ended.
         zones = self.context.zone_checks
         pipelined = pipelined and zones.admits(statement, self.context.last, self.context.journal.schema)
+        alters = Trait.ALTERS in statement.traits
         while True:
-            alters = Trait.ALTERS in statement.traits
             temporary_on = await self._holder_of_temporary(request, sql) if alters else None
             if alters and temporary_on is None:
                 await self.context.follower_waits.before_alter()

@@ -68,16 +68,12 @@ class Change:
         if is_dummy(statement.sql.encode()):
             self.defines = False
             return set()
-        if self.defines:
-            return _defined_by(statement)
-        return None if (tables := statement.changed_tables) is None else set(tables)
+        if (tables := statement.changed_tables) is None:
+            return None
+        return _named_without_tables(statement) if self.defines and not tables else set(tables)
 
 
-def _defined_by(statement: Statement) -> set[TableName] | None:
-    if (tables := statement.changed_tables) is None:
-        return None
-    if tables:
-        return set(tables)
+def _named_without_tables(statement: Statement) -> set[TableName] | None:
     subject = subject_of(statement.sql)
     if subject in {"DATABASE", "SCHEMA"}:
         return {TableName(statement.database, "")}  # MariaDB logs it as the statement's default database.
