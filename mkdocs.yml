@@ -56,6 +56,7 @@ nav:
       - security.md
       - sizing.md
       - failover.md
+      - slow-members.md
       - monitoring.md
       - metrics.md
       - troubleshooting.md

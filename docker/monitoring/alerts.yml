@@ -17,6 +17,11 @@ groups:
         for: 5m
         annotations:
           summary: 'If one more voter is lost, writes stop: start the missing ones. With two voters this always holds.'
+      - alert: WolfScaleSlowMember
+        expr: wolfscale_slow == 1
+        for: 5m
+        annotations:
+          summary: 'The {{ $labels.resource }} of {{ $labels.instance }} is far slower than the others'': look at its machine.'
       - alert: WolfScaleNoSuccessor
         expr: max(wolfscale_raft_spare_leaders) < 1 and max(wolfscale_raft_members{suffrage="voter"}) > 1
         for: 1m

@@ -235,6 +235,13 @@ WARNING_ROWS: list[Row] = [
         "traceback",
     ),
     (
+        "slow member",
+        with_member(2, slow="disk", delay_seconds={"disk": 0.3}),
+        WARNING,
+        "node-2 is slow because of its disk; syncs now take: node-2 300 ms",
+        "throttled disk",
+    ),
+    (
         "saturated process",
         with_member(2, host=HostStatus(process_load=LoadStatus(busy=0.97))),
         WARNING,

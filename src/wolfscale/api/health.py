@@ -66,7 +66,11 @@ def health(
     status: NodeStatus, wanted: WantedRole = WantedRole.ANY, past: RecentPast = RecentPast()
 ) -> HealthStatus:
     """Return whether a client gets writes and fresh reads at this node, in the wanted role."""
-    reason = _why_not(status, wanted, past) or _why_not_as(status, wanted)
+    reason = (
+        _why_not(status, wanted, past)
+        or _why_not_as(status, wanted)
+        or _why_avoided(_member(status, status.id), status, wanted, past)
+    )
     return HealthStatus(
         healthy=not reason, reason=reason, name=status.name, role=status.role, writable=status.writable
     )
@@ -92,7 +96,7 @@ def _leaves_clients_to_followers(status: NodeStatus, past: RecentPast) -> bool:
     Members without a vote do not count, since they are often at another site.
     """
     followers = sum(
-        member.id != status.id and member.suffrage == "voter" and not _why_not_member(member, status, past)
+        member.id != status.id and member.suffrage == "voter" and _serves_well(member, status, past)
         for member in status.members
     )
     return status.role is RaftRole.LEADER and followers >= MIN_PREFERRED_FOLLOWERS
@@ -118,6 +122,28 @@ def _why_not(status: NodeStatus, wanted: WantedRole, past: RecentPast) -> str:
         # All followers may be applying one long statement, which would empty a followers-only pool.
         return ""
     return _why_stale(status.id, status.applied, past)
+
+
+def _why_avoided(
+    member: MemberStatus | None, seen_by: NodeStatus, wanted: WantedRole, past: RecentPast
+) -> str:
+    """Return why a slow member should get no new clients, or "" if no other member can take them.
+
+    Members with and without a vote do not stand in for each other, since they are often at different sites.
+    """
+    if member is None or not member.slow or wanted not in {WantedRole.ANY, WantedRole.REPLICA}:
+        return ""
+    has_substitute = any(
+        other.suffrage == member.suffrage
+        and (wanted is WantedRole.ANY or member_role(other, seen_by) is RaftRole.FOLLOWER)
+        and _serves_well(other, seen_by, past)
+        for other in seen_by.members
+    )
+    return f"its {member.slow} has lately been far slower than the others'" if has_substitute else ""
+
+
+def _serves_well(member: MemberStatus, seen_by: NodeStatus, past: RecentPast) -> bool:
+    return not member.slow and not _why_not_member(member, seen_by, past)
 
 
 def _why_cut_off(status: NodeStatus) -> str:
@@ -208,6 +234,7 @@ def cluster_summary(status: NodeStatus) -> ClusterStatus:
         writable=any(member.writable and member.alive for member in status.members),
         voters=len(voters),
         alive_voters=sum(member.alive for member in voters),
+        blocked_voters=len(blocked_voters(status)),
         commit_index=status.log.commit_index,
         members=status.members,
     )
@@ -220,7 +247,7 @@ def cluster_nodes(status: NodeStatus, past: RecentPast = RecentPast()) -> Cluste
 
 
 def _node(member: MemberStatus, seen_by: NodeStatus, past: RecentPast) -> ClusterNode:
-    reason = _why_not_member(member, seen_by, past)
+    reason = _why_not_member(member, seen_by, past) or _why_avoided(member, seen_by, WantedRole.ANY, past)
     return ClusterNode(
         id=member.id,
         name=member.name,
@@ -270,6 +297,19 @@ def _why_not_member(member: MemberStatus, seen_by: NodeStatus, past: RecentPast)
     )
 
 
+def can_acknowledge(member: MemberStatus, leader: MemberStatus | None = None) -> bool:
+    """Return whether a member can store an entry, and tell a given leader so."""
+    is_cut_off = leader is not None and (leader.id in member.cannot_reach or member.id in leader.cannot_reach)
+    return member.alive and not member.host.log_problem and not is_cut_off
+
+
+def blocked_voters(status: NodeStatus) -> list[MemberStatus]:
+    """Return the voters and witnesses that are up, but cannot acknowledge a commit."""
+    leader = _member(status, status.leader.id) if status.leader else None
+    voters = (member for member in status.members if member.alive and member.suffrage != "learner")
+    return [member for member in voters if not can_acknowledge(member, leader)]
+
+
 def spare_voters(cluster: ClusterStatus) -> int:
     """Return how many more voters may fail before the majority is lost; negative if it is lost already."""
-    return cluster.alive_voters - (cluster.voters // 2 + 1)
+    return cluster.alive_voters - cluster.blocked_voters - (cluster.voters // 2 + 1)

@@ -270,6 +270,9 @@ class MemberStatus(Shown):
         api_url: `http://host:port` of the member's HTTP API, as it reports it; empty when it serves none that
             other machines can reach.
         host: the member's machine, as the member reports it.
+        slow: `disk` or `processor` if that makes the member far slower than the others; otherwise None.
+        delay_seconds: the member's usual delay by each of the two: the duration of a sync of its log, and the
+            time by which its process wakes up late. It is empty when unknown.
     """
 
     id: str
@@ -290,6 +293,8 @@ class MemberStatus(Shown):
     mysql_address: str = ""
     api_url: str = ""
     host: HostStatus = HostStatus()
+    slow: str | None = None
+    delay_seconds: dict[str, float] = {}
 
 
 class ProxyStatus(Shown):
@@ -566,6 +571,8 @@ class ClusterStatus(Shown):
         writable: true if a member reports that it takes writes in the current term.
         voters: the number of members that count for a majority.
         alive_voters: the number of voters that were heard from recently.
+        blocked_voters: the number of those that cannot acknowledge a commit, since they cannot write their
+            log or are cut off from the leader.
     """
 
     seen_by: str
@@ -574,6 +581,7 @@ class ClusterStatus(Shown):
     writable: bool
     voters: int
     alive_voters: int
+    blocked_voters: int = 0
     commit_index: int
     members: tuple[MemberStatus, ...]
 

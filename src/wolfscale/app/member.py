@@ -1,6 +1,7 @@
 """This module builds a node's parts from its configuration, and starts and stops them in the right order."""
 
 import gc
+import os
 import signal
 import socket as sockets
 from collections.abc import AsyncIterator
@@ -35,8 +36,10 @@ from wolfscale.app.node.partitions import Partitions
 from wolfscale.app.node.preferred_leader import keep_preferred_leader
 from wolfscale.app.node.removal import Removals, RemovedFromCluster
 from wolfscale.app.node.retention import Retention
+from wolfscale.app.node.slow_member import SlowMember
 from wolfscale.app.node.switch_over import SwitchOvers
 from wolfscale.app.node.verification import Verifications
+from wolfscale.app.observation.delays import DelayMeter
 from wolfscale.app.observation.metrics.registry import build_registry
 from wolfscale.app.observation.recorder import Recorder
 from wolfscale.app.peer_streams import PeerStreams
@@ -392,6 +395,14 @@ class _Member:
         start("log of long waits", self._waits.watch)
         start("lease on ids", self._ids.run)
         start("search for partitions", self._partitions.run, after_failure=self._partitions.forget)
+        meter = DelayMeter(
+            self._storage.statistics.fsync_seconds, self._process_ids, self._sizes.resources.cores
+        )
+        is_enabled = self._config.cluster.avoid_slow_members
+        slow_member = SlowMember(
+            node, meter.measure, self._announcement, self._switch_overs, is_enabled=is_enabled
+        )
+        start("comparison of delays", slow_member.run)
         start("automatic backups", self._backups.run, after_failure=self._backups.resign)
         start("note against a second bootstrap", partial(keep_note, node, self._note))
         need = self._parts.lifecycle.log_need if self._parts is not None else None
@@ -518,6 +529,11 @@ class _Member:
                 MemberNotice(state=DatabaseState.NONE, reason=self._waits.text)
             )
         return self._announcement.complete(self._parts.lifecycle.notice())
+
+    def _process_ids(self) -> list[int]:
+        workers = self._workers.process_ids() if self._workers is not None else []
+        server = self._parts.database.process_id if self._parts is not None else None
+        return [id for id in (os.getpid(), server, *workers) if id]
 
     def _proxy_status(self) -> ProxyStatus | None:
         return self._workers.status() if self._workers is not None else None

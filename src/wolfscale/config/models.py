@@ -357,6 +357,11 @@ class ClusterConfig(Section):
         "needs longer than this to catch up, in milliseconds; at least 2000. 0 switches flow control "
         "off.",
     )
+    avoid_slow_members: bool = Field(
+        default=True,
+        description="Whether this node gives up the leadership, its read lease and new clients while its "
+        "disk or processor is far slower than the others'.",
+    )
     clone_mb_per_second: int = Field(
         default=0,
         ge=0,

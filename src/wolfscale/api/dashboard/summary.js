@@ -12,7 +12,8 @@ export function showVerdict(data) {
   const [look, headline] = verdict(cluster, majority);
   present(look, headline, `As ${data.node} sees it.`);
   const { failover, importing } = data.status;
-  const spare = Math.min(cluster.alive_voters - majority, failover?.spare_leaders ?? Infinity);
+  const acknowledging = cluster.alive_voters - cluster.blocked_voters;
+  const spare = Math.min(acknowledging - majority, failover?.spare_leaders ?? Infinity);
   showPairs(document.getElementById("verdict-facts"), [
     ["Leader", cluster.leader?.name ?? "none"],
     ["Term", whole(cluster.term)],

@@ -37,6 +37,7 @@ CHECKS: tuple[Callable[[Seen], Iterator[Finding]], ...] = (
     cluster.members_unreachable,
     cluster.members_without_leader,
     cluster.no_margin,
+    machines.slow_members,
     databases.waiting_for_locks,
     failover.slow_failover,
     failover.slowed_commits,

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from wolfscale.api.dashboard_models import Finding
 from wolfscale.api.findings.seen import RECENT_SECONDS, Seen
 from wolfscale.api.findings.wording import duration, error, info, names, warning
-from wolfscale.api.health import spare_voters
+from wolfscale.api.health import blocked_voters, spare_voters
 from wolfscale.api.models import DatabaseState, RaftRole
 
 SLOW_COMMIT_MS = 250.0
@@ -174,9 +174,12 @@ def no_margin(seen: Seen) -> Iterator[Finding]:
     cluster = seen.cluster
     if cluster.leader is None or cluster.voters < 3 or spare_voters(cluster) > 0:
         return
+    blocked = names([member.name for member in blocked_voters(seen.status)])
+    steps = {"start": seen.missing_voters, "mend the disk or the network of": blocked}
     yield warning(
-        f"one more voter lost and nothing can be written: {cluster.alive_voters} of {cluster.voters} are up",
-        f"start {seen.missing_voters}",
+        f"one more voter lost and nothing can be written: {cluster.alive_voters} of {cluster.voters} are up"
+        + (f", but {blocked} cannot acknowledge commits" if blocked else ""),
+        "; ".join(f"{step} {members}" for step, members in steps.items() if members),
     )
 
 

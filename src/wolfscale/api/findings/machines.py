@@ -31,6 +31,32 @@ def log_cannot_be_written(seen: Seen) -> Iterator[Finding]:
             )
 
 
+def slow_members(seen: Seen) -> Iterator[Finding]:
+    """Report each member whose disk or processor is far slower than the others'."""
+    for member in seen.alive:
+        if (cause := member.slow) is None:
+            continue
+        delays = {
+            one.name: f"{1000 * one.delay_seconds[cause]:.0f} ms"
+            for one in seen.alive
+            if cause in one.delay_seconds
+        }
+        what, suspects = (
+            ("syncs now take", "a failing or throttled disk, or other programs that use it")
+            if cause == "disk"
+            else ("processes now run late by", "swapping, a CPU limit, or other programs on the machine")
+        )
+        yield warning(
+            f"{member.name} is slow because of its {cause}; {what}: {listed(delays)}",
+            f"look for {suspects}"
+            + (
+                "; if it goes on leading, its log says why: run `wolfscale switch-over`"
+                if member.writable
+                else "; it is avoided until it has recovered"
+            ),
+        )
+
+
 def full_disks(seen: Seen) -> Iterator[Finding]:
     """Report each member whose disk is nearly full."""
     for member in seen.alive:

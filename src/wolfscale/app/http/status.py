@@ -8,6 +8,7 @@ from pathlib import Path
 from msgspec.structs import asdict
 
 from wolfscale import __version__
+from wolfscale.api.health import can_acknowledge
 from wolfscale.api.models import (
     AppliedStatus,
     CloneStatus,
@@ -44,6 +45,7 @@ from wolfscale.replication.members.damage import DEFINITIONS, INCOMPLETE, UNEXPL
 from wolfscale.replication.members.last_resorts import ChosenData, merged
 from wolfscale.replication.members.notice import HostNotice, MemberNotice, Verification, decode_notice
 from wolfscale.replication.members.ranking import ranked, seconds_to_writable
+from wolfscale.replication.members.slowness import SlownessNotice
 
 MAX_DIFFERING = 20
 """A status names no more objects that differ than this."""
@@ -86,6 +88,7 @@ class NodeStatusSource:
             reported = notices.get(member.id, MemberNotice())
             fresh = member.notice_age is not None and member.notice_age <= FRESH_SECONDS
             alive = member.id == node.id or (member.connected and fresh)
+            slowness = reported.slowness if alive else SlownessNotice()
             members.append(
                 MemberStatus(
                     id=member.id,
@@ -108,6 +111,10 @@ class NodeStatusSource:
                     api_url=reported.api_url,
                     mysql_address=reported.mysql_address,
                     host=_host(reported.host, member.notice_age if member.id != node.id else 0.0),
+                    slow=slowness.cause or None,
+                    delay_seconds={
+                        name: round(one.delay_seconds, 4) for name, one in slowness.measured.items()
+                    },
                 )
             )
         leader = node.leader
@@ -157,7 +164,7 @@ def failover_status(
 ) -> FailoverStatus:
     """Return which member could replace the leader, and how soon; `notices` must cover all live members."""
     voters = [member for member in members if member.suffrage != "learner"]
-    left = [member for member in voters if member.alive and member.id != leader_id]
+    left = [member for member in voters if can_acknowledge(member) and member.id != leader_id]
     able = ranked(
         Peer(id=one.id, name=one.name, address=one.address, votes=True, notice=notices[NodeId(one.id)])
         for one in left

@@ -18,6 +18,7 @@ from wolfscale.net.timers import sleep_aligned
 from wolfscale.node.storage.raft_storage import WAL_NAME
 from wolfscale.replication.members.backups import BackupNotice
 from wolfscale.replication.members.notice import HostNotice, Load, MemberNotice, OptionEffect, Pace
+from wolfscale.replication.members.slowness import SlownessNotice
 from wolfscale.replication.recovery.clone_space import measure_data, missing_bytes
 from wolfscale.security.expiry import ExpiryWatch
 from wolfscale.side_tasks import SideTasks
@@ -42,6 +43,7 @@ class Announcement:
         log_held_for: the members for which the log is kept beyond its limits; updated by `Retention`.
         process_load: the load of the node's process, updated by the `Recorder`.
         worker_loads: the load of each proxy worker, updated by the `Recorder`.
+        slowness: the node's delays, and whether it is slow; updated by `SlowMember`.
         hears: whether the node hears from each other member, by id; updated by `Partitions`.
         backups: the node's part in the automatic backups; updated by `BackupDuty`.
         closed: the databases that an import closes; updated by `ImportDuty`.
@@ -60,6 +62,7 @@ class Announcement:
         self.log_held_for: tuple[str, ...] = ()
         self.process_load = Load()
         self.worker_loads: tuple[Load, ...] = ()
+        self.slowness = SlownessNotice()
         self.hears: dict[str, bool] = {}
         self.backups = BackupNotice()
         self.closed: tuple[str, ...] = ()
@@ -128,6 +131,7 @@ class Announcement:
             host=host,
             option_effects=self._option_effects,
             pace=self.pace,
+            slowness=self.slowness,
             hears=self.hears,
             backups=self.backups,
             closed=self.closed,

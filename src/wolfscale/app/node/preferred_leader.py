@@ -61,4 +61,5 @@ def _should_lead(notice: MemberNotice, soundness: Soundness, priority: int) -> b
     if notice.soundness > soundness is Soundness.DAMAGED:
         return True
     is_ready = notice.soundness is Soundness.SOUND and seconds_to_writable(notice) <= CURRENT_SECONDS
-    return is_ready and notice.priority > priority
+    was_slow = bool(notice.slowness.cause or notice.slowness.gave_up_for)
+    return is_ready and not was_slow and notice.priority > priority

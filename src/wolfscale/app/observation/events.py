@@ -43,6 +43,7 @@ KINDS: dict[tuple[str, str], str] = {
     ("app.member", "started"): "process",
     ("app.member", "gave a clone to a peer"): "clone",
     ("app.member", "stopping"): "process",
+    ("app.slow_member", "this member is no longer slow"): "process",
     ("app.backups", "this member keeps the backups"): "process",
     ("app.retention", "shortened the log"): "disk",
     ("app.retention", "the log could not be shortened"): "disk",

@@ -5,7 +5,7 @@
 """
 
 import socket
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from functools import partial
 from time import monotonic
@@ -35,11 +35,14 @@ class ReadLeases:
         changes: the notifier that fires when `confirms_reads` has changed.
     """
 
-    def __init__(self, node: Node, numbers: SharedNumbers, election_seconds: float) -> None:
+    def __init__(
+        self, node: Node, numbers: SharedNumbers, election_seconds: float, is_slow: Callable[[], bool]
+    ) -> None:
         self.is_cut_off, self.confirms_reads = False, True
         self.changes = Changes()
         self._node = node
         self._numbers = numbers
+        self._is_slow = is_slow
         self._work = Changes()
         self._pending: dict[socket.socket, int] = {}
         """These workers wait for the response to the request with this number, or to a later one."""
@@ -82,7 +85,8 @@ class ReadLeases:
         if wanted[0]:
             wanted[0] = 0
             self._read_until = self._lease_wanted_until = monotonic() + IDLE_SECONDS
-        wants_lease = monotonic() < self._lease_wanted_until
+        # Commits wait for each follower that holds a lease.
+        wants_lease = monotonic() < self._lease_wanted_until and (self._node.is_leader or not self._is_slow())
         self._leaderless_turns += 1
         if reads.are_supported and (wants_lease or self._pending or self._unconfirmed_turns):
             self._unconfirmed_turns += 1

@@ -83,7 +83,9 @@ class ViewPublisher:
         self._locks: LockedSlots | None = None
         self._decode_notice = lru_cache(maxsize=1)(decode_notice)
         self._election_seconds = config.cluster.election_timeout_ms / 1000
-        self.leases = ReadLeases(node, numbers, self._election_seconds)
+        self.leases = ReadLeases(
+            node, numbers, self._election_seconds, lambda: bool(announcement.slowness.cause)
+        )
         """This object publishes the node's read lease while `run` is running."""
         self._isolation = Isolation(config.proxy.write_wait_ms / 1000)
         self._isolation_changes = Changes()

@@ -16,7 +16,7 @@ _WITHOUT_DATA = frozenset({DatabaseState.NONE, DatabaseState.CLONE_NEEDED, Datab
 
 
 def donor(peers: Iterable[Peer], version: str, failed: Sequence[str] = ()) -> Peer | None:
-    """Choose the donor of a clone, by its data first, and then preferring a replica to the busier primary.
+    """Choose the donor of a clone, by its data first, and then avoiding slow members and the primary.
 
     Args:
         peers: the members with a recent status.
@@ -35,6 +35,7 @@ def donor(peers: Iterable[Peer], version: str, failed: Sequence[str] = ()) -> Pe
         key=lambda peer: (
             peer.notice.soundness,
             -turns.get(peer.id, 0),
+            not peer.notice.slowness.cause,
             peer.notice.state is DatabaseState.REPLICA,
             peer.notice.applied_sequence,
         ),

@@ -11,6 +11,7 @@ from wolfscale.mysql.redaction import shorten
 from wolfscale.pacing import Pacing
 from wolfscale.replication.members.backups import BackupNotice, WrongData
 from wolfscale.replication.members.last_resorts import LastResorts
+from wolfscale.replication.members.slowness import SlownessNotice
 from wolfscale.replication.members.steps import DatabaseState
 from wolfscale.side_tasks import FailedTask
 
@@ -378,6 +379,7 @@ class MemberNotice(msgspec.Struct, frozen=True, kw_only=True):
             it.
         mysql_address: the address at which applications can connect.
         host: the facts about the member's machine.
+        slowness: the delays of the member's machine, and whether they make it slow.
         option_effects: the server's options that the cluster does not fully honour.
         pace: the member's commit latency while it leads.
         hears: whether the member receives each other member's notices, by id; empty for an old version.
@@ -435,6 +437,7 @@ class MemberNotice(msgspec.Struct, frozen=True, kw_only=True):
     leader: str | None = None
     mysql_address: str = ""
     host: HostNotice = HostNotice()
+    slowness: SlownessNotice = SlownessNotice()
     option_effects: tuple[OptionEffect, ...] = ()
     pace: Pace = Pace()
     hears: dict[str, bool] = {}

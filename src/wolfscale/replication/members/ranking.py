@@ -19,6 +19,8 @@ CURRENT_SECONDS = 0.5
 """Members that are writable within this time rank alike, so that their priority decides."""
 OLDER_SECONDS = 10.0
 """The cluster waits this long, without writes, for an older server, which could not follow a newer one."""
+SLOW_SECONDS = 5.0
+"""A slow member ranks after all that are writable within this time. Slow writes are better than none."""
 
 
 def seconds_to_writable(notice: MemberNotice) -> float:
@@ -38,7 +40,8 @@ def ranked(members: Iterable[Peer]) -> list[Peer]:
     """Return the voters that can lead, the best first.
 
     Sound data comes before all else, since a leader's damage would spread. Then the best voter is the one
-    that is writable soonest, where a newer server counts `OLDER_SECONDS` more.
+    that is writable soonest, where a newer server counts `OLDER_SECONDS` more, and a slow member
+    `SLOW_SECONDS`.
     Among up-to-date voters the highest priority wins, then one that takes no backup, and then the most
     advanced position.
     """
@@ -58,6 +61,8 @@ def ranked(members: Iterable[Peer]) -> list[Peer]:
         seconds = max(CURRENT_SECONDS, seconds_to_writable(notice))
         if any(is_newer(notice.server_version, other.notice.server_version) for other in able):
             seconds += OLDER_SECONDS
+        if notice.slowness.cause:
+            seconds += SLOW_SECONDS
         return (
             -notice.soundness,
             seconds,

@@ -158,6 +158,7 @@ def _is_outranked(own: Peer, peers: Sequence[Peer]) -> bool:
         or seconds_to_writable(own.notice) > CURRENT_SECONDS
         or own.notice.priority < best.notice.priority
         or own.notice.backups.is_running
+        or bool(own.notice.slowness.cause)
         or _differ_in_kind(own, best)
     )
 

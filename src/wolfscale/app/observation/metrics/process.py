@@ -9,6 +9,7 @@ from wolfscale.api.models import ProcessStatus
 from wolfscale.api.serving.requests import RequestCounts
 from wolfscale.app.observation.metrics.metric import Sample, Samples, counter, gauge, histogram, info
 from wolfscale.replication.members.notice import HostNotice
+from wolfscale.replication.members.slowness import Resource, SlownessNotice
 
 NODE = info("node", "Name, identity and version of this node.")
 UPTIME = gauge("process_uptime_seconds", "How long the node's process has run.")
@@ -20,6 +21,12 @@ BUSY = gauge(
     "process",
 )
 WAITING = gauge("process_waiting_ratio", "Share of the last 30 s in which it waited for a core.", "process")
+DELAY = gauge(
+    "delay_seconds",
+    "Usual duration of a recent sync of the log (`disk`), or time by which the node runs late (`processor`).",
+    "resource",
+)
+SLOW = gauge("slow", "1 while the node is far slower than the others because of that resource.", "resource")
 RSS = gauge("process_resident_bytes", "Memory that the node's process holds.")
 FDS = gauge("process_open_fds", "Files, sockets and pipes that the node's process has open.")
 FDS_LIMIT = gauge("process_max_fds", "Files, sockets and pipes that the node's process may have open.")
@@ -37,7 +44,7 @@ REQUESTS = counter("api_requests", "HTTP requests that were answered.", "method"
 REQUEST_SECONDS = histogram("api_request_seconds", "How long an HTTP request took.")
 
 METRICS = (
-    *(NODE, UPTIME, CPU, BUSY, WAITING, RSS, FDS, FDS_LIMIT, DISK_TOTAL, DISK_FREE),
+    *(NODE, UPTIME, CPU, BUSY, WAITING, DELAY, SLOW, RSS, FDS, FDS_LIMIT, DISK_TOTAL, DISK_FREE),
     CERTIFICATE_END,
     *(IDS, REQUESTS, REQUEST_SECONDS),
 )
@@ -61,6 +68,14 @@ def process_samples(name: str, id: str, process: ProcessStatus, host: HostNotice
         yield Sample(DISK_FREE, host.disk_free_bytes)
     if host.certificate_ends:
         yield Sample(CERTIFICATE_END, host.certificate_ends)
+
+
+def slowness_samples(slowness: SlownessNotice) -> Samples:
+    """Yield the metric samples for the node's delays, and for whether they make it slow."""
+    for cause in Resource:
+        yield Sample(SLOW, int(slowness.cause == cause), (cause.value,))
+    for name, measured in slowness.measured.items():
+        yield Sample(DELAY, measured.delay_seconds, (name,))
 
 
 def request_samples(counts: RequestCounts) -> Samples:

@@ -21,7 +21,7 @@ from wolfscale.app.observation.metrics.database import (
 )
 from wolfscale.app.observation.metrics.imports import import_samples
 from wolfscale.app.observation.metrics.metric import Kind, Metric, Sample
-from wolfscale.app.observation.metrics.process import IDS, process_samples, request_samples
+from wolfscale.app.observation.metrics.process import IDS, process_samples, request_samples, slowness_samples
 from wolfscale.app.observation.metrics.proxy import proxy_samples
 from wolfscale.app.observation.metrics.raft import failover_samples, peer_samples, raft_samples
 from wolfscale.app.observation.metrics.replication import capture_samples, feed_samples
@@ -143,6 +143,7 @@ def build_registry(
         if shown.proxy is not None:
             yield from proxy_samples(shown.proxy)
         yield from process_samples(node.name, node.id, shown.process, own_notice.host)
+        yield from slowness_samples(own_notice.slowness)
         yield Sample(IDS, ids_given())
         yield from request_samples(requests)
 
