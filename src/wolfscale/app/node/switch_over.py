@@ -44,8 +44,6 @@ AFTER_WORK_SECONDS = 20.0
 """It has this long to apply or roll back the long work that has just ended."""
 STOP_SECONDS = 15.0
 """A leader that is told to stop prepares its switchover for no longer than this."""
-SLOW_DRAIN_SECONDS = 4.0
-"""A slow leader transfers leadership after this time. If its primary is not drained then, it is fenced."""
 MAX_NAMED = 5
 LEADER_SECONDS = 110.0
 """The switchover RPC times out after this long, more than all steps of a switchover may take."""
@@ -209,7 +207,8 @@ class SwitchOvers:
                 return Outcome(term=node.term)
             self._check_writable(lifecycle)
             log.info("switching over", to=heir.name if heir is not None else None, term=term)
-            await self._step_down(lifecycle, heir.id if heir is not None else None)
+            lifecycle.step_down(heir.id if heir is not None else None)
+            await lifecycle.changes.wait_until(lambda: not lifecycle.stepping_down)
         if node.is_leader and node.term == term:
             who = f"{heir.name} did not take" if heir is not None else "nobody took"
             raise SwitchOverFailed(
@@ -224,6 +223,10 @@ class SwitchOvers:
         if _is_harmful(lifecycle):
             await self._wait_able(lifecycle, heir, grade)
             return []
+        own, peer = self._cluster.own.notice, successor(self._cluster.peers(), heir.id if heir else None)
+        is_current = peer is not None and seconds_to_writable(peer.notice) <= CURRENT_SECONDS
+        if own.slowness.cause and is_current and not (own.schema_changes or self._obstacle(heir, 0, grade)):
+            return []  # each step would take a slow leader seconds, while its clients hardly write
         long_work, interrupted = lifecycle.long_work, []
         await trio.sleep(ANNOUNCED_SECONDS)
         was_busy = bool(await long_work.find())
@@ -242,15 +245,6 @@ class SwitchOvers:
             await self._check_idle(lifecycle, heir)
             return []
         return self._in_words([*interrupted, *(await long_work.find() or ())], heir)
-
-    async def _step_down(self, lifecycle: Lifecycle, heir: str | None) -> None:
-        lifecycle.step_down(heir)
-        if self._cluster.own.notice.slowness.cause:
-            with trio.move_on_after(SLOW_DRAIN_SECONDS):
-                await lifecycle.changes.wait_until(lambda: lifecycle.tenure is None)
-            if (peer := successor(self._cluster.peers(), heir)) is not None:
-                self._cluster.transfer_leadership(peer.id)
-        await lifecycle.changes.wait_until(lambda: not lifecycle.stepping_down)
 
     def _check_writable(self, lifecycle: Lifecycle) -> None:
         if not lifecycle.writable:
@@ -320,9 +314,7 @@ class SwitchOvers:
             )
         if cause := peer.notice.slowness.cause:
             return SwitchOverFailed(
-                "not_ready",
-                409,
-                f"{heir.name} is slow because of its {cause}: wait until it has recovered, or name another member",
+                "not_ready", 409, f"{heir.name} is slow because of its {cause}: wait until it has recovered"
             )
         if peer.notice.soundness < grade:
             return SwitchOverFailed(

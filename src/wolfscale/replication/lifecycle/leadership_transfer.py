@@ -65,6 +65,11 @@ class LeadershipTransfer:
         with trio.move_on_after(CATCH_UP_SECONDS):
             await self._cluster.changes.wait_until(lambda: not (self._cluster.is_leader and is_behind()))
 
+    def begin_now(self) -> None:
+        """Ask Raft to transfer leadership before the server is a replica again; `run` still follows."""
+        if (heir := successor(self._cluster.peers(), self._heir)) is not None:
+            self._cluster.transfer_leadership(heir.id)
+
     async def run(self) -> None:
         """Ask Raft to transfer leadership, and clear the plan whether or not the transfer succeeds."""
         cluster, term, wanted = self._cluster, self._cluster.term, self._heir
@@ -77,8 +82,9 @@ class LeadershipTransfer:
             await cluster.changes.wait_until(lambda: not cluster.is_leader)
             self.end()
             return
-        self._unsound_heir = ""
-        log.warning("nobody took the leadership over", term=term)
+        if cluster.is_leader:
+            self._unsound_heir = ""
+            log.warning("nobody took the leadership over", term=term)
         self.end()
 
     async def run_without_server(self) -> None:

@@ -1,5 +1,6 @@
 """The primary step makes the leader's server primary for as long as its term lasts."""
 
+import math
 from collections.abc import Awaitable, Callable
 
 import trio
@@ -18,12 +19,15 @@ from wolfscale.replication.lifecycle.settings_keeper import SettingsKeeper
 from wolfscale.replication.lifecycle.version_rules import VersionRules
 from wolfscale.replication.log.positions import newest_group
 from wolfscale.replication.mariadb.replica.applied import AppliedTracker
+from wolfscale.replication.members.ranking import successor
 from wolfscale.replication.members.steps import DatabaseState
 from wolfscale.replication.recovery.decision import Position
 
 log = logs.logger("wolfscale.replication.lifecycle")
 
 DRAIN_SECONDS = 15.0
+SLOW_TRANSACTIONS_SECONDS, SLOW_DRAIN_SECONDS = 1.0, 5.0
+"""A slow member waits only this long for transactions, and is fenced if the whole drain takes this long."""
 
 
 class PrimaryStep:
@@ -84,15 +88,13 @@ class PrimaryStep:
                 await self._promote(role, nursery)
                 await role.create_missing()
                 await condition.changes.wait_until(lambda: self._transfer.planned)
-                role.end_flow_control()
                 stepped_down = trio.current_time()
-                condition.ending = True
-                condition.publish()
-                overdue = await end_transactions(context.database)
-                condition.writable_term, condition.ending = 0, False
-                condition.become(DatabaseState.DEMOTING)
-                with trio.move_on_after(DRAIN_SECONDS):
-                    drained = await role.drain(self._count_uploads, overdue)
+                if context.cluster.own.notice.slowness.cause and successor(context.cluster.peers()):
+                    with trio.move_on_after(SLOW_DRAIN_SECONDS):
+                        drained = await self._drain(role, SLOW_TRANSACTIONS_SECONDS)
+                    self._transfer.begin_now()
+                else:
+                    drained = await self._drain(role, math.inf)
                 nursery.cancel_scope.cancel()
         finally:
             condition.writable_term, condition.ending = 0, False
@@ -145,6 +147,19 @@ class PrimaryStep:
         if newest is not None:
             with database.waits.on("it applies what was committed before it takes writes"):
                 await tracker.wait_applied(newest[0].sequence)
+
+    async def _drain(self, role: PrimaryRole, transaction_seconds: float) -> Position | None:
+        """Stop the writes, and return the primary's final position, or None if that takes too long."""
+        condition = self._condition
+        role.end_flow_control()
+        condition.ending = True
+        condition.publish()
+        overdue = await end_transactions(self._context.database, transaction_seconds)
+        condition.writable_term, condition.ending = 0, False
+        condition.become(DatabaseState.DEMOTING)
+        with trio.move_on_after(DRAIN_SECONDS):
+            return await role.drain(self._count_uploads, overdue)
+        return None
 
     async def _become_replica(self, role: PrimaryRole, drained: Position, stepped_down: float) -> None:
         """Make a drained primary a replica again, and transfer leadership."""

@@ -3,6 +3,7 @@
 MariaDB's behaviour (see MARIADB.md) dictates each step and their order; no step can be left out or moved.
 """
 
+import math
 from collections.abc import Awaitable, Callable, Set
 from functools import partial
 
@@ -104,7 +105,7 @@ async def no_own_writes() -> None:
     """Do nothing, as the default for a node that has no writes of its own to finish."""
 
 
-async def end_transactions(database: Database) -> set[OpenTransaction]:
+async def end_transactions(database: Database, max_seconds: float = math.inf) -> set[OpenTransaction]:
     """Wait for open transactions and short-lived named locks to end, while proxies begin no new ones.
 
     All other statements still run, because a client may need them on another connection before it can finish
@@ -118,7 +119,7 @@ async def end_transactions(database: Database) -> set[OpenTransaction]:
     """
     await trio.sleep(ANNOUNCED_SECONDS)
     remaining = await database.sessions.open_transactions()
-    deadline = trio.current_time() + OPEN_TRANSACTIONS_SECONDS
+    deadline = trio.current_time() + min(OPEN_TRANSACTIONS_SECONDS, max_seconds)
     with trio.move_on_at(deadline):
         while remaining:
             await trio.sleep(OPEN_TRANSACTIONS_RETRY_SECONDS)
