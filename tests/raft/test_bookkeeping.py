@@ -55,6 +55,16 @@ def test_progress_window_by_bytes_is_full_until_acknowledged() -> None:
     assert (progress.full, progress.inflight_bytes) == (False, 1)
 
 
+def test_progress_receipt_frees_messages_but_not_bytes() -> None:
+    progress = a_stream()
+    for index in (4, 5, 6):
+        progress.sent(Index(index), 30)
+    progress.received(Index(6))
+    assert (progress.full, progress.inflight_bytes) == (False, 90)
+    progress.accepted(Index(5))
+    assert progress.inflight_bytes == 30
+
+
 def test_progress_window_by_messages_is_full_until_acknowledged() -> None:
     progress = a_stream()
     for index in (1, 2, 3):

@@ -261,6 +261,8 @@ class Leadership:
         if receipt.index > self._state.log.last_index:
             self._state.ignored_messages += 1
             return
+        if (progress := self._progress.get(sender)) is not None:
+            progress.received(receipt.index)
         self.grants.on_received(sender, receipt.index)
         self.maybe_commit()
 

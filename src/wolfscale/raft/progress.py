@@ -29,6 +29,7 @@ class Progress:
         "_inflight",
         "_max_bytes",
         "_max_messages",
+        "_unsynced",
         "acked_round",
         "inflight_bytes",
         "last_heard",
@@ -53,6 +54,8 @@ class Progress:
         self.votes = False
         self.inflight_bytes = 0
         self._inflight: deque[tuple[Index, int]] = deque()
+        self._unsynced: deque[tuple[Index, int]] = deque()
+        """These messages have arrived and wait for the follower's disk, so only their bytes count."""
         self._max_bytes = config.max_inflight_bytes
         self._max_messages = config.max_inflight_messages
 
@@ -70,8 +73,15 @@ class Progress:
         else:
             self.paused = True
 
+    def received(self, index: Index) -> None:
+        """Record that the follower has the entries up to `index` in memory."""
+        while self._inflight and self._inflight[0][0] <= index:
+            self._unsynced.append(self._inflight.popleft())
+
     def accepted(self, index: Index) -> bool:
         """Record that the follower acknowledged `index`; return whether `match_index` advanced."""
+        while self._unsynced and self._unsynced[0][0] <= index:
+            self.inflight_bytes -= self._unsynced.popleft()[1]
         while self._inflight and self._inflight[0][0] <= index:
             self.inflight_bytes -= self._inflight.popleft()[1]
         moved = index > self.match_index
@@ -115,4 +125,5 @@ class Progress:
         self.next_index = Index(self.match_index + 1)
         self.paused = False
         self._inflight.clear()
+        self._unsynced.clear()
         self.inflight_bytes = 0
