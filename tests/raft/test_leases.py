@@ -85,7 +85,7 @@ BUGS = {
     "valid before the log matches": (lease.Lease, "_holds", lambda *_: True),
     "granted by a deposed leader": (Leadership, "_release_reads", skip_the_majority),
 }
-FIRST_SEEDS = {"no margin for drift": 67, "granted by a deposed leader": 37}
+FIRST_SEEDS = {"no margin for drift": 67, "granted by a deposed leader": 291}
 """The search for a rare bug begins at a seed that is known to find it."""
 
 
@@ -141,7 +141,7 @@ def test_restarted_holder_gets_no_lease_without_the_entries_of_its_receipts():
     assert N3 in cluster.holders
 
 
-def test_silent_holder_delays_commits_once_and_returns_later_each_time():
+def test_silent_holder_delays_commits_once_and_stays_away_nine_times_as_long():
     cluster, absences = leased(), []
     for _ in range(4):
         cluster.isolate(N3)
@@ -153,8 +153,7 @@ def test_silent_holder_delays_commits_once_and_returns_later_each_time():
             renew(cluster)
             absences[-1] += 1
             assert absences[-1] < 500
-    assert absences[0] < 30
-    assert absences[-1] > 5 * absences[0]
+    assert all(9 * lease.HOLD_SECONDS < 0.1 * renewals < 10 for renewals in absences)
 
 
 def renew_late(cluster, slow):
@@ -214,7 +213,7 @@ def test_distant_voter_has_no_lease_and_its_reads_are_confirmed(was_near):
             envelope = cluster.network.popleft()
             (late.append if N3 in (envelope.sender, envelope.receiver) else cluster.receive)(envelope)
         held += cluster.raft(N1).commit_index < cluster.raft(N1).last_index
-    assert 0 < held * STEP <= 0.5 if was_near else not held
+    assert 0 < held * STEP <= 0.7 if was_near else not held
     assert N3 not in cluster.holders
     assert len(cluster.members[N3].asked) <= 1
 

@@ -1,27 +1,30 @@
 """A leader grants read leases to prompt voters, and commits only what each holder has received.
 
-A voter is prompt if it responds about as soon as the majority does. The leader measures that for entries and
-for rounds of heartbeats, with or without a lease, so a distant voter never gets one. A holder's late rounds
-do not count, since they hold up no commit, and a busy voter's reads would cost far more without the lease.
+The leader measures how much later than the majority each voter responds, with or without a lease. A voter
+gets none if commits would wait for it longer than its budget allows, or if it is distant. The budget alone
+would admit a distant voter while commits are rare, although it delays each of them.
 """
 
 from collections import defaultdict
-from math import inf
+from math import exp, inf
 
 from wolfscale.raft.lease import HOLD_SECONDS, Clock, may_hold
+from wolfscale.raft.quorum import majority
 from wolfscale.raft.state import State
 from wolfscale.raft.types import Index, NodeId
 
 GRACE_SECONDS = 0.005
-"""A holder may respond this much later than the majority, on average."""
-LATE_ROUND_SECONDS = GRACE_SECONDS / 2
-"""A late round counts for at most this: a distant voter is late in all rounds, a busy one only in some."""
-MAX_DELAY_SECONDS = 0.1
-"""A lease is not renewed once its holder's delays beyond the grace add up to this."""
-FIRST_BAN_SECONDS, LAST_BAN_SECONDS = 2.0, 256.0
-"""The time without a lease after that doubles from the first value up to the last."""
-PROBATION_SECONDS = 60.0
-"""It starts at the first value again for a voter that was prompt for this long after its ban."""
+"""A response is late if it comes more than this after the majority's."""
+OVERDUE_SECONDS = 0.1
+"""No lease is renewed while a response is this late, which limits the wait of a single commit."""
+MEMORY_SECONDS = 3.0
+"""Past waits fade with this time constant."""
+BUDGET_SECONDS = 0.07 * MEMORY_SECONDS
+"""A holder's waits may add up to this. That is under a tenth of the time, as its last lease must run out."""
+USUAL_FACTOR = 3
+"""The budget grows by this many times the majority's waits, since busy machines make all voters late."""
+NEAR, DISTANT = 2, 30
+"""A voter gets a lease below the first distance, and loses it at the second."""
 
 
 class _Pursuit:
@@ -38,15 +41,20 @@ class _Pursuit:
 class _Voter:
     """This object holds one voter's lease, and decides from its delays whether it gets another."""
 
-    __slots__ = ("_ban", "_banned_until", "_delay", "_granted_until", "entries", "rounds", "until")
+    __slots__ = ("_distance", "_granted_until", "_waited", "_waited_at", "entries", "rounds", "until")
 
     def __init__(self, until: float = -inf) -> None:
         self.until = until
         """Commits wait for the voter until this time."""
         self.entries, self.rounds = _Pursuit(), _Pursuit()
-        self._delay = GRACE_SECONDS  # It must first show that it is prompt.
-        self._granted_until = self._banned_until = -inf
-        self._ban = FIRST_BAN_SECONDS
+        self._distance = NEAR
+        """This count rises while over two thirds of the responses are late, and falls otherwise."""
+        self._waited = 0.0
+        self._granted_until = self._waited_at = -inf
+
+    def waited(self, now: float) -> float:
+        """Return the seconds that commits have lately waited for the voter, or would have with a lease."""
+        return self._waited * exp((self._waited_at - now) / MEMORY_SECONDS)
 
     def expect(self, pursuit: _Pursuit, number: int, now: float) -> None:
         """Note that the majority has reached a number."""
@@ -61,23 +69,26 @@ class _Voter:
         if number < pursuit.goal or pursuit.since == inf:
             return
         since, pursuit.since = pursuit.since, inf
-        late = now - since - GRACE_SECONDS
-        if pursuit is self.rounds:
-            late = min(late, 0.0 if since < self._granted_until else LATE_ROUND_SECONDS)
-        self._delay = min(max(0.0, self._delay + late), MAX_DELAY_SECONDS)
-        if self._delay == MAX_DELAY_SECONDS and since < self._granted_until:
-            is_relapse = since < self._banned_until + PROBATION_SECONDS
-            self._ban = min(2 * self._ban, LAST_BAN_SECONDS) if is_relapse else FIRST_BAN_SECONDS
-            self._banned_until, self._granted_until = now + self._ban, -inf
+        if now - since <= GRACE_SECONDS:
+            self._distance = max(0, self._distance - 2)
+            return
+        if pursuit is self.entries:
+            self._waited, self._waited_at = self.waited(now) + min(now - since, HOLD_SECONDS), now
+        elif since < self._granted_until:
+            return  # A late round holds up no commit, and a busy voter's reads need the lease most.
+        self._distance = min(self._distance + 1, DISTANT)
 
-    def grant(self, now: float) -> bool:
+    def grant(self, now: float, usual_seconds: float) -> bool:
         """Grant or renew the lease if the voter is prompt, and return whether it is."""
-        overdue = max(0.0, now - min(self.entries.since, self.rounds.since) - GRACE_SECONDS)
-        allowed = MAX_DELAY_SECONDS if now < self._granted_until else GRACE_SECONDS
-        if now < self._banned_until or self._delay + overdue >= allowed:
-            return False
-        self.until = self._granted_until = now + HOLD_SECONDS
-        return True
+        overdue = now - min(self.entries.since, self.rounds.since) - GRACE_SECONDS
+        excess = self.waited(now) - USUAL_FACTOR * usual_seconds
+        if now < self._granted_until:
+            is_prompt = excess < BUDGET_SECONDS and self._distance < DISTANT and overdue < OVERDUE_SECONDS
+        else:
+            is_prompt = excess < BUDGET_SECONDS / 2 and self._distance < NEAR and overdue < GRACE_SECONDS
+        if is_prompt:
+            self.until = self._granted_until = now + HOLD_SECONDS
+        return is_prompt
 
 
 class LeaseGrants:
@@ -113,7 +124,13 @@ class LeaseGrants:
         committed = state.memberships.at(state.commit_index)
         if not (self._is_on and may_hold(state.membership, id) and may_hold(committed, id)):
             return False
-        return id == state.id or self._voters[id].grant(self._clock())
+        return id == state.id or self._voters[id].grant(self._clock(), self._usual_wait())
+
+    def _usual_wait(self) -> float:
+        """Return the waits for the slowest member of the promptest majority, which includes the leader."""
+        now, members = self._clock(), self._state.membership.voters()
+        waits = sorted(self._voters[each.id].waited(now) for each in members if each.id in self._voters)
+        return max(waits[: majority(len(members)) - 1], default=0.0)
 
     def limit(self, durable: Index) -> Index:
         """Return how far the holders let the leader commit, given the index that a majority has on disk."""
