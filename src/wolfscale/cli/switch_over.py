@@ -29,7 +29,9 @@ def command(
     ] = None,
     wait: Annotated[
         bool,
-        typer.Option("--wait", help="Wait for schema changes and other long work, instead of ending them."),
+        typer.Option(
+            "--wait", help="Wait for schema changes, dumps and other long work, instead of ending them."
+        ),
     ] = False,
     endpoint: EndpointOption = None,
     token_file: TokenFileOption = None,

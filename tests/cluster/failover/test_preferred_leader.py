@@ -9,6 +9,7 @@ import pytest
 from tests.support.cluster.proxy import rows
 from tests.support.cluster.scene import SCHEMA, Scene
 from tests.support.cluster.under_test import ClusterUnderTest
+from tests.support.waiting import until
 from wolfscale.api.models import DatabaseState
 from wolfscale.demo.cluster import Part
 from wolfscale.demo.conditions import writable_node
@@ -44,7 +45,12 @@ async def lead_again(cluster: ClusterUnderTest) -> None:
     cluster.kill(PREFERRED, Part.BOTH)
     await cluster.wait_successor(PREFERRED)
     await cluster.on_writable(["REPLACE INTO demo.preferred VALUES (1)"])
-    cluster.launch(PREFERRED)
+    log = cluster.node(await cluster.wait_writable()).log_path
+    with cluster.clients.connect(WITHOUT_VOTE) as dump:
+        rows(dump, "START TRANSACTION WITH CONSISTENT SNAPSHOT")
+        cluster.launch(PREFERRED)
+        await until(lambda: "would end a dump" in log.read_text(), "the leader to wait for the snapshot")
+        assert rows(dump, "SELECT * FROM preferred") == [(1,)]
     await cluster.wait_for(lambda statuses: writable_node(statuses) == PREFERRED, is_there)
     await cluster.wait_level()
 

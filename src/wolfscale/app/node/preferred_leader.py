@@ -4,7 +4,7 @@ import trio
 
 from wolfscale import logs
 from wolfscale.app.node.cluster import NodeCluster
-from wolfscale.app.node.switch_over import SwitchOvers
+from wolfscale.app.node.switch_over import Spare, SwitchOvers
 from wolfscale.net.timers import sleep_aligned
 from wolfscale.node.node import Node
 from wolfscale.replication.lifecycle.lifecycle import Lifecycle
@@ -48,7 +48,7 @@ async def keep_preferred_leader(
         delay = ATTENDED_SECONDS * lifecycle.is_attended if is_urgent else SETTLED_SECONDS
         if better is None or trio.current_time() < since + delay:
             continue
-        outcome = await switch_overs.hand_over(found, when_idle=not is_urgent)
+        outcome = await switch_overs.hand_over(found, spare=Spare.NOTHING if is_urgent else Spare.ALL)
         if outcome.word and is_urgent:
             log.warning("a member with sound data does not lead yet", reason=outcome.message)
         elif outcome.word and outcome.message != told:

@@ -1,7 +1,8 @@
 """Any node accepts a request for a switchover, and the leader's node checks and starts the switchover."""
 
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import asynccontextmanager
+from enum import Enum, auto
 from functools import partial
 
 import msgspec
@@ -26,7 +27,7 @@ from wolfscale.node.node import Node
 from wolfscale.proxy.cluster.view import View, Views
 from wolfscale.raft.types import Member, NodeId, Suffrage
 from wolfscale.replication.lifecycle.lifecycle import Lifecycle
-from wolfscale.replication.lifecycle.long_work import Work
+from wolfscale.replication.lifecycle.long_work import LongWork, Work
 from wolfscale.replication.lifecycle.promotion import ANNOUNCED_SECONDS
 from wolfscale.replication.members.cluster import Peer
 from wolfscale.replication.members.notice import Soundness
@@ -44,10 +45,22 @@ AFTER_WORK_SECONDS = 20.0
 """It has this long to apply or roll back the long work that has just ended."""
 STOP_SECONDS = 15.0
 """A leader that is told to stop prepares its switchover for no longer than this."""
+NAMING_SECONDS = 3.0
+"""A switchover that ends long snapshots takes at most this long to find out whose they are."""
 MAX_NAMED = 5
 LEADER_SECONDS = 110.0
 """The switchover RPC times out after this long, more than all steps of a switchover may take."""
 WRITABLE_SECONDS = 15.0
+
+
+class Spare(Enum):
+    """These values say which work a switchover must not end; its outcome is `BUSY` while there is some."""
+
+    NOTHING = auto()
+    WRITES = auto()
+    """It spares schema changes, long procedures and writing transactions, and the successor's backup."""
+    ALL = auto()
+    """It also spares long snapshots that cannot be replayed, such as a dump's."""
 
 
 class Call(msgspec.Struct, frozen=True, kw_only=True):
@@ -83,16 +96,24 @@ class SwitchOvers:
         node: the Raft node, which calls the leader's node.
         lifecycle: the lifecycle of this node's MariaDB; None on a witness.
         views: the cluster views, which show when the new leader accepts writes.
+        long_snapshots: names the snapshots that a switchover would end, or returns None if MariaDB fails.
     """
 
-    def __init__(self, node: Node, lifecycle: Lifecycle | None, views: Views) -> None:
+    def __init__(
+        self,
+        node: Node,
+        lifecycle: Lifecycle | None,
+        views: Views,
+        long_snapshots: Callable[[Node, LongWork], Awaitable[list[str] | None]],
+    ) -> None:
         self._node = node
         self._lifecycle = lifecycle
         self._views = views
+        self._long_snapshots = partial(long_snapshots, node)
         self._cluster = NodeCluster(node)
         self._under_way = False
         node.handle_rpc(SWITCH_OVER, self._on_call)
-        node.handle_rpc(WHEN_IDLE, partial(self._on_call, when_idle=True))
+        node.handle_rpc(WHEN_IDLE, partial(self._on_call, spare=Spare.ALL))
 
     # On any node
 
@@ -146,26 +167,23 @@ class SwitchOvers:
 
     # On the leader's node
 
-    async def _on_call(self, payload: bytes, *, when_idle: bool = False) -> bytes:
+    async def _on_call(self, payload: bytes, *, spare: Spare = Spare.NOTHING) -> bytes:
         call = msgspec.msgpack.decode(payload, type=Call)
         return msgspec.msgpack.encode(
-            await self.hand_over(call.to, accept_damage=call.accept_damage, when_idle=when_idle)
+            await self.hand_over(call.to, accept_damage=call.accept_damage, spare=spare)
         )
 
     async def hand_over(
-        self, to: str | None, *, accept_damage: bool = False, when_idle: bool = False
+        self, to: str | None, *, accept_damage: bool = False, spare: Spare = Spare.NOTHING
     ) -> Outcome:
-        """Transfer this node's leadership to the member `to`, or to the best successor if `to` is None.
-
-        With `when_idle`, the outcome is `BUSY` if the switchover would end long work or a backup.
-        """
+        """Transfer this node's leadership to the member `to`, or to the best successor if `to` is None."""
         if self._under_way:
             return Outcome(
                 word=UNDER_WAY, status=409, message="another switchover is under way, wait for its end"
             )
         self._under_way = True
         try:
-            return await self._transfer_leadership(to, accept_damage=accept_damage, when_idle=when_idle)
+            return await self._transfer_leadership(to, accept_damage=accept_damage, spare=spare)
         except SwitchOverFailed as error:
             return Outcome(word=error.word, status=error.status, message=str(error))
         finally:
@@ -185,7 +203,7 @@ class SwitchOvers:
                     await self._node.changes.wait_until(lambda: self._is_quick(None, goal))
             yield
 
-    async def _transfer_leadership(self, to: str | None, *, accept_damage: bool, when_idle: bool) -> Outcome:
+    async def _transfer_leadership(self, to: str | None, *, accept_damage: bool, spare: Spare) -> Outcome:
         node, lifecycle = self._node, self._lifecycle
         heir = self._named(to) if to is not None else None
         if heir is not None and heir.id == node.id:
@@ -198,11 +216,11 @@ class SwitchOvers:
         if node.term != term:
             return Outcome(term=node.term)  # this node could not become writable, and stepped down
         self._check_writable(lifecycle)
-        if when_idle:
-            await self._check_idle(lifecycle, heir)
+        if spare is not Spare.NOTHING:
+            await self._check_idle(lifecycle, heir, spare)
         grade = Soundness.DAMAGED if accept_damage else lifecycle.concerns.soundness
         with lifecycle.long_work.holding_alters():
-            running = await self._prepare(lifecycle, heir, grade, when_idle=when_idle)
+            running = await self._prepare(lifecycle, heir, grade, spare=spare)
             if node.term != term:
                 return Outcome(term=node.term)
             self._check_writable(lifecycle)
@@ -217,7 +235,7 @@ class SwitchOvers:
         return Outcome(term=max(node.term, term + 1), running=running)
 
     async def _prepare(
-        self, lifecycle: Lifecycle, heir: Member | None, grade: Soundness, *, when_idle: bool
+        self, lifecycle: Lifecycle, heir: Member | None, grade: Soundness, *, spare: Spare
     ) -> list[str]:
         """Do all that takes long while clients still write, and return the work that is not waited for."""
         if _is_harmful(lifecycle):
@@ -229,18 +247,21 @@ class SwitchOvers:
         # Nothing is interrupted for a switchover that would be refused.
         await self._wait_able(lifecycle, heir, grade)
         if was_busy:
-            if when_idle:
-                await self._check_idle(lifecycle, heir)
+            if spare is not Spare.NOTHING:
+                await self._check_idle(lifecycle, heir, spare)
             else:
                 interrupted = await long_work.end_schema_changes()
             goal = lifecycle.committed_sequence
             with trio.move_on_after(AFTER_WORK_SECONDS):
                 await self._node.changes.wait_until(lambda: self._is_quick(heir, goal))
             await self._wait_able(lifecycle, heir, grade)
-        if when_idle:
-            await self._check_idle(lifecycle, heir)
+        if spare is not Spare.NOTHING:
+            await self._check_idle(lifecycle, heir, spare)
             return []
-        return self._in_words([*interrupted, *(await long_work.find() or ())], heir)
+        snapshots: list[str] = []
+        with trio.move_on_after(NAMING_SECONDS):
+            snapshots += await self._long_snapshots(long_work) or ()
+        return self._in_words([*interrupted, *(await long_work.find() or ())], snapshots, heir)
 
     def _check_writable(self, lifecycle: Lifecycle) -> None:
         if not lifecycle.writable:
@@ -248,16 +269,18 @@ class SwitchOvers:
                 "no_primary", 503, f"{self._node.name} leads, but its MariaDB takes no writes yet: try again"
             )
 
-    async def _check_idle(self, lifecycle: Lifecycle, heir: Member | None) -> None:
+    async def _check_idle(self, lifecycle: Lifecycle, heir: Member | None, spare: Spare) -> None:
+        snapshots = await self._long_snapshots(lifecycle.long_work) if spare is Spare.ALL else []
         found = await lifecycle.long_work.find()
-        if found is None:
+        if found is None or snapshots is None:
             raise SwitchOverFailed(BUSY, 409, f"the MariaDB of {self._node.name} does not say what it runs")
-        if running := self._in_words(found, heir):
+        if running := self._in_words(found, snapshots, heir):
             raise SwitchOverFailed(BUSY, 409, f"a switchover now would end {names(running)}")
 
-    def _in_words(self, found: Sequence[Work], heir: Member | None) -> list[str]:
+    def _in_words(self, found: Sequence[Work], snapshots: Sequence[str], heir: Member | None) -> list[str]:
         """Name the primary's long work, and the backup that the successor's promotion would end."""
         running = sorted({printable(str(work)) for work in found})[:MAX_NAMED]
+        running += sorted(map(printable, snapshots))[:MAX_NAMED]
         peer = successor(self._cluster.peers(), heir.id if heir is not None else None)
         if peer is not None and peer.notice.backups.is_running:
             running.append(f"the backup on {peer.name}")

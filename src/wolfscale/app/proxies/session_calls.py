@@ -12,7 +12,15 @@ from wolfscale.node.node import Node
 from wolfscale.proxy.cluster.control_stream import Caller
 from wolfscale.proxy.cluster.kill_calls import KillCall, Killed
 from wolfscale.proxy.cluster.node_names import node_name
-from wolfscale.proxy.cluster.processes import COLUMNS, NodeProcesses, Processes, Row, is_ambiguous, merged
+from wolfscale.proxy.cluster.processes import (
+    COLUMNS,
+    NodeProcesses,
+    Processes,
+    Row,
+    by_leader_connection,
+    is_ambiguous,
+    merged,
+)
 from wolfscale.proxy.errors import ControlLost
 from wolfscale.replication.errors import DatabaseUnavailable
 from wolfscale.replication.lifecycle.lifecycle import Lifecycle
@@ -41,6 +49,15 @@ class InterruptCall(msgspec.Struct, frozen=True, kw_only=True):
     connection_id: int
     term: int
     connection: bool
+
+
+async def sessions_on_leader(node: Node) -> dict[str, dict[str, str]]:
+    """Return the sessions that the members report in time, by their connection ids on this leader."""
+    reports = await ask_others(node, PROCESSES, b"", NodeProcesses, timeout=PROCESSES_SECONDS)
+    with contextlib.suppress(WolfScaleError):
+        own = await node.call(None, PROCESSES, b"", timeout=PROCESSES_SECONDS)
+        reports.append(msgspec.msgpack.decode(own, type=NodeProcesses))
+    return by_leader_connection(reports, node.id)
 
 
 class SessionCalls:

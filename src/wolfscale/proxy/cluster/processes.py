@@ -26,6 +26,8 @@ ALL_TEXTS = 1 << 20
 SHORT_TEXT = 100
 SPARE = "Spare"
 """This key marks a session row that stands for a pooled connection to the leader."""
+REPLAYABLE = "Replayable"
+"""This key of a session row is not empty if the proxy could repeat the session's work on another leader."""
 ON_CHOSEN = "chosen node"
 """A session has this `Runs_on` while the node that `wolfscale_node` names runs its statement."""
 
@@ -121,6 +123,13 @@ def merged(told: Sequence[NodeProcesses], silent: Sequence[str] = ()) -> Process
     sessions = [{"Node": node.node} | row for node in told for row in node.sessions if SPARE not in row]
     sessions.sort(key=lambda session: int(session["Id"]))
     return Processes(rows=listed, silent=list(silent), places=places, sessions=sessions)
+
+
+def by_leader_connection(told: Sequence[NodeProcesses], leader: str) -> dict[str, dict[str, str]]:
+    """Return the sessions by the ids of their connections to the leader's MariaDB, for writes or reads."""
+    rows = [row for node in told for row in node.sessions if SPARE not in row]
+    readers = {row["Reader_id"]: row for row in rows if row.get("Server") == leader}
+    return readers | {row["Leader_id"]: row for row in rows if row["Leader_id"]}
 
 
 def is_ambiguous(told: Sequence[NodeProcesses], number: int) -> bool:

@@ -8,6 +8,7 @@ from wolfscale.proxy.cluster.node_names import node_name
 from wolfscale.proxy.cluster.processes import ON_CHOSEN
 from wolfscale.proxy.cluster.view import View
 from wolfscale.proxy.execution.connections import ChosenNode
+from wolfscale.proxy.execution.context import SessionContext
 from wolfscale.proxy.execution.outcomes import WAITS_FOR_MAJORITY
 from wolfscale.proxy.execution.prepared import PreparedStatements
 from wolfscale.proxy.execution.waits import Waits
@@ -53,6 +54,14 @@ class Activity:
     def since(self) -> float:
         """Return when the current command began or the last one ended, by the monotonic clock."""
         return max(self._since, self._fast_path.since)
+
+    def is_replayable(self, context: SessionContext) -> bool:
+        """Return whether the proxy could try the session's transaction or statement on another leader."""
+        is_partly_sent = self.is_busy and context.last.tracker.rows > 0
+        if is_partly_sent or context.journal.lives_on_leader:
+            return False
+        transaction = context.facts.transaction
+        return transaction.record is not None or not transaction.state.in_trans
 
     def columns(self, view: View, chosen: ChosenNode | None) -> dict[str, str]:
         """Return the session's activity columns.
