@@ -56,6 +56,7 @@ from wolfscale.app.proxies.node_queries import NodeQueries
 from wolfscale.app.proxies.peer_sessions import PeerSessions
 from wolfscale.app.proxies.procedure_calls import ProcedureCalls
 from wolfscale.app.proxies.session_calls import SessionCalls
+from wolfscale.app.proxies.snapshots import long_snapshots
 from wolfscale.app.proxies.split.lock_calls import LockCalls
 from wolfscale.app.proxies.split.table_watch import TableWatch
 from wolfscale.app.proxies.statement_calls import StatementCalls
@@ -211,7 +212,9 @@ class _Member:
         )
         intents = IntentCalls(node, parts.lifecycle if parts else None, self._locks)
         errors = ErrorCalls(node, parts.lifecycle if parts else None)
-        self._switch_overs = SwitchOvers(node, parts.lifecycle if parts else None, publisher.views)
+        self._switch_overs = SwitchOvers(
+            node, parts.lifecycle if parts else None, publisher.views, long_snapshots
+        )
         self._removals = Removals(node, self._switch_overs)
         self._sites = SiteCalls(config, node, storage, self._notice, announcement, self._switch_overs)
         self._takeovers = TakeoverWatch(node, config.data_dir, config.cluster.peers, self._sites.report)

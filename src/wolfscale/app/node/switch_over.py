@@ -1,6 +1,6 @@
 """Any node accepts a request for a switchover, and the leader's node checks and starts the switchover."""
 
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import asynccontextmanager
 from functools import partial
 
@@ -26,7 +26,7 @@ from wolfscale.node.node import Node
 from wolfscale.proxy.cluster.view import View, Views
 from wolfscale.raft.types import Member, NodeId, Suffrage
 from wolfscale.replication.lifecycle.lifecycle import Lifecycle
-from wolfscale.replication.lifecycle.long_work import Work
+from wolfscale.replication.lifecycle.long_work import LongWork, Work
 from wolfscale.replication.lifecycle.promotion import ANNOUNCED_SECONDS
 from wolfscale.replication.members.cluster import Peer
 from wolfscale.replication.members.notice import Soundness
@@ -44,6 +44,8 @@ AFTER_WORK_SECONDS = 20.0
 """It has this long to apply or roll back the long work that has just ended."""
 STOP_SECONDS = 15.0
 """A leader that is told to stop prepares its switchover for no longer than this."""
+NAMING_SECONDS = 3.0
+"""A switchover that ends long snapshots takes at most this long to find out whose they are."""
 MAX_NAMED = 5
 LEADER_SECONDS = 110.0
 """The switchover RPC times out after this long, more than all steps of a switchover may take."""
@@ -83,12 +85,20 @@ class SwitchOvers:
         node: the Raft node, which calls the leader's node.
         lifecycle: the lifecycle of this node's MariaDB; None on a witness.
         views: the cluster views, which show when the new leader accepts writes.
+        long_snapshots: names the snapshots that a switchover would end, or returns None if MariaDB fails.
     """
 
-    def __init__(self, node: Node, lifecycle: Lifecycle | None, views: Views) -> None:
+    def __init__(
+        self,
+        node: Node,
+        lifecycle: Lifecycle | None,
+        views: Views,
+        long_snapshots: Callable[[Node, LongWork], Awaitable[list[str] | None]],
+    ) -> None:
         self._node = node
         self._lifecycle = lifecycle
         self._views = views
+        self._long_snapshots = partial(long_snapshots, node)
         self._cluster = NodeCluster(node)
         self._under_way = False
         node.handle_rpc(SWITCH_OVER, self._on_call)
@@ -157,7 +167,7 @@ class SwitchOvers:
     ) -> Outcome:
         """Transfer this node's leadership to the member `to`, or to the best successor if `to` is None.
 
-        With `when_idle`, the outcome is `BUSY` if the switchover would end long work or a backup.
+        With `when_idle`, the outcome is `BUSY` if the switchover would end long work, a dump or a backup.
         """
         if self._under_way:
             return Outcome(
@@ -244,7 +254,10 @@ class SwitchOvers:
         if when_idle:
             await self._check_idle(lifecycle, heir)
             return []
-        return self._in_words([*interrupted, *(await long_work.find() or ())], heir)
+        snapshots: list[str] = []
+        with trio.move_on_after(NAMING_SECONDS):
+            snapshots += await self._long_snapshots(long_work) or ()
+        return self._in_words([*interrupted, *(await long_work.find() or ())], snapshots, heir)
 
     def _check_writable(self, lifecycle: Lifecycle) -> None:
         if not lifecycle.writable:
@@ -253,15 +266,17 @@ class SwitchOvers:
             )
 
     async def _check_idle(self, lifecycle: Lifecycle, heir: Member | None) -> None:
+        snapshots = await self._long_snapshots(lifecycle.long_work)
         found = await lifecycle.long_work.find()
-        if found is None:
+        if found is None or snapshots is None:
             raise SwitchOverFailed(BUSY, 409, f"the MariaDB of {self._node.name} does not say what it runs")
-        if running := self._in_words(found, heir):
+        if running := self._in_words(found, snapshots, heir):
             raise SwitchOverFailed(BUSY, 409, f"a switchover now would end {names(running)}")
 
-    def _in_words(self, found: Sequence[Work], heir: Member | None) -> list[str]:
+    def _in_words(self, found: Sequence[Work], snapshots: Sequence[str], heir: Member | None) -> list[str]:
         """Name the primary's long work, and the backup that the successor's promotion would end."""
         running = sorted({printable(str(work)) for work in found})[:MAX_NAMED]
+        running += sorted(map(printable, snapshots))[:MAX_NAMED]
         peer = successor(self._cluster.peers(), heir.id if heir is not None else None)
         if peer is not None and peer.notice.backups.is_running:
             running.append(f"the backup on {peer.name}")

@@ -84,7 +84,10 @@ class ViewPublisher:
         self._decode_notice = lru_cache(maxsize=1)(decode_notice)
         self._election_seconds = config.cluster.election_timeout_ms / 1000
         self.leases = ReadLeases(
-            node, numbers, self._election_seconds, lambda: bool(announcement.slowness.cause)
+            node,
+            numbers,
+            self._election_seconds,
+            lambda: bool(announcement.slowness.cause or announcement.log_problem),
         )
         """This object publishes the node's read lease while `run` is running."""
         self._isolation = Isolation(config.proxy.write_wait_ms / 1000)

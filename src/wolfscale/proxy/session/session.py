@@ -17,6 +17,7 @@ from wolfscale.proxy.backend.response import ClientGone, PartlySent
 from wolfscale.proxy.backend.upload import HEAD_BYTES, Upload
 from wolfscale.proxy.cluster.backends import Backends
 from wolfscale.proxy.cluster.kill_calls import KillCall
+from wolfscale.proxy.cluster.processes import REPLAYABLE
 from wolfscale.proxy.errors import (
     ConnectionKilled,
     OutcomeUnknown,
@@ -262,6 +263,7 @@ class Session:
             "Leader_id": "" if leader_id is None else str(leader_id),
             "Pinned_because": why_reads_stay(self._facts, self._context.consistency),
             "Held_on_leader": self._journal.lost_with_leader(),
+            REPLAYABLE: "yes" if self._activity.is_replayable(self._context) else "",
         }
         if view.elsewhere:
             row["Node"] = STANDALONE

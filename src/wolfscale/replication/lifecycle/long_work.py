@@ -35,6 +35,21 @@ _SESSIONS = (
     "LEFT JOIN information_schema.innodb_trx t ON t.trx_mysql_thread_id = p.id AND t.trx_rows_modified > 0 "
     "WHERE p.user NOT IN ({}, 'system user') AND (p.command <> 'Sleep' OR t.trx_id IS NOT NULL)"
 )
+_SNAPSHOTS = (
+    "SET STATEMENT time_zone = 'SYSTEM' FOR "
+    "SELECT p.id, p.user, IF(p.command = 'Sleep', p.time, 0) FROM information_schema.innodb_trx t "
+    "JOIN information_schema.processlist p ON p.id = t.trx_mysql_thread_id WHERE t.trx_rows_modified = 0 "
+    "AND p.user NOT IN ({}, 'system user') AND TIMESTAMPDIFF(SECOND, t.trx_started, NOW()) > {}"
+)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Snapshot:
+    """A client's session on the primary has a long transaction that has changed no row."""
+
+    connection_id: int
+    user: str
+    idle_seconds: int
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -94,6 +109,17 @@ class LongWork:
                 if not any(map(self._intents.is_open, hidden)):
                     return [work for row in rows if (work := self._work_of(row)) is not None]
                 await trio.sleep(POLL_SECONDS)
+        return None
+
+    async def snapshots(self) -> list[Snapshot] | None:
+        """Return the long transactions that `find` leaves out; None if MariaDB fails."""
+        sql = _SNAPSHOTS.format(literal(self._database.account.user), LONG_SECONDS)
+        with suppress(ServerError, ConnectionLost), trio.move_on_after(QUERY_SECONDS):
+            return [
+                Snapshot(connection_id=int(id or 0), user=user or "", idle_seconds=int(idle or 0))
+                for id, user, idle in (await self._database.query(sql)).rows
+                if not self._intents.is_open(int(id or 0))
+            ]
         return None
 
     async def end_schema_changes(self) -> list[Work]:
