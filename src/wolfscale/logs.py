@@ -21,7 +21,10 @@ from dataclasses import dataclass
 from enum import StrEnum
 from typing import TextIO
 
+from wolfscale.log_output import LogOutput
+
 HIDDEN = "[hidden]"
+DROPPED = "log lines were dropped here, because the output did not take them"
 _SECRET_FIELD = re.compile(
     r"(^|_)(password|passwd|secret|token|private_key|credentials?)($|_)", re.IGNORECASE
 )
@@ -170,10 +173,15 @@ def configure(
     Args:
         format: text for people, JSON for machines.
         level: the lowest level that is logged.
-        stream: the output stream, standard error by default.
+        stream: the output stream, which must not block; by default a thread writes to standard error.
         secrets: strings that must not appear in any line, not even within a message or an error.
     """
-    handler = logging.StreamHandler(stream or sys.stderr)
+    handler: logging.Handler
+    if stream is None and sys.__stderr__ is not None and sys.stderr is sys.__stderr__:
+        handler = LogOutput(sys.stderr.fileno(), _dropped)
+        logging.captureWarnings(True)
+    else:
+        handler = logging.StreamHandler(stream or sys.stderr)
     handler.setFormatter(_EventFormatter(format, secrets))
     handler.setLevel(level)
     logging.getLogger("trio.serve_listeners").addFilter(_refused_by_the_system)
@@ -181,8 +189,22 @@ def configure(
     for old in list(root.handlers):
         if isinstance(old.formatter, _EventFormatter) and not isinstance(old, _Subscription):
             root.removeHandler(old)
+            old.close()
     root.addHandler(handler)
     root.setLevel(level)
+
+
+def _dropped(lines: int) -> logging.LogRecord:
+    record = logging.LogRecord("wolfscale.logs", logging.WARNING, "", 0, DROPPED, None, None)
+    setattr(record, _FIELDS, {"lines": lines})
+    return record
+
+
+def flush() -> None:
+    """Block until the queued lines are written, or the output hangs; an ordinary exit does this itself."""
+    for handler in logging.getLogger().handlers:
+        if isinstance(handler, LogOutput):
+            handler.flush()
 
 
 def current_format() -> LogFormat:
@@ -333,10 +355,12 @@ def _fields_of(record: logging.LogRecord) -> dict[str, object]:
 
 def _error_fields(error: BaseException) -> dict[str, object]:
     fields: dict[str, object] = {"error": f"{type(error).__name__}: {error}"}
-    frames = traceback.extract_tb(error.__traceback__)
+    # `extract_tb` would read the source files.
+    frames = [(frame.f_code, line) for frame, line in traceback.walk_tb(error.__traceback__)]
     if frames:
         fields["traceback"] = " < ".join(
-            f"{frame.name} ({frame.filename.rpartition('/')[2]}:{frame.lineno})" for frame in reversed(frames)
+            f"{code.co_name} ({code.co_filename.rpartition('/')[2]}:{line})"
+            for code, line in reversed(frames)
         )
     if isinstance(error, BaseExceptionGroup):
         fields["errors"] = "; ".join(f"{type(inner).__name__}: {inner}" for inner in error.exceptions)

@@ -15,7 +15,7 @@ import typer
 import typer.core
 import typer.main
 
-from wolfscale import __version__
+from wolfscale import __version__, logs
 from wolfscale.cli.common.exits import Exit, expected_errors, is_interrupt, leave
 from wolfscale.errors import WolfScaleError
 
@@ -158,7 +158,10 @@ def main(arguments: Sequence[str] | None = None) -> None:
     """Run the command line; expected errors end the process with a message and an exit code."""
     given = list(sys.argv[1:] if arguments is None else arguments)
     try:
-        build()(given, prog_name="wolfscale")
+        try:
+            build()(given, prog_name="wolfscale")
+        finally:
+            logs.flush()  # an error's message comes after the lines that led to it
     except (KeyboardInterrupt, WolfScaleError, BaseExceptionGroup, OSError) as error:
         if is_interrupt(error):
             raise SystemExit(int(Exit.INTERRUPTED)) from None
