@@ -166,7 +166,12 @@ class OsFiles:
 
     def open(self, path: Path, *, writable: bool = False) -> File:
         """Open an existing file, read-only unless `writable` is set."""
-        return OsFile(os.open(path, (os.O_RDWR if writable else os.O_RDONLY) | os.O_CLOEXEC))
+        flags = (os.O_RDWR if writable else os.O_RDONLY) | os.O_CLOEXEC
+        try:
+            # To update the access time, even a read from the page cache waits for the file system's journal.
+            return OsFile(os.open(path, flags | os.O_NOATIME))
+        except PermissionError:  # only a file's owner may use that flag
+            return OsFile(os.open(path, flags))
 
     def rename(self, source: Path, target: Path) -> None:
         """Rename `source` to `target`, replacing the target atomically."""

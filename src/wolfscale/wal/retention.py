@@ -73,7 +73,7 @@ def base_after(dropped: Sequence[Segment], segments: Sequence[Segment], view: Lo
     Args:
         dropped: the segments to drop, at least one.
         segments: all segments, including the segments to drop.
-        view: the log before the drop; the caller holds its lock.
+        view: the log before the drop.
         data: the owner's data for the new base.
     """
     index = base_index_after(dropped, view.map)

@@ -43,8 +43,9 @@ class WalOptions:
 class Wal:
     """A write-ahead log stores records in a directory of its own.
 
-    Only one thread at a time may call `append`, `reset`, `truncate_prefix` and `close`. Any thread may call
-    the other methods meanwhile; they see the log before or after a change, and never wait for a sync.
+    Only one thread at a time may call `append`, `reset`, `truncate_prefix`, `newest_of_kind` and `close`. Any
+    thread may call the other methods meanwhile; they see the log before or after a change, and never wait for
+    that thread's reads, writes or syncs.
     """
 
     def __init__(
@@ -213,7 +214,11 @@ class Wal:
             raise InvariantError(
                 f"record {first} cannot be put in a log of {self.first_index} to {self.last_index}"
             )
-        previous_key = key = self.newest_key(first - 1)
+        key = self._view.map.last_key
+        if first <= self._view.map.last_index:
+            with self._writers_view() as view:
+                key = view.newest_key(first - 1)
+        previous_key = key
         for index, record in enumerate(records, first):
             if record.index != index:
                 raise InvariantError(f"record {record.index} cannot follow record {index - 1}")
@@ -224,6 +229,14 @@ class Wal:
             if len(record.data) > MAX_DATA_BYTES:
                 raise InvariantError(f"record {index} has {len(record.data)} bytes")
         return previous_key
+
+    @contextlib.contextmanager
+    def _writers_view(self) -> Iterator[LogView]:
+        """Yield a view with a reader of its own, which the only thread that changes the log uses unlocked."""
+        with contextlib.closing(SegmentReader(self._files, self._base_file.path.parent)) as reader:
+            view = LogView(reader, self._view.map)
+            view.active = self._view.active
+            yield view
 
     def _next_segment(self) -> None:
         self._writer.finish_segment(last_index=self.last_index, last_key=self.last_key)
@@ -278,8 +291,8 @@ class Wal:
         dropped = droppable(self._segments, self._view.map, index)
         if not dropped:
             return
-        with self._lock:
-            base = base_after(dropped, self._segments, self._view, base_data)
+        with self._writers_view() as view:
+            base = base_after(dropped, self._segments, view, base_data)
         self._move_base(
             base, dropped=[segment for segment in self._segments if segment.number < base.number], log=None
         )
@@ -362,8 +375,16 @@ class Wal:
     def of_kind(self, kind: int) -> list[Record]:
         """Return all records of one kind, oldest first; a rare kind is cheap to find even in a long log."""
         with self._lock:
-            with_kind = {segment.number for segment in self._segments if segment.kinds & kind_bit(kind)}
-            return self._view.of_kind(kind, with_kind)
+            return self._view.of_kind(kind, self._segments_with(kind))
+
+    def newest_of_kind(self, kind: int, last: int) -> Record | None:
+        """Return the newest record of one kind up to the index `last`, or None."""
+        with self._writers_view() as view:
+            records = view.of_kind(kind, self._segments_with(kind))
+        return next((record for record in reversed(records) if record.index <= last), None)
+
+    def _segments_with(self, kind: int) -> set[int]:
+        return {segment.number for segment in self._segments if segment.kinds & kind_bit(kind)}
 
     def scan_backwards(self) -> Iterator[Record]:
         """Yield the records from the last to the first, omitting records that are dropped meanwhile."""

@@ -364,9 +364,8 @@ class RaftStorage:
         """
         end = self._wal.prefix_end(min(index, self._durable_index))
         membership = decode_membership(self._wal.base_data) if self._wal.base_data else Membership()
-        for record in self._wal.of_kind(EntryKind.MEMBERSHIP):
-            if record.index <= end:
-                membership = decode_membership(record.data)
+        if (record := self._wal.newest_of_kind(EntryKind.MEMBERSHIP, end)) is not None:
+            membership = decode_membership(record.data)
         return LogBase(index=Index(end), term=Term(self._wal.term_at(end)), membership=membership)
 
     def move_base(self, base: LogBase) -> None:
