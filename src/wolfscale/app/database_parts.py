@@ -55,7 +55,7 @@ def build_database_parts(
     server = build_server(config, sizes, account, secret)
     if server is None:
         return None
-    announcement.directories.append(server.data_directory)
+    announcement.add_directory(server.data_directory)
     database = Database(
         server, apply_threads=config.database.apply_threads, two_phase_alter=config.database.two_phase_alter
     )

@@ -93,5 +93,5 @@ class ExpiryWatch:
     async def run(self) -> None:
         """Check the certificate files every hour, until cancelled."""
         while True:
-            self.look()
+            await trio.to_thread.run_sync(self.look, abandon_on_cancel=True)
             await trio.sleep(_POLL_SECONDS)

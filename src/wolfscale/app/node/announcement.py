@@ -21,6 +21,7 @@ from wolfscale.replication.members.notice import HostNotice, Load, MemberNotice,
 from wolfscale.replication.recovery.clone_space import measure_data, missing_bytes
 from wolfscale.security.expiry import ExpiryWatch
 from wolfscale.side_tasks import SideTasks
+from wolfscale.threads import Refresh
 
 POLL_SECONDS = 10.0
 """The figures about disk space and certificates are refreshed when they are older than this."""
@@ -50,7 +51,6 @@ class Announcement:
         locks_first: whether the node's transactions owe no locks and incur none; updated by `LockCalls`.
         wants_vote: whether the member asks for a vote if it has none; updated by `SiteCalls`.
         side_tasks: the node's side tasks, whose failures are announced.
-        directories: the directories that must not run out of disk space.
     """
 
     def __init__(self, config: Config, *, leader: Callable[[], str], address: Callable[[], str]) -> None:
@@ -66,7 +66,7 @@ class Announcement:
         self.locked_slots: dict[int, LockedSlots] = {}
         self.locks_first = False
         self.import_state = b""
-        self.directories = [config.data_dir, config.data_dir / WAL_NAME]
+        self._directories = [config.data_dir, config.data_dir / WAL_NAME]
         self._leader = leader
         self._config = config
         self._address = address
@@ -75,11 +75,18 @@ class Announcement:
         self._fsync = config.wal.fsync
         self._priority = config.node.priority
         self.wants_vote = config.node.voter
-        self._polled_at = float("-inf")
+        self._polled_at = time.monotonic()
         self._host = HostNotice()
+        self._poll = Refresh(self._look)
         self._hardening: dict[str, str] | None = None
         self._option_effects: tuple[OptionEffect, ...] = ()
         self._clone_missing_bytes = 0
+        self._look()
+
+    def add_directory(self, directory: Path) -> None:
+        """Add a directory that must not run out of disk space; this blocks, so call it only at startup."""
+        self._directories.append(directory)
+        self._look()
 
     async def watch_clone_room(self, data_directory: Path) -> None:
         """Keep track of whether MariaDB's disk has room for a second copy of its data, until cancelled."""
@@ -101,7 +108,7 @@ class Announcement:
         now = time.monotonic()
         if now - self._polled_at > POLL_SECONDS:
             self._polled_at = now
-            self._host = self._look()
+            self._poll.start()
         if (address := self._address()) != self._published_address:
             self._published_address = address
             self._api_url = self._config.api_url(address)
@@ -139,10 +146,10 @@ class Announcement:
             wants_vote=self.wants_vote,
         )
 
-    def _look(self) -> HostNotice:
-        total, free = least_room(self.directories)
+    def _look(self) -> None:
+        total, free = least_room(self._directories)
         expiry = self._certificates.look()
-        return HostNotice(
+        self._host = HostNotice(
             version=__version__,
             disk_total_bytes=total,
             disk_free_bytes=free,

@@ -61,16 +61,25 @@ class Retention:
         """Purge the log entries that are no longer needed once a minute, until cancelled."""
         while True:
             await trio.sleep(CHECK_SECONDS)
-            self._announcement.log_held_for = ()
             try:
-                if (segments := self._storage.segments()) and (index := self._decide(segments)):
+                if index := await self._check():
                     log.info("shortened the log", first_index=await self._node.purge(index) + 1)
             except (WolfScaleError, OSError) as error:
                 log.warning("the log could not be shortened", reason=str(error))
 
-    def _decide(self, segments: Sequence[SegmentInfo]) -> int:
+    async def _check(self) -> int:
+        try:
+            if not (segments := self._storage.segments()):
+                return 0
+            limits = await trio.to_thread.run_sync(self._limits, segments, abandon_on_cancel=True)
+        finally:
+            self._announcement.log_held_for = ()
+        # A clone may have replaced the log meanwhile.
+        return self._decide(self._storage.segments(), limits)
+
+    def _decide(self, segments: Sequence[SegmentInfo], limits: Limits) -> int:
         """Announce who holds the log, and return the end of the last segment to purge, or 0."""
-        node, limits = self._node, self._limits(segments)
+        node = self._node
         ends = [
             each.last for each in segments if self._storage.first_stored <= each.last <= node.commit_index
         ]

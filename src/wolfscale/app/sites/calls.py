@@ -68,6 +68,7 @@ class SiteCalls:
         self._announcement = announcement
         self._switch_overs = switch_overs
         self._ordered = trio.Event()
+        self._one_order = trio.Lock()
         self._announce()
         node.handle_rpc(REPORT, self._on_report)
         node.handle_rpc(TAKE_OVER, self._on_take_over)
@@ -89,14 +90,15 @@ class SiteCalls:
 
     async def _on_take_over(self, payload: bytes) -> bytes:
         call, node = msgspec.msgpack.decode(payload, type=TakeOverCall), self._node
-        if self.restarting or call.order.former != node.id:
-            raise TakeoverRefused(f"{node.name} is part of another takeover")
-        if node.leader is not None or call.last_index != self._storage.last_index:
-            raise TakeoverRefused(f"{node.name} has heard from a leader meanwhile")
-        # Without a checkpoint here, neither a second order nor the caller's death can come in between.
-        store_order(self._data_dir, call.order)
-        self.restarting = True
-        self._ordered.set()
+        async with self._one_order:
+            if self.restarting or call.order.former != node.id:
+                raise TakeoverRefused(f"{node.name} is part of another takeover")
+            if node.leader is not None or call.last_index != self._storage.last_index:
+                raise TakeoverRefused(f"{node.name} has heard from a leader meanwhile")
+            # A write that has begun is not cancelled, so the caller's death cannot prevent the restart.
+            await trio.to_thread.run_sync(store_order, self._data_dir, call.order)
+            self.restarting = True
+            self._ordered.set()
         log.warning("restarting for a takeover", term=call.order.term)
         return b""
 

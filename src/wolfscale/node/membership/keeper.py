@@ -97,7 +97,8 @@ class MembershipKeeper:
             secret = self._options.secret
             if secret.created and secret.path is not None:
                 # The new secret would keep this node out of the cluster that it must join instead.
-                secret.path.unlink(missing_ok=True)
+                with trio.CancelScope(shield=True):
+                    await trio.Path(secret.path).unlink(missing_ok=True)
             raise
         finally:
             self._admission.bootstrapping = False

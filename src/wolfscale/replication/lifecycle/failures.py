@@ -108,6 +108,7 @@ class FailureHandler:
         )
         keeps_crashing = failure.crashed and step in {Step.WAIT, Step.REPAIR} and self._note_crash()
         await fence(context, condition, failure.reason)
+        keeps_crashing = keeps_crashing and await has_room(context.database.data_directory)
         if failure.writeback_lost is not None:
             # This makes recovery request a clone. If the record cannot be written now, its next update writes
             # it.
@@ -161,9 +162,7 @@ class FailureHandler:
             return False
         self._crashes = self._crashes + 1 if position == self._crashed_after else 1
         self._crashed_after = position
-        if self._crashes < CRASHES_BEFORE_CLONE or context.concerns.undecided:
-            return False
-        return has_room(context.database.data_directory)
+        return self._crashes >= CRASHES_BEFORE_CLONE and not context.concerns.undecided
 
     def _is_useless(self) -> bool:
         """Return whether the server has failed to start so often that a clone should replace its data."""

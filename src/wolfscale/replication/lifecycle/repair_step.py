@@ -285,6 +285,7 @@ class RepairStep:
                 self._condition.repairing = False
         if failure is not None:
             raise failure
+        saved_in = str(saved.path) if await trio.Path(saved.path).exists() else ""
         still_corrupt = context.concerns.tables({Cause.CORRUPTION}) - corrupt
         await self._orders.on_repaired({*names, *doubt.accepted} - doubt.withheld - still_corrupt)
         await context.concerns.add(Cause.OMISSION, doubt.withheld, repairing.since, leader.name)
@@ -300,7 +301,7 @@ class RepairStep:
         statistics.repair_seconds += seconds
         self._outcome = RepairOutcome(
             fetched_rows=repair.fetched_rows,
-            saved_in=str(saved.path) if saved.path.exists() else "",
+            saved_in=saved_in,
         )
         log.info(
             "repaired",

@@ -40,10 +40,11 @@ def describe_fault(error: OSError, directory: Path) -> str:
     return f"{text}: {advice}" if advice else text
 
 
-def has_room(directory: Path) -> bool:
+async def has_room(directory: Path) -> bool:
     """Return whether so much space is free that a full disk cannot be the cause of a server's failure."""
     with contextlib.suppress(OSError):
-        return shutil.disk_usage(directory).free > _FULL_BYTES
+        usage = await trio.to_thread.run_sync(shutil.disk_usage, directory, abandon_on_cancel=True)
+        return usage.free > _FULL_BYTES
     return False
 
 

@@ -17,7 +17,7 @@ import trio
 
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.errors import ConnectionLost, ServerError
-from wolfscale.replication.mariadb.server.children import Owner, run_to_end, spawn
+from wolfscale.replication.mariadb.server.children import Owner, in_own_thread, run_to_end, spawn
 from wolfscale.replication.mariadb.server.managed import find_program
 from wolfscale.replication.mariadb.server.process import Account, excerpt, open_connection
 from wolfscale.replication.recovery.backup_aria import AriaLock
@@ -28,6 +28,7 @@ from wolfscale.replication.recovery.backup_spool import Spool
 from wolfscale.replication.recovery.backup_stages import joined_stages
 from wolfscale.replication.recovery.clone_files import BACKUP_OPTIONS, private_options_file
 from wolfscale.replication.server_errors import CloneFailed
+from wolfscale.threads import in_thread
 
 CHUNK_BYTES = 256 * 1024
 _POSITION = re.compile(r"GTID of the last change '([^']*)'")
@@ -147,7 +148,7 @@ async def send_files(server: RunningServer, send: Callable[[bytes], Awaitable[No
         ServerUnsupported: mariadb-backup is not installed.
         OSError: mariadb-backup cannot be started.
     """
-    program = find_program("mariadb-backup", server.program)
+    program = await trio.to_thread.run_sync(find_program, "mariadb-backup", server.program)
     position = ""
     async with Spool(server.data_directory, CHUNK_BYTES) as spool:
         flow = Flow(spool)
@@ -191,11 +192,11 @@ async def _turn(data_directory: Path) -> AsyncIterator[None]:
     MariaDB also runs one backup at a time, but one that waits there blocks all DDL. A lock on the directory
     ends with its process, and clients cannot take it.
     """
-    descriptor = os.open(data_directory, os.O_RDONLY | os.O_DIRECTORY)
+    descriptor = await trio.to_thread.run_sync(os.open, data_directory, os.O_RDONLY | os.O_DIRECTORY)
     try:
         while True:
             try:
-                fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+                await trio.to_thread.run_sync(fcntl.flock, descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
             except BlockingIOError:
                 await trio.sleep(TURN_SECONDS)
                 continue
@@ -226,11 +227,12 @@ async def _run(
     log_bytes = int(size or 0)
     ddl = DdlLog(server.data_directory)
     stages = _Stages(ddl, flow, aria)
-    with (
-        private_options_file(server.account.user, server.owner) as (options, socket),
-        joined_stages(server.socket_path, socket, server.owner, stages),
+    async with (
+        in_thread(lambda: private_options_file(server.account.user, server.owner)) as (options, socket),
+        in_thread(lambda: joined_stages(server.socket_path, socket, server.owner, stages)),
     ):
-        child = spawn(
+        child = await in_own_thread(
+            spawn,
             [
                 str(program),
                 f"--defaults-file={options}",
@@ -301,7 +303,8 @@ async def unpacking(program: Path, target: Path) -> AsyncIterator[trio.abc.SendS
             `cannot_unpack`.
         OSError: mbstream cannot be started.
     """
-    child = spawn(
+    child = await in_own_thread(
+        spawn,
         [str(program), "-x", "-C", str(target)],
         stdin=subprocess.PIPE,
         stderr=subprocess.DEVNULL,

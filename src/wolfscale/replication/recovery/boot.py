@@ -111,7 +111,7 @@ async def recover(database: Database, store: RecordStore, *, number: int = 0) ->
     if record.data is not DataState.PRESENT:
         await database.server.take_over(adopts=False)
     await database.kill()
-    if record.data is not DataState.PRESENT or not database.server.data_exists():
+    if record.data is not DataState.PRESENT or not await trio.to_thread.run_sync(database.server.data_exists):
         return Recovery(data=DataState.ABSENT if record.data is DataState.PRESENT else record.data)
     await trio.to_thread.run_sync(discard, database.data_directory / CLONE_DIRECTORY)
     if record.clean_stop is not None and not record.recovering:
@@ -389,7 +389,7 @@ async def put_in_place(database: Database, store: RecordStore) -> None:
         await trio.to_thread.run_sync(empty, directory, target)
         swap = msgspec.structs.replace(swap, emptied=True)
         await store.update(swap=swap)
-    await trio.to_thread.run_sync(move_in, directory, target, database.server.owner)
+    await trio.to_thread.run_sync(lambda: move_in(directory, target, database.server.owner))
     donors = tuple(concern for concern in store.current.concerns if concern.is_clone)
     await store.update(**fresh_data(swap.settled) | {"concerns": donors})
 

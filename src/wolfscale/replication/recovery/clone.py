@@ -91,7 +91,8 @@ async def receive_clone(
     """
     async with Inbox(stream, reconnect) as inbox:
         server = database.server.program
-        backup, unpack = find_program("mariadb-backup", server), find_program("mbstream", server)
+        backup = await trio.to_thread.run_sync(find_program, "mariadb-backup", server)
+        unpack = await trio.to_thread.run_sync(find_program, "mbstream", server)
         await database.kill()
         directory = database.data_directory
         target = directory / CLONE_DIRECTORY
@@ -109,7 +110,7 @@ async def receive_clone(
                 gtid = await trio.to_thread.run_sync(position_in_backup, target)
                 settled = Settled(gtid=gtid)
             await trio.to_thread.run_sync(mark_tables, target, header.server_version)
-            await trio.to_thread.run_sync(finish, target, database.server.owner)
+            await trio.to_thread.run_sync(lambda: finish(target, database.server.owner))
             state.phase = Phase.SWAPPING
             await store.update(data=DataState.UNFINISHED, swap=Swap(settled=settled or Settled()))
             await put_in_place(database, store)

@@ -179,7 +179,7 @@ class _Clone:
             socket_path=database.socket_path,
             account=database.account,
             data_directory=database.data_directory,
-            owner=database.server.owner,
+            owner=await trio.to_thread.run_sync(lambda: database.server.owner),
             program=database.server.program,
         )
         try:

@@ -72,7 +72,7 @@ async def upgrade_tables(database: Database) -> None:
     before = await trio.to_thread.run_sync(tables_version, database.data_directory)
     if series_of(before) == series_of(database.version):
         return
-    program = find_program("mariadb-upgrade", database.server.program)
+    program = await trio.to_thread.run_sync(find_program, "mariadb-upgrade", database.server.program)
     log.info("upgrading MariaDB's tables", before=before or "unknown", now=database.version)
     started = trio.current_time()
     account = database.account

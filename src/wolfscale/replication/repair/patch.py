@@ -42,6 +42,7 @@ from wolfscale.replication.repair.redefinition import Redefinition
 from wolfscale.replication.repair.saved_rows import SavedRows, append_with_room, as_inserts
 from wolfscale.replication.repair.wrong_indexes import REBUILD, has_wrong_index
 from wolfscale.replication.repair.zoned_indexes import wrong_in_utc
+from wolfscale.threads import in_thread
 
 BUCKETS = 4096
 """A chunk that differs is cut into this many parts by a hash of its rows, and only parts are fetched."""
@@ -92,8 +93,8 @@ class Patch:
     _checks: list[tuple[Table, str, list[Row]]] = field(default_factory=list)
 
     @classmethod
-    @contextlib.contextmanager
-    def open(
+    @contextlib.asynccontextmanager
+    async def open(
         cls,
         leader: Reader,
         local: Reader,
@@ -101,9 +102,9 @@ class Patch:
         saved: SavedRows,
         corrupt: set[TableName],
         keeps: Keeps | None,
-    ) -> Iterator["Patch"]:
+    ) -> AsyncIterator["Patch"]:
         """Yield an empty patch, whose file is on the server's file system and vanishes afterwards."""
-        with tempfile.TemporaryFile(dir=database.data_directory) as spool:
+        async with in_thread(lambda: tempfile.TemporaryFile(dir=database.data_directory)) as spool:
             yield cls(
                 leader=leader,
                 local=local,
@@ -374,7 +375,7 @@ class Patch:
             BeyondRepair: an object still differs.
         """
         await trio.to_thread.run_sync(self.saved.sync)
-        self.spool.seek(0)
+        await trio.to_thread.run_sync(self.spool.seek, 0)
         for name, steps in self._steps.items():
             with self._noting_corruption(name):
                 for step in steps:

@@ -256,7 +256,7 @@ class Repair:
         tables = await self._describe(unit)
         if _lack_snapshots(tables) and not is_locked:
             return
-        with Patch.open(
+        async with Patch.open(
             leader, self._local, self._context.database, self._saved, self._corrupt, self._keeps
         ) as patch:
             for name, table in zip(unit, tables, strict=True):

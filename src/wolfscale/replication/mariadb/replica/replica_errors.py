@@ -101,7 +101,9 @@ class Retries:
         errno, message = failure(status)
         if not passes(status):
             return False
-        if (self.count >= MAX_RETRIES or errno in self._lasting) and self._may_be_the_table(errno, message):
+        if (self.count >= MAX_RETRIES or errno in self._lasting) and await self._may_be_the_table(
+            errno, message
+        ):
             self._lasting.add(errno)
             return False
         if not self.count:
@@ -112,12 +114,12 @@ class Retries:
         await self._database.applier.restart()
         return True
 
-    def _may_be_the_table(self, errno: int, message: str) -> bool:
+    async def _may_be_the_table(self, errno: int, message: str) -> bool:
         """Return whether a repair may end an error; it frees no lock, and needs disk space itself."""
         return (
             errno in OF_THE_TABLE
             and " event on table " in message
-            and has_room(self._database.data_directory)
+            and await has_room(self._database.data_directory)
         )
 
 

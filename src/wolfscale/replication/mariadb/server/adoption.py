@@ -121,8 +121,10 @@ async def obstacles(candidate: Candidate, *, adopts: bool) -> list[Obstacle]:
 
 async def _obstacles(candidate: Candidate, adopts: bool) -> AsyncIterator[Obstacle]:
     servers = await trio.to_thread.run_sync(running_servers)
-    running = next((server for server in servers if server.is_on(candidate.data_directory)), None)
-    meant = _at_port(servers, candidate, running)
+    running = await trio.to_thread.run_sync(
+        lambda: next((server for server in servers if server.is_on(candidate.data_directory)), None)
+    )
+    meant = await trio.to_thread.run_sync(_at_port, servers, candidate, running)
     if meant is not None:
         yield _elsewhere(candidate, meant)
         return

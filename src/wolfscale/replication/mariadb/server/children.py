@@ -3,21 +3,26 @@
 It works on Linux only, because it uses the parent-death signal and process descriptors (`pidfd`).
 """
 
+import contextlib
 import ctypes
 import os
 import pwd
 import select
 import signal
 import subprocess
+import threading
 from collections.abc import Callable, Mapping, Sequence
+from concurrent.futures import Future
 from dataclasses import dataclass
 from pathlib import Path
-from typing import IO
+from typing import IO, ParamSpec
 
 import trio
 
 from wolfscale.host.process import sees_same_paths
 from wolfscale.host.system_calls import pidfd_open, pidfd_send_signal
+
+_Arguments = ParamSpec("_Arguments")
 
 _PR_SET_PDEATHSIG = 1
 _libc = ctypes.CDLL(None, use_errno=True)
@@ -149,8 +154,8 @@ def spawn(
 ) -> Child:
     """Start a child process that is killed when the calling thread ends.
 
-    The parent-death signal is tied to the *thread* that forks, so this blocks the event loop's thread for
-    a few milliseconds and must not be moved to a worker thread, which ends when it is idle.
+    The parent-death signal is tied to the *thread* that forks, so this must not run in one of trio's worker
+    threads, which end when they are idle. It blocks until the program is loaded; see `in_own_thread`.
 
     Raises:
         OSError: the program cannot be started.
@@ -170,6 +175,40 @@ def spawn(
         preexec_fn=die_with_parent(os.getpid()),  # noqa: PLW1509 - two system calls, no lock is taken
     )
     return Child(process)
+
+
+async def in_own_thread(
+    start: Callable[_Arguments, Child], *values: _Arguments.args, **named: _Arguments.kwargs
+) -> Child:
+    """Call a function that spawns a child, in a thread that lasts as long as the child.
+
+    The call cannot be cancelled, so the caller always gets the child that it must end.
+
+    Raises:
+        OSError: the program or the thread cannot be started.
+    """
+    token, started = trio.lowlevel.current_trio_token(), trio.Event()
+    result: Future[Child] = Future()
+
+    def run() -> None:
+        try:
+            result.set_result(child := start(*values, **named))
+        except BaseException as error:
+            result.set_exception(error)
+            return
+        finally:
+            token.run_sync_soon(started.set)
+        # WNOWAIT leaves the exit code to `Child`, which may also have taken it already.
+        with contextlib.suppress(ChildProcessError):
+            os.waitid(os.P_PID, child.pid, os.WEXITED | os.WNOWAIT)
+
+    try:
+        threading.Thread(target=run, name="child process", daemon=True).start()
+    except RuntimeError as error:
+        raise OSError(str(error)) from error
+    with trio.CancelScope(shield=True):
+        await started.wait()
+    return result.result()
 
 
 async def run_to_end(
@@ -192,7 +231,8 @@ async def run_to_end(
     Raises:
         OSError: the program cannot be started.
     """
-    child = spawn(
+    child = await in_own_thread(
+        spawn,
         arguments,
         owner=owner,
         stdin=stdin,

@@ -1,8 +1,8 @@
 """The node creates a managed server's data directory, with the system tables, its account and its schema."""
 
+import os
 import shutil
 import subprocess
-import tempfile
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import IO
@@ -10,6 +10,7 @@ from typing import IO
 import trio
 
 from wolfscale.host.durability import sync_directory
+from wolfscale.host.system_calls import memfd_create
 from wolfscale.mysql.auth import double_sha1, sha1_of_password, stored_hash
 from wolfscale.replication.mariadb.schema import account_statements, schema_statements
 from wolfscale.replication.mariadb.server.children import Owner, kill_servers_on, run_to_end
@@ -103,7 +104,7 @@ async def run_statements(
         DataDirectoryUnusable: the server does not start on the data, or refuses a statement.
         OSError: the program cannot be started.
     """
-    with tempfile.TemporaryFile() as text:
+    with os.fdopen(memfd_create("statements"), "w+b") as text:
         text.write("\n".join([*statements, ""]).encode())
         text.seek(0)
         command = [str(program), *option_files, f"--datadir={directory}", *options, "--bootstrap"]

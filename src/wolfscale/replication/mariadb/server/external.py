@@ -155,7 +155,7 @@ class ExternalServer:
             self.data_directory,
             program=self.program,
             options=("--skip-log-bin", "--skip-strict-password-validation"),
-            owner=self.owner,
+            owner=await trio.to_thread.run_sync(lambda: self.owner),
             option_files=self.options,
         )
         await start_with_present_password(
@@ -179,7 +179,7 @@ class ExternalServer:
         Raises:
             ServerStartFailed: the command failed, or the server does not respond or refuses the account.
         """
-        tail = LogTail(self.error_log) if self.error_log else None
+        tail = await trio.to_thread.run_sync(LogTail, self.error_log) if self.error_log else None
         newest = tail.last_line if tail else lambda: last_line(journal(self.commands.unit or ""))
         try:
             await run_command(self.commands.start, self.waits, newest)
@@ -201,7 +201,7 @@ class ExternalServer:
     async def start_once(self, boot: Boot, argument: str, *, keep_log: bool) -> str:
         """Run the server's program directly with its own option files; see `Server.start_once`."""
         recovery_log = self.data_directory / RECOVERY_LOG
-        owner = self.owner
+        owner = await trio.to_thread.run_sync(lambda: self.owner)
         arguments = [
             str(self.program),
             *self.options,
@@ -309,7 +309,7 @@ class ExternalServer:
             DataDirectoryUnusable: the server has no data.
             ServerStartFailed, SettingsRefused, ServerUnsupported: as for `start`.
         """
-        if not self.data_exists():
+        if not await trio.to_thread.run_sync(self.data_exists):
             raise DataDirectoryUnusable(
                 f"{self.data_directory} holds no MariaDB data: run mariadb-install-db, and create the node's "
                 f"account '{self.account.user}'@'localhost' with all privileges"

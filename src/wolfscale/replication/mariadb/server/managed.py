@@ -19,6 +19,7 @@ from wolfscale.replication.mariadb.server.changed_password import start_with_pre
 from wolfscale.replication.mariadb.server.children import (
     Child,
     Owner,
+    in_own_thread,
     kill_servers_on,
     run_to_end,
     server_owner,
@@ -186,8 +187,8 @@ class ManagedServer:
         )
 
     async def _start(self, boot: Boot) -> None:
-        tail = LogTail(self.error_log)
-        child = self._spawn(boot_arguments(boot))
+        tail = await trio.to_thread.run_sync(LogTail, self.error_log, abandon_on_cancel=True)
+        child = await in_own_thread(self._spawn, boot_arguments(boot))
         try:
             version = await self._wait_until_open(child, tail)
             if version is None or child.exit_code is not None:
@@ -220,7 +221,7 @@ class ManagedServer:
         if child is None or child.exit_code is not None:
             await self.kill()
             return False
-        tail = LogTail(self.error_log)
+        tail = await trio.to_thread.run_sync(LogTail, self.error_log, abandon_on_cancel=True)
         child.send_signal(signal.SIGTERM)
         with trio.move_on_after(STOP_SECONDS), self.waits.on("MariaDB stops in good order", tail.last_line):
             await child.wait()
@@ -280,7 +281,7 @@ class ManagedServer:
             return
         await create_data_directory(
             self.data_directory,
-            installer=find_program("mariadb-install-db", self.program),
+            installer=await trio.to_thread.run_sync(find_program, "mariadb-install-db", self.program),
             program=self.program,
             options=self._given_options_of_data(),
             temporary_directory=self.temporary_directory,

@@ -15,7 +15,7 @@ from wolfscale.mysql.client import Connection
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.mysql.redaction import redact_log
-from wolfscale.replication.mariadb.server.children import Owner, run_to_end, spawn
+from wolfscale.replication.mariadb.server.children import Owner, in_own_thread, run_to_end, spawn
 from wolfscale.replication.mariadb.settings import Boot
 from wolfscale.replication.mariadb.waits import Waits
 from wolfscale.replication.server_errors import AccountRefused, ServerHindered, ServerStartFailed
@@ -226,19 +226,20 @@ async def run_once(
     """
     if not keep_log:
         await trio.to_thread.run_sync(partial(log.unlink, missing_ok=True))
+    tail = await trio.to_thread.run_sync(LogTail, log)
     try:
-        child = spawn(arguments, owner=owner, working_directory="/")
+        child = await in_own_thread(spawn, arguments, owner=owner, working_directory="/")
     except OSError as error:
         raise ServerHindered(f"cannot start {arguments[0]}: {error}") from error
     try:
         with (
             trio.move_on_after(ONCE_SECONDS) as limit,
-            waits.on("MariaDB recovers its data before it is started", LogTail(log).last_line),
+            waits.on("MariaDB recovers its data before it is started", tail.last_line),
         ):
             await child.wait()
     finally:
         await child.end()
-    text = await trio.to_thread.run_sync(LogTail(log, whole=True).read)
+    text = await trio.to_thread.run_sync(lambda: LogTail(log, whole=True).read())
     if limit.cancelled_caught:
         raise ServerStartFailed(
             f"{arguments[0]} {arguments[-1]} did not end within {ONCE_SECONDS:.0f} s:\n{excerpt(text)}", text

@@ -145,7 +145,7 @@ async def remove_orphans(database: Database) -> None:
         # InnoDB's table names use the same encoding as the file names.
         if f"{path.parent.name}/{path.stem}" not in known:
             log.warning("removing what a power cut left of a table", path=path)
-            path.unlink(missing_ok=True)
+            await trio.Path(path).unlink(missing_ok=True)
 
 
 def blank_tablespaces(directory: Path) -> list[Path]:

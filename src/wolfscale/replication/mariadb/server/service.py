@@ -6,10 +6,13 @@ import tempfile
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
-from wolfscale.replication.mariadb.server.children import spawn
+import trio
+
+from wolfscale.replication.mariadb.server.children import in_own_thread, spawn
 from wolfscale.replication.mariadb.server.process import excerpt
 from wolfscale.replication.mariadb.waits import Waits
 from wolfscale.replication.server_errors import ServerCommandFailed, SettingsRefused
+from wolfscale.threads import in_thread
 
 _PROPERTIES = "LoadState,Restart,UnitFileState,ExecStartPre,ExecStartPost"
 _JOURNAL_LINES = 40
@@ -145,9 +148,11 @@ def _properties(shown: str) -> dict[str, str]:
 
 async def _output(command: Sequence[str]) -> tuple[int, str]:
     # Write to a file, not a pipe, because a server that the command leaves behind keeps its output open.
-    with tempfile.TemporaryFile() as output:
+    async with in_thread(tempfile.TemporaryFile) as output:
         try:
-            child = spawn(command, stdout=output, stderr=output, own_group=True, working_directory="/")
+            child = await in_own_thread(
+                spawn, command, stdout=output, stderr=output, own_group=True, working_directory="/"
+            )
         except OSError as error:
             raise ServerCommandFailed(f"cannot run {shlex.join(command)}: {error}") from error
         try:
@@ -156,4 +161,4 @@ async def _output(command: Sequence[str]) -> tuple[int, str]:
             child.kill_group()
             await child.end()
         output.seek(0)
-        return code, output.read().decode(errors="replace")
+        return code, (await trio.to_thread.run_sync(output.read)).decode(errors="replace")
