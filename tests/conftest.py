@@ -102,6 +102,12 @@ class _WithFields(logging.Formatter):
         return f"{super().formatMessage(record)} {getattr(record, 'wolfscale_fields', '')}"
 
 
+@pytest.fixture
+def patient_with_files(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Let a refresh wait for changed certificates and tokens, however busy the machine is."""
+    monkeypatch.setattr("wolfscale.security.watched_files.WAIT_SECONDS", LIMIT_SECONDS)
+
+
 def pytest_sessionstart(session: pytest.Session) -> None:
     report = session.config.pluginmanager.getplugin("logging-plugin").report_handler
     report.setFormatter(_WithFields("%(asctime)s %(levelname)s %(name)s: %(message)s"))

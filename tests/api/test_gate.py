@@ -22,7 +22,7 @@ from wolfscale.api.services import Services
 from wolfscale.api.serving import connection, gate
 from wolfscale.api.serving.scopes import Scope, rule_of
 from wolfscale.api.tokens import Token, TokenList
-from wolfscale.security.certificates import ServerCertificate, context_from_files
+from wolfscale.security.certificates import GivenCertificate, ServerCertificate
 
 READ, WRITE = "read-token-0123456789", "write-token-0123456789"
 LOCKED = ServerOptions(
@@ -443,7 +443,7 @@ async def test_certificate_of_the_operator_is_served(tmp_path: Path) -> None:
     made = ServerCertificate.from_secret(b"another", "theirs", ["localhost"])
     chain = tmp_path / "chain.pem"
     chain.write_bytes(made.chain_pem)
-    async with serving(ServerOptions(tls=context_from_files(chain, chain))) as port:
+    async with serving(ServerOptions(tls=GivenCertificate(chain, chain).context)) as port:
         answer = await ask(
             f"https://localhost:{port}", "/health", access=Access(ca_file=made.write_authority(tmp_path))
         )

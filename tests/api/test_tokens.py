@@ -94,18 +94,24 @@ def test_token_file_that_is_missing_or_no_text_is_refused(tmp_path: Path) -> Non
         TokenFile(tmp_path / "binary")
 
 
-def test_token_file_is_read_again_when_it_changes(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+@pytest.mark.usefixtures("patient_with_files")
+async def test_token_file_is_read_again_when_it_changes(
+    tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
     tokens = TokenFile(path := own_file(tmp_path, f"read {FIRST}\n"))
     path.write_text(f"admin {SECOND}\n", encoding="utf-8")
+    await tokens.refresh()
     assert tokens.scope_of(FIRST) is None
     assert tokens.scope_of(SECOND) is Scope.ADMIN
     caplog.set_level(logging.WARNING)
     for harm in (lambda: path.write_text("nonsense"), path.unlink):
         harm()
+        await tokens.refresh()
         assert tokens.scope_of(SECOND) is Scope.ADMIN
         assert "stay in force" in caplog.text
         caplog.clear()
     path.write_text(f"read {FIRST}\n", encoding="utf-8")
+    await tokens.refresh()
     assert tokens.scope_of(SECOND) is None
 
 

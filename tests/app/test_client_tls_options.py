@@ -44,7 +44,8 @@ def test_tls_switched_off_serves_none() -> None:
     assert client_tls(options, SECRET) is None
 
 
-def test_certificate_of_the_operators_is_loaded_and_renewed(tmp_path: Path) -> None:
+@pytest.mark.usefixtures("patient_with_files")
+async def test_certificate_of_the_operators_is_loaded_and_renewed(tmp_path: Path) -> None:
     keys = given(tmp_path)
     options = tls_options(config(keys + "\nrequire_tls = true"), node="a", listen=":3307")
     assert options is not None
@@ -53,11 +54,11 @@ def test_certificate_of_the_operators_is_loaded_and_renewed(tmp_path: Path) -> N
     assert served is not None
     assert served.required
     assert served.refresh is not None
-    served.refresh()
+    await served.refresh()
     (tmp_path / "cert").write_text("nothing of use")
-    served.refresh()  # the one before stays in force
+    await served.refresh()  # the one before stays in force
     given(tmp_path, "b")
-    served.refresh()
+    await served.refresh()
 
 
 def test_certificate_that_cannot_be_used_stops_the_node_at_its_start(tmp_path: Path) -> None:

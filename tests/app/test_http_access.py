@@ -104,7 +104,8 @@ def test_own_certificate_is_for_all_names_and_its_authority_stands_in_the_direct
     assert options.refresh is None
 
 
-def test_given_certificate_is_read_again(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+@pytest.mark.usefixtures("patient_with_files")
+async def test_given_certificate_is_read_again(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
     chain = tmp_path / "chain"
     chain.write_bytes(ServerCertificate.from_secret(SECRET, "a", ["a"]).chain_pem)
     settings = f'tls = true\ntls_cert = "{chain}"\ntls_key = "{chain}"'
@@ -113,10 +114,10 @@ def test_given_certificate_is_read_again(tmp_path: Path, caplog: pytest.LogCaptu
     assert not (tmp_path / AUTHORITY_FILE).exists()
     caplog.set_level(logging.INFO)
     chain.write_bytes(ServerCertificate.from_secret(SECRET, "b", ["bb"]).chain_pem)
-    options.refresh()
+    await options.refresh()
     assert "renewed" in caplog.text
     chain.write_text("nothing")
-    options.refresh()
+    await options.refresh()
     assert "stays in force" in caplog.text
     with pytest.raises(CertificateUnusable):
         http_options(config(tmp_path, settings), SECRET)

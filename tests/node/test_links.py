@@ -229,15 +229,15 @@ async def test_connection_that_is_reset_before_it_is_served_hurts_nobody(tmp_pat
 async def test_dialer_whose_connection_is_reset_at_once_says_so(
     monkeypatch: pytest.MonkeyPatch, opens: Opens
 ) -> None:
-    connect = dialer._connect
+    connect = dialer.Dialer._connect
 
-    async def connect_and_wait_for_the_reset(address: str) -> trio.SocketStream:
-        stream = await connect(address)
+    async def connect_and_wait_for_the_reset(self: dialer.Dialer, address: str) -> trio.SocketStream:
+        stream = await connect(self, address)
         reset(listening.accept()[0])
         await trio.lowlevel.wait_readable(stream.socket)
         return stream
 
-    monkeypatch.setattr(dialer, "_connect", connect_and_wait_for_the_reset)
+    monkeypatch.setattr(dialer.Dialer, "_connect", connect_and_wait_for_the_reset)
     with socket.create_server(("127.0.0.1", 0)) as listening:
         address = "{}:{}".format(*listening.getsockname())
         with pytest.raises(Unreachable, match="connection was lost"):

@@ -116,6 +116,7 @@ async def test_authority_is_read_whatever_stands_before_it(tmp_path: Path, comme
     assert await shake_hands(given.client, given.server) == "TLSv1.3"
 
 
+@pytest.mark.usefixtures("patient_with_files")
 async def test_certificates_that_are_exchanged_are_used_without_a_restart(tmp_path: Path) -> None:
     (tmp_path / "other").mkdir()
     running = Credentials.from_files(write_certificates(tmp_path))
@@ -123,14 +124,17 @@ async def test_certificates_that_are_exchanged_are_used_without_a_restart(tmp_pa
     assert await shake_hands(running.client, other.server) is None
     for file in (tmp_path / "other").iterdir():
         file.replace(tmp_path / file.name)
+    await running.refresh()
     assert await shake_hands(running.client, other.server) == "TLSv1.3"
     assert await shake_hands(other.client, running.server) == "TLSv1.3"
 
 
+@pytest.mark.usefixtures("patient_with_files")
 async def test_certificates_stay_in_force_while_their_files_do_not_fit(tmp_path: Path) -> None:
     files = write_certificates(tmp_path)
     running = Credentials.from_files(files)
     files.key.write_text("half a file")
+    await running.refresh()
     assert await shake_hands(running.client, running.server) == "TLSv1.3"
 
 

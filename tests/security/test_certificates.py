@@ -13,7 +13,6 @@ from wolfscale.security.certificates import (
     CertificateUnusable,
     GivenCertificate,
     ServerCertificate,
-    context_from_files,
 )
 from wolfscale.security.keys import derived_key
 
@@ -105,13 +104,14 @@ def test_certificate_of_the_operator_that_cannot_be_used_is_refused(tmp_path: Pa
     good.write_bytes(made().chain_pem)
     other.write_bytes(made(node="node-2").chain_pem)
     text.write_text("hello")
-    assert context_from_files(good, good)
+    assert GivenCertificate(good, good)
     for certificate, key in ((good, other), (text, good), (good, text), (tmp_path / "none", good)):
         with pytest.raises(CertificateUnusable, match="cannot be used"):
-            context_from_files(certificate, key)
+            GivenCertificate(certificate, key)
 
 
-def test_renewed_certificate_is_served_and_an_unusable_one_is_not(tmp_path: Path) -> None:
+@pytest.mark.usefixtures("patient_with_files")
+async def test_renewed_certificate_is_served_and_an_unusable_one_is_not(tmp_path: Path) -> None:
     chain, key = tmp_path / "chain", tmp_path / "key"
 
     def put(certificate: ServerCertificate) -> None:
@@ -123,9 +123,9 @@ def test_renewed_certificate_is_served_and_an_unusable_one_is_not(tmp_path: Path
     put(first)
     given = GivenCertificate(chain, key)
     shake_hands(given.context, client, "first")
-    assert not given.refresh()
+    assert not await given.refresh()
     put(second)
-    assert given.refresh()
+    assert await given.refresh()
     shake_hands(given.context, client, "second")
     for harm in (
         lambda: key.write_text("nothing"),
@@ -134,11 +134,11 @@ def test_renewed_certificate_is_served_and_an_unusable_one_is_not(tmp_path: Path
     ):
         harm()
         with pytest.raises(CertificateUnusable):
-            given.refresh()
-        assert not given.refresh()
+            await given.refresh()
+        assert not await given.refresh()
         shake_hands(given.context, client, "second")
     put(first)
-    assert given.refresh()
+    assert await given.refresh()
     shake_hands(given.context, client, "first")
 
 
@@ -155,7 +155,7 @@ def test_encrypted_key_is_refused_and_not_asked_for(tmp_path: Path) -> None:
         )
     )
     with pytest.raises(CertificateUnusable, match="encrypted"):
-        context_from_files(chain, locked)
+        GivenCertificate(chain, locked)
 
 
 def test_old_versions_of_tls_are_not_spoken() -> None:

@@ -29,12 +29,18 @@ _PREFLIGHT_SECONDS: Final = 600
 class TokenBook(Protocol):
     """A token book maps bearer tokens to their scopes."""
 
+    async def refresh(self) -> None:
+        """Take up any change of the tokens; this is called before a request is checked."""
+
     def scope_of(self, token: str) -> Scope | None:
         """Return a token's scope, or None if it is unknown; the timing must not reveal known tokens."""
 
 
 class NoTokens:
     """This token book knows no tokens."""
+
+    async def refresh(self) -> None:
+        """Do nothing, because there are no tokens."""
 
     def scope_of(self, _token: str) -> Scope | None:
         """Return None, because every token is unknown."""

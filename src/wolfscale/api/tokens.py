@@ -22,6 +22,7 @@ from wolfscale.api.serving.scopes import Scope
 from wolfscale.host.durability import replace_file
 from wolfscale.host.text_files import OtherEncoding, read_typed
 from wolfscale.security.keys import derived_key
+from wolfscale.security.watched_files import WatchedFiles
 
 log = logs.logger("wolfscale.api.tokens")
 
@@ -55,6 +56,9 @@ class TokenList:
         # Digests all have the same length, and a digest that leaks through timing reveals no token.
         self._known = [(_digest(token.value), token.scope) for token in tokens]
 
+    async def refresh(self) -> None:
+        """Do nothing, because these tokens never change."""
+
     def scope_of(self, token: str) -> Scope | None:
         """Return the greatest scope that a token grants, or None if the token is unknown."""
         digest, found = _digest(token), None
@@ -77,20 +81,19 @@ class TokenFile:
             TokenFileError: the file cannot be used.
         """
         self._path = path
-        self._seen = _identity(path)
-        self._tokens = TokenList(self._read())
+        self._file = WatchedFiles((path,), lambda: TokenList(self._read()))
+
+    async def refresh(self) -> None:
+        """Reread the file if it has changed."""
+        try:
+            if await self._file.refresh():
+                log.info("read the tokens again", path=self._path)
+        except TokenFileError as error:
+            log.warning("the tokens read before stay in force", reason=str(error))
 
     def scope_of(self, token: str) -> Scope | None:
-        """Return a token's scope, or None if it is unknown; reread the file first if it has changed."""
-        identity = _identity(self._path)
-        if identity != self._seen:
-            self._seen = identity
-            try:
-                self._tokens = TokenList(self._read())
-                log.info("read the tokens again", path=self._path)
-            except TokenFileError as error:
-                log.warning("the tokens read before stay in force", reason=str(error))
-        return self._tokens.scope_of(token)
+        """Return a token's scope, or None if it is unknown."""
+        return self._file.content.scope_of(token)
 
     def _read(self) -> Sequence[Token]:
         tokens = read_tokens(self._path)
@@ -163,12 +166,3 @@ def _parsed(path: Path, number: int, words: Sequence[str]) -> Token:
 
 def _digest(token: str) -> bytes:
     return hashlib.sha256(token.encode(errors="surrogateescape")).digest()
-
-
-def _identity(path: Path) -> tuple[int, int, int] | None:
-    """Return a file's inode, modification time and size, which change when it is written or replaced."""
-    try:
-        found = path.stat()
-    except OSError:
-        return None
-    return found.st_ino, found.st_mtime_ns, found.st_size

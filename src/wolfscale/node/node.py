@@ -33,7 +33,7 @@ from wolfscale.node.options import (
     advertised_address,
 )
 from wolfscale.node.peers.acceptor import Acceptor, StreamAdmission, StreamHandler
-from wolfscale.node.peers.dialer import Dialer
+from wolfscale.node.peers.dialer import Dialer, format_address, parse_address
 from wolfscale.node.peers.leader_calls import READ_INDEX, AtTermEnd, LeaderCalls, ReadIndex
 from wolfscale.node.peers.links import KIND, OLDER_KIND, Links
 from wolfscale.node.peers.listener import Listener
@@ -112,6 +112,8 @@ class Node:
         """The replication package reads and appends to the Raft log through this view."""
         self.reads = Reads(self._driver, self._links)
         """The node's proxies get their read leases through this view."""
+        self.host_names = dialer.names
+        """The node keeps the last good addresses of its peers here."""
         self.acceptor = Acceptor(dialer.credentials)
         """The acceptor serves the streams that other nodes open."""
         self._listener = Listener(self.acceptor, options.bind_address)
@@ -516,8 +518,12 @@ class Node:
         """Update this node's address before it dials a peer, in case the machine's address has changed."""
         if not self._options.follows_machine:
             return
+        with contextlib.suppress(ValueError, KeyError):
+            host, port = parse_address(peer)
+            peer = format_address(dict(self.host_names.known)[host][0], port)
+        # A hung disk may hold all threads of the default limiter.
         address = await trio.to_thread.run_sync(
-            address_after_move, self.address, peer, abandon_on_cancel=True
+            address_after_move, self.address, peer, abandon_on_cancel=True, limiter=trio.CapacityLimiter(1)
         )
         if address is not None:
             log.info("this machine has another address", before=self.address, address=address)

@@ -30,6 +30,7 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 from wolfscale.errors import WolfScaleError
 from wolfscale.host.system_calls import memfd_create
 from wolfscale.security.keys import derived_key
+from wolfscale.security.watched_files import WatchedFiles
 
 AUTHORITY_FILE = "tls-authority.pem"
 """This file in a node's data directory holds the CA that clients must trust; it is the same on every node."""
@@ -105,17 +106,9 @@ class ServerCertificate:
 
     def context(self) -> ssl.SSLContext:
         """Create a TLS server context with this certificate."""
-        # ssl loads a key only from a file name; this file is in memory and never has a name on a disk.
-        descriptor = memfd_create("wolfscale-client-key")
-        try:
-            # The CA is sent too, so that a client can distinguish an untrusted certificate from an incomplete
-            # chain. It accepts the former from a server that authenticates itself by the password.
-            os.write(descriptor, self.chain_pem + self.authority_pem)
-            context = _server_context()
-            context.load_cert_chain(f"/proc/self/fd/{descriptor}")
-        finally:
-            os.close(descriptor)
-        return context
+        # The CA is sent too, so that a client can distinguish an untrusted certificate from an incomplete
+        # chain. It accepts the former from a server that authenticates itself by the password.
+        return _load(_server_context(), self.chain_pem + self.authority_pem, self.chain_pem)
 
     def write_authority(self, data_dir: Path) -> Path:
         """Write the CA certificate into the data directory for people to copy, and return its path.
@@ -148,61 +141,59 @@ class GivenCertificate:
         Raises:
             CertificateUnusable: the files cannot be used.
         """
-        self._certificate = certificate
-        self._key = key
-        self._seen = self._identity()
-        self.context = context_from_files(certificate, key)
-        self.fingerprint = _fingerprint(certificate)
+        self._files = WatchedFiles((certificate, key), lambda: _read(certificate, key))
+        self.context = _server_context()
+        self._serve(*self._files.content)
 
-    def refresh(self) -> bool:
+    async def refresh(self) -> bool:
         """Reload the certificate and its key if their files have changed, and return whether they had.
 
         Raises:
             CertificateUnusable: the files cannot be used; the previous certificate stays in force.
         """
-        identity = self._identity()
-        if identity == self._seen:
-            return False
-        self._seen = identity
-        # Try a separate context first: a certificate with the wrong key would leave this one with neither.
-        context_from_files(self._certificate, self._key)
-        self.context.load_cert_chain(self._certificate, self._key)
-        self.fingerprint = _fingerprint(self._certificate)
-        return True
+        if has_changed := await self._files.refresh():
+            self._serve(*self._files.content)
+        return has_changed
 
-    def _identity(self) -> tuple[tuple[int, int, int] | None, ...]:
-        """Return values that change when the certificate file or the key file is written or replaced."""
-        return tuple(map(file_identity, (self._certificate, self._key)))
+    def _serve(self, chain: bytes, key: bytes) -> None:
+        # Only the thread that runs the handshakes may change their context.
+        _load(self.context, chain, key)
+        self.fingerprint = _fingerprint(chain)
 
 
-def _fingerprint(certificate: Path) -> bytes:
+def _fingerprint(chain: bytes) -> bytes:
     """Return the SHA-256 of the first certificate in a file, which is the server's own certificate."""
     try:
-        return x509.load_pem_x509_certificates(certificate.read_bytes())[0].fingerprint(hashes.SHA256())
-    except (OSError, ValueError):
+        return x509.load_pem_x509_certificates(chain)[0].fingerprint(hashes.SHA256())
+    except ValueError:
         return b""
 
 
-def file_identity(path: Path) -> tuple[int, int, int] | None:
-    """Return a file's inode, mtime and size, to detect a write or a replacement; None if it is missing."""
-    try:
-        found = path.stat()
-    except OSError:
-        return None
-    return found.st_ino, found.st_mtime_ns, found.st_size
-
-
-def context_from_files(certificate: Path, key: Path) -> ssl.SSLContext:
-    """Create a TLS server context from an operator's certificate and key files.
+def _read(certificate: Path, key: Path) -> tuple[bytes, bytes]:
+    """Return the content of an operator's certificate and key files.
 
     Raises:
         CertificateUnusable: a file cannot be read, or the key does not match the certificate.
     """
-    context = _server_context()
     try:
-        context.load_cert_chain(certificate, key, password=no_password)
+        content = certificate.read_bytes(), key.read_bytes()
+        # A certificate with the wrong key would leave the context that is in use with neither.
+        _load(_server_context(), *content)
     except (OSError, ValueError) as error:
         raise CertificateUnusable(certificate, key, why_unusable(error)) from error
+    return content
+
+
+def _load(context: ssl.SSLContext, chain: bytes, key: bytes) -> ssl.SSLContext:
+    # ssl loads a key only from a file name; these files are in memory and never have a name on a disk.
+    with contextlib.ExitStack() as stack:
+        paths = []
+        for content in (chain, key):
+            descriptor = memfd_create("wolfscale-client-key")
+            stack.callback(os.close, descriptor)
+            os.write(descriptor, content)
+            paths.append(f"/proc/self/fd/{descriptor}")
+        context.load_cert_chain(paths[0], paths[1], password=no_password)
     return context
 
 

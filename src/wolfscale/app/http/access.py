@@ -84,9 +84,9 @@ def _tokens(config: Config, secret: bytes) -> TokenBook:
     return TokenList(tokens)
 
 
-def _refresh(given: GivenCertificate) -> None:
+async def _refresh(given: GivenCertificate) -> None:
     try:
-        if given.refresh():
+        if await given.refresh():
             log.info("serving HTTP with the certificate that was renewed")
     except CertificateUnusable as error:
         log.warning("the certificate read before stays in force", reason=str(error))

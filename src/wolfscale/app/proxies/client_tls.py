@@ -75,9 +75,9 @@ def client_tls(options: TlsOptions | None, secret: bytes) -> ClientTls | None:
     )
 
 
-def _refresh(given: GivenCertificate) -> None:
+async def _refresh(given: GivenCertificate) -> None:
     try:
-        if given.refresh():
+        if await given.refresh():
             log.info("serving MySQL clients with the certificate that was renewed")
     except CertificateUnusable as error:
         log.warning("the certificate read before stays in force", reason=str(error))

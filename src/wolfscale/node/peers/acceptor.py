@@ -108,11 +108,15 @@ class Acceptor:
             # The workers may have been stopped meanwhile.
             if is_session and self.pass_on is not None and self.pass_on(plain):
                 return
+            self._handshakes += 1
             try:
+                await self._credentials.refresh()
                 stream = over_tls(plain, self._credentials.server)
             except trio.BrokenResourceError:
                 self._failed += 1
                 return
+            finally:
+                self._handshakes -= 1
         stream.torn_if_cancelled = True
         try:
             taken = await self._greet(stream, deadline)

@@ -13,6 +13,7 @@ import trio
 
 from wolfscale.errors import first_leaf
 from wolfscale.net.frames import FrameError, build_frame, read_frame
+from wolfscale.net.host_names import HostNames
 from wolfscale.net.streams import NonblockingStream, over_tls
 from wolfscale.node.errors import SecretMismatch, StreamRefused, Unreachable
 from wolfscale.node.peers.hello import Hello, decode_response, encode_hello
@@ -91,6 +92,7 @@ class Dialer:
     """A dialer opens authenticated streams to other nodes' peer ports."""
 
     credentials: Credentials
+    names: HostNames = field(default_factory=HostNames, repr=False, compare=False)
     _turns: defaultdict[tuple[str, str], trio.CapacityLimiter] = field(
         default_factory=lambda: defaultdict(lambda: trio.CapacityLimiter(AT_ONCE)), repr=False, compare=False
     )
@@ -118,7 +120,7 @@ class Dialer:
             StreamRefused: the other node refused the stream; the message says why.
         """
         with _unreachable_after(address, timeout):
-            transport = await _connect(address)
+            transport = await self._connect(address)
             tune(transport.socket, kind)
             stream = trio.SSLStream(transport, self.credentials.client, server_hostname=f"{kind}.{HOSTNAME}")
             return await self._greet(stream, address, Hello(kind=kind, header=header))
@@ -140,7 +142,7 @@ class Dialer:
         """
         async with self.turn(address, kind, timeout):
             with _unreachable_after(address, timeout):
-                transport = await _connect(address)
+                transport = await self._connect(address)
                 tune(transport.socket, kind)
                 plain = socket.socket(fileno=transport.socket.detach())
                 try:
@@ -167,6 +169,14 @@ class Dialer:
                 raise Unreachable(address, f"no connection to it could be opened for {waited:.0f} s")
             yield
             self._reached[address, kind] = trio.current_time()
+
+    async def _connect(self, address: str) -> trio.SocketStream:
+        await self.credentials.refresh()
+        try:
+            return await self.names.connect(*parse_address(address))
+        except (OSError, ValueError) as error:
+            # Trio's message says that all attempts failed, but not why.
+            raise Unreachable(address, describe(error)) from error
 
     async def _greet(self, stream: _StreamT, address: str, hello: Hello) -> _StreamT:
         taken = False
@@ -199,15 +209,6 @@ def _unreachable_after(address: str, seconds: float) -> Iterator[None]:
             yield
     except trio.TooSlowError:
         raise Unreachable(address, f"no answer within {seconds:g} s") from None
-
-
-async def _connect(address: str) -> trio.SocketStream:
-    try:
-        host, port = parse_address(address)
-        return await trio.open_tcp_stream(host, port)
-    except (OSError, ValueError) as error:
-        # Trio's message says that all attempts failed, but not why.
-        raise Unreachable(address, describe(error)) from error
 
 
 def _lost(address: str, error: trio.BrokenResourceError) -> Unreachable:

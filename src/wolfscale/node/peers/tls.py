@@ -26,7 +26,8 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 from wolfscale import logs
 from wolfscale.host.system_calls import memfd_create
 from wolfscale.node.errors import NodeError
-from wolfscale.security.certificates import file_identity, no_password, why_unusable
+from wolfscale.security.certificates import no_password, why_unusable
+from wolfscale.security.watched_files import WatchedFiles
 
 log = logs.logger("wolfscale.node.tls")
 
@@ -56,23 +57,20 @@ class _Contexts:
 class Credentials:
     """Credentials hold the client and server TLS contexts with which nodes authenticate each other."""
 
-    def __init__(
-        self, contexts: _Contexts, files: CertificateFiles | None = None, seen: tuple[object, ...] = ()
-    ) -> None:
+    def __init__(self, contexts: _Contexts, files: WatchedFiles[_Contexts] | None = None) -> None:
         """Wrap existing TLS contexts; callers use `from_secret` or `from_files` instead."""
         self._contexts = contexts
         self._files = files
-        self._seen = seen
 
     @property
     def client(self) -> ssl.SSLContext:
         """Return the TLS context for the next outgoing connection."""
-        return self._current().client
+        return self._contexts.client
 
     @property
     def server(self) -> ssl.SSLContext:
         """Return the TLS context for the next incoming connection."""
-        return self._current().server
+        return self._contexts.server
 
     @classmethod
     def from_secret(cls, secret: bytes, name: str) -> "Credentials":
@@ -105,13 +103,14 @@ class Credentials:
     def from_files(cls, files: CertificateFiles) -> "Credentials":
         """Load the operator's certificates; any certificate under their CA counts as a cluster node.
 
-        The files are reloaded when one of them changes.
+        `refresh` reloads the files when one of them has changed.
 
         Raises:
             NodeError: a file cannot be read or does not match the other files.
         """
-        seen = _identity(files)
-        return cls(_contexts_from(files), files, seen)
+        # A change builds new contexts: a CA that was removed from its file must no longer be trusted.
+        watched = WatchedFiles((files.certificate, files.key, files.authority), lambda: _contexts_from(files))
+        return cls(watched.content, watched)
 
     @classmethod
     def load(cls, files: CertificateFiles | None, secret: bytes, name: str) -> "Credentials":
@@ -122,20 +121,14 @@ class Credentials:
         """
         return cls.from_files(files) if files is not None else cls.from_secret(secret, name)
 
-    def _current(self) -> _Contexts:
-        if self._files is not None and (identity := _identity(self._files)) != self._seen:
-            self._seen = identity
-            try:
-                # Build new contexts, since a CA that was removed from its file must no longer be trusted.
-                self._contexts = _contexts_from(self._files)
-                log.info("using the certificates for peers that were renewed", path=self._files.certificate)
-            except NodeError as error:
-                log.warning("the certificates read before stay in force", reason=str(error))
-        return self._contexts
-
-
-def _identity(files: CertificateFiles) -> tuple[object, ...]:
-    return tuple(map(file_identity, (files.certificate, files.key, files.authority)))
+    async def refresh(self) -> None:
+        """Take up the operator's certificates if they were renewed; call this before each connection."""
+        try:
+            if self._files is not None and await self._files.refresh():
+                self._contexts = self._files.content
+                log.info("using the certificates for peers that were renewed", path=self._files.paths[0])
+        except NodeError as error:
+            log.warning("the certificates read before stay in force", reason=str(error))
 
 
 def _contexts_from(files: CertificateFiles) -> _Contexts:

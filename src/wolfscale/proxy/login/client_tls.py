@@ -1,7 +1,7 @@
 """The proxy terminates its clients' TLS: it offers or requires TLS, and switches to it during a login."""
 
 import ssl
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 
 import trio
@@ -27,7 +27,7 @@ class ClientTls:
 
     context: ssl.SSLContext
     required: bool = False
-    refresh: Callable[[], None] | None = None
+    refresh: Callable[[], Awaitable[None]] | None = None
     fingerprint: Callable[[], bytes] = bytes
 
 
@@ -62,7 +62,7 @@ async def secure(client: PacketStream, tls: ClientTls, *, tls_1_3_only: bool) ->
         ConnectionLost: the handshake failed.
     """
     if tls.refresh is not None:
-        tls.refresh()
+        await tls.refresh()
     tls.context.minimum_version = ssl.TLSVersion.TLSv1_3 if tls_1_3_only else ssl.TLSVersion.TLSv1_2
     stream, fingerprint = client.stream, tls.fingerprint()
     if not isinstance(stream, NonblockingStream):
