@@ -1,5 +1,6 @@
 """A host's last good addresses serve until a lookup gives others, so a reconnect needs no name server."""
 
+import codecs
 import ipaddress
 import math
 import socket
@@ -52,6 +53,8 @@ class HostNames:
     """
 
     def __init__(self, of_node: Callable[[], Hosts] = tuple) -> None:
+        # Python would read this codec from the disk for the first connection, which may be in a failover.
+        codecs.lookup("idna")
         self._of_node = of_node
         self._hosts: dict[str, _Host] = {}
 
