@@ -45,7 +45,7 @@ class ServerOptions:
     tls: ssl.SSLContext | None = None
     body_bytes: int = DEFAULT_BODY_BYTES
     connections: int = DEFAULT_CONNECTIONS
-    refresh: Callable[[], None] | None = None
+    refresh: Callable[[], Awaitable[None]] | None = None
 
 
 def bind_http(address: str) -> socket.socket:
@@ -117,10 +117,10 @@ async def serve_http(
         serving.cancel_scope.deadline = trio.current_time() + _GRACEFUL_SECONDS
 
 
-async def _repeat(refresh: Callable[[], None]) -> None:
+async def _repeat(refresh: Callable[[], Awaitable[None]]) -> None:
     while True:
         await trio.sleep(_REFRESH_SECONDS)
-        refresh()
+        await refresh()
 
 
 async def _take(

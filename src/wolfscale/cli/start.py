@@ -51,6 +51,7 @@ def command(
         # The process keeps its id, so no service manager is needed, and none notices.
         options = ["--config", str(locate(config)), "--log-format", log_format.value]
         options += ["--log-level", log_level.value]
+        logs.flush()
         os.execv(sys.executable, [sys.executable, "-m", "wolfscale", "start", *options])
     except RemovedFromCluster as error:
         raise CommandError(

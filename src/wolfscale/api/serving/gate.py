@@ -79,6 +79,8 @@ class Gate:
             peer=client[0] if client else None,
             headers=headers,
         )
+        if "authorization" in headers:
+            await self._policy.tokens.refresh()
         decision = decide(asked, self._policy)
         if isinstance(decision, Granted):
             await self._pass_to_app(scope, headers, decision, receive, send)

@@ -19,6 +19,7 @@ from wolfscale.app.proxies.leader_session import open_log, open_read_session
 from wolfscale.app.proxies.peer_sessions import PeerSessions, serve_passed_on
 from wolfscale.app.proxies.worker_options import WorkerOptions
 from wolfscale.host.priority import raise_priority
+from wolfscale.net.host_names import HostNames
 from wolfscale.net.reactor import EventLoop
 from wolfscale.net.timers import sleep_aligned
 from wolfscale.node.peers.acceptor import Acceptor
@@ -60,7 +61,7 @@ def main() -> None:
 
 async def _run(options: WorkerOptions) -> None:
     credentials = Credentials.load(options.certificates, options.secret, options.name)
-    dialer = Dialer(credentials)
+    dialer = Dialer(credentials, HostNames(lambda: control.views.current.hosts))
     leader_links = LeaderLinks(dialer)
     clients = socket.socket(fileno=options.listen_descriptor)
     peers = socket.socket(fileno=options.peers_descriptor)

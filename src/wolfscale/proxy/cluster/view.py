@@ -8,6 +8,7 @@ import trio
 
 from wolfscale.changes import Changes
 from wolfscale.locked_slots import LockedSlots
+from wolfscale.net.host_names import Hosts
 from wolfscale.pacing import Pacing
 from wolfscale.proxy.cluster.plain_names import PlainNames
 from wolfscale.proxy.cluster.progress import Progress
@@ -43,6 +44,7 @@ class View(msgspec.Struct, frozen=True, kw_only=True):
         requires_tls: this node's MariaDB or the leader's has `require_secure_transport`.
         tls_1_3_only: one of these two has `tls_version=TLSv1.3`.
         peers: the addresses of all members.
+        hosts: the last good IP addresses of their host names; only the node's own workers get them.
         votes: this node is a voter.
         readable: standalone proxies may read from this node: its MariaDB serves, and it is not a learner.
         elsewhere: "this node" is the node that a standalone proxy has chosen for a session's reads. `node` is
@@ -81,6 +83,7 @@ class View(msgspec.Struct, frozen=True, kw_only=True):
     requires_tls: bool = False
     tls_1_3_only: bool = False
     peers: tuple[str, ...] = ()
+    hosts: Hosts = ()
     votes: bool = False
     readable: bool = False
     elsewhere: bool = False
