@@ -1,22 +1,27 @@
-"""HAProxy with the manual's configuration prefers followers, and keeps sessions when the leader changes."""
+"""HAProxy with the manual's configuration prefers followers, and hides changes of leader and restarts."""
 
 import csv
 import re
 import socket
 import subprocess
-from collections.abc import Iterator
+import threading
+import time
+from collections import Counter
+from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
+import pymysql
 import pytest
+import sqlalchemy
 import trio
 
 from tests.support.cluster.http import Http
 from tests.support.cluster.proxy import StandaloneProxy, rows
 from tests.support.cluster.under_test import ClusterUnderTest
 from tests.support.paths import ROOT
-from tests.support.waiting import PATIENCE, until_equal
+from tests.support.waiting import PATIENCE, until, until_equal
 from wolfscale.demo.plan import LOOPBACK
 
 pytestmark = pytest.mark.cluster
@@ -137,3 +142,66 @@ async def test_leader_gets_clients_when_haproxy_has_no_follower(
         await balancer.wait_up()
         with await run(balancer.front.connect):
             assert await balancer.used("wolfscale") == {leader}
+
+
+async def test_rolling_restart_fails_no_request(cluster: ClusterUnderTest, tmp_path: Path) -> None:
+    await cluster.on_writable(["CREATE OR REPLACE TABLE demo.hits (id SERIAL)"])
+    await cluster.wait_level()
+    leader = await cluster.wait_writable()
+    insert, read = "INSERT INTO hits () VALUES ()", "SELECT MAX(id) FROM hits"
+    done, errors, ended = Counter[int](), [], threading.Event()
+
+    def work(execute: Callable[[str], object]) -> None:
+        for sql in (insert, read, insert):
+            time.sleep(0.03)  # the application's own work, so that a stop falls into a request
+            execute(sql)
+
+    def connecting() -> None:
+        with balancer.front.connect() as client:
+            client.ping(reconnect=False)
+            work(lambda sql: rows(client, sql))
+
+    def pooled(level: str) -> Callable[[], None]:
+        engine = sqlalchemy.create_engine(
+            "mysql+pymysql://", creator=balancer.front.connect, pool_pre_ping=True, isolation_level=level
+        )
+        stack.callback(engine.dispose)
+
+        def request() -> None:
+            with engine.begin() as connection:
+                work(connection.exec_driver_sql)
+
+        return request
+
+    def repeat(index: int, request: Callable[[], None]) -> None:
+        while not ended.is_set():
+            try:
+                request()
+                done[index] += 1
+            except (pymysql.MySQLError, sqlalchemy.exc.DBAPIError) as error:
+                errors.append((index, error))
+
+    async def restart(number: int) -> None:
+        assert await cluster.terminate(number) == 0
+        cluster.launch(number)
+        await cluster.wait_serving()
+        await balancer.wait_up(*cluster.followers(await cluster.wait_writable()))
+        assert not errors
+
+    with haproxy(cluster, tmp_path) as balancer, ExitStack() as stack:
+        await balancer.wait_up(*cluster.followers(leader))
+        requests = 2 * [connecting, pooled("AUTOCOMMIT"), pooled("REPEATABLE READ")]
+        async with trio.open_nursery() as nursery:
+            try:
+                for index, request in enumerate(requests):
+                    nursery.start_soon(run, repeat, index, request)
+                await until(lambda: len(done) == len(requests))
+                for number in (*cluster.followers(leader), leader):
+                    await restart(number)
+                # This leader has been a follower, so it has pooled sessions of its own.
+                await restart(await cluster.wait_writable())
+            finally:
+                ended.set()
+    assert not errors
+    count = await cluster.query(await cluster.wait_writable(), "SELECT COUNT(*) FROM demo.hits")
+    assert count == ((2 * done.total(),),)

@@ -81,7 +81,7 @@ def balancer_status(
     """
     if health(status, wanted, past).healthy:
         is_spared = prefer is Preference.FOLLOWERS and _leaves_clients_to_followers(status, past)
-        return HTTPStatus.NOT_FOUND if is_spared else HTTPStatus.OK
+        return HTTPStatus.NOT_FOUND if is_spared or _is_stopping(status) else HTTPStatus.OK
     is_lost = _why_not(status, WantedRole.MEMBER, past) or status.reads_unconfirmed or _why_cut_off(status)
     return HTTPStatus.SERVICE_UNAVAILABLE if is_lost else HTTPStatus.NOT_FOUND
 
@@ -110,6 +110,8 @@ def _why_not(status: NodeStatus, wanted: WantedRole, past: RecentPast) -> str:
     reason = _why_no_database(status.database)
     if reason or wanted is WantedRole.MEMBER:
         return reason
+    if _is_stopping(status):
+        return "this node is stopping"
     if not had_writes and (reason := _why_no_writes(status)):
         return reason
     if status.reads_unconfirmed:
@@ -118,6 +120,11 @@ def _why_not(status: NodeStatus, wanted: WantedRole, past: RecentPast) -> str:
         # All followers may be applying one long statement, which would empty a followers-only pool.
         return ""
     return _why_stale(status.id, status.applied, past)
+
+
+def _is_stopping(status: NodeStatus) -> bool:
+    own = _member(status, status.id)
+    return own is not None and own.stopping
 
 
 def _why_cut_off(status: NodeStatus) -> str:
@@ -261,6 +268,8 @@ def _why_not_member(member: MemberStatus, seen_by: NodeStatus, past: RecentPast)
         return _REPLACED
     if not member.alive:
         return f"{seen_by.name} has not heard from it lately"
+    if member.stopping:
+        return "it is stopping"
     if (role := member_role(member, seen_by)) in _NO_VOTE:
         return f"it is {_described(role)}"
     return (

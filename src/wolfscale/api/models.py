@@ -256,6 +256,7 @@ class MemberStatus(Shown):
         suffrage: voter, learner or witness.
         wants_vote: true if a learner is to get a vote once its data is complete.
         alive: true if the member was heard from recently.
+        stopping: true if the member is alive and being stopped, so that it wants no new clients.
         unreachable: the reason why the responding node cannot connect to the member; empty when it can.
         cannot_reach: the ids of the members that this member has not reached for some seconds, though both
             are up.
@@ -279,6 +280,7 @@ class MemberStatus(Shown):
     suffrage: str
     wants_vote: bool = True
     alive: bool
+    stopping: bool = False
     unreachable: str = ""
     cannot_reach: tuple[str, ...] = ()
     silent_seconds: float | None = None

@@ -5,6 +5,7 @@ import socket
 import ssl
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
+from functools import partial
 
 import trio
 from hypercorn.app_wrappers import ASGIWrapper
@@ -90,7 +91,7 @@ async def serve_http(
         task_status: reported as started when requests are accepted.
     """
     gate = Gate(build_app(services), options.policy, body_bytes=options.body_bytes)
-    app = CountedRequests(gate, services.requests)
+    app = CountedRequests(partial(services.data_requests.serve, gate), services.requests)
     context = WorkerContext(None)
     connections = Connections(
         ASGIWrapper(app),  # type: ignore[arg-type]
@@ -105,6 +106,7 @@ async def serve_http(
                 trio.SSLListener(accepting, options.tls, https_compatible=True) if options.tls else accepting
             ]
             taking.start_soon(_take, connections, listeners, serving)
+            taking.start_soon(connections.close_idle_after, services.data_requests.draining)
             services.side_tasks.start(
                 taking, "health history", lambda: services.health.run(services.status.status)
             )

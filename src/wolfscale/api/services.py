@@ -6,11 +6,13 @@ from typing import Protocol
 
 from prometheus_client import CollectorRegistry
 
+from wolfscale.api.balancers import Balancers
 from wolfscale.api.dashboard_models import Event, History
 from wolfscale.api.data.gateway import SqlGateway
 from wolfscale.api.health_watch import HealthWatch
 from wolfscale.api.models import NodeStatus
 from wolfscale.api.removal import MemberRemover
+from wolfscale.api.serving.data_requests import DataRequests
 from wolfscale.api.serving.requests import RequestCounts
 from wolfscale.api.switching import LeaderSwitch
 from wolfscale.api.verification import DataVerifier
@@ -67,6 +69,8 @@ class Services:
     Attributes:
         status: the source of the node's own status.
         health: the watch that remembers the last seconds for health checks.
+        balancers: the load balancers that check this node.
+        data_requests: the applications' requests that are under way.
         side_tasks: runs the tasks whose failure must not end the server.
         ids: the source of snowflake ids; None if there is none.
         history: the last minutes, for the dashboard.
@@ -82,6 +86,8 @@ class Services:
 
     status: StatusSource
     health: HealthWatch = field(default_factory=HealthWatch)
+    balancers: Balancers = field(default_factory=Balancers)
+    data_requests: DataRequests = field(default_factory=DataRequests)
     side_tasks: SideTasks = field(default_factory=SideTasks)
     ids: IdSource | None = None
     history: HistorySource = field(default_factory=NoHistory)
@@ -93,3 +99,11 @@ class Services:
     verifier: DataVerifier | None = None
     statements: StatementSource | None = None
     refusal: Callable[[], Awaitable[str | None]] | None = None
+
+    def count_clients(self, status: NodeStatus) -> None:
+        """Tell the record of load balancers how many clients the node has over MySQL and HTTP."""
+        proxy, requests = status.proxy, self.data_requests
+        self.balancers.note_clients(
+            total=requests.total + (proxy.counters.get("sessions_total", 0) if proxy else 0),
+            connected=requests.open + (proxy.sessions if proxy else 0),
+        )

@@ -18,6 +18,7 @@ from wolfscale.api.services import Services
 from wolfscale.api.serving.requests import RequestCounts
 from wolfscale.app.backups.duty import BackupDuty
 from wolfscale.app.database_parts import DatabaseParts, build_database_parts
+from wolfscale.app.drain import Drain
 from wolfscale.app.http.access import http_options
 from wolfscale.app.http.api_account import api_account, keep_account
 from wolfscale.app.http.gateway import Gateway
@@ -73,19 +74,24 @@ from wolfscale.proxy.cluster.shared_numbers import SharedNumbers, shared_memory
 from wolfscale.proxy.cluster.staleness import Staleness
 from wolfscale.raft.types import Suffrage
 from wolfscale.replication.lifecycle.lifecycle import Lifecycle
+from wolfscale.replication.lifecycle.promotion import ANNOUNCED_SECONDS
 from wolfscale.replication.lifecycle.witness import run_witness
 from wolfscale.replication.log.fragments import sequence_of
 from wolfscale.replication.mariadb.server.error_log import keep_error_log_short
 from wolfscale.replication.mariadb.waits import Waits
 from wolfscale.replication.members.notice import MemberNotice, encode_notice
 from wolfscale.replication.members.past_writes import PastWrites
+from wolfscale.replication.members.ranking import successor
 from wolfscale.replication.members.steps import DatabaseState
 from wolfscale.wal import WalOptions
 
 log = logs.logger("wolfscale.app.member")
 
 STOP_SECONDS = 75.0
+"""A stop may take this long, apart from the time in which it waits for clients."""
 STEP_DOWN_SECONDS = 20.0
+PROMOTION_SECONDS = 3.0
+"""A former leader waits this long for its successor to take writes, before it ends its sessions."""
 
 
 def run(config: Config, *, bootstrap: bool, note: Path) -> int:
@@ -203,6 +209,7 @@ class _Member:
             node, self._notice, self._proxy_status, self._partitions, lambda: publisher.leases.is_cut_off
         )
         callers: set[Caller] = set()
+        self._drain = Drain(config.proxy.drain_seconds, callers)
         self._locks = LockCalls(
             node, publisher, announcement, callers, lambda: parts.lifecycle.open_intents.count if parts else 0
         )
@@ -330,6 +337,7 @@ class _Member:
         All but the side tasks guard the data or what clients see, so their failure ends the node.
         """
         await nursery.start(self._recorder.run)
+        services = None
         if http is not None:
             requests = RequestCounts()
             services = Services(
@@ -384,8 +392,17 @@ class _Member:
         try:
             yield
         finally:
-            with trio.CancelScope(shield=True, deadline=trio.current_time() + STOP_SECONDS):
-                await self._stop(lifecycle_scope, lifecycle_ended, workers_scope)
+            log.info("stopping", node=self._node.id)
+            if self._parts is not None:
+                with trio.move_on_after(self._drain.max_seconds + STOP_SECONDS, shield=True) as scope:
+                    await self._withdraw(self._parts, services)
+                    scope.deadline = min(scope.deadline, trio.current_time() + STOP_SECONDS)
+                    # Step down even without a successor: a kill would force MariaDB to recover.
+                    await self._step_down(self._parts.lifecycle)
+                    workers_scope.cancel()
+                    lifecycle_scope.cancel()
+                    await lifecycle_ended.wait()
+                    await self._parts.lifecycle.stop()
 
     def _start_side_tasks(self, nursery: trio.Nursery) -> None:
         node, start = self._node, partial(self._side_tasks.start, nursery)
@@ -457,43 +474,47 @@ class _Member:
             await self._takeovers.while_serving(workers.run)
             workers.close()
 
-    async def _stop(
-        self,
-        lifecycle_scope: trio.CancelScope,
-        lifecycle_ended: trio.Event,
-        workers_scope: trio.CancelScope,
-    ) -> None:
-        """Drain the sessions, transfer leadership and shut MariaDB down cleanly; the Raft node stops last."""
-        parts = self._parts
-        log.info("stopping", node=self._node.id)
-        if parts is None:
+    async def _withdraw(self, parts: DatabaseParts, http: Services | None) -> None:
+        """Announce the stop and drain the clients, and meanwhile transfer leadership to a successor."""
+        parts.lifecycle.retire()
+        self._publisher.note_stopping()
+        drain = self._drain
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(
+                partial(drain.run, parts, self._workers, http, is_planned=self._is_told_to_stop)
+            )
+            if self._node.is_leader:
+                # The others may have been told to stop too. Then the clients need this leader to finish.
+                with trio.move_on_after(ANNOUNCED_SECONDS):
+                    await drain.ended.wait()
+                if not drain.ended.is_set() and successor(NodeCluster(self._node).peers()) is not None:
+                    await self._step_down(parts.lifecycle)
+                    views = self._publisher.views
+                    with trio.move_on_after(0 if drain.ended.is_set() else PROMOTION_SECONDS):
+                        await views.changes.wait_until(lambda: views.current.writable)
+            drain.leader_settled.set()
+
+    async def _step_down(self, lifecycle: Lifecycle) -> None:
+        if lifecycle.state is not DatabaseState.PRIMARY:
             return
-        lifecycle = parts.lifecycle
-        lifecycle.retire()
-        if self._workers is not None:
-            await self._workers.drain()
-        if lifecycle.state is DatabaseState.PRIMARY:
-            # Step down even without a successor: a kill would force the last member's MariaDB to recover.
-            has_heirs = NodeCluster(self._node).votes_elsewhere > 0
-            async with self._switch_overs.prepared_to_stop(lifecycle):
-                lifecycle.step_down()
-                with trio.move_on_after(STEP_DOWN_SECONDS):
-                    await lifecycle.changes.wait_until(
-                        lambda: (
-                            lifecycle.tenure is None
-                            and lifecycle.state is not DatabaseState.DEMOTING
-                            and not (has_heirs and self._node.is_leader)
-                        )
+        has_heirs = NodeCluster(self._node).votes_elsewhere > 0
+        async with self._switch_overs.prepared_to_stop(lifecycle):
+            lifecycle.step_down()
+            with trio.move_on_after(STEP_DOWN_SECONDS):
+                await lifecycle.changes.wait_until(
+                    lambda: (
+                        lifecycle.tenure is None
+                        and lifecycle.state is not DatabaseState.DEMOTING
+                        and not (has_heirs and self._node.is_leader)
                     )
-        workers_scope.cancel()
-        lifecycle_scope.cancel()
-        await lifecycle_ended.wait()
-        await lifecycle.stop()
+                )
 
     async def _watch_signals(self) -> None:
         with trio.open_signal_receiver(signal.SIGTERM, signal.SIGINT) as received:
             async for number in received:
                 log.info("told to stop", signal=signal.Signals(number).name)
+                if self._is_told_to_stop:
+                    self._drain.cut_short()
                 self._is_told_to_stop = True
                 self._stopping.set()
 

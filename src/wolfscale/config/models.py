@@ -467,6 +467,13 @@ class ProxyConfig(Section):
         description="How long a statement waits for a leader, in milliseconds. Queueing to connect to it "
         "does not count. A node that has reached no leader for so long refuses writes at once.",
     )
+    drain_seconds: int | None = Field(
+        default=None,
+        ge=0,
+        le=3600,
+        description="How long a stop may wait for load balancers and clients. Unless it is set, that is 30 s "
+        "if a load balancer checks the node's `/health`, and otherwise 5 s.",
+    )
     transaction_replay: bool = Field(
         default=True,
         description="Whether a transaction that is open when the leader changes is replayed on the new one; "

@@ -2,7 +2,7 @@
 
 import errno
 import socket
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 from select import EPOLLIN
 
@@ -29,14 +29,17 @@ async def accept_clients(
     engine: Relay,
     welcome: Callable[[NonblockingStream], None],
     gives_way: Callable[[], bool] = lambda: False,
+    *,
+    until: Callable[[], Awaitable[object]] = trio.sleep_forever,
 ) -> None:
-    """Accept clients until cancelled, then close the listening sockets.
+    """Accept clients until told to stop or cancelled, then close the listening sockets.
 
     Args:
         sockets: the listening sockets, blocking or not.
         engine: the running relay.
         welcome: the callback that starts serving an accepted client.
         gives_way: the function that tells whether another worker should take the next client.
+        until: the function that returns when no further client is to connect.
 
     Raises:
         OSError: one of the sockets cannot accept connections.
@@ -49,19 +52,20 @@ async def accept_clients(
         else:
             accept(listening)
 
-    def accept(listening: socket.socket) -> None:
+    def accept(listening: socket.socket) -> bool:
         try:
             accepted, _ = listening.accept()
         except (BlockingIOError, ConnectionError):
-            return  # another process accepted the connection, or the client has left
+            return False  # another process accepted the connection, or the client has left
         except OSError as error:
             if error.errno not in _OUT_OF_RESOURCES:
                 raise
             if times := full.times(error.errno):
                 log.error(logs.REFUSED_BY_THE_SYSTEM, reason=error.strerror, times=times)
             pause(listening, RETRY_SECONDS)
-        else:
-            welcome(NonblockingStream(accepted))
+            return False
+        welcome(NonblockingStream(accepted))
+        return True
 
     def pause(listening: socket.socket, seconds: float) -> None:
         engine.forget(listening.fileno())
@@ -79,7 +83,12 @@ async def accept_clients(
             for listening in sockets:
                 listening.setblocking(False)
                 engine.watch(listening.fileno(), EPOLLIN, partial(on_ready, listening))
-            await trio.sleep_forever()
+            await until()
+            # Closing resets the connections in the backlog, and a load balancer retries only refused ones.
+            for listening in sockets:
+                for _ in range(socket.SOMAXCONN):
+                    if not accept(listening):
+                        break
         finally:
             for listening in sockets:
                 engine.forget(listening.fileno())

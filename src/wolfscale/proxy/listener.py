@@ -23,7 +23,7 @@ from wolfscale.proxy.backend.pool import ConnectionPool
 from wolfscale.proxy.cluster.acknowledged import Acknowledged
 from wolfscale.proxy.cluster.backends import Backends
 from wolfscale.proxy.cluster.kill_calls import KillCall, Killed
-from wolfscale.proxy.cluster.limits import SessionLimits
+from wolfscale.proxy.cluster.limits import DRAIN_SECONDS, SessionLimits
 from wolfscale.proxy.cluster.lock_demand import LockDemand
 from wolfscale.proxy.cluster.statement_totals import StatementTable
 from wolfscale.proxy.entrance import accept_clients
@@ -43,6 +43,7 @@ from wolfscale.proxy.relay.relay import Relay
 from wolfscale.proxy.rules.classifier import Classifier
 from wolfscale.proxy.session.assembly import Worker
 from wolfscale.proxy.session.client import Client
+from wolfscale.proxy.session.draining import request_seconds
 from wolfscale.proxy.session.held_connections import HeldConnections
 from wolfscale.proxy.session.idle import IdleSessions
 from wolfscale.proxy.session.ids import SessionIds, first_id
@@ -54,7 +55,7 @@ from wolfscale.proxy.statistics import Statistics
 log = logs.logger("wolfscale.proxy.listener")
 
 MAX_SESSIONS = 2000
-DRAIN_POLL_SECONDS = 0.02
+DRAIN_POLL_SECONDS = 0.05
 """A draining listener polls its remaining sessions this often."""
 MAX_LOGINS = 256
 """A worker runs this many logins at a time; further clients wait, up to the login timeout."""
@@ -65,6 +66,7 @@ class Listener:
 
     Attributes:
         statistics: the worker's counters.
+        drain_seconds: how long after `drain` the remaining sessions will be closed by force.
     """
 
     def __init__(
@@ -96,6 +98,7 @@ class Listener:
             of_session: a factory for each session's own backends, if sessions read from different servers.
         """
         self.statistics = Statistics()
+        self.drain_seconds = DRAIN_SECONDS
         self._backends = backends
         self._of_session = of_session or (lambda: contextlib.nullcontext(backends))
         self._tls = tls
@@ -125,7 +128,7 @@ class Listener:
         self._recent_accounts = RecentAccounts()
         self._ids = SessionIds()
         self._taken_ids: set[int] = set()
-        self._accepting = trio.CancelScope()
+        self._draining = trio.Event()
         self._start: Callable[..., None]
         """This callable starts a task while `serve` is running."""
 
@@ -159,13 +162,12 @@ class Listener:
                 views, head_start = self._backends.views, worker.head_start
                 nursery.start_soon(ReplayStarter(self._all_sessions, views, worker.limits, head_start).run)
             task_status.started()
-            with self._accepting:
-                await accept_clients(
-                    sockets, worker.relay, self._welcome, worker.acknowledged.has_more_than_its_share
-                )
+            gives_way = worker.acknowledged.has_more_than_its_share
+            await accept_clients(sockets, worker.relay, self._welcome, gives_way, until=self._draining.wait)
+            seconds = request_seconds(self.drain_seconds)
             while self.statistics.sessions:
                 for session in self._all_sessions():
-                    session.leave()
+                    session.leave(seconds)
                 await trio.sleep(DRAIN_POLL_SECONDS)
             nursery.cancel_scope.cancel()
 
@@ -174,8 +176,8 @@ class Listener:
         return await self._backends.node.read_position()
 
     def drain(self) -> None:
-        """Stop accepting clients, and end each session once it has no command or transaction in progress."""
-        self._accepting.cancel()
+        """Stop accepting clients, and end each session between two requests of its application."""
+        self._draining.set()
 
     def _share_of_connections(self) -> float:
         """Return how many connections this worker's idle sessions may hold, by its share of the clients."""
@@ -206,6 +208,9 @@ class Listener:
                 self._worker.lock_demand.note(float(arguments["seconds"]))
                 if arguments["seconds"]:
                     await take_owed_locks(self._all_sessions())
+                return True
+            case "plan_drain":
+                self.drain_seconds = float(arguments["seconds"])
                 return True
             case "uploads":
                 return sum(session.connections.passing_on for session in self._sessions.values())

@@ -340,7 +340,7 @@ def _finish(busy: Client, idle: Client) -> None:
 
 def _ask_on(client: Client) -> None:
     while True:
-        client.query("SELECT 1")
+        client.query("SELECT 2")  # SELECT 1 would be taken for a pool's check
 
 
 def _say_a_password(cluster: ClusterUnderTest, number: int) -> None:

@@ -1,6 +1,6 @@
 """`wolfscale proxy` as a process beside a cluster under test, and what its clients ask."""
 
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any
@@ -22,9 +22,11 @@ class StandaloneProxy:
 
     Attributes:
         port: where it takes clients.
+        terminate: sends it SIGTERM.
     """
 
-    def __init__(self, port: int, log: Path) -> None:
+    def __init__(self, port: int, log: Path, terminate: Callable[[], None] = lambda: None) -> None:
+        self.terminate = terminate
         self.port = port
         self._log = log
 
@@ -80,7 +82,7 @@ async def standalone_proxy(
     )
     log.write_bytes(b"")  # an earlier one may have had the same port
     process = ForkedCommand(["proxy", "--config", str(config)], log)
-    proxy = StandaloneProxy(port, log)
+    proxy = StandaloneProxy(port, log, process.terminate)
 
     def follows_all() -> bool:
         assert process.poll() is None, proxy.log

@@ -53,8 +53,8 @@ def router(services: Services) -> APIRouter:
         """Respond with 200 if a client gets writes and fresh reads here in the wanted role, else with 503.
 
         With `prefer`, 404 means that the node is to keep its sessions but get no new ones, as HAProxy's
-        `disable-on-404` expects. A node responds so while it lags or its leader takes no writes yet. With
-        `prefer=followers` the leader does so too, while two followers are healthy.
+        `disable-on-404` expects. A node responds so while it stops or lags, or its leader takes no writes
+        yet. With `prefer=followers` the leader does so too, while two followers are healthy.
 
         The request needs no token. Without one, the response holds only the result and its reason.
         """
@@ -65,6 +65,10 @@ def router(services: Services) -> APIRouter:
             response.status_code = balancer_status(now, role, prefer, past).value
         elif not result.healthy:
             response.status_code = 503
+        # A plain check for a member passes during a stop too, so its sender would learn nothing.
+        if request.client is not None and (prefer is not None or role is not WantedRole.MEMBER):
+            services.balancers.note_check((request.client.host, role, prefer), response.status_code or 200)
+            services.count_clients(now)
         if getattr(request.state, "scope", Scope.NOTHING) is Scope.NOTHING:
             return HealthStatus(healthy=result.healthy, reason=result.reason)
         return result

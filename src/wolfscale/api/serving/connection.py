@@ -35,6 +35,8 @@ log = logs.logger("wolfscale.api.connection")
 
 SEND_SECONDS: Final = 30.0
 """A client must accept the next chunk of its response within this timeout."""
+_UNUSED_SECONDS: Final = 1.0
+"""A connection that has been idle for less is likely to have a request on its way."""
 _PIECE_BYTES: Final = 64 << 10
 _LINGER_SECONDS: Final = 2.0
 _LINGER_BYTES: Final = 16 << 20
@@ -259,6 +261,14 @@ class Connections:
             await connection.run()
         finally:
             self._open.discard(connection)
+
+    async def close_idle_after(self, event: trio.Event) -> None:
+        """Wait for an event, and close the unused connections, whose clients then connect anew."""
+        await event.wait()
+        used_after = trio.current_time() - _UNUSED_SECONDS
+        for connection in self._open:
+            if connection.idle_since is not None and connection.idle_since < used_after:
+                connection.drop()
 
     def _evict_idle(self) -> bool:
         idle = [connection for connection in self._open if connection.idle_since is not None]

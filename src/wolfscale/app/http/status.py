@@ -95,6 +95,7 @@ class NodeStatusSource:
                     suffrage=member.suffrage.name.lower(),
                     wants_vote=reported.wants_vote,
                     alive=alive,
+                    stopping=alive and reported.retiring,
                     unreachable=member.unreachable or "",
                     cannot_reach=self._partitions.unreached_by(member.id),
                     silent_seconds=0.0 if member.id == node.id else _rounded(member.notice_age),

@@ -80,6 +80,7 @@ class ViewPublisher:
         self.rebindings = self._statements.rebindings
         self._unlogged_lock = 0
         self._locks_first = False
+        self._is_stopping = False
         self._locks: LockedSlots | None = None
         self._decode_notice = lru_cache(maxsize=1)(decode_notice)
         self._election_seconds = config.cluster.election_timeout_ms / 1000
@@ -136,6 +137,11 @@ class ViewPublisher:
         if locks_first != self._locks_first:
             self._locks_first = locks_first
             self.views.update(msgspec.structs.replace(self.views.current, locks_first=locks_first))
+
+    def note_stopping(self) -> None:
+        """Publish at once that standalone proxies are to move their reads to other nodes."""
+        self._is_stopping = True
+        self._update_followers(self.views.current)
 
     def locked_after(self, sequence: int) -> set[TableName] | None:
         """Return the tables that statements after a GTID sequence have locked, or None if any may be."""
@@ -200,6 +206,7 @@ class ViewPublisher:
             database_ready=False,
             shown_before=0,
             inspectable=False,
+            readable=view.readable and not self._is_stopping,
             database_socket=None,
             rebound=self._progress.rebound,
             locked_until=self._progress.locked_until,

@@ -20,7 +20,7 @@ from wolfscale.app.standalone_proxy.session_backends import SessionBackends, ses
 from wolfscale.config import Config, find_secret
 from wolfscale.proxy.cluster.acknowledged import Acknowledged
 from wolfscale.proxy.cluster.consistency import Level
-from wolfscale.proxy.cluster.limits import DRAIN_SECONDS, SessionLimits
+from wolfscale.proxy.cluster.limits import SessionLimits
 from wolfscale.proxy.cluster.reader_choice import DELAY_SECONDS, Limits
 from wolfscale.proxy.cluster.staleness import Staleness
 from wolfscale.proxy.listener import Listener
@@ -79,6 +79,8 @@ async def _run(config: Config, listen: str, peers: tuple[str, ...]) -> int:
         acknowledged=Acknowledged(cluster.numbers),
         of_session=functools.partial(session_backends, cluster),
     )
+    if config.proxy.drain_seconds is not None:
+        proxy.drain_seconds = config.proxy.drain_seconds
     cluster.handler = proxy.answer
     with trio.open_signal_receiver(signal.SIGTERM, signal.SIGINT) as received:
         async with trio.open_nursery() as nursery:
@@ -95,6 +97,7 @@ async def _run(config: Config, listen: str, peers: tuple[str, ...]) -> int:
                 log.info("told to stop", signal=signal.Signals(number).name)
                 break
             proxy.drain()
-            await trio.sleep(DRAIN_SECONDS)
+            with trio.move_on_after(proxy.drain_seconds):
+                await anext(received)
             nursery.cancel_scope.cancel()
     return 0

@@ -7,7 +7,7 @@ from wolfscale.proxy.cluster.progress import Progress
 from wolfscale.proxy.cluster.staleness import Staleness
 
 DRAIN_SECONDS = 5.0
-"""A proxy that is stopping gives running statements and transactions this long to finish."""
+"""A proxy that is stopping gives its sessions this long to finish, unless it is given another time."""
 MIN_NODE_SECONDS = 1.0
 
 

@@ -44,7 +44,8 @@ class View(msgspec.Struct, frozen=True, kw_only=True):
         tls_1_3_only: one of these two has `tls_version=TLSv1.3`.
         peers: the addresses of all members.
         votes: this node is a voter.
-        readable: standalone proxies may read from this node: its MariaDB serves, and it is not a learner.
+        readable: standalone proxies may read from this node: its MariaDB serves, and it is neither a learner
+            nor stopping.
         elsewhere: "this node" is the node that a standalone proxy has chosen for a session's reads. `node` is
             empty while the session reads only on the leader.
         crowded: the chosen node has so many more sessions than another that the next session to read should

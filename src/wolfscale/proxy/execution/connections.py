@@ -53,8 +53,10 @@ class Phase(Enum):
     """A session is open until one of the other phases ends it."""
 
     OPEN = auto()
+    FINISHING = auto()
+    """The proxy is stopping: the session goes on, so that its application can finish a request."""
     DRAINING = auto()
-    """The proxy is stopping: the session may finish its transaction, and begins nothing else."""
+    """The time for that is over: the session may finish its transaction, and begins nothing else."""
     RELEASED = auto()
     """The session's last statement has ended it, as COMMIT RELEASE does."""
     KILLED = auto()

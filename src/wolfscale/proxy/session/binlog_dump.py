@@ -56,6 +56,8 @@ class BinlogDump:
         self._client = client
         self._context = context
         self._backends = backends
+        self.is_endless = False
+        """This flag is true once the client is sent the log for as long as it stays."""
 
     async def register(self, payload: bytes) -> None:
         """Forward COM_REGISTER_SLAVE to a server, which checks the REPLICATION SLAVE privilege.
@@ -89,6 +91,7 @@ class BinlogDump:
             for connection in (self._context.connections.writer, self._context.connections.reader):
                 if connection is not None:
                     await self._context.connections.drop(connection)
+            self.is_endless = not request.non_blocking
             await self._pass_on(stream)
         raise ClientGone
 

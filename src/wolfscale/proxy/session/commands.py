@@ -84,6 +84,11 @@ class Commands:
         self._statistics = statistics
         self._binlog_dump = BinlogDump(client, context, backends)
 
+    @property
+    def follows_log(self) -> bool:
+        """Return whether the client reads the binary log in a command that has no end."""
+        return self._binlog_dump.is_endless
+
     async def run(self, payload: bytes) -> None:
         """Run one command, and send the client its response."""
         self._connections.waits.begin_command()

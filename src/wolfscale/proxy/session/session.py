@@ -35,12 +35,11 @@ from wolfscale.proxy.session.admin.session_list import STANDALONE
 from wolfscale.proxy.session.assembly import Worker, assemble
 from wolfscale.proxy.session.client import Client
 from wolfscale.proxy.session.departure import Departure
+from wolfscale.proxy.session.draining import is_pool_check
 from wolfscale.proxy.session.idle import Lifetime
 from wolfscale.proxy.split.leader_locks import pay_debts
 from wolfscale.proxy.state.transaction.states import Split
 
-LEAVE_SECONDS = 0.5
-"""A draining proxy ends a session that has been idle this long, since no command is likely to follow."""
 _EMPTY = bytes((Command.SLEEP,))
 """MariaDB treats an empty packet as this command: it reports an unknown command and continues."""
 
@@ -59,6 +58,8 @@ class Session:
         """
         self.id = client.id
         self._began = time.monotonic()
+        self._leaving: tuple[float, float] | None = None
+        """The session was told to leave at this time, and given so many seconds for its request."""
         self._client = client.packets
         self._backends = backends
         parts = assemble(client.packets, client.id, logged_in, backends, worker)
@@ -124,6 +125,8 @@ class Session:
                         self.connections.passing_on = False
                 elif command[:1] == b"\x01":
                     return True
+                elif self._leaving is not None and self._is_between_requests(command, *self._leaving):
+                    return False  # every pool understands a lost connection, but not every error
                 else:
                     if self.connections.phase is Phase.DRAINING and not self._lifetime.in_transaction:
                         raise ProxyStopping
@@ -151,14 +154,25 @@ class Session:
             if self._process_lists.missing:
                 await self._process_lists.warn()
 
-    def leave(self) -> None:
-        """Refuse further commands outside a transaction. Call this repeatedly until the session has ended.
+    def leave(self, request_seconds: float) -> None:
+        """End the session outside a transaction. Call this repeatedly until the session has ended.
 
-        The next command gets an error that says that it was not run. An idle client is not waited for.
+        It ends at a pool's check, or once it has been idle for `request_seconds`. That long after the first
+        call, any other command gets an error that says that it was not run.
         """
-        if self.connections.phase is Phase.OPEN:
-            self.connections.phase = Phase.DRAINING
-        self._lifetime.end_if_quiet(LEAVE_SECONDS)
+        now, connections = time.monotonic(), self.connections
+        since, _ = self._leaving = self._leaving or (now, request_seconds)
+        if connections.phase in (Phase.OPEN, Phase.FINISHING):
+            connections.phase = Phase.FINISHING if now < since + request_seconds else Phase.DRAINING
+        if connections.phase is Phase.DRAINING and self._commands.follows_log:
+            self.interruption.scope.cancel()
+        self._lifetime.end_if_quiet(request_seconds)
+
+    def _is_between_requests(self, command: bytes, since: float, request_seconds: float) -> bool:
+        now = time.monotonic()
+        return not self._lifetime.in_transaction and is_pool_check(
+            command, age=(now - self._began) / request_seconds, elapsed=(now - since) / request_seconds
+        )
 
     def _end_idle(self) -> None:
         """End the session with a TCP reset and no error packet, as MariaDB does after `wait_timeout`.

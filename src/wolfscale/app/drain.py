@@ -1,0 +1,132 @@
+"""A node that stops lets its load balancers notice that, and then lets its clients finish, in a set time."""
+
+from collections.abc import Collection
+from contextlib import AbstractContextManager, suppress
+
+import trio
+
+from wolfscale import logs
+from wolfscale.api.services import Services
+from wolfscale.app.database_parts import DatabaseParts
+from wolfscale.app.proxies.workers import Workers
+from wolfscale.changes import Changes
+from wolfscale.errors import WolfScaleError
+from wolfscale.proxy.cluster.control_stream import Caller
+from wolfscale.proxy.cluster.limits import DRAIN_SECONDS
+from wolfscale.proxy.errors import ControlLost
+from wolfscale.replication.lifecycle.promotion import end_transactions
+
+log = logs.logger("wolfscale.app.drain")
+
+BALANCED_SECONDS = 30.0
+"""A node with a load balancer may drain this long, since its new clients are served elsewhere meanwhile."""
+POLL_SECONDS = 0.1
+REACTION_SECONDS = 0.5
+"""A load balancer gets this long to act on its last health check."""
+WORKER_SECONDS = 2.0
+"""A worker that hangs delays the drain of the others by no more than this."""
+
+
+class Drain:
+    """A drain ends the work of a node's clients, over MySQL and HTTP.
+
+    Args:
+        seconds: the configured time for the drain; None lets it depend on whether there is a load balancer.
+        callers: a caller for each proxy that follows this node.
+
+    Attributes:
+        max_seconds: the longest that the drain can take.
+        leader_settled: to be set when this node has transferred its leadership, or will not do so now.
+        ended: set when no client is waited for any more.
+    """
+
+    def __init__(self, seconds: float | None, callers: Collection[Caller]) -> None:
+        self.max_seconds = BALANCED_SECONDS if seconds is None else seconds
+        self.leader_settled, self.ended = trio.Event(), trio.Event()
+        self._is_configured = seconds is not None
+        self._callers = callers
+        self._is_cut_short = False
+        self._changes = Changes()
+
+    def cut_short(self) -> None:
+        """Wait for no load balancer and no client from now on."""
+        self._is_cut_short = True
+        self._changes.notify()
+
+    async def run(
+        self, parts: DatabaseParts, workers: Workers | None, http: Services | None, *, is_planned: bool
+    ) -> None:
+        """Drain a node whose health check already says that it stops.
+
+        Args:
+            parts: the node's MariaDB and its lifecycle.
+            workers: the node's proxy workers, if it has any.
+            http: the services of its HTTP API, if it has one.
+            is_planned: false for a node that has failed or was removed, and so must not serve for long.
+        """
+        began = trio.current_time()
+        if http is not None:
+            http.data_requests.keeps_alive = False
+        with self._unless_cut_short(), trio.move_on_after(self.max_seconds / 2 if is_planned else 0):
+            if http is not None:
+                await _wait_for_balancers(http)
+            if workers is not None and workers.status().sessions:
+                # The pause of a switchover would use up the sessions' time.
+                await self.leader_settled.wait()
+        has_balancer = http is not None and http.balancers.have_noticed
+        deadline = began + self.max_seconds
+        if not (is_planned and (has_balancer or self._is_configured)):
+            deadline = min(deadline, trio.current_time() + DRAIN_SECONDS)
+        seconds = max(0.0, deadline - trio.current_time())
+        log.info("taking no new clients", load_balancer=has_balancer, seconds_left=round(seconds, 1))
+        with self._unless_cut_short(), trio.move_on_at(deadline) as timeout:
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(self._wait_for_standalone_reads, parts)
+                if http is not None:
+                    nursery.start_soon(http.data_requests.drain)
+                if workers is not None:
+                    await self._drain_workers(workers, seconds)
+        if timeout.cancelled_caught:
+            log.info("the time for clients to finish is over; see [proxy] drain_seconds")
+        self.ended.set()
+
+    def _unless_cut_short(self) -> AbstractContextManager[trio.CancelScope]:
+        return self._changes.move_on_when(lambda: self._is_cut_short)
+
+    async def _drain_workers(self, workers: Workers, seconds: float) -> None:
+        async def tell(caller: Caller) -> None:
+            with suppress(ControlLost), trio.move_on_after(WORKER_SECONDS):
+                await caller.request("plan_drain", seconds=seconds)
+
+        try:
+            async with trio.open_nursery() as nursery:
+                for caller in self._callers:
+                    if caller.is_local:
+                        nursery.start_soon(tell, caller)
+        finally:
+            # Even when it is cancelled, this call closes the port.
+            await workers.drain()
+
+    async def _wait_for_standalone_reads(self, parts: DatabaseParts) -> None:
+        """Let standalone proxies finish their transactions here; on a primary the switchover does that."""
+        is_replica = parts.lifecycle.serving and parts.lifecycle.tenure is None
+        if is_replica and not all(caller.is_local for caller in self._callers):
+            with suppress(WolfScaleError, OSError):
+                await end_transactions(parts.database)
+
+
+async def _wait_for_balancers(http: Services) -> None:
+    """Wait while a load balancer may send clients here that another member could serve."""
+    balancers = http.balancers
+    balancers.note_stopping()
+    # A process that is out of file descriptors cannot build a status.
+    with suppress(OSError):
+        while True:
+            status = http.status.status()
+            http.count_clients(status)
+            others = [one for one in status.members if one.alive and not one.stopping]
+            if not (balancers.may_send_clients and any(one.suffrage != "witness" for one in others)):
+                break
+            await trio.sleep(POLL_SECONDS)
+    if balancers.have_noticed:
+        await trio.sleep(REACTION_SECONDS)
