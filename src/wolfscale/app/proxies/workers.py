@@ -29,7 +29,6 @@ from wolfscale.config import Config, parse_address
 from wolfscale.errors import first_leaf
 from wolfscale.proxy.cluster.control_stream import Caller, serve_control
 from wolfscale.proxy.cluster.declared_calls import Handlers
-from wolfscale.proxy.cluster.limits import DRAIN_SECONDS
 from wolfscale.proxy.cluster.node_calls import NodeCalls
 from wolfscale.proxy.errors import ControlLost
 from wolfscale.proxy.session.ids import WORKERS
@@ -141,16 +140,15 @@ class Workers:
         self._descriptor_passing.close()
 
     async def drain(self) -> None:
-        """Stop accepting clients, and wait up to a timeout for the sessions to finish their current work.
+        """Stop accepting clients, and wait for the sessions to finish their current work.
 
         Sessions from other nodes continue until this node no longer leads, or until `run` is cancelled.
         """
         self._draining = True
         self._listener.close()
-        with trio.move_on_after(DRAIN_SECONDS):
-            for child in self._children.values():
-                child.send_signal(signal.SIGTERM)
-            await self._ends.wait_until(lambda: self._children.keys() <= self._drained)
+        for child in self._children.values():
+            child.send_signal(signal.SIGTERM)
+        await self._ends.wait_until(lambda: self._children.keys() <= self._drained)
 
     def status(self) -> ProxyStatus:
         """Return the proxy's address, with its session count and counters summed over the workers."""

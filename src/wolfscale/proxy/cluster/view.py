@@ -46,7 +46,8 @@ class View(msgspec.Struct, frozen=True, kw_only=True):
         peers: the addresses of all members.
         hosts: the last good IP addresses of their host names; only the node's own workers get them.
         votes: this node is a voter.
-        readable: standalone proxies may read from this node: its MariaDB serves, and it is not a learner.
+        readable: standalone proxies may read from this node: its MariaDB serves, and it is neither a learner
+            nor stopping.
         elsewhere: "this node" is the node that a standalone proxy has chosen for a session's reads. `node` is
             empty while the session reads only on the leader.
         crowded: the chosen node has so many more sessions than another that the next session to read should
