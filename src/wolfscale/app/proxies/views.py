@@ -249,6 +249,7 @@ class ViewPublisher:
             hosts=node.host_names.known,
             locks_first=self._locks_first,
             cut_off=self._is_cut_off(),
+            is_slow=bool(self._announcement.slowness.cause),
             confirms_reads=self.leases.confirms_reads,
             election_seconds=self._election_seconds,
         )

@@ -315,6 +315,7 @@ class FollowedCluster:
                     readable=view.readable,
                     applied_sequence=view.applied_sequence,
                     delay_seconds=node.delay.seconds(now),
+                    is_slow=view.is_slow,
                 )
             )
         return candidates

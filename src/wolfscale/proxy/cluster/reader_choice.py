@@ -77,12 +77,14 @@ class Candidate:
         readable: its MariaDB serves, and the node is not a learner.
         applied_sequence: the newest GTID sequence that its MariaDB has applied.
         delay_seconds: its MariaDB's lag; see `Delay.seconds`.
+        is_slow: it is far slower than the others.
     """
 
     node: str
     readable: bool
     applied_sequence: int
     delay_seconds: float
+    is_slow: bool = False
 
 
 def best_informed(views: Iterable[View], present: View | None = None) -> View | None:
@@ -112,13 +114,14 @@ def readers(base: View, candidates: Sequence[Candidate], limits: Limits) -> froz
 
     These are the followers that keep up or, if none does, all followers within the transaction limit; the
     leader runs the reads that must see more. The leader is excluded, since reads there need no second
-    connection. While there is no leader, any server that serves is better than none.
+    connection. So is a slow member. While there is no leader, any server that serves is better than none.
     """
     readable = [candidate for candidate in candidates if candidate.readable]
     followers = [
         candidate
         for candidate in readable
         if not (base.writable and candidate.node == base.leader)
+        and not candidate.is_slow
         and not 0 < limits.transactions < base.committed_sequence - candidate.applied_sequence
     ]
     kept_up = [candidate for candidate in followers if candidate.delay_seconds <= limits.seconds]

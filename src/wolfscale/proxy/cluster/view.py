@@ -48,6 +48,7 @@ class View(msgspec.Struct, frozen=True, kw_only=True):
         votes: this node is a voter.
         readable: standalone proxies may read from this node: its MariaDB serves, and it is neither a learner
             nor stopping.
+        is_slow: this node is far slower than the others, so standalone proxies avoid it.
         elsewhere: "this node" is the node that a standalone proxy has chosen for a session's reads. `node` is
             empty while the session reads only on the leader.
         crowded: the chosen node has so many more sessions than another that the next session to read should
@@ -87,6 +88,7 @@ class View(msgspec.Struct, frozen=True, kw_only=True):
     hosts: Hosts = ()
     votes: bool = False
     readable: bool = False
+    is_slow: bool = False
     elsewhere: bool = False
     crowded: bool = False
     cut_off: bool = False
