@@ -6,7 +6,6 @@ Such a process gets its options as the first line, and ends with its input.
 import os
 import signal
 import subprocess
-import sys
 from collections.abc import AsyncGenerator, AsyncIterator
 from contextlib import asynccontextmanager
 
@@ -15,11 +14,14 @@ import trio
 
 from wolfscale import logs
 from wolfscale.app.child_messages import encoded
+from wolfscale.app.watchdog.children import watched_child
 from wolfscale.node.peers.dialer import Dialer
 from wolfscale.node.peers.tls import CertificateFiles, Credentials
-from wolfscale.replication.mariadb.server.children import Child, spawn
+from wolfscale.replication.mariadb.server.children import Child
 
 STOP_SECONDS = 5.0
+HANG_SECONDS = 120.0
+"""This limit is long, since no client waits for these processes, and a backup would have to start over."""
 
 
 class ChildOptions(msgspec.Struct, frozen=True, kw_only=True):
@@ -49,21 +51,20 @@ async def child_process(
     Raises:
         OSError: the process cannot be started.
     """
-    child = spawn([sys.executable, "-m", module], stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=None)
-    assert child.stdin is not None
-    assert child.stdout is not None
-    try:
-        async with (
-            trio.lowlevel.FdStream(os.dup(child.stdin.fileno())) as to_child,
-            trio.lowlevel.FdStream(os.dup(child.stdout.fileno())) as from_child,
-        ):
-            child.stdin.close()
-            yield child, to_child, from_child
-    finally:
-        # With its input closed, the process ends its programs and removes its files.
-        with trio.CancelScope(shield=True, deadline=trio.current_time() + STOP_SECONDS):
-            await child.wait()
-        await child.end()
+    async with watched_child(module, limit_seconds=HANG_SECONDS, stdout=subprocess.PIPE) as child:
+        assert child.stdin is not None
+        assert child.stdout is not None
+        try:
+            async with (
+                trio.lowlevel.FdStream(os.dup(child.stdin.fileno())) as to_child,
+                trio.lowlevel.FdStream(os.dup(child.stdout.fileno())) as from_child,
+            ):
+                child.stdin.close()
+                yield child, to_child, from_child
+        finally:
+            # With its input closed, the process ends its programs and removes its files.
+            with trio.CancelScope(shield=True, deadline=trio.current_time() + STOP_SECONDS):
+                await child.wait()
 
 
 def ignore_interrupts() -> None:

@@ -15,6 +15,7 @@ from wolfscale.app.backups.options import KeeperOptions
 from wolfscale.app.child_messages import decoded
 from wolfscale.app.child_process import ignore_interrupts, lines_of, send_line, set_up_child
 from wolfscale.app.proxies.leader_session import open_log
+from wolfscale.app.watchdog.beating import as_child
 from wolfscale.backup.keeper.keeper import Keeper
 from wolfscale.backup.keeper.orders import Orders
 from wolfscale.backup.keeper.spool import emptied
@@ -29,7 +30,7 @@ def main() -> None:
     """Keep the cluster's backups until the node closes the standard input."""
     ignore_interrupts()
     allow_open_files(OPEN_FILES)
-    trio.run(_run)
+    trio.run(as_child, _run)
 
 
 async def _run() -> None:

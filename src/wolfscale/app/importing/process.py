@@ -16,6 +16,7 @@ from wolfscale.app.child_messages import decoded
 from wolfscale.app.child_process import ignore_interrupts, lines_of, set_up_child
 from wolfscale.app.importing.options import ImportOptions
 from wolfscale.app.importing.target import open_target
+from wolfscale.app.watchdog.beating import as_child
 from wolfscale.importing.follow.follower import follow
 from wolfscale.importing.keys import import_account
 
@@ -23,7 +24,7 @@ from wolfscale.importing.keys import import_account
 def main() -> None:
     """Follow the source until the import leaves that phase, or the node closes the standard input."""
     ignore_interrupts()
-    trio.run(_run)
+    trio.run(as_child, _run)
 
 
 async def _run() -> None:

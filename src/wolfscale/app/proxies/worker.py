@@ -18,6 +18,7 @@ from wolfscale.app.proxies.leader_links import LeaderLinks
 from wolfscale.app.proxies.leader_session import open_log, open_read_session
 from wolfscale.app.proxies.peer_sessions import PeerSessions, serve_passed_on
 from wolfscale.app.proxies.worker_options import WorkerOptions
+from wolfscale.app.watchdog.beating import as_child
 from wolfscale.host.priority import raise_priority
 from wolfscale.net.reactor import EventLoop
 from wolfscale.net.timers import sleep_aligned
@@ -55,7 +56,7 @@ def main() -> None:
     # Objects created at import time are permanent, and collecting over them stalls sessions for 50 ms.
     gc.freeze()
     raise_priority()
-    trio.run(_run, options)
+    trio.run(as_child, partial(_run, options))
 
 
 async def _run(options: WorkerOptions) -> None:

@@ -1,4 +1,4 @@
-"""A node starts its proxy workers, sends them views, handles their requests and restarts them if they die.
+"""A node starts its proxy workers, sends them views, handles their requests and replaces those that fail.
 
 A worker inherits the listening socket and its end of the control stream as descriptors. It reads its options
 as JSON from standard input, so that no secret appears in its arguments or environment.
@@ -7,8 +7,6 @@ as JSON from standard input, so that no secret appears in its arguments or envir
 import os
 import signal
 import socket
-import subprocess
-import sys
 from collections import Counter
 from contextlib import nullcontext
 
@@ -24,6 +22,7 @@ from wolfscale.app.proxies.split.table_watch import TableWatch
 from wolfscale.app.proxies.tls_settings import tls_options
 from wolfscale.app.proxies.views import ViewPublisher
 from wolfscale.app.proxies.worker_options import WorkerOptions
+from wolfscale.app.watchdog.children import watched_child
 from wolfscale.changes import Changes
 from wolfscale.config import Config, parse_address
 from wolfscale.errors import first_leaf
@@ -33,12 +32,14 @@ from wolfscale.proxy.cluster.limits import DRAIN_SECONDS
 from wolfscale.proxy.cluster.node_calls import NodeCalls
 from wolfscale.proxy.errors import ControlLost
 from wolfscale.proxy.session.ids import WORKERS
-from wolfscale.replication.mariadb.server.children import Child, spawn
+from wolfscale.replication.mariadb.server.children import Child
 
 log = logs.logger("wolfscale.app.workers")
 
 BACKLOG = 1024
 RESTART_SECONDS = 0.5
+HANG_SECONDS = 10.0
+"""This limit is short, since the writes of all nodes pass through the leader's workers."""
 REMOTE = -1
 """A standalone proxy, which is not one of this node's workers, has this worker number."""
 REMOTE_PAUSE_SECONDS = 0.001
@@ -181,11 +182,28 @@ class Workers:
 
     async def _run_one(self, number: int, reads: socket.socket) -> int:
         ours, theirs = socket.socketpair()
+        descriptors = (
+            self._listener.fileno(),
+            theirs.fileno(),
+            reads.fileno(),
+            self._descriptor_passing.descriptor,
+            self._numbers_descriptor,
+        )
         with theirs:
-            child = self._spawn(theirs, reads, place=number + 1)
+            async with watched_child(
+                "wolfscale.app.proxies.worker", limit_seconds=HANG_SECONDS, descriptors=descriptors
+            ) as child:
+                theirs.close()
+                assert child.stdin is not None
+                # The encoded options fit into the pipe's buffer, so this write does not block.
+                with child.stdin as pipe:
+                    pipe.write(encoded(self._options(*descriptors, place=number + 1)))
+                return await self._serve_until_exit(number, child, ours)
+
+    async def _serve_until_exit(self, number: int, child: Child, control: socket.socket) -> int:
         self._children[number] = child
         try:
-            stream = trio.SocketStream(trio.socket.from_stdlib_socket(ours))
+            stream = trio.SocketStream(trio.socket.from_stdlib_socket(control))
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(self._serve, number, stream)
                 code = await child.wait()
@@ -195,27 +213,6 @@ class Workers:
             del self._children[number]
             self._descriptor_passing.note(number, 0)
             self._ends.notify()
-            await child.end()
-
-    def _spawn(self, control: socket.socket, reads: socket.socket, place: int) -> Child:
-        descriptors = (
-            self._listener.fileno(),
-            control.fileno(),
-            reads.fileno(),
-            self._descriptor_passing.descriptor,
-            self._numbers_descriptor,
-        )
-        child = spawn(
-            [sys.executable, "-m", "wolfscale.app.proxies.worker"],
-            stdin=subprocess.PIPE,
-            stderr=None,
-            pass_descriptors=descriptors,
-        )
-        assert child.stdin is not None
-        # The encoded options fit into the pipe's buffer, so this write does not block.
-        with child.stdin as pipe:
-            pipe.write(encoded(self._options(*descriptors, place)))
-        return child
 
     def _options(
         self,

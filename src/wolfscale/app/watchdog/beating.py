@@ -1,0 +1,34 @@
+"""A process shows its watcher that its event loop turns, and writes its stack when it is ended."""
+
+import faulthandler
+import itertools
+import os
+import sys
+from collections.abc import Awaitable, Callable
+
+import trio
+
+from wolfscale.host.hangs import STEP_SECONDS
+from wolfscale.host.heartbeat import STACK_SIGNAL, Heartbeat
+from wolfscale.net.timers import sleep_aligned
+
+
+async def beat(heartbeat: Heartbeat, stack_descriptor: int) -> None:
+    """Beat until cancelled; meanwhile `STACK_SIGNAL` writes the stack to a descriptor."""
+    # This handler needs no interpreter lock. The signal's default action follows it, and ends the process.
+    faulthandler.register(STACK_SIGNAL, stack_descriptor, chain=True)
+    try:
+        for count in itertools.count(1):
+            heartbeat.publish(count)
+            await sleep_aligned(STEP_SECONDS)
+    finally:
+        heartbeat.publish(0)
+        faulthandler.unregister(STACK_SIGNAL)
+
+
+async def as_child(main: Callable[[], Awaitable[None]]) -> None:
+    """Run the main task of a process that `watched_child` has started."""
+    heartbeat = Heartbeat(int(sys.argv[1]))
+    os.set_inheritable(heartbeat.descriptor, False)
+    trio.lowlevel.spawn_system_task(beat, heartbeat, heartbeat.descriptor)
+    await main()
