@@ -16,7 +16,7 @@ x-node: &node
   pull_policy: never
   restart: unless-stopped
   # A leader hands over, sessions end, MariaDB writes its buffers out.
-  stop_grace_period: 90s
+  stop_grace_period: 150s
   read_only: true
   tmpfs: [/tmp]
   cap_drop: [ALL]

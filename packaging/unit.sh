@@ -56,10 +56,15 @@ UNIT
   cat <<UNIT
 # Exit code 2: the configuration cannot be used, and will not be any better in five seconds.
 RestartPreventExitStatus=2
-# Only the node gets SIGTERM: it hands its leadership over and stops MariaDB itself, within 60 s. A SIGTERM to MariaDB
+# Only the node gets SIGTERM: it drains its clients, hands its leadership over and stops MariaDB. A SIGTERM to MariaDB
 # would let it commit what no majority has. What is left after the time is killed, which loses nothing.
 KillMode=mixed
-TimeoutStopSec=120
+TimeoutStopSec=150
+# A process of the service triggers the watchdog if the main one hangs, which logs its stack at this signal and exits.
+# Do not set WatchdogSec: the service sends no keep-alive pings, whose timeout would also end it after a pause.
+NotifyAccess=all
+WatchdogSignal=SIGUSR2
+TimeoutAbortSec=10
 # MariaDB killed for want of memory is the node's to deal with, not the end of the unit.
 OOMPolicy=continue
 LimitNOFILE=262144

@@ -127,7 +127,7 @@ def test_compose_gives_each_node_a_volume_and_time_to_stop(services: dict[str, A
     assert len({found["/var/lib/wolfscale-cluster"] for found in volumes}) == 1
     for name in NODES:
         grace = str(services[name]["stop_grace_period"])
-        assert grace in {"90s", "1m30s"}
+        assert grace in {"150s", "2m30s"}
 
 
 def _volumes(service: Mapping[str, Any]) -> dict[str, str]:

@@ -10,7 +10,7 @@ from tests.kubernetes.control_plane import CORE, ControlPlane, Object
 
 _KNOWN_FIELDS = {
     *("name", "image", "imagePullPolicy", "args", "workingDir", "env", "envFrom", "ports", "resources"),
-    *("volumeMounts", "securityContext", "readinessProbe", "lifecycle"),
+    *("volumeMounts", "securityContext", "readinessProbe", "livenessProbe", "lifecycle"),
     *("terminationMessagePath", "terminationMessagePolicy"),
 }
 

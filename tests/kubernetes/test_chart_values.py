@@ -10,6 +10,7 @@ from tests.containers.container_engine import IMAGE
 from tests.kubernetes.control_plane import ControlPlane, Object
 from tests.kubernetes.pod_options import expanded
 from tests.kubernetes.release import CHART
+from wolfscale.container import liveness
 
 pytestmark = pytest.mark.image
 
@@ -101,9 +102,15 @@ def test_keywords_are_taken_in_any_case(api: ControlPlane) -> None:
     assert "WOLFSCALE_PROXY_TLS_NAMES" not in {each["name"] for each in container["env"]}
 
 
-def test_node_has_no_probe_that_kills(api: ControlPlane) -> None:
+def test_liveness_probe_fails_only_for_a_node_that_hangs(api: ControlPlane, tmp_path) -> None:
     [container] = rendered(api)["StatefulSet/db"]["spec"]["template"]["spec"]["containers"]
-    assert [field for field in container if field.endswith("Probe")] == ["readinessProbe"]
+    command = container["livenessProbe"]["exec"]["command"]
+    assert f" -m {liveness.__name__};" in command[-1]
+    (tmp_path / "python").touch(0o700)
+    for code in (0, 1, 137, liveness.EXIT_HANGS):
+        (tmp_path / "python").write_text(f"exit {code}")
+        done = subprocess.run(command, env={"PATH": f"{tmp_path}:/bin"}, check=False)
+        assert bool(done.returncode) == (code == liveness.EXIT_HANGS)
 
 
 def test_service_monitor_names_the_nodes_port_and_token(api: ControlPlane) -> None:

@@ -12,6 +12,8 @@ import pytest
 
 from tests.support.paths import ROOT
 from tests.support.requirements import Requirement
+from wolfscale.app.member import STOP_SECONDS
+from wolfscale.host.heartbeat import STACK_SIGNAL
 from wolfscale.host.priority import NICE
 
 pytestmark = pytest.mark.slow
@@ -92,7 +94,8 @@ def test_unit_of_a_node_stops_it_gently_and_starts_it_again(config: Path) -> Non
     unit = settings(written_unit(dry("node", config)))
     assert shlex.split(unit["ExecStart"]) == [f"{ROOT}/.venv/bin/wolfscale", "start", "--config", str(config)]
     assert unit["KillMode"] == "mixed"
-    assert int(unit["TimeoutStopSec"]) > 60
+    assert int(unit["TimeoutStopSec"]) > STOP_SECONDS
+    assert unit["WatchdogSignal"] == STACK_SIGNAL.name
     assert unit["Restart"] == "on-failure"
     assert unit["RestartPreventExitStatus"] == "2"
     assert unit["StartLimitIntervalSec"] == "0"

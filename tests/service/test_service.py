@@ -209,6 +209,33 @@ def test_node_runs_from_a_temporary_directory_with_a_space_and_keeps_its_data_th
     machine.until("the node takes writes", f"{WOLFSCALE} status")
 
 
+def test_watchdog_restarts_a_node_and_a_proxy_that_hang_and_the_journal_has_their_stacks(
+    machine: Machine,
+) -> None:
+    machine.shell(
+        "./install_service.sh node --in-place --bootstrap --"
+        " --yes --id db1 --secret-file /etc/wolfscale/secret --make-secret"
+    )
+    machine.until("the node takes writes", f"{WOLFSCALE} status")
+    assert "NOTIFY_SOCKET" not in machine.shell("cat /proc/$(pgrep -x mariadbd)/environ")
+    machine.shell(
+        "sed 's/ start --config/ proxy --listen 127.0.0.1:3308 --peer 127.0.0.1:7400 --config/'"
+        " /etc/systemd/system/wolfscale-node.service >/etc/systemd/system/wolfscale-proxy.service\n"
+        "systemctl start wolfscale-proxy"
+    )
+    watchers = "-f 'host.[s]ystemd_watchdog'"
+    machine.until("both are watched", f"test $(pgrep -c {watchers}) = 2")
+    machine.shell(f"kill -KILL $(pgrep {watchers})")
+    machine.until("the loss is noticed", "test $(journalctl | grep -c 's process failed') = 2")
+    machine.until("both are watched again", f"test $(pgrep -c {watchers}) = 2")
+    machine.shell("systemctl kill --kill-whom=main --signal=STOP wolfscale-node wolfscale-proxy")
+    for unit in ("wolfscale-node", "wolfscale-proxy"):
+        machine.until("a restart", f"test $(systemctl show -P NRestarts {unit}) = 1")
+        journal = machine.shell(f"journalctl -u {unit}")
+        assert "most recent call first" in journal
+    machine.until("the node takes writes again", f"{WOLFSCALE} status")
+
+
 def test_project_in_a_private_temporary_directory_can_be_read_by_a_service() -> None:
     with tempfile.TemporaryDirectory(prefix="a b", dir="/tmp") as path:
         project = Path(path)

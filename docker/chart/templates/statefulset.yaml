@@ -21,7 +21,7 @@ spec:
       {{- end }}
     spec:
       {{- include "wolfscale.pod" . | nindent 6 }}
-      terminationGracePeriodSeconds: 120
+      terminationGracePeriodSeconds: 150
       affinity:
         podAntiAffinity:
           {{- $selector := dict "matchLabels" (include "wolfscale.nodeLabels" . | fromYaml) }}
@@ -48,8 +48,15 @@ spec:
             - { name: mysql, containerPort: 3307 }
             - { name: http, containerPort: 8080 }
             - { name: peers, containerPort: 7400 }
-          # There is no liveness or startup probe: a clone or a crash recovery can take hours, and
-          # would start over after a kill. The node supervises its MariaDB itself.
+          # This asks only whether the node's process hangs: a clone or a crash recovery can take
+          # hours, and would start over after a kill. The probe waits for a node that is merely
+          # slow. One that cannot run, as in an older image, is no failure.
+          livenessProbe:
+            exec:
+              command: [sh, -c, "python -I -m wolfscale.container.liveness; test $? != 3"]
+            periodSeconds: 20
+            timeoutSeconds: 3600
+            failureThreshold: 3
           readinessProbe:
             httpGet: { path: /health, port: http }
             periodSeconds: 2
