@@ -67,6 +67,7 @@ from wolfscale.app.proxies.write_locks import WriteLockCalls
 from wolfscale.app.proxies.zone_calls import ZoneCalls
 from wolfscale.app.sites.calls import RestartNeeded, SiteCalls
 from wolfscale.app.sites.takeover_watch import TakeoverWatch
+from wolfscale.app.watchdog.service import as_service
 from wolfscale.config import Config, parse_address
 from wolfscale.config.sizes import Sizes, sizes_of
 from wolfscale.node.node import Node
@@ -112,7 +113,7 @@ def run(config: Config, *, bootstrap: bool, note: Path) -> int:
     """
     # Each full collection would delay heartbeats to visit the permanent objects of all modules.
     gc.freeze()
-    return trio.run(_run, config, bootstrap, note)
+    return trio.run(as_service, _run, config, bootstrap, note)
 
 
 async def _run(config: Config, bootstrap: bool, note: Path) -> int:

@@ -17,6 +17,7 @@ from wolfscale.app.proxies.tls_settings import tls_options
 from wolfscale.app.proxies.workers import bind_clients
 from wolfscale.app.standalone_proxy.followed_cluster import FollowedCluster
 from wolfscale.app.standalone_proxy.session_backends import SessionBackends, session_backends
+from wolfscale.app.watchdog.service import as_service
 from wolfscale.config import Config, find_secret
 from wolfscale.proxy.cluster.acknowledged import Acknowledged
 from wolfscale.proxy.cluster.consistency import Level
@@ -39,7 +40,7 @@ def run_proxy(config: Config, listen: str, peers: tuple[str, ...]) -> int:
         CertificateUnusable: the certificate for clients cannot be used.
         OSError: the proxy cannot listen on the address.
     """
-    return trio.run(_run, config, listen, peers)
+    return trio.run(as_service, _run, config, listen, peers)
 
 
 async def _run(config: Config, listen: str, peers: tuple[str, ...]) -> int:
