@@ -31,7 +31,7 @@ container-packages:
 	@docker/install-packages docker-compose podman buildah runc conmon netavark aardvark-dns iptables nftables debootstrap
 
 fault-packages:
-	@docker/install-packages e2fsprogs nftables strace
+	@docker/install-packages e2fsprogs haproxy nftables strace
 
 older-mariadb:
 	@docker/older-mariadb

@@ -34,6 +34,9 @@ PROMISES = {
         "cluster/failover/test_quick_failover.py::test_old_leader_that_returns",
         "cluster/failover/test_switch_over.py::test_switch_overs_under_load",
     ],
+    "A rolling restart fails no request": [
+        "cluster/test_haproxy_recipe.py::test_rolling_restart_fails_no_request"
+    ],
     "A long ALTER costs neither failover nor fresh reads": ["faults/test_long_alter.py::test_generated"],
     "A batch job waits for the followers, and nobody else": [
         "cluster/failover/test_heavy_sessions.py::test_heavy_sessions_wait_without_locks_and_small_commits_pass[True]"

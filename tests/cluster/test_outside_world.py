@@ -28,7 +28,7 @@ ALLOWED = (
     # The program's own code is loaded on first use, and it starts itself again as a child.
     r"(open|stat) .*\.pyc?$",
     r"\S+ importlib\.",
-    r".* wolfscale\.app\.(proxies\.workers:_spawn|child_process:child_process) ",
+    r".* wolfscale\.app\.watchdog\.children:watched_child ",
     # The kernel keeps the path of a listening socket in memory.
     r"access \S+:watch_process ",
     # Entries that are older than the cache are read from their segment.

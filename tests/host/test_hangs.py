@@ -43,3 +43,9 @@ def test_process_that_starts_may_compute_but_not_block():
 def test_process_of_which_the_kernel_tells_nothing_never_hangs():
     silence = Silence(1, 1)
     assert not any(silence.step(None) for _ in range(10))
+
+
+def test_memory_that_a_process_has_long_had_gives_it_no_more_time():
+    silence = Silence(10, 1, usual_mb=500)
+    steps = (silence.step(Activity(states="R", processor_seconds=n, memory_mb=500)) for n in range(12))
+    assert any(steps)

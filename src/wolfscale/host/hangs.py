@@ -18,7 +18,7 @@ SERVICE_SECONDS = 60.0
 """This is the limit of a node and of a standalone proxy."""
 USUAL_MB = 100
 SECONDS_PER_MB = 1.0
-"""A process may compute this much longer for each MiB beyond `USUAL_MB`.
+"""A process may compute this much longer for each MiB beyond its usual memory, at least `USUAL_MB`.
 
 Work on a long statement or a large row, and a garbage collection, take time in proportion to their memory.
 The worst known case is a statement of 64 MiB of empty comments, which takes a third of this.
@@ -67,11 +67,13 @@ class Silence:
     Args:
         limit_seconds: the charge at which the process hangs.
         count: the number of that beat; at 0 the process is starting, and may compute for any time.
+        usual_mb: the least memory that the process has lately had, if the watcher knows it.
     """
 
-    def __init__(self, limit_seconds: float, count: int) -> None:
+    def __init__(self, limit_seconds: float, count: int, usual_mb: float = 0.0) -> None:
         self.count = count
         self._limit_seconds = limit_seconds
+        self._usual_mb = max(usual_mb, USUAL_MB)
         self._last: Activity | None = None
         self._blocked_seconds = self._busy_seconds = self._extra_mb = 0.0
 
@@ -80,7 +82,7 @@ class Silence:
         last, self._last = self._last, now
         if now is None or last is None or now.states[0] == "D":
             return False
-        self._extra_mb = max(self._extra_mb, now.memory_mb - USUAL_MB)
+        self._extra_mb = max(self._extra_mb, now.memory_mb - self._usual_mb)
         if used := now.processor_seconds - last.processor_seconds:
             # A guest may book the pause of its virtual machine as processor time.
             self._busy_seconds += min(used, STEP_SECONDS) if self.count else 0

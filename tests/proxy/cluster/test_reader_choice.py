@@ -35,7 +35,9 @@ def test_followers_that_keep_up_are_read_from() -> None:
 
 
 @pytest.mark.parametrize(
-    "worse", [{"readable": False}, {"delay_seconds": 2.1}, {"applied_sequence": 89}], ids=str
+    "worse",
+    [{"readable": False}, {"delay_seconds": 2.1}, {"applied_sequence": 89}, {"is_slow": True}],
+    ids=str,
 )
 def test_follower_that_does_not_serve_or_keep_up_is_not(worse: dict[str, object]) -> None:
     candidates = [LEADER, dataclasses.replace(FOLLOWER, **worse), ANOTHER]  # type: ignore[arg-type]

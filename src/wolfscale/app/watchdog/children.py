@@ -3,6 +3,7 @@
 import signal
 import subprocess
 import sys
+from collections import deque
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager, closing
 
@@ -17,6 +18,8 @@ from wolfscale.replication.mariadb.server.children import Child, spawn
 log = logs.logger("wolfscale.app.watchdog")
 
 STACK_SECONDS = 5.0
+MEMORY_BEATS, MEMORY_SAMPLES = 10, 60
+"""A child's usual memory is the least of ten minutes, so many sessions do not pass for a long statement."""
 
 
 @asynccontextmanager
@@ -52,10 +55,14 @@ async def watched_child(
 
 async def _watch(module: str, child: Child, heartbeat: Heartbeat, limit_seconds: float) -> None:
     silence = Silence(limit_seconds, 0)
+    sizes_mb: deque[float] = deque(maxlen=MEMORY_SAMPLES)
     while True:
         await sleep_aligned(STEP_SECONDS)
         if (count := heartbeat.count()) != silence.count:
-            silence = Silence(limit_seconds, count)
+            if count % MEMORY_BEATS == 0 and (activity := activity_of(child.pid)):
+                sizes_mb.append(activity.memory_mb)
+            usual_mb = min(sizes_mb) if len(sizes_mb) == MEMORY_SAMPLES else 0.0
+            silence = Silence(limit_seconds, count, usual_mb)
         elif silence.step(activity_of(child.pid)):
             break
     child.send_signal(STACK_SIGNAL)
