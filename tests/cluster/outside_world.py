@@ -57,7 +57,9 @@ def _is_serving_loop() -> bool:
     except RuntimeError:
         return False
     return root is not None and any(
-        task.child_nurseries for nursery in root.child_nurseries for task in nursery.child_tasks
+        task.child_nurseries and ".watchdog.service._" not in task.name
+        for nursery in root.child_nurseries
+        for task in nursery.child_tasks
     )
 
 
