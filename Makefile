@@ -108,8 +108,9 @@ release-check: ## For each release: gate, test-all, compat, debian13, mysql-test
 upgrade-test: setup ## A rolling upgrade under writers from the last release (RELEASE=c7305a32: from another)
 	@$(BIN)/pytest -q --no-skips tests/compat/test_compat_upgrade.py -k "rolling and $(RELEASE) and last"
 
-soak: fault-packages setup ## All workloads under overlapping faults (SOAK_SECONDS=3600; SEED=7 repeats the run that printed it)
-	@WOLFSCALE_SEED=$(SEED) WOLFSCALE_SOAK_SECONDS=$(SOAK_SECONDS) $(BIN)/pytest -q -s --tb=short --no-skips -m soak tests/soak
+soak: fault-packages setup ## All workloads under overlapping faults (SOAK_SECONDS=3600; SEED=7 repeats a run; FAULTS=kill-leader has no others)
+	@WOLFSCALE_SEED=$(SEED) WOLFSCALE_SOAK_SECONDS=$(SOAK_SECONDS) WOLFSCALE_SOAK_FAULTS="$(FAULTS)" \
+		$(BIN)/pytest -q -s --tb=short --no-skips -m soak tests/soak
 
 crash-points: fault-packages setup ## Crash at every rename, unlink and sync of some migrations; many hours (POINTS=50 SEED=7 ARGS="-k alone")
 	@docker/install-packages xfsprogs

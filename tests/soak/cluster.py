@@ -15,6 +15,7 @@ import trio
 
 from tests.network.network_cluster import NetworkCluster
 from tests.soak import hurried_node
+from tests.soak.attempts import TracedClients
 from tests.soak.shape import Shape
 from tests.soak.timeline import log_events
 from tests.support.loop_disk import LoopDisk
@@ -44,7 +45,7 @@ class SoakCluster(NetworkCluster):
         starts: Each node's process was started at these times.
     """
 
-    def __init__(self, shape: Shape) -> None:
+    def __init__(self, shape: Shape, *, replays: bool) -> None:
         own = {
             shape.witness: {"node": {"witness": True}},
             shape.learner: {"node": {"voter": False}},
@@ -52,6 +53,7 @@ class SoakCluster(NetworkCluster):
         }
         super().__init__(shape.proxy or shape.members[-1], None, own)
         self.shape = shape
+        self.clients = TracedClients(self)
         self.starts: dict[int, list[float]] = {number: [] for number in self.numbers}
         self.disks: dict[int, LoopDisk] = {}
         # A link that leads nowhere is like a missing mount: no upload can make the directory anew.
@@ -62,7 +64,7 @@ class SoakCluster(NetworkCluster):
         self.store_outages: list[float] = []
         settings = {
             "database": DATABASE,
-            "proxy": {"workers": shape.workers},
+            "proxy": {"workers": shape.workers, "transaction_replay": replays},
             "wal": {"segment_size_mb": 1, "max_size_mb": LOG_MB},
             # At this limit the session of a bulk load, and each ALTER after it, waits for the followers.
             "cluster": {"verify_percent": 5, "verify_interval_seconds": 10, "flow_control_lag_ms": 2000},
@@ -88,9 +90,15 @@ class SoakCluster(NetworkCluster):
             *(["--bootstrap"] if bootstrap else []),
         ]
         self.starts[node.number].append(time.time())
+        # Linux may share processors by session (sched(7)). A node's workers then outrank only that node.
         with node.log_path.open("ab") as log:
             return subprocess.Popen(
-                command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, process_group=0, env=environment
+                command,
+                stdin=subprocess.DEVNULL,
+                stdout=log,
+                stderr=log,
+                start_new_session=True,
+                env=environment,
             )
 
     async def start(self, report=None) -> None:
@@ -170,9 +178,9 @@ class SoakCluster(NetworkCluster):
 
 
 @asynccontextmanager
-async def soak_cluster(shape: Shape) -> AsyncIterator[SoakCluster]:
+async def soak_cluster(shape: Shape, *, replays: bool) -> AsyncIterator[SoakCluster]:
     """Yield a cluster that is not started yet. Afterwards its store and all logs are left, but no disk."""
-    cluster = SoakCluster(shape)
+    cluster = SoakCluster(shape, replays=replays)
     with closing(cluster.network):
         try:
             yield cluster

@@ -1,13 +1,15 @@
 """A migration of the crash-point test is under way when all machines lose power."""
 
 import random
+import time
 
 import pymysql
 import trio
 
 from tests.faults.crash_migrations import MIGRATIONS
 from tests.faults.crash_oracle import creation_of, describe_difference, plain_states, read_state
-from tests.soak.workloads.base import NOT_RUN, Stage, in_thread
+from tests.soak.excuses import NOT_RUN, Attempt, Risks
+from tests.soak.workloads.base import Stage, in_thread
 from tests.support.cluster.proxy import rows
 from tests.support.waiting import PATIENCE
 
@@ -31,7 +33,7 @@ class CutMigration:
 
     async def run(self, at_last_statement: trio.Event) -> None:
         """Run the migration up to a random statement, and set the event as that is sent, or at an error."""
-        clients = self._stage.cluster.clients
+        clients, began = self._stage.cluster.clients, time.time()
         try:
             with await in_thread(
                 lambda: clients.connect(self._entrance, database=DATABASE, read_timeout=int(3 * PATIENCE))
@@ -44,7 +46,8 @@ class CutMigration:
                     await in_thread(rows, client, statement)
                     self._acknowledged += 1
         except pymysql.MySQLError as error:
-            self._stage.judge(DATABASE, error.args, f" through node-{self._entrance}")
+            attempt = Attempt(began=began, ended=time.time(), node=self._entrance)
+            self._stage.availability.on_error(DATABASE, error.args, attempt, Risks())
             if error.args[0] in NOT_RUN:
                 self._sent = self._acknowledged
         at_last_statement.set()

@@ -8,6 +8,7 @@ from contextlib import suppress
 import pymysql
 
 from tests.soak.cluster import RECOVERY_SECONDS
+from tests.soak.injections import Period
 from tests.soak.timeline import log_events
 from tests.soak.workloads.base import Stage
 from tests.support.waiting import PATIENCE, until
@@ -48,6 +49,7 @@ class Damage:
     """The operator knows which rows are right, as one would from an invoice."""
 
     def __init__(self, stage: Stage) -> None:
+        self._stage = stage
         self._cluster = stage.cluster
         self._timeline = stage.timeline
         self._since = 0.0
@@ -131,5 +133,7 @@ class Damage:
             assert any(line.at > self._since and _REPLACED.search(line.text) for line in lines), (
                 f"node-{number} has the wrong rows of {TABLE}, although it could ask a third member"
             )
+            causes = self._stage.faults.on_data_of(number, Period(began=self._since))
+            self._stage.availability.demand(causes, "damage that a member has taken over", f"node-{number}")
         self._timeline.tell("operator", f"all members have taken the damage over: {TABLE} is entered anew")
         await self._cluster.on_writable(SCHEMA)

@@ -4,8 +4,9 @@ import itertools
 import random
 import shutil
 import signal
-from collections.abc import AsyncIterator, Callable, Iterator
-from contextlib import asynccontextmanager, suppress
+import time
+from collections.abc import AsyncIterator, Callable, Collection, Iterator
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
 from dataclasses import replace
 from functools import partial
 
@@ -15,17 +16,17 @@ import trio
 from tests.soak.cluster import RECOVERY_SECONDS
 from tests.soak.cut_migration import CutMigration
 from tests.soak.damage import Damage
+from tests.soak.injections import Harm
 from tests.soak.workloads.base import Stage, in_thread
 from tests.support.cluster.commands import run
 from tests.support.waiting import PATIENCE, until
 from wolfscale.api.client import switch_over
 from wolfscale.api.errors import ApiError
+from wolfscale.api.switching import BUSY, NOT_CAUGHT_UP, SwitchOverFailed
 from wolfscale.demo.cluster import Part
 from wolfscale.demo.conditions import writable_node
 from wolfscale.demo.processes import send_signal
 
-LEADER_SILENCE_SECONDS = 6.0
-"""This leaves a successor time to acknowledge writes."""
 MISTYPED = "--mistyped"
 BULK_ROWS = 9000
 """So many rows of a kilobyte are more than the members keep of their log."""
@@ -43,7 +44,7 @@ class Faults:
     """
 
     def __init__(self, stage: Stage, chance: random.Random) -> None:
-        self._stage = stage
+        self.stage = stage
         self._cluster = stage.cluster
         self._shape = stage.cluster.shape
         self._chance = chance
@@ -63,19 +64,6 @@ class Faults:
                 nursery.start_soon(fault, self, random.Random(self._chance.getrandbits(64)))
                 await trio.sleep(self._chance.choice((0.3, 3)) * self._chance.random())
 
-    async def silence(self, chance: random.Random, *, leads: bool, is_freeze: bool) -> None:
-        """Freeze or isolate the leader or a voting follower of a whole cluster, which goes on writing."""
-        order = chance.sample(self._shape.servers, len(self._shape.servers))
-        leader = writable_node(await self._cluster.wait_whole())
-        number = leader if leads else next(n for n in order if n not in (leader, self._shape.learner))
-        self._tell(f"node-{number} {'leads' if leads else 'follows'}")
-        seconds = LEADER_SILENCE_SECONDS if leads else chance.uniform(0.8, 2)
-        if is_freeze:
-            await self._freeze(number, Part.BOTH, seconds)
-        else:
-            isolate = partial(self._cluster.network.isolate, number)
-            await self._partition(number, f"isolate node-{number}", isolate, seconds)
-
     async def cut_all_power(self, chance: random.Random, migration: CutMigration) -> None:
         """Cut the power of all machines, in a migration or just after it; no wave is under way."""
         cluster = self._cluster
@@ -84,6 +72,7 @@ class Faults:
             pids = [pid for number in cluster.numbers for pid in cluster.process_ids(number)]
             await at_last_statement.wait()
             await trio.sleep(chance.choice((0.02, 0.1, 1)) * chance.random())
+            fault = self.stage.faults.add("a power cut of all", Harm.ENDED, *cluster.numbers, at=time.time())
             # The search for a node's processes takes longer than most statements.
             send_signal(pids, signal.SIGSTOP)
             self._tell("cut the power of all machines")
@@ -95,6 +84,7 @@ class Faults:
             await trio.sleep(chance.choice((0, 3)) * chance.random())
             self._tell(f"start node-{number}")
             cluster.launch(number)
+        fault.lifted = time.time()
 
     def _dealt(self) -> Iterator[Callable]:
         """Yield the whole list in a random order, again and again, so that a short run has every kind."""
@@ -102,7 +92,7 @@ class Faults:
             yield from self._chance.sample(FAULTS, len(FAULTS))
 
     def _tell(self, text: str) -> None:
-        self._stage.timeline.tell("fault", text)
+        self.stage.timeline.tell("fault", text)
 
     async def _pick(self, chance: random.Random, among: list[int]) -> int:
         """Return a free node; the leader and the member that takes backups are the most likely."""
@@ -120,11 +110,14 @@ class Faults:
         self._taken.add(number := await self._pick(chance, among))
         self._cluster.check_processes()
         yield number
+        self._start(number)
+        self._taken.remove(number)
+
+    def _start(self, number: int) -> None:
         self._cluster.check_processes()
         if not self._cluster.is_running(number):
             self._tell(f"start node-{number}")
             self._cluster.launch(number)
-        self._taken.remove(number)
 
     def _mortal(self, among: list[int]) -> list[int]:
         return [number for number in among if number != self._shape.veteran]
@@ -138,26 +131,37 @@ class Faults:
             if chance.random() < 0.3:
                 nursery.start_soon(self._write_slowly, chance.choice(self._shape.entrances))
                 await trio.sleep(SLOW_WRITE_SECONDS - 1)
-            self._tell(f"kill node-{number}: {part.value}")
+            async with self.killed(number, part):
+                await _a_while(chance)
+
+    @asynccontextmanager
+    async def killed(self, number: int, part: Part = Part.BOTH) -> AsyncIterator[None]:
+        """Kill a node, its MariaDB or both, and start the node after the block."""
+        self._tell(f"kill node-{number}: {part.value}")
+        with self.stage.injecting("a kill", Harm.NO_SERVER if part is Part.MARIADB else Harm.ENDED, number):
             self._cluster.kill(number, part)
-            await _a_while(chance)
+            yield
+            self._start(number)
 
     async def _write_slowly(self, number: int) -> None:
         self._tell(f"write slowly to a MyISAM table through node-{number}")
         update = f"UPDATE paused SET n = n + 1 + SLEEP(id * {SLOW_WRITE_SECONDS}) ORDER BY id"
-        with suppress(pymysql.MySQLError):
+        with suppress(pymysql.MySQLError), self.stage.writing_to_aria():
             await run(self._cluster, number, [update])
 
     async def freeze(self, chance: random.Random) -> None:
         async with self._taking(chance, list(self._cluster.numbers)) as number:
             part = chance.choice(list(Part) if number in self._shape.servers else [Part.NODE])
-            await self._freeze(number, part, _some_seconds(chance))
+            async with self.frozen(number, part):
+                await _a_while(chance)
 
-    async def _freeze(self, number: int, part: Part, seconds: float) -> None:
+    @asynccontextmanager
+    async def frozen(self, number: int, part: Part = Part.BOTH) -> AsyncIterator[None]:
+        """Freeze a node, its MariaDB or both during the block."""
         self._tell(f"freeze node-{number}: {part.value}")
-        with self._stage.silencing(number, is_freeze=True):
+        with self.stage.injecting("a freeze", Harm.FROZEN, number):
             self._cluster.pause(number, part)
-            await trio.sleep(seconds)
+            yield
             self._tell(f"thaw node-{number}")
             self._cluster.resume(number)
 
@@ -166,9 +170,10 @@ class Faults:
     async def cut_power(self, chance: random.Random) -> None:
         async with self._taking(chance, self._mortal(self._shape.members)) as number:
             self._tell(f"cut the power of node-{number}")
-            self._switch_off(number)
-            await _a_while(chance)
-            await in_thread(self._cluster.disks[number].remount)
+            with self.stage.injecting("a power cut", Harm.ENDED, number):
+                self._switch_off(number)
+                await _a_while(chance)
+                await in_thread(self._cluster.disks[number].remount)
 
     def _switch_off(self, *numbers: int) -> None:
         for number in numbers:
@@ -183,7 +188,7 @@ class Faults:
             # A node does not start on a full disk, and this one may just have been launched.
             await self._cluster.wait_listening(number)
             self._tell(f"fill the disk of node-{number}")
-            with self._stage.full_disk:
+            with self.stage.injecting("a full disk", Harm.FULL, number):
                 await in_thread(self._cluster.disks[number].fill)
                 await _a_while(chance)
                 self._tell(f"make room on node-{number}")
@@ -194,11 +199,12 @@ class Faults:
         async with self._copies:
             async with self._taking(chance, self._mortal(self._shape.members)) as number:
                 self._tell(f"empty the disk of node-{number}")
-                cluster.kill(number)
-                for path in cluster.node(number).data_dir.iterdir():
-                    shutil.rmtree(path) if path.is_dir() else path.unlink()
-                self.emptied.append(number)
-                await _a_while(chance)
+                with self.stage.injecting("an empty disk", Harm.ENDED, number):
+                    cluster.kill(number)
+                    for path in cluster.node(number).data_dir.iterdir():
+                        shutil.rmtree(path) if path.is_dir() else path.unlink()
+                    self.emptied.append(number)
+                    await _a_while(chance)
             await self._wait_back(number)
 
     async def _wait_back(self, number: int) -> None:
@@ -211,9 +217,11 @@ class Faults:
 
     async def damage_rows(self, chance: random.Random) -> None:
         async with self._copies:
-            await self.damage.do(await self._pick(chance, self._shape.servers), chance)
-            await trio.sleep(chance.uniform(2, 20))
-            await self.damage.repair()
+            number = await self._pick(chance, self._shape.servers)
+            with self.stage.injecting("damaged rows", Harm.NO_SERVER, number):
+                await self.damage.do(number, chance)
+                await trio.sleep(chance.uniform(2, 20))
+                await self.damage.repair()
 
     # The network and the store
 
@@ -235,15 +243,26 @@ class Faults:
             f"lose {percent} % of all packets": lambda: network.lose(percent),
         }
         description, cut = chance.choice(list(kinds.items()))
-        await self._partition(one, description, cut, _some_seconds(chance))
+        named = [number for number in nodes if f"node-{number}" in description]
+        async with self._partitioned(named or nodes, description, cut):
+            await _a_while(chance)
 
-    async def _partition(self, one: int, description: str, cut: Callable[[], object], seconds: float) -> None:
+    def isolated(self, number: int) -> AbstractAsyncContextManager[None]:
+        """Cut a node from all others during the block."""
+        return self._partitioned(
+            [number], f"isolate node-{number}", partial(self._cluster.network.isolate, number)
+        )
+
+    @asynccontextmanager
+    async def _partitioned(
+        self, nodes: list[int], description: str, cut: Callable[[], object]
+    ) -> AsyncIterator[None]:
         self._tell(description)
         self._cuts.append(cut)
-        with self._stage.silencing(one, is_freeze=False):
+        with self.stage.injecting("a partition", Harm.CUT_OFF, *nodes):
             with self._cluster.pace.hurried():
                 cut()
-            await trio.sleep(seconds)
+            yield
         self._tell(f"heal: {description}")
         self._cuts.remove(cut)
         self._cluster.network.heal()
@@ -263,9 +282,18 @@ class Faults:
     async def restart(self, chance: random.Random) -> None:
         async with self._taking(chance, self._mortal(list(self._cluster.numbers))) as number:
             await self._cluster.wait_listening(number)
-            self._tell(f"stop node-{number}")
+            async with self.stopped(number):
+                pass
+
+    @asynccontextmanager
+    async def stopped(self, number: int) -> AsyncIterator[None]:
+        """Stop a node in good order, and start it after the block."""
+        self._tell(f"stop node-{number}")
+        with self.stage.injecting("a restart", Harm.ENDED, number):
             if code := await self._cluster.terminate(number, 2 * PATIENCE):
-                self._stage.timeline.problem(f"node-{number} has stopped with the exit code {code}")
+                self.stage.timeline.problem(f"node-{number} has stopped with the exit code {code}")
+            yield
+            self._start(number)
 
     async def mistype_option(self, chance: random.Random) -> None:
         """Run a node whose MariaDB cannot start, while the logs outgrow their limit."""
@@ -275,29 +303,44 @@ class Faults:
             async with self._taking(chance, self._mortal(self._shape.servers)) as number:
                 self._tell(f"start node-{number} with a mistyped option of MariaDB")
                 node = cluster.node(number)
-                cluster.kill(number)
-                cluster.plan.write_node(
-                    replace(node, settings={**node.settings, "database": {"options": [MISTYPED]}})
-                )
-                cluster.launch(number)
-                await cluster.wait_listening(number)
-                await self.load_in_bulk(chance)
-                await _a_while(chance)
-                cluster.kill(number)
-                cluster.plan.write_node(node)
+                with self.stage.injecting("a mistyped option", Harm.ENDED, number):
+                    cluster.kill(number)
+                    cluster.plan.write_node(
+                        replace(node, settings={**node.settings, "database": {"options": [MISTYPED]}})
+                    )
+                    cluster.launch(number)
+                    await cluster.wait_listening(number)
+                    await self.load_in_bulk(chance)
+                    await _a_while(chance)
+                    cluster.kill(number)
+                    cluster.plan.write_node(node)
             await self._wait_back(number)
 
     async def switch_over(self, chance: random.Random) -> None:
         asked = chance.choice(self._shape.members)
         to = chance.choice([None, *(f"node-{n}" for n in self._shape.servers if n != self._shape.learner)])
-        wait = chance.choice([None, None, 3])
+        await self.ask_for_switchover(asked, to, chance.choice([None, None, 3]), (BUSY, NOT_CAUGHT_UP))
+
+    async def ask_for_switchover(
+        self, asked: int, to: str | None, wait: float | None, refusals: Collection[str]
+    ) -> bool:
+        """Return whether a switchover succeeds. Only these refusals, or another fault, may prevent it."""
         self._tell(f"ask node-{asked} for a switchover to {to or 'any member'}, wait_seconds={wait}")
-        try:
-            await switch_over(
-                self._cluster.node(asked).endpoint, to, timeout_seconds=PATIENCE, wait_seconds=wait
-            )
-        except ApiError as error:
-            self._tell(f"no switchover: {error}")
+        stage, endpoint = self.stage, self._cluster.node(asked).endpoint
+        with stage.injecting("a switchover", Harm.DEPOSED, stage.faults.leader) as own:
+            try:
+                await switch_over(endpoint, to, timeout_seconds=PATIENCE + (wait or 0), wait_seconds=wait)
+            except ApiError as error:
+                self._tell(f"no switchover: {error}")
+                if isinstance(error, SwitchOverFailed) and error.word in refusals:
+                    stage.availability.count("a refused switchover", error.word)
+                else:
+                    others = [each for each in stage.faults.during(own) if each is not own]
+                    # Beside a stall a switchover may be asked for again, but must succeed in the end.
+                    is_late = refusals and stage.faults.stalled_seconds(own)
+                    stage.availability.demand(others or is_late, "a failed switchover", error)
+                return False
+        return True
 
     async def load_in_bulk(self, chance: random.Random) -> None:
         number = chance.choice(self._shape.entrances)
@@ -307,7 +350,8 @@ class Faults:
             f"REPLACE INTO bulk SELECT seq, RANDOM_BYTES(1000) FROM seq_1_to_{BULK_ROWS}",
             "TRUNCATE TABLE bulk",
         ]
-        with suppress(pymysql.MySQLError):  # the workloads judge the errors of clients
+        # The workloads judge the errors of clients.
+        with self.stage.injecting("a bulk load", Harm.LOG_FILLED), suppress(pymysql.MySQLError):
             await run(self._cluster, number, statements)
 
 

@@ -1,22 +1,19 @@
 """A read at the level `cluster` must see every write that any node had acknowledged when it began (pure)."""
 
-import math
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from enum import StrEnum
 
+from tests.soak.injections import Harm, Injection, Injections, Period
 from tests.soak.timeline import Event
 
 UNCONFIRMED = "reads are no longer confirmed by a leader"
 CONFIRMED = "reads are confirmed by a leader again"
-ELECTED = "leader elected"
 STARTED = "the node's process is started"
 """The soak adds this event to those of a node's log, since a new process begins as confirmed."""
 WORKERS_SECONDS = 2.0
 """Even on a starved machine, workers that are not frozen learn their node's state within this time."""
-DEPOSED_SECONDS = 10.0
-"""A leader that is neither frozen nor cut off has stopped serving this long after an election."""
 MIN_CHECKED = 2
 """A round must check so many reads of each form through each node."""
 
@@ -30,26 +27,6 @@ class Form(StrEnum):
     CASCADE = "cascade"
     READ_ONLY = "READ ONLY"
     READ_COMMITTED = "READ COMMITTED"
-
-
-@dataclass(slots=True, kw_only=True)
-class Period:
-    """A period lasts from one time to another, in seconds since 1970."""
-
-    began: float
-    ended: float = math.inf
-
-    def overlaps(self, other: "Period") -> bool:
-        """Return whether both periods have a moment in common."""
-        return self.began <= other.ended and other.began <= self.ended
-
-
-@dataclass(slots=True, kw_only=True)
-class Silence(Period):
-    """A freeze or a partition has hit this node, and a partition perhaps others too."""
-
-    node: int
-    is_freeze: bool
 
 
 @dataclass(slots=True, kw_only=True)
@@ -90,13 +67,9 @@ class Verdict:
         return [read for read in self.checked if read.is_stale]
 
     def lacking(self, nodes: Iterable[int]) -> list[str]:
-        """Name the nodes and forms of which next to nothing was checked.
-
-        READ COMMITTED is not demanded, since each election excuses it on all nodes.
-        """
+        """Name the nodes and forms of which next to nothing was checked."""
         counts = Counter((read.node, read.form) for read in self.checked)
-        forms = [form for form in Form if form is not Form.READ_COMMITTED]
-        return [f"{form} through node-{n}" for n in nodes for form in forms if counts[n, form] < MIN_CHECKED]
+        return [f"{form} through node-{n}" for n in nodes for form in Form if counts[n, form] < MIN_CHECKED]
 
     def __str__(self) -> str:
         return (
@@ -116,45 +89,50 @@ def unconfirmed(events: Iterable[Event]) -> list[Period]:
     return periods
 
 
-def judge(
-    reads: Iterable[Read],
-    events: Mapping[int, Sequence[Event]],
-    silences: Sequence[Silence],
-    proxy: int | None = None,
-) -> Verdict:
-    """Sort reads by whether the manual excuses them, given the nodes' events and the ordered faults."""
-    alone = {}
+def judge(reads: Iterable[Read], events: Mapping[int, Sequence[Event]], faults: Injections) -> Verdict:
+    """Sort reads by whether the manual excuses them, given the nodes' events and the faults."""
+    alone, ever = {}, Period(began=0)
     for node, own in events.items():
-        freezes = [silence for silence in silences if silence.is_freeze and silence.node == node]
+        freezes = faults.on(node, ever, Harm.FROZEN)
         alone[node] = [_prolonged(period, WORKERS_SECONDS, freezes) for period in unconfirmed(own)]
-    if proxy is not None:
+    if (proxy := faults.shape.proxy) is not None:
         # A standalone proxy adopts the state of the member that it asks, and does not log which that is.
         periods = (period for own in events.values() for period in unconfirmed(own))
-        alone[proxy] = [_prolonged(period, WORKERS_SECONDS, silences) for period in periods]
-    deposed = [
-        _prolonged(Period(began=event.at, ended=event.at), DEPOSED_SECONDS, silences)
-        for own in events.values()
-        for event in own
-        if ELECTED in event.text
-    ]
+        alone[proxy] = [
+            _prolonged(each, WORKERS_SECONDS, faults.during(ever, Harm.SILENT)) for each in periods
+        ]
     verdict = Verdict()
     for read in reads:
-        excuses = alone[read.node] + (deposed if read.form is Form.READ_COMMITTED else [])
-        if any(map(read.overlaps, excuses)):
+        has_fallen_back = any(map(read.overlaps, alone[read.node])) and _may_lack_leader(read, faults)
+        if has_fallen_back or _may_meet_old_leader(read, faults):
             verdict.excused.append(read)
         else:
             verdict.checked.append(read)
-            verdict.silenced += any(
-                s.node == read.node and s.began <= read.began <= s.ended for s in silences
-            )
+            silences = faults.on(read.node, read, Harm.SILENT)
+            verdict.silenced += any(each.began <= read.began <= each.lifted for each in silences)
     return verdict
 
 
-def _prolonged(period: Period, seconds: float, silences: Sequence[Silence]) -> Period:
+def _may_lack_leader(read: Read, faults: Injections) -> bool:
+    lately = Period(began=read.began - WORKERS_SECONDS, ended=read.ended)
+    return faults.stalled_seconds(lately) > 0 or any(
+        each.deposes or read.node in (*each.nodes, faults.shape.proxy) for each in faults.during(read)
+    )
+
+
+def _may_meet_old_leader(read: Read, faults: Injections) -> bool:
+    """Return whether a transaction's read may have run on another node that did not know of its successor."""
+    return read.form is Form.READ_COMMITTED and any(
+        each.nodes != {read.node} and read.began <= each.lifted + WORKERS_SECONDS
+        for each in faults.on_silent_leader(read)
+    )
+
+
+def _prolonged(period: Period, seconds: float, silences: Sequence[Injection]) -> Period:
     """Extend a period until so many seconds have passed outside all silences."""
     now = period.ended
     for silence in silences:
-        if silence.ended > now and silence.began <= now + seconds:
+        if silence.lifted > now and silence.began <= now + seconds:
             seconds -= max(0, silence.began - now)
-            now = silence.ended
+            now = silence.lifted
     return Period(began=period.began, ended=now + seconds)

@@ -3,12 +3,14 @@
 import itertools
 import random
 import re
+import time
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from functools import partial
 
 import trio
 
+from tests.soak.injections import Harm, Period
 from tests.soak.workloads.base import Stage, in_thread, run_on_plain
 from tests.support.cluster.commands import config_of
 from tests.support.cluster.moving import SHOP
@@ -38,7 +40,9 @@ class Move(ScratchMariaDB):
     def __init__(self, stage: Stage, chance: random.Random) -> None:
         super().__init__(arguments=[*SOURCE_ARGUMENTS, "--innodb-use-native-aio=OFF"], tcp=True)
         self._cluster, self._timeline, self._chance = stage.cluster, stage.timeline, chance
+        self._stage, self._resumed_at = stage, time.time()
         self._host = stage.cluster.shape.veteran
+        self._restart = Period(began=0, ended=0)
         self._network = stage.cluster.network.namespace(self._host)
 
     def command(self, *extra: str) -> list[str]:
@@ -74,7 +78,9 @@ class Move(ScratchMariaDB):
             cache = "TRUNCATE moved.cache" if key in TRUNCATED_AT else f"INSERT moved.cache VALUES ({key})"
             await run_on_plain(self, [f"CALL moved.buy({-key})", cache])
             if key == restart:
+                self._restart = Period(began=time.time())
                 await in_thread(self.restart)
+                self._restart.ended = time.time()
             await trio.sleep(0.1)
 
     async def _copy(self) -> None:
@@ -82,6 +88,7 @@ class Move(ScratchMariaDB):
         (password := self.directory / "password").write_text(PASSWORD)
         source = f"{USER}@{host_address(self._host)}:{self.port}", "moved", "--password-file", str(password)
         for attempt in range(1, ATTEMPTS):
+            since = Period(began=time.time())
             killed_after = attempt * self._chance.uniform(5, 15)
             with trio.move_on_after(killed_after if attempt <= KILLED_ATTEMPTS else 3 * PATIENCE):
                 code, said = await self._import("start", *source)
@@ -89,13 +96,17 @@ class Move(ScratchMariaDB):
                     code, said = await self._import("resume")
                 if code == 0 or "under way: run `wolfscale import finish`" in said:
                     return
+                cause = self._stage.faults.during(since) or self._restart.overlaps(since)
+                self._stage.availability.demand(cause, "a failed copy of an import", said)
                 await trio.sleep(5)
         self._timeline.problem("the import's copy does not get to its end")
 
     async def _is_ready(self) -> bool:
         code, said = await self._import("status")
-        # A full disk stops an import.
         if "stopped:" in said:
+            causes = self._stage.faults.during(Period(began=self._resumed_at), Harm.FULL)
+            self._stage.availability.demand(causes, "a stopped import", said)
+            self._resumed_at = time.time()
             await self._import("resume")
         return code == 0
 

@@ -4,6 +4,7 @@ import re
 from collections.abc import Iterable, Iterator
 
 from tests.soak import damage
+from tests.soak.injections import Harm, Injections, Period
 from tests.soak.timeline import Event
 
 _NEEDS = (
@@ -20,6 +21,7 @@ _WRONG = {
     "a difference that no fault has made": rf"the members' data differs(?!.*\bdemo\.{damage.TABLE}\b)",
     "corruption": "a table is corrupt",
 }
+_LOGGED_WITHIN_SECONDS = 2.0
 _EMPTY = 'data must be cloned reason="no data'
 _CLONED = "replication.cloning: cloned "
 _REPLAY_BEGINS = "nobody's data is beyond doubt: replaying here"
@@ -49,3 +51,18 @@ def complaints(lines: Iterable[Event], empty_starts: int) -> Iterator[str]:
             if empty_starts < 0:
                 yield f"a clone although the disk was not emptied: {line}"
         is_empty |= _EMPTY in line.text
+
+
+def recoveries(lines: Iterable[Event], node: int, faults: Injections) -> Iterator[tuple[bool, str, Event]]:
+    """Yield whether a fault explains it, its name and its line, for each clone, repair and last resort."""
+    shape = faults.shape
+    for line in lines:
+        then = Period(began=line.at - _LOGGED_WITHIN_SECONDS, ended=line.at)
+        if "data must be cloned" in line.text:
+            is_outrun = "too far behind" in line.text and faults.during(then, Harm.LOG_FILLED)
+            yield bool(is_outrun or faults.on_data_of(node, then)), "a clone", line
+        elif ": repaired " in line.text:
+            yield bool(faults.on_data_of(node, then)), "a repair", line
+        elif _REPLAY_BEGINS in line.text:
+            voters = (number for number in shape.servers if number != shape.learner)
+            yield all(faults.on_data_of(number, then) for number in voters), "a last resort", line

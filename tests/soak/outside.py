@@ -32,6 +32,7 @@ class OutsideReplica:
     def __init__(self, stage: Stage) -> None:
         self._cluster = stage.cluster
         self._timeline = stage.timeline
+        self._count = stage.availability.count
         self._server = self._new_server()
         self._nodes = itertools.cycle(stage.cluster.shape.servers)
         self._in_use = trio.Lock()
@@ -91,6 +92,7 @@ class OutsideReplica:
         )
         if why := why_left_behind(await in_thread(self._status)):
             self._timeline.tell("outside", f"{why}: it is copied anew")
+            self._count("a new copy of the outside replica", why)
             async with self._in_use:
                 self.close()
                 self._server = self._new_server()

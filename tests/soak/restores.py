@@ -45,6 +45,7 @@ class Restores:
     def __init__(self, stage: Stage, outside: OutsideReplica, damaged: damage.Damage) -> None:
         self._cluster = stage.cluster
         self._timeline = stage.timeline
+        self._count = stage.availability.count
         self._outside = outside
         self._damage = damaged
         self._turns = trio.Semaphore(AT_ONCE)
@@ -99,6 +100,8 @@ class Restores:
             is_outage = (was_down and str(self._cluster.store) in each) or f"option '{MISTYPED}'" in each
             if not is_outage and not self._is_excused(each, past_last_resort=has_passed):
                 self._timeline.problem(f"a drill has failed: {words}")
+            else:
+                self._count("a failure of a drill")
 
     async def check(self, end: Sample, calls: Ledger, chance: random.Random) -> None:
         """Restore, once the store has the transaction after which no client has written."""
@@ -140,11 +143,16 @@ class Restores:
     async def _to_sample(self, backup: Manifest, sample: Sample) -> None:
         options = ("--backup", backup.name, "--until", f"0-1-{sample.sequence + 1}")
         async with self._restored(options) as (restored, flaws):
-            if restored is None or any(LAST_RESORT in each for each in flaws):
+            if restored is None:
+                return
+            if any(LAST_RESORT in each for each in flaws):
+                self._count("a restore past a last resort, which is not compared")
                 return
             differing = differences_from(sample.contents, await contents(partial(restored.run_on, 1)))
             if any(_PRICES in each for each in flaws) or self._damage.may_be_unseen_in(backup):
-                differing = [each for each in differing if each != f"checksum of `demo`.`{damage.TABLE}`"]
+                damaged = f"checksum of `demo`.`{damage.TABLE}`"
+                self._count("a restore with damaged rows", times=differing.count(damaged))
+                differing = [each for each in differing if each != damaged]
             if differing:
                 self._timeline.problem(
                     f"a restore with {' '.join(options)} differs in {', '.join(differing)}"

@@ -3,28 +3,36 @@
 import itertools
 import os
 import random
+import time
 import traceback
+from collections.abc import Sequence
 from contextlib import AsyncExitStack, closing
 from functools import partial
+from pathlib import Path
 
 import trio
 
 from tests.soak import damage, node_logs, resources, skipped
+from tests.soak.availability import Availability
 from tests.soak.cluster import soak_cluster
 from tests.soak.copies import differences_from
 from tests.soak.cut_migration import CutMigration
 from tests.soak.faults import PAUSED_TABLE, Faults
+from tests.soak.injections import Harm, Injections, Period
 from tests.soak.move import Move
 from tests.soak.outside import OutsideReplica, Sample
 from tests.soak.restores import Restores
 from tests.soak.shape import Shape
-from tests.soak.timeline import Timeline, log_events
+from tests.soak.single_faults import SINGLES, singles_of, strike_alone
+from tests.soak.timeline import Event, Timeline, log_events
+from tests.soak.watch import Watch
 from tests.soak.workloads.base import Stage, Workload
 from tests.soak.workloads.bystanders import Bystanders
 from tests.soak.workloads.fresh_reads import FreshReads
 from tests.soak.workloads.histories import Orm, Transfers, Writers
 from tests.soak.workloads.multi_statements import MultiStatements
 from tests.soak.workloads.pollers import Pollers
+from tests.soak.workloads.probes import Probes
 from tests.soak.workloads.programs import Batches, Calls, Reports, Visits
 from tests.soak.workloads.refills import Refills
 from tests.soak.workloads.scripted import Accounts, Exports, LongMigrations, Migrations, Orders
@@ -57,24 +65,41 @@ WORKLOADS = (
     Pollers,
     Bystanders,
     Tenants,
+    Probes,
 )
 ROUND_SECONDS = 120.0
 """The faults of a round last so long. Rounds bound the histories, and the log that a restore applies."""
 POWER_CUT_SHARE = 1 / 3
 """All machines lose power in each round that begins in this first part of a run. The rest shows leaks."""
-WARM_UP_SECONDS = 8.0
+WAVES_SHARE = 0.5
+"""The waves get at least this share of a round's time, however long the single faults have taken."""
+CALM_SECONDS = 10.0
 SHOWN_EVENTS = 600
 
 
 class SoakFailed(AssertionError):
-    """The run has found a problem; its timeline has been printed."""
+    """The run has found a problem; its timeline has been printed.
+
+    Attributes:
+        directory: The timeline, the store and the logs stay here.
+    """
+
+    def __init__(self, seed: int, path: Path, failures: Sequence[Event]) -> None:
+        heading = f"`make soak SEED={seed}` has found a problem; all of the timeline is in {path}"
+        super().__init__("\n".join([heading, *map(str, failures)]))
+        self.directory = path.parent
 
 
 class Run:
     """A run owns what outlasts a round."""
 
-    def __init__(self, stage: Stage, outside: OutsideReplica, chance: random.Random) -> None:
+    def __init__(
+        self, stage: Stage, outside: OutsideReplica, chance: random.Random, only: Sequence[str]
+    ) -> None:
         self._stage = stage
+        self._only = only
+        self._watch = Watch(stage)
+        self._logs_judged_at = 0.0
         self._cluster = stage.cluster
         self._timeline = stage.timeline
         self._outside = outside
@@ -89,20 +114,25 @@ class Run:
         await self._cluster.start()
         await self._cluster.on_writable([*damage.SCHEMA, PAUSED_TABLE])
         await self._outside.start()
+        self._logs_judged_at = time.time()
         end = trio.current_time() + seconds
         cuts_end = trio.current_time() + POWER_CUT_SHARE * seconds
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._outside.keep_following)
+            nursery.start_soon(self._watch.run)
             nursery.start_soon(skipped.keep_clearing, self._stage)
             for number in itertools.count(1):
                 self._timeline.tell("soak", f"round {number}")
                 now = trio.current_time()
-                await self._round(number, min(now + ROUND_SECONDS, end), cuts_power=now < cuts_end)
+                await self._round(
+                    number, min(now + ROUND_SECONDS, end), cuts_power=now < cuts_end and not self._only
+                )
                 if self._timeline.problems or trio.current_time() >= end:
                     break
             nursery.cancel_scope.cancel()
 
     async def _round(self, number: int, end: float, *, cuts_power: bool) -> None:
+        waves_seconds = WAVES_SHARE * (end - trio.current_time())
         chance = random.Random(self._chance.getrandbits(64))
         workloads = {kind: kind(self._stage, random.Random(chance.getrandbits(64))) for kind in WORKLOADS}
         for workload in workloads.values():
@@ -119,22 +149,17 @@ class Run:
             if number % 2 == 0:
                 move = Move(self._stage, random.Random(chance.getrandbits(64)))
                 await running.enter_async_context(move.running())
-            if not self._warm:
-                await trio.sleep(WARM_UP_SECONDS)
-                await self._wait_served(workloads)
-                self._warm = resources.measure(self._cluster)
+            self._watch.probes = workloads[Probes]
+            await self._stay_calm(workloads)
+            self._warm = self._warm or resources.measure(self._cluster)
             await running.enter_async_context(self.restores.watching(self._points))
-            # The waves leave it to chance whom they hit, and whether anybody can write meanwhile.
-            # The leader is hit last and once, since its repair may take much of a round.
-            for leads, is_freeze in ((False, True), (False, False), (True, number % 2 == 1)):
-                await workloads[FreshReads].wait_served()
-                workloads[Bystanders].is_calm = False
-                await self._faults.silence(chance, leads=leads, is_freeze=is_freeze)
+            await self._strike_singly(self._only or singles_of(number), workloads, chance)
+            waves, end = Period(began=time.time()), max(end, trio.current_time() + waves_seconds)
             # In turns, the waves meet the recovery from a power cut, or it follows them.
             if cuts_power and number % 2 == 0:
                 await self._wait_served(workloads)
                 await self._faults.cut_all_power(cut_chance, migration)
-            while trio.current_time() < end and not self._timeline.problems:
+            while trio.current_time() < end and not (self._only or self._timeline.problems):
                 await self._faults.wave()
                 # Otherwise the next wave meets a cluster that is still recovering.
                 if chance.random() < 0.6:
@@ -143,12 +168,40 @@ class Run:
             if cuts_power and number % 2 == 1 and not self._timeline.problems:
                 await self._faults.cut_all_power(cut_chance, migration)
                 await self._wait_served(workloads)
+            self._record_pauses(workloads[Probes], waves)
             for workload in workloads.values():
                 workload.stopping.set()
         self._timeline.tell("soak", ", ".join(workload.summary() for workload in workloads.values()))
         if not self._timeline.problems:
             await self._judge(workloads, migration)
         self._judge_logs()
+
+    async def _stay_calm(self, workloads: dict[type, Workload]) -> None:
+        began = time.time()
+        await trio.sleep(CALM_SECONDS)
+        await self._wait_served(workloads)
+        calm = Period(began=began, ended=time.time())
+        pause = workloads[Probes].longest_pause(self._cluster.shape.entrances, calm)
+        self._stage.availability.on_pause("no fault", pause, 0)
+
+    async def _strike_singly(
+        self, names: Sequence[str], workloads: dict[type, Workload], chance: random.Random
+    ) -> None:
+        self._stage.has_single_faults = True
+        await workloads[Visits].wait_served()
+        for name in names:
+            await workloads[FreshReads].wait_served()
+            if not self._timeline.problems:
+                await strike_alone(name, self._faults, workloads[Probes], chance)
+        self._stage.has_single_faults = False
+
+    def _record_pauses(self, probes: Probes, waves: Period) -> None:
+        """Record for each fault of the waves the pause on the node that has fared best."""
+        for fault in self._stage.faults.during(waves, ~Harm(0)):
+            period = Period(began=fault.began, ended=min(fault.ended, time.time()))
+            pauses = (probes.longest_pause([number], period) for number in self._cluster.shape.entrances)
+            shortest = min(pauses, key=lambda pause: pause.seconds)
+            self._stage.availability.on_pause(f"with others: {fault.kind}", shortest)
 
     async def _wait_served(self, workloads: dict[type, Workload]) -> None:
         await self._cluster.wait_whole()
@@ -187,45 +240,60 @@ class Run:
         cluster = self._cluster
         cluster.check_processes()
         assert_no_secret(cluster)
+        since, self._logs_judged_at = self._logs_judged_at, time.time()
         for node in cluster.plan.nodes:
             empty_starts = self._faults.emptied.count(node.number) + (node.number != 1)
-            for complaint in node_logs.complaints(log_events(node.name, node.log_path), empty_starts):
+            lines = list(log_events(node.name, node.log_path))
+            for complaint in node_logs.complaints(lines, empty_starts):
                 self._timeline.problem(complaint)
+            new = (line for line in lines if since <= line.at < self._logs_judged_at)
+            for recovery in node_logs.recoveries(new, node.number, self._stage.faults):
+                self._stage.availability.demand(*recovery)
         for number in cluster.shape.servers:
             if b"got signal" in cluster.server_log(number).read_bytes():
                 self._timeline.problem(f"the MariaDB of node-{number} has crashed: see its mysql.err")
 
 
-async def soak(seed: int, seconds: float) -> Restores:
+async def soak(seed: int, seconds: float, only: Sequence[str] = (), *, replays: bool = True) -> Restores:
     """Run the soak, and return what became of its backups.
 
+    Args:
+        seed: this decides the shape, the statements and the faults.
+        seconds: no round begins after this time. A run of one round, as in the gate, limits no pause.
+        only: each round has these single faults, and no others.
+        replays: this is the nodes' `transaction_replay`.
+
     Raises:
-        SoakFailed: there was a problem.
+        SoakFailed: there was a problem or a finding.
     """
+    assert set(only) <= set(SINGLES), f"the single faults are {', '.join(SINGLES)}"
     chance, timeline = random.Random(seed), Timeline()
     shape = Shape.picked(chance)
     # All servers and commands inherit the zone.
     os.environ["TZ"] = "UTC0" if seed % 2 else "IST-5:30"
     timeline.tell("soak", f"seed {seed}: {shape}, TZ={os.environ['TZ']}")
-    async with ScratchMariaDB(tcp=True) as oracle, soak_cluster(shape) as cluster:
-        stage = Stage(cluster=cluster, timeline=timeline, oracle=oracle)
+    async with ScratchMariaDB(tcp=True) as oracle, soak_cluster(shape, replays=replays) as cluster:
+        faults = Injections(shape)
+        availability = Availability(faults, timeline, limits_pauses=seconds > ROUND_SECONDS)
+        stage = Stage(
+            cluster=cluster, timeline=timeline, oracle=oracle, faults=faults, availability=availability
+        )
         with closing(OutsideReplica(stage)) as outside:
-            run = Run(stage, outside, chance)
+            run = Run(stage, outside, chance, only)
             try:
                 await run.go(seconds)
             except Exception as error:
                 while isinstance(error, ExceptionGroup):
                     error = error.exceptions[0]
                 timeline.problem("".join(traceback.format_exception(error, limit=-6)))
-    if not timeline.problems:
+            availability.conclude()
+    if not (failures := [*timeline.problems[:1], *timeline.findings]):
         cluster.remove_files()
         return run.restores
     events = timeline.merged(cluster.logs())
     path = cluster.plan.directory / "timeline.txt"
     path.write_text("".join(f"{event}\n" for event in events))
-    first = timeline.problems[0]
+    first = failures[0]
     print(f"\nthe timeline of seed {seed}, up to its first problem:")
     print(*events[: events.index(first) + 1][-SHOWN_EVENTS:], sep="\n")
-    raise SoakFailed(
-        f"`make soak SEED={seed}` has found a problem; all of the timeline is in {path}\n{first}"
-    )
+    raise SoakFailed(seed, path, failures)

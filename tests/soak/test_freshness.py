@@ -4,15 +4,15 @@ import pytest
 
 from tests.soak.freshness import (
     CONFIRMED,
-    ELECTED,
     MIN_CHECKED,
     STARTED,
     UNCONFIRMED,
     Form,
     Read,
-    Silence,
     judge,
 )
+from tests.soak.injections import Harm
+from tests.soak.made_up import FOLLOWER, LEADER, OTHER, PROXY, faults_of
 from tests.soak.timeline import Event, log_events
 
 ALONE = {10: UNCONFIRMED, 20: CONFIRMED}
@@ -22,8 +22,9 @@ def read(began=0, *, node=1, form=Form.AUTOCOMMIT, seen=None):
     return Read(began=began, ended=began + 1, node=node, form=form, required={1: 5, 2: 7}, seen=seen or {})
 
 
-def judged(reads, logged, *silences):
-    return judge(reads, {1: [Event(at, "", text) for at, text in logged.items()], 2: []}, silences)
+def judged(reads, logged, faults=None, *, node=1):
+    events = {1: [], 2: [], node: [Event(at, "", text) for at, text in logged.items()]}
+    return judge(reads, events, faults or faults_of((Harm.ENDED, LEADER), began=0, ended=100))
 
 
 @pytest.mark.parametrize(
@@ -40,28 +41,31 @@ def test_node_is_excused_only_while_it_says_that_it_is_unconfirmed(end):
     assert judged(reads, {20: end, 10: UNCONFIRMED, 50: UNCONFIRMED}).stale == [before, after, elsewhere]
 
 
-@pytest.mark.parametrize(
-    ("began", "node", "is_freeze", "excused"),
-    [(21, 1, True, 1), (23, 1, True, 0), (21, 2, True, 0), (21, 1, False, 0)],
-)
-def test_excuse_lasts_longer_only_for_workers_that_froze_before_they_heard(began, node, is_freeze, excused):
-    verdict = judged(
-        [read(30), read(32)], ALONE, Silence(began=began, ended=30, node=node, is_freeze=is_freeze)
-    )
+@pytest.mark.parametrize(("hit", "excused"), [(LEADER, 1), (FOLLOWER, 1), (OTHER, 0)])
+def test_nodes_log_excuses_nothing_without_a_fault_between_it_and_the_leader(hit, excused):
+    verdict = judged([read(15, node=FOLLOWER)], ALONE, faults_of((Harm.CUT_OFF, hit)), node=FOLLOWER)
     assert len(verdict.excused) == excused
 
 
+@pytest.mark.parametrize(
+    ("began", "harm", "excused"), [(21, Harm.FROZEN, 1), (23, Harm.FROZEN, 0), (21, Harm.CUT_OFF, 0)]
+)
+def test_excuse_lasts_longer_only_for_workers_that_froze_before_they_heard(began, harm, excused):
+    faults = faults_of((harm, LEADER), began=began, lifted=30, ended=40)
+    assert len(judged([read(30), read(32)], ALONE, faults).excused) == excused
+
+
 def test_standalone_proxy_shares_the_excuses_of_members():
-    events = {1: [Event(at, "", text) for at, text in ALONE.items()], 2: []}
-    assert judge([read(15, node=2), read(23, node=2)], events, [], proxy=2).stale == [read(23, node=2)]
+    assert judged([read(15, node=PROXY), read(23, node=PROXY)], ALONE).stale == [read(23, node=PROXY)]
 
 
-def test_election_excuses_only_read_committed_until_the_old_leader_can_know():
-    early, during, late = (read(at, node=2, form=Form.READ_COMMITTED) for at in (6, 35, 41))
-    freeze = Silence(began=5, ended=30, node=2, is_freeze=True)
-    verdict = judged([early, during, late, read(12, node=2)], {10: ELECTED}, freeze)
+def test_silent_leader_excuses_only_read_committed_of_other_nodes_until_it_can_know():
+    early, during, late = (read(at, node=2, form=Form.READ_COMMITTED) for at in (6, 21, 23))
+    reads = [early, during, late, read(12, node=2), read(12, form=Form.READ_COMMITTED)]
+    verdict = judged(reads, {}, faults_of((Harm.FROZEN, LEADER)))
     assert verdict.excused == [during]
-    assert str(verdict) == "3 checked (2 at a frozen or partitioned node) and 1 excused (1 of them stale)"
+    assert str(verdict) == "4 checked (1 at a frozen or partitioned node) and 1 excused (1 of them stale)"
+    assert not judged(reads, {}, faults_of((Harm.ENDED, LEADER))).excused
 
 
 def test_excused_reads_do_not_count_towards_the_least_that_must_be_checked():

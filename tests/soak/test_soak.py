@@ -14,12 +14,13 @@ from tests.support.requirements import Requirement
 pytestmark = [*MARKS, pytest.mark.soak, pytest.mark.requires(Requirement.MOUNTS)]
 
 SECONDS = float(os.environ.get("WOLFSCALE_SOAK_SECONDS") or 120)
+ONLY = os.environ.get("WOLFSCALE_SOAK_FAULTS", "").replace(",", " ").split()
 
 
 # An async test would have a fixed time limit, however long the run.
 @pytest.mark.timeout(SECONDS + 1500)
 def test_every_copy_holds_the_acknowledged_writes_after_overlapping_faults():
     seed = int(os.environ.get("WOLFSCALE_SEED") or random.SystemRandom().randrange(1 << 32))
-    restores = trio.run(soak, seed, SECONDS)
+    restores = trio.run(soak, seed, SECONDS, ONLY)
     gc.collect()
     assert restores.restored

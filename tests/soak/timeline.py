@@ -22,17 +22,19 @@ class Timeline:
     """Any thread may add to a timeline.
 
     Attributes:
-        problems: These events fail the run.
+        problems: These events fail the run, and end it with their round.
+        findings: These events concern availability. They fail the run too, but it goes on.
     """
 
     def __init__(self) -> None:
         self.problems: list[Event] = []
+        self.findings: list[Event] = []
         self._events: list[Event] = []
         self._last_notes: dict[str, str] = {}
 
-    def tell(self, source: str, text: str) -> Event:
+    def tell(self, source: str, text: str, at: float | None = None) -> Event:
         """Add an event, and print it at once."""
-        self._events.append(event := Event(time.time(), source, text))
+        self._events.append(event := Event(at or time.time(), source, text))
         print(event, flush=True)
         return event
 
@@ -45,6 +47,11 @@ class Timeline:
     def problem(self, text: str) -> None:
         """Add an event that fails the run."""
         self.problems.append(self.tell("PROBLEM", text))
+
+    def finding(self, text: str, at: float | None = None) -> None:
+        """Add an event that fails the run at its end, unless it has just been added."""
+        if not any(each.text == text and each.at > time.time() - 60 for each in self.findings):
+            self.findings.append(self.tell("FINDING", text, at))
 
     def merged(self, logs: Mapping[str, Path]) -> list[Event]:
         """Return the events and the lines of these logs, oldest first."""

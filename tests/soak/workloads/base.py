@@ -5,16 +5,18 @@ import threading
 import time
 import traceback
 from collections import Counter
-from collections.abc import AsyncIterator, Iterable, Iterator, Sequence
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Sequence
 from contextlib import asynccontextmanager, contextmanager
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 
 import pymysql
 import trio
 
-from tests.network import network_history
+from tests.soak.attempts import last_attempt
+from tests.soak.availability import Availability
 from tests.soak.cluster import SoakCluster
-from tests.soak.freshness import Silence
+from tests.soak.excuses import NOT_RUN, Risks
+from tests.soak.injections import Harm, Injection, Injections, Period
 from tests.soak.timeline import Timeline
 from tests.support.cluster.clients import Client
 from tests.support.cluster.proxy import status
@@ -22,33 +24,8 @@ from tests.support.mariadb import ScratchMariaDB
 from tests.support.waiting import PATIENCE, until
 from wolfscale.demo.servers import query_server
 
-NOT_RUN = network_history.NOT_RUN | {1020, 1043, 1205, 2003}
-"""docs/errors.md, or MariaDB's manual, says of these errors that the transaction did not commit."""
-IN_DOUBT = network_history.IN_DOUBT | {1317, 1927}
-"""After these the client does not know."""
-DISK_FULL = {3, 1005, 1021, 1026, 1030, 1114}
-"""MariaDB has these errors for a full disk, beside others that name the cause in their message."""
 RETRY_SECONDS = 0.3
 STEPS_A_LOGIN = 15
-
-
-class Excuse:
-    """An excuse holds during each fault of some kind, and for a while afterwards."""
-
-    def __init__(self, aftermath_seconds: float) -> None:
-        self._aftermath_seconds = aftermath_seconds
-        self._faults = 0
-        self._until = 0.0
-
-    def __enter__(self) -> None:
-        self._faults += 1
-
-    def __exit__(self, *_: object) -> None:
-        self._until = time.monotonic() + self._aftermath_seconds
-        self._faults -= 1
-
-    def __bool__(self) -> bool:
-        return self._faults > 0 or time.monotonic() < self._until
 
 
 @dataclass(slots=True, kw_only=True)
@@ -57,44 +34,47 @@ class Stage:
 
     Attributes:
         oracle: This plain MariaDB gets the acknowledged DDL and account statements.
-        full_disk: This holds while a client may get the errors of a full disk.
-        silence: This holds while a node may not reach a leader that lives.
-        silences: These are the freezes and partitions so far, oldest first.
+        has_single_faults: The round is in its phase of single faults.
+        is_catching_up: The heavy workloads rest, since a busy machine's followers would never be current.
     """
 
     cluster: SoakCluster
     timeline: Timeline
     oracle: ScratchMariaDB
-    full_disk: Excuse = field(default_factory=lambda: Excuse(PATIENCE))
-    silence: Excuse = field(default_factory=lambda: Excuse(10))
-    silences: list[Silence] = field(default_factory=list)
+    faults: Injections
+    availability: Availability
+    has_single_faults: bool = False
+    is_catching_up: bool = False
 
     @contextmanager
-    def silencing(self, node: int, *, is_freeze: bool) -> Iterator[None]:
-        """Record that a node is frozen or partitioned during the block."""
-        self.silences.append(silence := Silence(began=time.time(), node=node, is_freeze=is_freeze))
-        with self.silence:
+    def injecting(self, kind: str, harm: Harm, *nodes: int) -> Iterator[Injection]:
+        """Record that a fault hits these nodes during the block."""
+        yield (fault := self.faults.add(kind, harm, *nodes, at=time.time()))
+        fault.lifted = time.time()
+
+    @contextmanager
+    def writing_to_aria(self) -> Iterator[None]:
+        """Record a write that no rollback undoes. Before MariaDB 11.5 it may prevent any session's replay."""
+        self.faults.aria_writes.append(period := Period(began=time.time()))
+        try:
             yield
-        silence.ended = time.time()
+        finally:
+            period.ended = time.time()
 
-    def term_of(self, client: Client) -> str:
-        """Return the term of the client's node, or "" if it may reach no leader."""
-        has_leader = status(client, "writable") == "ON" and not self.silence
-        return status(client, "term") if has_leader else ""
+    async def expect(self, condition: Callable, what: str) -> bool:
+        """Return whether a condition comes true in time; if not, that is a finding."""
+        with trio.move_on_after(PATIENCE):
+            return await until(condition, seconds=2 * PATIENCE, every=0.3)
+        self.timeline.finding(f"waited {PATIENCE:.0f} s in vain until {what}")
+        return False
 
-    def is_excused(self, error: Sequence) -> bool:
-        """Return whether the faults can explain an error, which is given as its number and message."""
-        if error[0] == 1105 and "as a cluster read needs" in str(error):
-            return bool(self.silence)
-        is_for_space = error[0] in DISK_FULL or "No space left" in str(error)
-        return error[0] in NOT_RUN | IN_DOUBT or (is_for_space and bool(self.full_disk))
-
-    def judge(self, source: str, error: Sequence, where: str = "") -> None:
-        """Put a client's error on the timeline, as a problem unless it is excused."""
-        if self.is_excused(error):
-            self.timeline.note(source, f"{error}{where}")
-        else:
-            self.timeline.problem(f"{source} got an error without a cause{where}: {error}")
+    def term_of(self, client: Client, since: float) -> str:
+        """Return the term of the client's node, or "" if a fault may have kept it from the leader."""
+        is_writable, term = status(client, "writable") == "ON", status(client, "term")
+        node, period = last_attempt().node, Period(began=since)
+        causes = self.faults.on_leader(period) or self.faults.on(node, period)
+        is_leaderless = not is_writable and (causes or self.faults.stalled_seconds(period))
+        return "" if is_leaderless or self.faults.cutting_off(node, period) else term
 
 
 class Ledger:
@@ -138,6 +118,8 @@ class Workload:
         CAPABILITIES: The clients ask for these capability flags too.
         CLIENTS: This many clients run at once.
         PAUSE_SECONDS: A client rests for this long between two steps, on average.
+        IS_HEAVY: Its steps keep a follower busy for long.
+        RISKS: Its statements may get these errors, although no fault has hit their node.
     """
 
     SCHEMA: Sequence[str] = ()
@@ -145,6 +127,8 @@ class Workload:
     CAPABILITIES = 0
     CLIENTS = 1
     PAUSE_SECONDS = 0.3
+    IS_HEAVY = False
+    RISKS = Risks()
 
     def __init__(self, stage: Stage, chance: random.Random) -> None:
         self.stage = stage
@@ -201,6 +185,10 @@ class Workload:
         """Return a query's rows on a member's own server."""
         return await self.stage.cluster.query(number, sql, self.DATABASE)
 
+    def judge(self, error: Exception) -> None:
+        """Hand the error of this thread's last attempt to the judge."""
+        self.stage.availability.on_error(self.name, error.args, last_attempt(), self.RISKS)
+
     def _goes_on(self) -> bool:
         return not self.stopping.is_set() or (self.is_unfinished() and not self.stage.timeline.problems)
 
@@ -211,7 +199,7 @@ class Workload:
             try:
                 self._work_through(number, place, chance)
             except pymysql.MySQLError as error:
-                stage.judge(self.name, error.args, f" through node-{number}")
+                self.judge(error)
                 time.sleep(RETRY_SECONDS)
             except Exception:
                 stage.timeline.problem(f"{self.name} through node-{number}: {traceback.format_exc()}")
@@ -233,8 +221,9 @@ class Workload:
         for _ in range(STEPS_A_LOGIN):
             if not self._goes_on():
                 return
-            self.step(client, chance)
-            self._steps[place] += 1
+            if not (self.IS_HEAVY and self.stage.is_catching_up):
+                self.step(client, chance)
+                self._steps[place] += 1
             self.stopping.wait(2 * self.PAUSE_SECONDS * chance.random())
 
 

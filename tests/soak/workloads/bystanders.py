@@ -4,9 +4,9 @@ import random
 from contextlib import closing
 from functools import partial
 
-import pymysql
 import trio
 
+from tests.soak.excuses import Risks
 from tests.soak.workloads.base import Stage, Workload, in_thread
 from tests.support.cluster.clients import Client
 from tests.support.cluster.proxy import rows, status
@@ -36,11 +36,7 @@ HOLDS, READS_A_HOLD = 3, 20
 
 
 class Bystanders(Workload):
-    """Each node has a reader, which may get no error before the round's first fault.
-
-    Attributes:
-        is_calm: No fault has been injected in this round.
-    """
+    """Each node has a reader."""
 
     SCHEMA = (
         "DROP DATABASE IF EXISTS site",
@@ -52,21 +48,17 @@ class Bystanders(Workload):
     )
     DATABASE = "site"
     PAUSE_SECONDS = 1.0
+    RISKS = Risks(lost_reader={1213, 2013})
+    """A client that has a part of a result loses its connection."""
 
     def __init__(self, stage: Stage, chance: random.Random) -> None:
         self._cluster, self._shape = stage.cluster, stage.cluster.shape
         self.CLIENTS = len(self._shape.entrances)
         super().__init__(stage, chance)
         self._connect = partial(stage.cluster.clients.connect, database=self.DATABASE)
-        self.is_calm = True
 
     def step(self, client: Client, chance: random.Random) -> None:
-        try:
-            _visit(client, reports=chance.random() < 0.3)
-        except pymysql.MySQLError as error:
-            if self.is_calm and not self._shape.has_0_5_0:
-                raise AssertionError(f"no fault explains {error}") from error
-            raise
+        _visit(client, reports=chance.random() < 0.3)
 
     async def check_beside_heavy_work(self) -> None:
         """Check that a follower answers the bystander itself while it cannot apply each kind of work.

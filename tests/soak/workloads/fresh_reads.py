@@ -11,6 +11,7 @@ from contextlib import suppress
 from pymysql.constants import COMMAND
 
 from tests.soak import freshness
+from tests.soak.excuses import Risks
 from tests.soak.freshness import Form, Read, Verdict
 from tests.soak.timeline import Event, log_events
 from tests.soak.workloads.base import Stage, Workload
@@ -25,7 +26,7 @@ SPACING_SECONDS = 1.5
 """While a read hangs, the next waits this long, so that some are left for the writes of a new leader."""
 _SELECT = "SELECT writer, version FROM {}"
 _TABLES = {Form.VIEW: "shown", Form.CASCADE: "children"}
-_MESSAGES = (freshness.UNCONFIRMED, freshness.CONFIRMED, freshness.ELECTED)
+_MESSAGES = (freshness.UNCONFIRMED, freshness.CONFIRMED)
 
 
 class FreshReads(Workload):
@@ -43,6 +44,8 @@ class FreshReads(Workload):
         "INSERT INTO children SELECT * FROM parents",
     )
     DATABASE = "fresh"
+    RISKS = Risks(failover={1180, 1213}, lost_reader={1213})
+    """The writers use autocommit, and a replayed read finds newer rows."""
 
     def __init__(self, stage: Stage, chance: random.Random) -> None:
         self._shape = stage.cluster.shape
@@ -78,7 +81,8 @@ class FreshReads(Workload):
         )
 
     async def check(self, leader: int) -> None:
-        stale = self._verdict().stale
+        stale = (verdict := self._verdict()).stale
+        self.stage.availability.count("stale reads", times=sum(read.is_stale for read in verdict.excused))
         shown = (
             Event(r.began, f"node-{r.node}", f"{r.form}: {r.seen} after {r.required}") for r in stale[:10]
         )
@@ -93,7 +97,7 @@ class FreshReads(Workload):
         # The reads are copied first, so that the logs have all that excuses them.
         reads = list(self._reads)
         events = {node: self._events(node) for node in self._nodes}
-        return freshness.judge(reads, events, self.stage.silences, self._shape.proxy)
+        return freshness.judge(reads, events, self.stage.faults)
 
     def _events(self, number: int) -> list[Event]:
         cluster, node = self.stage.cluster, self.stage.cluster.node(number)

@@ -1,6 +1,7 @@
 """These workloads run the clients of other tests, whose histories have checkers of their own."""
 
 import random
+import time
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
@@ -8,7 +9,9 @@ import pymysql
 import sqlalchemy
 
 from tests.network.network_history import History as WrittenHistory
-from tests.soak.workloads.base import DISK_FULL, IN_DOUBT, NOT_RUN, Stage, Workload, in_thread
+from tests.soak.attempts import last_attempt, trace
+from tests.soak.excuses import DISK_FULL, IN_DOUBT, NOT_RUN, Attempt, Risks, is_conflict
+from tests.soak.workloads.base import Stage, Workload, in_thread
 from tests.support.cluster import orm_ledger, writing
 from tests.support.cluster.clients import Client
 from tests.support.snapshots import bank, checker
@@ -20,13 +23,20 @@ from wolfscale.demo.plan import LOOPBACK
 
 
 class _NotedHistory(WrittenHistory):
-    def __init__(self, stage: Stage) -> None:
-        super().__init__(stage.cluster, stage.cluster.shape.entrances, writers_a_node=1, pause_seconds=0.4)
-        self._stage = stage
+    def __init__(self, workload: Workload) -> None:
+        cluster = workload.stage.cluster
+        super().__init__(cluster, cluster.shape.entrances, writers_a_node=1, pause_seconds=0.4)
+        self._judge = workload.judge
 
     def _count(self, error: Exception) -> None:
         super()._count(error)
-        self._stage.judge("writers", error.args)
+        self._judge(error)
+
+    def _read_through(self, connection: Client, node: int, level: str) -> None:
+        try:
+            super()._read_through(connection, node, level)
+        except pymysql.MySQLError as error:
+            self._judge(error)
 
 
 class Writers(Workload):
@@ -36,10 +46,12 @@ class Writers(Workload):
         "DROP TABLE IF EXISTS demo.children, demo.parents, demo.written, demo.keyless, demo.totals",
         *writing.TABLES,
     )
+    RISKS = Risks(conflicts=True, failover={1180})
+    """Before MariaDB 11.5, the log may not show whose write with autocommit it has."""
 
     def __init__(self, stage: Stage, chance: random.Random) -> None:
         super().__init__(stage, chance)
-        self._history = _NotedHistory(stage)
+        self._history = _NotedHistory(self)
 
     @asynccontextmanager
     async def running(self) -> AsyncIterator[None]:
@@ -66,6 +78,8 @@ class Transfers(Workload):
     DATABASE = "bank"
     CLIENTS = 3
     PAUSE_SECONDS = 0.3
+    RISKS = Risks(conflicts=True, failover={1213})
+    """A replayed read may find newer rows."""
 
     async def prepare(self) -> None:
         *_, [(isolated,)] = await self.stage.cluster.on_writable(
@@ -75,20 +89,32 @@ class Transfers(Workload):
             snapshot_isolation=bool(isolated), failover_errors=frozenset(NOT_RUN | IN_DOUBT | DISK_FULL)
         )
         self._tellers = Tellers(self._history, self._chance)
+        self._transactions: list[tuple[Span, Attempt]] = []
 
     def step(self, client: Client, chance: random.Random) -> None:
         begins = chance.random() < 0.5
         client.autocommit(begins)
-        began = self._tellers.now()
+        began, began_at = self._tellers.now(), time.time()
         try:
             self._tellers.transact(client, chance, chance.choice(TRANSFER_SHARES), begins=begins)
+        except pymysql.MySQLError as error:
+            # The checker knows which conflicts are possible, and the run's judge all other errors.
+            if not is_conflict(error.args):
+                self._history.leader_changes.append(Span(began, self._tellers.now()))
+            raise
         finally:
-            if self.stage.silence:
-                self._history.silences.append(Span(began, self._tellers.now()))
+            attempt = Attempt(began=began_at, ended=time.time(), node=last_attempt().node)
+            self._transactions.append((Span(began, self._tellers.now()), attempt))
 
     async def check(self, leader: int) -> None:
-        # Faults follow each other so closely that any transaction may have been replayed.
-        self._history.leader_changes.append(Span(0, self._tellers.now()))
+        faults, count = self.stage.faults, self.stage.availability.count
+        for span, attempt in self._transactions:
+            if faults.on_leader(attempt) or faults.on(attempt.node, attempt):
+                self._history.leader_changes.append(span)
+                count("transfers that may have been replayed")
+            if faults.on_silent_leader(attempt):
+                self._history.silences.append(span)
+                count("transfers that may have an old snapshot")
         self._history.final = bank.parse(await self.rows_on(leader, bank.select_all(list(bank.TABLES)).sql))
         await in_thread(checker.check, self._history)
 
@@ -107,6 +133,8 @@ class Orm(Workload):
             number: sqlalchemy.create_engine(url.format(cluster.node(number).mysql_port))
             for number in cluster.shape.entrances
         }
+        for number, engine in self._engines.items():
+            sqlalchemy.event.listen(engine, "connect", lambda client, _, n=number: trace(client, n))
         self._payers = {
             cluster.node(number).mysql_port: orm_ledger.Payer(engine, number, self._chance)
             for number, engine in self._engines.items()

@@ -2,6 +2,7 @@
 
 import random
 
+from tests.soak.excuses import Risks
 from tests.soak.workloads.base import Ledger, Stage, Workload
 from tests.support.cluster.clients import Client
 from wolfscale.mysql.constants import Capability
@@ -20,6 +21,8 @@ class MultiStatements(Workload):
     DATABASE = "several"
     CAPABILITIES = int(Capability.MULTI_STATEMENTS)
     CLIENTS = 2
+    RISKS = Risks(failover={1213})
+    """The other client may take an id before the replay."""
 
     def __init__(self, stage: Stage, chance: random.Random) -> None:
         super().__init__(stage, chance)

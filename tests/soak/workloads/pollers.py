@@ -4,6 +4,7 @@ import random
 import threading
 import time
 
+from tests.soak.excuses import Risks
 from tests.soak.workloads.base import Stage, Workload
 from tests.support.cluster.clients import Client
 from tests.support.cluster.proxy import rows
@@ -37,6 +38,8 @@ class Pollers(Workload):
     DATABASE = "queues"
     CLIENTS = 3 + PRODUCERS
     PAUSE_SECONDS = 1.5
+    RISKS = Risks(conflicts=True, failover={1180})
+    """The producers use autocommit, and the batch names no key."""
 
     def __init__(self, stage: Stage, chance: random.Random) -> None:
         super().__init__(stage, chance)

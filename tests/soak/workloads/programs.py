@@ -2,6 +2,7 @@
 
 import random
 
+from tests.soak.excuses import Risks
 from tests.soak.workloads.base import Ledger, Stage, Workload
 from tests.support.cluster.clients import Client
 from tests.support.cluster.proxy import rows
@@ -25,6 +26,8 @@ class Calls(Workload):
     DATABASE = "programs"
     CLIENTS = 2
     PAUSE_SECONDS = 0.6
+    RISKS = Risks(failover={1180, 1317})
+    """A CALL is not looked up in the log."""
 
     def __init__(self, stage: Stage, chance: random.Random) -> None:
         super().__init__(stage, chance)
@@ -54,6 +57,7 @@ class Batches(Workload):
     )
     DATABASE = "jobs"
     PAUSE_SECONDS = 2.0
+    IS_HEAVY = True
 
     def __init__(self, stage: Stage, chance: random.Random) -> None:
         super().__init__(stage, chance)
@@ -83,6 +87,8 @@ class Reports(Workload):
     DATABASE = "jobs"
     CLIENTS = 2
     PAUSE_SECONDS = 0.6
+    RISKS = Risks(failover={1213}, lost_reader={1213})
+    """A replayed read may find newer rows."""
 
     def step(self, client: Client, chance: random.Random) -> None:
         rows(client, chance.choice(("BEGIN", "START TRANSACTION READ ONLY")))
@@ -97,6 +103,11 @@ class Visits(Workload):
 
     SCHEMA = ("CREATE TABLE IF NOT EXISTS demo.visits (page INT) ENGINE=Aria",)
     PAUSE_SECONDS = 1.0
+    RISKS = Risks(failover={1180, 1317})
+    """No rollback undoes a change of an Aria table."""
 
     def step(self, client: Client, chance: random.Random) -> None:
-        rows(client, f"INSERT INTO visits VALUES ({chance.randrange(10)})")
+        # Nothing shall excuse a lost transaction beside a single fault.
+        if not self.stage.has_single_faults:
+            with self.stage.writing_to_aria():
+                rows(client, f"INSERT INTO visits VALUES ({chance.randrange(10)})")

@@ -4,6 +4,7 @@ import itertools
 import random
 import time
 
+from tests.soak.excuses import Risks
 from tests.soak.workloads.base import Stage, Workload
 from tests.support.cluster.clients import Client
 from tests.support.cluster.proxy import rows
@@ -22,6 +23,8 @@ class Refills(Workload):
     SCHEMA = ("CREATE OR REPLACE TABLE demo.refilled (id INT PRIMARY KEY, refill INT) SELECT 1 id, 0 refill",)
     CLIENTS = 2
     PAUSE_SECONDS = 0.2
+    RISKS = Risks(conflicts=True, failover={1180, 1927})
+    """A table lock is lost with the leader, and the log does not show the response of a REPLACE."""
 
     def __init__(self, stage: Stage, chance: random.Random) -> None:
         super().__init__(stage, chance)
@@ -31,7 +34,7 @@ class Refills(Workload):
         """Both sets have refills with the term in which that happened."""
 
     def step(self, client: Client, chance: random.Random) -> None:
-        term = self.stage.term_of(client)
+        term = self.stage.term_of(client, began := time.time())
         if chance.random() < SHARE_OF_REFILLS:
             number, found = next(self._numbers), self._finished
             rows(client, "LOCK TABLES refilled WRITE WAIT 5")
@@ -41,8 +44,10 @@ class Refills(Workload):
             rows(client, "UNLOCK TABLES")
         else:
             [(number,)], found = rows(client, "SELECT -refill FROM refilled"), self._seen_half_done
-        if number > 0 and term and term == self.stage.term_of(client):
+        if number > 0 and term and term == self.stage.term_of(client, began):
             found.add((number, term))
+        elif number > 0 and found is self._seen_half_done:
+            self.stage.availability.count("a read of a half-done refill")
 
     async def check(self, leader: int) -> None:
         passed = self._seen_half_done & self._finished

@@ -9,11 +9,12 @@ from functools import partial
 
 import pymysql
 
+from tests.soak.excuses import NOT_RUN, Risks, is_of_faults
 from tests.soak.hurried_node import BACKUP_SECONDS
-from tests.soak.workloads.base import NOT_RUN, Ledger, Stage, Workload, in_thread, run_on_plain
+from tests.soak.workloads.base import Ledger, Stage, Workload, in_thread, run_on_plain
 from tests.soak.workloads.migration_list import LARGE, LONG_MIGRATIONS, MIGRATIONS, SHOP
 from tests.support.cluster.clients import Client
-from tests.support.cluster.proxy import rows, status
+from tests.support.cluster.proxy import rows
 from tests.support.contents import Contents, contents, differences
 from wolfscale.demo.plan import LOOPBACK
 
@@ -24,6 +25,10 @@ ACCOUNT_PREFIX = "soak_"
 
 class Scripted(Workload):
     """One client repeats each statement until it is executed, and then gives it to the plain server."""
+
+    IS_HEAVY = True
+    RISKS = Risks(conflicts=True, failover={1180})
+    """Of these statements, only some DDL of tables is looked up in the log."""
 
     def __init__(self, stage: Stage, chance: random.Random) -> None:
         super().__init__(stage, chance)
@@ -127,6 +132,8 @@ class Orders(Workload):
 
     DATABASE = "shop"
     CLIENTS = 2
+    RISKS = Risks(conflicts=True, failover={1180})
+    """Before MariaDB 11.5, the log may not show whose write with autocommit it has."""
 
     def __init__(self, stage: Stage, chance: random.Random) -> None:
         super().__init__(stage, chance)
@@ -185,23 +192,24 @@ class Accounts(Scripted):
         ]
 
     def step(self, client: Client, chance: random.Random) -> None:
-        term = status(client, "term")
+        term = self.stage.term_of(client, began := time.time())
         super().step(client, chance)
         password = chance.choice(self.PASSWORDS)
         found, wanted = (self._try(port, password) for port in (client.port, self.stage.oracle.port))
         if found != wanted:
             # A node that reaches no leader decides a login by the accounts that it has.
             rows(client, "SELECT /* wolfscale_consistency = leader */ id FROM secrets")
-            assert self.stage.silence or status(client, "term") != term, (
+            assert not term or self.stage.term_of(client, began) != term, (
                 f"{self._user} with {password} gets {found}, and {wanted} on a plain server"
             )
+            self.stage.availability.count("old accounts")
 
     def _try(self, port: int, password: str) -> object:
         try:
             with pymysql.connect(host=LOOPBACK, port=port, user=self._user, password=password) as client:
                 return rows(client, "SELECT id FROM vault.secrets")
         except pymysql.MySQLError as error:
-            if self.stage.is_excused(error.args):
+            if is_of_faults(error.args):
                 raise
             # For an account that does not exist, a server gives the error of a random one that does.
             return 1045 if error.args[0] == 1698 else error.args[0]

@@ -3,6 +3,7 @@
 import random
 import time
 
+from tests.soak.excuses import Risks
 from tests.soak.workloads.base import Workload
 from tests.support.cluster.clients import Client
 from tests.support.cluster.proxy import rows
@@ -22,6 +23,8 @@ class Searches(Workload):
     )
     DATABASE = "catalog"
     PAUSE_SECONDS = 2.0
+    RISKS = Risks(failover={1180}, lost_reader={1213})
+    """The UPDATE names no key."""
 
     def step(self, client: Client, chance: random.Random) -> None:
         token = time.monotonic_ns()

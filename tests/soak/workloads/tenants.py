@@ -1,6 +1,7 @@
 """A database is granted and revoked through one node, and selected at once through another."""
 
 import random
+import time
 from collections.abc import Callable, Sequence
 from functools import partial
 
@@ -55,15 +56,17 @@ class Tenants(Scripted):
             # The first way would do the waiting for the others.
             way = chance.choice(list(ways))
             rows(pooled, "SELECT 1")
-            term = self.stage.term_of(pooled)
+            term = self.stage.term_of(pooled, began := time.time())
             is_promised = status(pooled, "consistency") == "cluster" and not cluster.shape.has_0_5_0
             super().step(client, chance)
             is_admitted = _is_admitted(ways[way])
-            if is_promised and term and term == self.stage.term_of(pooled):
+            if is_promised and term and term == self.stage.term_of(pooled, began):
                 self._checked += 1
                 assert is_admitted == self._is_granted, (
                     f"{way} through node-{other} has missed a {'GRANT' if self._is_granted else 'REVOKE'}"
                 )
+            elif is_admitted != self._is_granted:
+                self.stage.availability.count("old accounts")
         finally:
             pooled._force_close()
 

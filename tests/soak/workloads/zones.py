@@ -4,6 +4,7 @@ import random
 
 import pymysql
 
+from tests.soak.excuses import Risks
 from tests.soak.workloads.base import Workload
 from tests.support.cluster.clients import Client
 from tests.support.cluster.proxy import rows
@@ -24,6 +25,8 @@ class Zones(Workload):
         "CREATE OR REPLACE TABLE demo.clocked (id INT KEY, at TIMESTAMP NULL)",
     )
     PAUSE_SECONDS = 1.0
+    RISKS = Risks(failover={1180})
+    """The log does not show the response of a REPLACE."""
 
     def step(self, client: Client, chance: random.Random) -> None:
         rows(client, "SET time_zone = '+05:45'")

@@ -1,0 +1,105 @@
+"""A client's error is excused only by a fault that the manual says can cause it, there and then (pure)."""
+
+from collections.abc import Collection, Sequence
+from dataclasses import dataclass
+
+from tests.network import network_history
+from tests.soak.injections import Harm, Injections, Period
+
+NOT_RUN = network_history.NOT_RUN | {1020, 1043, 1205, 2003}
+"""docs/errors.md, or MariaDB's manual, says of these errors that the transaction did not commit."""
+IN_DOUBT = network_history.IN_DOUBT | {1317, 1927}
+"""After these the client does not know."""
+DISK_FULL = {3, 1005, 1021, 1026, 1030, 1114}
+"""MariaDB has these errors for a full disk, beside others that name the cause in their message."""
+DISCONNECTED = {2003, 2006, 2013}
+TIMEOUTS = {1043, 1053, 1105, 1205, 1290}
+STALLED_SECONDS = 1.0
+WRITE_WAIT_SECONDS = 15.0
+LOGIN_WAIT_SECONDS = 5.0
+
+
+@dataclass(slots=True, kw_only=True)
+class Attempt(Period):
+    """An attempt is a login or a command. It begins with the last command before its transaction."""
+
+    node: int
+    sql: str = ""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Risks:
+    """The risks of a workload are the errors that the manual gives for its statements.
+
+    Attributes:
+        conflicts: Its clients would get deadlocks and the like from a plain MariaDB too.
+        failover: A change of leader may give these errors, since not all is replayed or looked up.
+        lost_reader: The loss of the server that runs its read-only transactions may give these.
+    """
+
+    conflicts: bool = False
+    failover: Collection[int] = ()
+    lost_reader: Collection[int] = ()
+
+
+def is_of_faults(error: Sequence) -> bool:
+    """Return whether any fault at all can cause an error, which is given as its number and message."""
+    return error[0] in NOT_RUN | IN_DOUBT or _is_for_space(error) or _is_unconfirmed(error)
+
+
+def is_conflict(error: Sequence) -> bool:
+    """Return whether an error is MariaDB's own for sessions that get in each other's way."""
+    return error[0] in {1020, 1205} or "Deadlock found" in str(error)
+
+
+def excuse_for(error: Sequence, attempt: Attempt, risks: Risks, faults: Injections) -> str | None:
+    """Return the name of the first excuse that holds for an error."""
+    if excuse := _by_faults(error, attempt, risks, faults):
+        return excuse
+    is_timeout = error[0] in TIMEOUTS or "timed out" in str(error) or not attempt.sql
+    # A node that is late may be taken for cut off. That must not hide what a change of leader has cost.
+    is_cut_off = error[0] in {1180, 1213, 1927} and not faults.on_leader(attempt)
+    is_late = faults.stalled_seconds(attempt) >= STALLED_SECONDS
+    return "a stall of the machine" if is_late and (is_timeout or is_cut_off) else None
+
+
+def _by_faults(error: Sequence, attempt: Attempt, risks: Risks, faults: Injections) -> str | None:
+    number, node = error[0], attempt.node
+    on_leader, upheaval = faults.on_leader(attempt), faults.upheaval(attempt)
+    # The run judges the pause itself, so a wait that has run out is not judged again.
+    has_waited = attempt.seconds >= (LOGIN_WAIT_SECONDS if number == 1053 else WRITE_WAIT_SECONDS)
+    if _is_for_space(error):
+        full = faults.during(attempt, Harm.FULL)
+        is_met = any(each.deposes or upheaval or node in (*each.nodes, faults.shape.proxy) for each in full)
+        return "a full disk" if is_met else None
+    if _is_unconfirmed(error):
+        is_waited_out = "strong" in attempt.sql and (
+            upheaval or faults.on(node, attempt) or (on_leader and has_waited)
+        )
+        return "no leader within reach" if faults.cutting_off(node, attempt) or is_waited_out else None
+    keeps_session = number not in DISCONNECTED or "timed out" in str(error)
+    is_looked_up = number == 1180 and attempt.sql.endswith("COMMIT")
+    on_reader = faults.during(attempt) if node == faults.shape.proxy else faults.on(node, attempt)
+    excuses = {
+        "as on a plain MariaDB": risks.conflicts and is_conflict(error),
+        "the client's node was ended": faults.on(node, attempt, Harm.ENDED),
+        "the client's node was hit": keeps_session and faults.on(node, attempt),
+        "not replayed or looked up, by the manual": on_leader
+        and number in risks.failover
+        and not is_looked_up,
+        "not replayed beside a write to Aria": number == 1213
+        and on_leader
+        and any(map(attempt.overlaps, faults.aria_writes)),
+        "the server of a read was lost": number in risks.lost_reader and (on_reader or on_leader),
+        "several faults, or no majority": keeps_session and upheaval,
+        "no leader in time": keeps_session and on_leader and has_waited,
+    }
+    return next((name for name, holds in excuses.items() if holds), None)
+
+
+def _is_for_space(error: Sequence) -> bool:
+    return error[0] in DISK_FULL or "No space left" in str(error)
+
+
+def _is_unconfirmed(error: Sequence) -> bool:
+    return error[0] == 1105 and " read needs" in str(error)

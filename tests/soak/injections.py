@@ -1,0 +1,144 @@
+"""The record of the injected faults says which nodes they have hit, how, and when (pure)."""
+
+import math
+from dataclasses import dataclass, field
+from enum import Flag, auto
+
+from tests.soak.shape import Shape
+
+ELECTION = "an election that nobody has injected"
+RECONNECT_SECONDS = 10.0
+"""Nodes hear each other within this time after a silence, however long a repair takes."""
+
+
+class Harm(Flag):
+    """A harm is what a fault does to the nodes that it hits."""
+
+    ENDED = auto()
+    """The processes that hold the clients' connections end."""
+    NO_SERVER = auto()
+    """MariaDB ends, or must not be used."""
+    FROZEN = auto()
+    CUT_OFF = auto()
+    FULL = auto()
+    DEPOSED = auto()
+    """The leader hands over in good order."""
+    LOG_FILLED = auto()
+    """More is written than the members keep of their log. This hits no node."""
+    SILENT = FROZEN | CUT_OFF
+
+
+@dataclass(slots=True, kw_only=True)
+class Period:
+    """A period lasts from one time to another, in seconds since 1970."""
+
+    began: float
+    ended: float = math.inf
+
+    @property
+    def seconds(self) -> float:
+        """Return the period's length."""
+        return self.ended - self.began
+
+    def overlaps(self, other: "Period") -> bool:
+        """Return whether both periods have a moment in common."""
+        return self.began <= other.ended and other.began <= self.ended
+
+
+@dataclass(slots=True, kw_only=True)
+class Injection(Period):
+    """An injection lasts from the start of a fault until the nodes that it has hit serve again.
+
+    Attributes:
+        lifted: The fault itself was over at this time.
+        deposes: The fault may cost the leader its place, alone or with the others that were under way.
+        leaders: These members have led meanwhile.
+    """
+
+    kind: str
+    harm: Harm
+    nodes: frozenset[int]
+    lifted: float = math.inf
+    deposes: bool = False
+    leaders: set[int] = field(default_factory=set)
+
+
+class Injections:
+    """One task adds to the record, and any thread may ask it. A query returns the faults that it finds.
+
+    Attributes:
+        leader: This member was the last that was seen to take writes.
+        stalls: In these periods the machine has held some node up.
+        aria_writes: In these periods a client has changed an Aria or MyISAM table.
+    """
+
+    def __init__(self, shape: Shape) -> None:
+        self.shape = shape
+        self.leader = 1
+        self.stalls: list[Period] = []
+        self.aria_writes: list[Period] = []
+        self.all: list[Injection] = []
+
+    def add(self, kind: str, harm: Harm, *nodes: int, at: float) -> Injection:
+        """Record that a fault begins."""
+        new = Injection(began=at, kind=kind, harm=harm, nodes=frozenset(nodes), leaders={self.leader})
+        self.all.append(new)
+        found = self.during(new)
+        new.deposes = any(node <= self.shape.voters for node in nodes) and (
+            self.leader in nodes or any(each.deposes for each in found) or self._leave_no_majority(found)
+        )
+        return new
+
+    def during(self, period: Period, harm: Harm = ~Harm.LOG_FILLED) -> list[Injection]:
+        """Return the faults of a period that do any of these harms."""
+        return [each for each in self.all if each.overlaps(period) and each.harm & harm]
+
+    def on(self, node: int, period: Period, harm: Harm = ~Harm.DEPOSED) -> list[Injection]:
+        """Return the faults that have hit a node."""
+        return [each for each in self.during(period, harm) if node in each.nodes]
+
+    def on_leader(self, period: Period) -> list[Injection]:
+        """Return the faults that may have changed the leader."""
+        return [each for each in self.during(period) if each.deposes]
+
+    def upheaval(self, period: Period) -> list[Injection]:
+        """Return the faults that leave no majority, or that meet a change of leader by another one."""
+        found = [each for each in self.during(period) if min(each.nodes) <= self.shape.voters]
+        is_several = len(found) > 1 or self._leave_no_majority(found)
+        return found if is_several and self.on_leader(period) else []
+
+    def on_silent_leader(self, period: Period) -> list[Injection]:
+        """Return the faults by which a leader may not have known of its successor."""
+        silences = self._silences(period)
+        return silences if self.upheaval(period) else [each for each in silences if each.deposes]
+
+    def cutting_off(self, node: int, period: Period) -> list[Injection]:
+        """Return the faults by which a node may not have reached a leader that lived."""
+        if node == self.shape.proxy:  # it may be asking any member
+            return self._silences(period)
+        return [each for each in self._silences(period) if node in each.nodes] or self.on_silent_leader(
+            period
+        )
+
+    def on_data_of(self, node: int, period: Period) -> list[Injection]:
+        """Return the faults that may have left a member's data behind or in doubt."""
+        return self.on(node, period) or [each for each in self.upheaval(period) if node in each.leaders]
+
+    def stalled_seconds(self, period: Period) -> float:
+        """Return how long the machine held any node up within a period."""
+        seconds, reached = 0.0, period.began
+        for began, ended in sorted((each.began, each.ended) for each in self.stalls if each.overlaps(period)):
+            seconds += max(0, min(ended, period.ended) - max(began, reached))
+            reached = max(reached, ended)
+        return seconds
+
+    def _silences(self, period: Period) -> list[Injection]:
+        return [
+            each
+            for each in self.during(period, Harm.SILENT)
+            if period.began < each.lifted + RECONNECT_SECONDS
+        ]
+
+    def _leave_no_majority(self, found: list[Injection]) -> bool:
+        voters = {node for each in found for node in each.nodes if node <= self.shape.voters}
+        return 2 * len(voters) > self.shape.voters

@@ -1,0 +1,76 @@
+"""An excuse needs an injected fault of the right kind, on the right node, at the right time."""
+
+import pytest
+
+from tests.soak import node_logs
+from tests.soak.availability import Availability
+from tests.soak.excuses import IN_DOUBT, NOT_RUN, Attempt, Risks, excuse_for
+from tests.soak.injections import Harm, Period
+from tests.soak.made_up import FOLLOWER, LEADER, OTHER, faults_of
+from tests.soak.timeline import Event, Timeline
+
+ERRORS = NOT_RUN | IN_DOUBT
+
+
+def excused(faults, *, at=15, sql="", **risks):
+    attempt = Attempt(began=at, ended=at + 1, node=FOLLOWER, sql=sql)
+    return {number for number in ERRORS if excuse_for((number, ""), attempt, Risks(**risks), faults)}
+
+
+def test_calm_cluster_may_give_only_conflicts():
+    assert excused(faults_of(), conflicts=True, failover=ERRORS, lost_reader=ERRORS) == {1020, 1205}
+
+
+@pytest.mark.parametrize(("at", "errors"), [(8, set()), (15, ERRORS), (29, ERRORS), (31, set())])
+def test_end_of_the_clients_node_excuses_errors_until_it_is_overcome(at, errors):
+    assert excused(faults_of((Harm.ENDED, FOLLOWER)), at=at) == errors
+
+
+@pytest.mark.parametrize("harm", list(Harm))
+def test_fault_of_another_follower_excuses_nothing(harm):
+    assert not excused(faults_of((harm, OTHER)), failover=ERRORS, lost_reader=ERRORS)
+
+
+def test_loss_of_the_leader_excuses_only_the_workloads_risks_and_no_unknown_commit():
+    faults = faults_of((Harm.ENDED, LEADER))
+    assert not excused(faults)
+    assert excused(faults, failover={1180}) == {1180}
+    assert not excused(faults, sql="COMMIT", failover={1180})
+
+
+def test_stall_beside_a_failover_excuses_only_timeouts():
+    faults = faults_of((Harm.ENDED, LEADER))
+    faults.stalls.append(Period(began=0, ended=60))
+    assert excused(faults, sql="COMMIT") == {1043, 1053, 1205, 1290}
+
+
+def test_loss_of_the_majority_excuses_no_dropped_session():
+    assert ERRORS - excused(faults_of((Harm.ENDED, LEADER), (Harm.ENDED, OTHER))) == {2003, 2006, 2013}
+
+
+@pytest.mark.parametrize(("limits", "stalled", "findings"), [(True, 0, 1), (False, 0, 0), (True, 55, 0)])
+def test_failover_of_a_minute_is_a_finding_unless_the_machine_stood_still(limits, stalled, findings):
+    faults, timeline = faults_of(), Timeline()
+    faults.stalls.append(Period(began=0, ended=stalled))
+    Availability(faults, timeline, limits_pauses=limits).on_pause("a kill", Period(began=0, ended=60), 2)
+    assert (len(timeline.findings), timeline.problems) == (findings, [])
+
+
+@pytest.mark.parametrize(
+    ("nodes", "explained"),
+    [
+        ([OTHER], []),
+        ([FOLLOWER], ["a clone", "a repair"]),
+        ([1, 2, 3], ["a clone", "a repair", "a last resort"]),
+    ],
+)
+def test_recovery_needs_a_fault_whatever_reason_the_log_gives(nodes, explained):
+    texts = [
+        'this MariaDB\'s data must be cloned reason="too far behind"',
+        "replication.repair: repaired compared=1",
+        "nobody's data is beyond doubt: replaying here",
+    ]
+    faults = faults_of(*((Harm.ENDED, node) for node in nodes))
+    found = list(node_logs.recoveries([Event(25, "", text) for text in texts], FOLLOWER, faults))
+    assert len(found) == len(texts)
+    assert [what for has_cause, what, _ in found if has_cause] == explained

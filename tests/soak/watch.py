@@ -1,0 +1,77 @@
+"""The watch ends each fault's excuses as soon as its nodes serve, and notices what nobody has injected."""
+
+import os
+import time
+
+import trio
+
+from tests.soak import stalls
+from tests.soak.injections import ELECTION, Harm, Injection, Period
+from tests.soak.workloads.base import Stage
+from tests.soak.workloads.probes import Probes
+from wolfscale.demo.conditions import Statuses, writable_node
+
+POLL_SECONDS = 1.0
+NOTICE_SECONDS = 1.0
+"""A node's status may still be that from before a fault for this long after the fault."""
+
+
+class Watch:
+    """A watch lasts for the whole run.
+
+    Attributes:
+        probes: These are the probes of the current round.
+    """
+
+    def __init__(self, stage: Stage) -> None:
+        self._stage = stage
+        self._cluster = stage.cluster
+        self._faults = stage.faults
+        self._term = 0
+        self._term_seen_at = 0.0
+        self.probes: Probes | None = None
+
+    async def run(self) -> None:
+        """Watch until cancelled."""
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(stalls.watch_machine, self._stage)
+            nursery.start_soon(stalls.watch_run_queue, self._stage)
+            while True:
+                asked_at, found = time.time(), await self._cluster.statuses()
+                if (leader := writable_node(found)) is not None:
+                    self._on_leader(leader, found[leader].term, asked_at)
+                    for each in self._faults.during(Period(began=asked_at), ~Harm(0)):
+                        each.leaders.add(leader)
+                        if each.lifted + NOTICE_SECONDS < asked_at and self._is_overcome(each, found):
+                            each.ended = time.time()
+                            self._stage.timeline.note("judge", f"overcome: {each.kind} {sorted(each.nodes)}")
+                    self._stage.availability.judge_errors(before=asked_at - 2 * stalls.WINDOW_SECONDS)
+                await trio.sleep(POLL_SECONDS)
+
+    def _on_leader(self, leader: int, term: int, asked_at: float) -> None:
+        since = Period(began=self._term_seen_at)
+        if 0 < self._term < term:
+            causes = self._faults.on_leader(since)
+            detail = f"node-{leader} leads in term {term}, at a load of {os.getloadavg()[0]:.0f}"
+            if causes:
+                self._stage.availability.count("an election")
+            else:
+                stalled = self._faults.stalled_seconds(Period(began=since.began - stalls.WINDOW_SECONDS))
+                self._stage.availability.demand(stalled, ELECTION, detail)
+                # The clients are judged as in any failover.
+                election = self._faults.add(ELECTION, Harm.FROZEN, self._faults.leader, at=since.began)
+                election.lifted = asked_at
+        if self._term <= term:
+            self._faults.leader, self._term, self._term_seen_at = leader, term, asked_at
+
+    def _is_overcome(self, fault: Injection, found: Statuses) -> bool:
+        cluster, shape = self._cluster, self._cluster.shape
+        nodes = fault.nodes or set(shape.members)
+        if fault.deposes:
+            # The others must have found the new leader, unless they have a fault of their own.
+            now = Period(began=time.time())
+            nodes |= {number for number in cluster.numbers if not self._faults.on(number, now)}
+        return all(
+            cluster.plays_its_part(number, found[number]) and found[number].term == self._term
+            for number in nodes & set(shape.members)
+        ) and (self.probes is None or self.probes.are_served(nodes, since=fault.lifted))
