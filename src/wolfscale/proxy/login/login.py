@@ -88,6 +88,8 @@ NOT_RELAYED = int(
 
 Clients are still offered TLS and compression, which end at the proxy.
 """
+_RETRIES = 2
+"""A login begins again so often if its server is lost."""
 
 
 class LoggedIn(msgspec.Struct, frozen=True, kw_only=True):
@@ -204,64 +206,89 @@ async def relay_login(
                 logged_in = await _admit(client, handshake, connection, ok, proof, known, tls_account=False)
                 on_failure.pop_all()
                 return logged_in
-            # Otherwise a new connection gets the client's auth response, converted to its own challenge.
-            server = await connect()
-            if greeting.capabilities & ~NOT_RELAYED & ~server.greeting.capabilities:
-                await abandon_login(server.packets)
-                raise ConnectionLost("another server answers than the one that the client was greeted for")
-            kept = KeptChallenge(greeting.salt, user, backends, server.leader)
-            response = replace(response, answer=await kept.answer(proof, server.greeting.salt))
 
-        # Send the server the response. If the account requires TLS, MariaDB must see TLS on its own side.
-        accounts: Sequence[Account] = ()
-        if encrypted and server.greeting.capabilities & Capability.SSL:
-            accounts = await find_accounts(backends, user, on_leader=server.leader)
-        tls_account = any(account.tls for account in accounts)
-        await _send_response(server, response, tls=tls_account)
+        retries, sequence = _RETRIES, client.next_sequence
 
-        # Relay the plugin's exchange. If it is valid for one connection only, that must be to the leader.
-        try:
-            ok = await authenticate(client, server.packets, proof, secure=encrypted, final=server.leader)
-        except LeaderWanted as wanted:
-            first = wanted.payload
+        async def log_in_at(server: LoginServer | None) -> LoggedIn:
+            nonlocal retries
+            response, proof = handshake.response, handshake.proof()
+            if server is None:
+                # A new connection gets the client's auth response, converted to its own challenge.
+                server = await connect()
+                if greeting.capabilities & ~NOT_RELAYED & ~server.greeting.capabilities:
+                    await abandon_login(server.packets)
+                    raise ConnectionLost(
+                        "another server answers than the one that the client was greeted for"
+                    )
+                kept = KeptChallenge(greeting.salt, user, backends, server.leader)
+                response = replace(response, answer=await kept.answer(proof, server.greeting.salt))
+
+            # Send the server the response. If the account requires TLS, MariaDB must see TLS on its own side.
+            accounts: Sequence[Account] = ()
+            if encrypted and server.greeting.capabilities & Capability.SSL:
+                accounts = await find_accounts(backends, user, on_leader=server.leader)
+            tls_account = any(account.tls for account in accounts)
+            await _send_response(server, response, tls=tls_account)
+
+            # Relay the plugin's exchange. If it is valid for one connection only, that must be to the leader.
             try:
-                leader = await ask_leader(backends, proxy_header, response, tls=tls_account)
-            except (ConnectionLost, RemoteProtocolError):
-                await abandon_login(server.packets)
-                raise
-            if leader is not None:
-                on_failure.push_async_exit(leader.close)
-                await abandon_login(server.packets)
-                server, first, accounts = leader, await past_refused(leader.packets, proof), ()
-            ok = await authenticate(client, server.packets, proof, secure=encrypted, final=True, first=first)
-        server.has_accepted = True
+                ok = await authenticate(client, server.packets, proof, secure=encrypted, final=server.leader)
+            except LeaderWanted as wanted:
+                first = wanted.payload
+                try:
+                    leader = await ask_leader(backends, proxy_header, response, tls=tls_account)
+                except (ConnectionLost, RemoteProtocolError):
+                    await abandon_login(server.packets)
+                    raise
+                if leader is not None:
+                    on_failure.push_async_exit(leader.close)
+                    await abandon_login(server.packets)
+                    server, first, accounts = leader, await past_refused(leader.packets, proof), ()
+                ok = await authenticate(
+                    client, server.packets, proof, secure=encrypted, final=True, first=first
+                )
+            server.has_accepted = True
 
-        # Verify the client's auth response: on the server's unix socket, its OK is not enough.
-        connection = _connection_to(server, response, ok)
-        try:
-            recent_accounts.forget_before(backends.views.progress.redefined)
-            is_here = not server.leader or backends.views.current.is_leader
-            proven = recent_accounts.proven(user, proof) if is_here else None
-            if proven is None:
-                accounts = accounts or await find_accounts(backends, user, on_leader=server.leader)
-                recent_accounts.note(user, accounts, redefined)
-                if is_here:
-                    recent_accounts.note_greeting(server.greeting)
-                proven = await verify(connection, accounts, user, proof)
-            await connection.setup()
-        except ServerError as error:
-            raise ProxyError(error.errno, error.sqlstate, error.message, fatal=True) from error
+            # Verify the client's auth response: on the server's unix socket, its OK is not enough.
+            connection = _connection_to(server, response, ok)
+            try:
+                recent_accounts.forget_before(backends.views.progress.redefined)
+                is_here = not server.leader or backends.views.current.is_leader
+                proven = recent_accounts.proven(user, proof) if is_here else None
+                if proven is None:
+                    accounts = accounts or await find_accounts(backends, user, on_leader=server.leader)
+                    recent_accounts.note(user, accounts, redefined)
+                    if is_here:
+                        recent_accounts.note_greeting(server.greeting)
+                    proven = await verify(connection, accounts, user, proof)
+                await connection.setup()
+            except ServerError as error:
+                raise ProxyError(error.errno, error.sqlstate, error.message, fatal=True) from error
 
-        await take_place(connection, user)
-        logged_in = await _admit(client, handshake, connection, ok, proof, proven, tls_account=tls_account)
-        on_failure.pop_all()
-        return logged_in
+            retries = 0  # a session takes its place only once
+            await take_place(connection, user)
+            return await _admit(client, handshake, connection, ok, proof, proven, tls_account=tls_account)
+
+        # A server may be lost meanwhile, as in a switchover. Another can take over while the client has been
+        # sent nothing since its greeting.
+        while True:
+            try:
+                logged_in = await log_in_at(server)
+            except ConnectionLost:
+                if not retries or client.next_sequence != sequence:
+                    raise
+                server, retries = None, retries - 1
+                await on_failure.aclose()
+            else:
+                on_failure.pop_all()
+                return logged_in
 
 
 async def _connect(
     client: PacketStream, backends: Backends, proxy_header: bytes, is_local: IsLocal
 ) -> LoginServer:
     """Connect to a server and read its greeting. If it sends an error instead, forward that to the client."""
+    retries = _RETRIES
     while True:
         packets, leader, term = await open_server(backends, proxy_header, is_local)
         try:
@@ -271,8 +298,9 @@ async def _connect(
             if isinstance(error, ServerError):
                 await client.write(build_error(error.errno, error.sqlstate, error.message))
                 raise LoginRefused from error
-            if leader or not isinstance(error, ConnectionLost) or not backends.reject_reader():
+            if not isinstance(error, ConnectionLost) or not (retries if leader else backends.reject_reader()):
                 raise
+            retries -= leader
 
 
 async def _shake_hands(

@@ -1,0 +1,37 @@
+"""A login goes on at another server if its own is lost."""
+
+import pytest
+
+from tests.support.proxy.pair import cluster
+from tests.support.proxy.raw_client import raw_client
+from wolfscale.proxy.backend.connection import BackendConnection
+from wolfscale.proxy.login import login
+
+pytestmark = pytest.mark.mariadb
+
+
+@pytest.mark.parametrize(
+    ("owner", "step", "packets_of"),
+    [
+        (login, "server_word", lambda packets: packets),
+        (login, "_send_response", lambda server: server.packets),
+        (BackendConnection, "setup", lambda connection: connection.packets),
+    ],
+    ids=["greeting", "response", "setup"],
+)
+async def test_login_whose_connection_to_the_leader_breaks_succeeds(
+    servers, monkeypatch, owner, step, packets_of
+):
+    real = getattr(owner, step)
+
+    async def broken_once(first, *more, **options):
+        monkeypatch.setattr(owner, step, real)
+        await packets_of(first).aclose_forcefully()
+        return await real(first, *more, **options)
+
+    async with cluster(servers) as proxy:
+        proxy.change(database_ready=False)
+        monkeypatch.setattr(owner, step, broken_once)
+        async with raw_client(proxy) as client:
+            assert getattr(owner, step) is real
+            assert (await client.query("DO 1"))[0][0] == 0
