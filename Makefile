@@ -109,6 +109,7 @@ upgrade-test: setup ## A rolling upgrade under writers from the last release (RE
 	@$(BIN)/pytest -q --no-skips tests/compat/test_compat_upgrade.py -k "rolling and $(RELEASE) and last"
 
 soak: fault-packages setup ## All workloads under overlapping faults (SOAK_SECONDS=3600; SEED=7 repeats a run; FAULTS=kill-leader has no others)
+	@docker/install-packages haproxy
 	@WOLFSCALE_SEED=$(SEED) WOLFSCALE_SOAK_SECONDS=$(SOAK_SECONDS) WOLFSCALE_SOAK_FAULTS="$(FAULTS)" \
 		$(BIN)/pytest -q -s --tb=short --no-skips -m soak tests/soak
 

@@ -3,6 +3,7 @@
 import math
 import os
 import shutil
+import socket
 import subprocess
 import sys
 import time
@@ -16,15 +17,18 @@ import trio
 from tests.network.network_cluster import NetworkCluster
 from tests.soak import hurried_node
 from tests.soak.attempts import TracedClients
+from tests.soak.output import Output
 from tests.soak.shape import Shape
 from tests.soak.timeline import log_events
 from tests.support.loop_disk import LoopDisk
 from tests.support.releases import RELEASED, source_of
 from tests.support.waiting import until
 from wolfscale.api.models import NodeStatus, RaftRole
+from wolfscale.demo.cluster import Part
 from wolfscale.demo.conditions import Statuses, has_writable, is_serving
 from wolfscale.demo.plan import NodePlan
 
+_HOOKS = Path(__file__).with_name("hooks")
 _LISTENING = "0A"
 RECOVERY_SECONDS = 400.0
 """On a busy machine a repair needs minutes to catch up with migrations that never end."""
@@ -40,6 +44,7 @@ class SoakCluster(NetworkCluster):
 
     Attributes:
         disks: These are the members' disks, by number.
+        outputs: These lead to the nodes' logs, by number.
         store: This is the target of the automatic backups.
         store_outages: The store was down until each of these times.
         starts: Each node's process was started at these times.
@@ -56,6 +61,7 @@ class SoakCluster(NetworkCluster):
         self.clients = TracedClients(self)
         self.starts: dict[int, list[float]] = {number: [] for number in self.numbers}
         self.disks: dict[int, LoopDisk] = {}
+        self.outputs: dict[int, Output] = {}
         # A link that leads nowhere is like a missing mount: no upload can make the directory anew.
         self._mounted = self.plan.directory / "store-disk"
         (self._mounted / "store").mkdir(parents=True)
@@ -71,18 +77,22 @@ class SoakCluster(NetworkCluster):
             "backup": {"target": str(self.store), "archive_every_seconds": 3},
         }
         nodes = tuple(
-            replace(node, settings={**node.settings, "cluster": {"peers": self._peers_of(node)}})
-            for node in self.plan.nodes
+            replace(node, settings={**node.settings, **self._addresses_for(node)}) for node in self.plan.nodes
         )
         self._plan = replace(self.plan, settings=settings, nodes=nodes)
 
-    def _peers_of(self, node: NodePlan) -> list[str]:
-        return [self.node(number).peer_address for number in self.shape.members if number != node.number]
+    def _addresses_for(self, node: NodePlan) -> dict[str, dict]:
+        peers = [_named_address(self.node(number)) for number in self.shape.members if number != node.number]
+        own = {**node.settings.get("node", {}), "advertise_address": _named_address(node)}
+        return {"node": own, "cluster": {"peers": peers}}
 
     def start_process(self, node: NodePlan, *, bootstrap: bool) -> subprocess.Popen[bytes]:
         environment = {name: value for name, value in os.environ.items() if not name.startswith("WOLFSCALE_")}
-        if node.number == self.shape.released:
-            environment["PYTHONPATH"] = str(source_of(RELEASED[-1]))
+        source = (
+            source_of(RELEASED[-1]) if node.number == self.shape.released else environment.get("PYTHONPATH")
+        )
+        environment["PYTHONPATH"] = f"{_HOOKS}:{source}" if source else str(_HOOKS)
+        environment["SOAK_NODE_DIRECTORY"] = str(node.directory)
         command = [
             *("nsenter", f"--net={self.network_namespace(node)}", "setpriv", "--pdeathsig", "TERM"),
             *(sys.executable, "-P", hurried_node.__file__),
@@ -91,21 +101,22 @@ class SoakCluster(NetworkCluster):
         ]
         self.starts[node.number].append(time.time())
         # Linux may share processors by session (sched(7)). A node's workers then outrank only that node.
-        with node.log_path.open("ab") as log:
-            return subprocess.Popen(
-                command,
-                stdin=subprocess.DEVNULL,
-                stdout=log,
-                stderr=log,
-                start_new_session=True,
-                env=environment,
-            )
+        log = self.outputs[node.number].pipe
+        return subprocess.Popen(
+            command,
+            stdin=subprocess.DEVNULL,
+            stdout=log,
+            stderr=log,
+            start_new_session=True,
+            env=environment,
+        )
 
     async def start(self, report=None) -> None:
         for number in self.shape.members:
             node = self.node(number)
             self.disks[number] = LoopDisk(node.directory.with_suffix(".img"), node.data_dir, size_mb=DISK_MB)
         self.plan.write()
+        self.outputs = {node.number: Output(node.log_path) for node in self.plan.nodes}
         self.launch(1, bootstrap=True)
         await self.wait_for(has_writable, "the first node to take writes")
         for number in self.numbers[1:]:
@@ -160,6 +171,15 @@ class SoakCluster(NetworkCluster):
 
         await until(listens, f"node-{number} to start")
 
+    def worker_process_ids(self, number: int) -> list[int]:
+        """Return the ids of a node's proxy workers."""
+        found = []
+        for pid in self.process_ids(number, Part.NODE):
+            with suppress(OSError):  # the process of an upload may have ended
+                if b"proxies.worker" in Path(f"/proc/{pid}/cmdline").read_bytes():
+                    found.append(pid)
+        return found
+
     def logs(self) -> dict[str, Path]:
         """Return the nodes' logs by name."""
         return {node.name: node.log_path for node in self.plan.nodes}
@@ -177,6 +197,11 @@ class SoakCluster(NetworkCluster):
         return self.node(number).data_dir / "server" / "mysql.err"
 
 
+def _named_address(node: NodePlan) -> str:
+    """Return a member's address with the name that hooks/sitecustomize.py looks up."""
+    return f"0x{socket.inet_aton(node.peer_host).hex()}:{node.peer_port}"
+
+
 @asynccontextmanager
 async def soak_cluster(shape: Shape, *, replays: bool) -> AsyncIterator[SoakCluster]:
     """Yield a cluster that is not started yet. Afterwards its store and all logs are left, but no disk."""
@@ -192,3 +217,5 @@ async def soak_cluster(shape: Shape, *, replays: bool) -> AsyncIterator[SoakClus
                     with suppress(OSError):
                         shutil.copy(cluster.server_log(number), cluster.node(number).directory)
                     await trio.to_thread.run_sync(disk.remove)
+                for output in cluster.outputs.values():
+                    output.close()

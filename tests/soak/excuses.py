@@ -91,6 +91,8 @@ def _by_faults(error: Sequence, attempt: Attempt, risks: Risks, faults: Injectio
         and on_leader
         and any(map(attempt.overlaps, faults.aria_writes)),
         "the server of a read was lost": number in risks.lost_reader and (on_reader or on_leader),
+        "the leader's workers hung": number in {1180, 1213}
+        and any(each.harm & Harm.NO_WORKER for each in on_leader),
         "several faults, or no majority": keeps_session and upheaval,
         "no leader in time": keeps_session and on_leader and has_waited,
     }

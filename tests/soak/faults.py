@@ -105,7 +105,7 @@ class Faults:
         return await until(lambda: next((n for n in order if n not in self._taken), None), "a free node")
 
     @asynccontextmanager
-    async def _taking(self, chance: random.Random, among: list[int]) -> AsyncIterator[int]:
+    async def taking(self, chance: random.Random, among: list[int]) -> AsyncIterator[int]:
         """Yield a node that no other fault takes meanwhile, and start it afterwards if it has been ended."""
         self._taken.add(number := await self._pick(chance, among))
         self._cluster.check_processes()
@@ -126,7 +126,7 @@ class Faults:
 
     async def kill(self, chance: random.Random) -> None:
         mortal = self._mortal(list(self._cluster.numbers))
-        async with trio.open_nursery() as nursery, self._taking(chance, mortal) as number:
+        async with trio.open_nursery() as nursery, self.taking(chance, mortal) as number:
             part = chance.choice(list(Part) if number in self._shape.servers else [Part.NODE])
             if chance.random() < 0.3:
                 nursery.start_soon(self._write_slowly, chance.choice(self._shape.entrances))
@@ -150,7 +150,7 @@ class Faults:
             await run(self._cluster, number, [update])
 
     async def freeze(self, chance: random.Random) -> None:
-        async with self._taking(chance, list(self._cluster.numbers)) as number:
+        async with self.taking(chance, list(self._cluster.numbers)) as number:
             part = chance.choice(list(Part) if number in self._shape.servers else [Part.NODE])
             async with self.frozen(number, part):
                 await _a_while(chance)
@@ -168,7 +168,7 @@ class Faults:
     # Disks
 
     async def cut_power(self, chance: random.Random) -> None:
-        async with self._taking(chance, self._mortal(self._shape.members)) as number:
+        async with self.taking(chance, self._mortal(self._shape.members)) as number:
             self._tell(f"cut the power of node-{number}")
             with self.stage.injecting("a power cut", Harm.ENDED, number):
                 self._switch_off(number)
@@ -184,7 +184,7 @@ class Faults:
             self._cluster.kill(number)
 
     async def fill_disk(self, chance: random.Random) -> None:
-        async with self._taking(chance, self._shape.members) as number:
+        async with self.taking(chance, self._shape.members) as number:
             # A node does not start on a full disk, and this one may just have been launched.
             await self._cluster.wait_listening(number)
             self._tell(f"fill the disk of node-{number}")
@@ -197,7 +197,7 @@ class Faults:
     async def empty_disk(self, chance: random.Random) -> None:
         cluster = self._cluster
         async with self._copies:
-            async with self._taking(chance, self._mortal(self._shape.members)) as number:
+            async with self.taking(chance, self._mortal(self._shape.members)) as number:
                 self._tell(f"empty the disk of node-{number}")
                 with self.stage.injecting("an empty disk", Harm.ENDED, number):
                     cluster.kill(number)
@@ -280,7 +280,7 @@ class Faults:
     # Operations
 
     async def restart(self, chance: random.Random) -> None:
-        async with self._taking(chance, self._mortal(list(self._cluster.numbers))) as number:
+        async with self.taking(chance, self._mortal(list(self._cluster.numbers))) as number:
             await self._cluster.wait_listening(number)
             async with self.stopped(number):
                 pass
@@ -300,7 +300,7 @@ class Faults:
         cluster = self._cluster
         # Without its log the member's data must be cloned, so this destroys a copy.
         async with self._copies:
-            async with self._taking(chance, self._mortal(self._shape.servers)) as number:
+            async with self.taking(chance, self._mortal(self._shape.servers)) as number:
                 self._tell(f"start node-{number} with a mistyped option of MariaDB")
                 node = cluster.node(number)
                 with self.stage.injecting("a mistyped option", Harm.ENDED, number):

@@ -21,6 +21,9 @@ class Harm(Flag):
     FROZEN = auto()
     CUT_OFF = auto()
     FULL = auto()
+    SLOW_DISK = auto()
+    NO_WORKER = auto()
+    """The proxy workers hang, which on the leader also serve the other nodes' sessions."""
     DEPOSED = auto()
     """The leader hands over in good order."""
     LOG_FILLED = auto()

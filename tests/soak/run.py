@@ -12,7 +12,7 @@ from pathlib import Path
 
 import trio
 
-from tests.soak import damage, node_logs, resources, skipped
+from tests.soak import damage, node_logs, resources, sickness, skipped
 from tests.soak.availability import Availability
 from tests.soak.cluster import soak_cluster
 from tests.soak.copies import differences_from
@@ -98,7 +98,7 @@ class Run:
     ) -> None:
         self._stage = stage
         self._only = only
-        self._watch = Watch(stage)
+        self.watch = Watch(stage)
         self._logs_judged_at = 0.0
         self._cluster = stage.cluster
         self._timeline = stage.timeline
@@ -119,7 +119,7 @@ class Run:
         cuts_end = trio.current_time() + POWER_CUT_SHARE * seconds
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._outside.keep_following)
-            nursery.start_soon(self._watch.run)
+            nursery.start_soon(self.watch.run)
             nursery.start_soon(skipped.keep_clearing, self._stage)
             for number in itertools.count(1):
                 self._timeline.tell("soak", f"round {number}")
@@ -149,7 +149,7 @@ class Run:
             if number % 2 == 0:
                 move = Move(self._stage, random.Random(chance.getrandbits(64)))
                 await running.enter_async_context(move.running())
-            self._watch.probes = workloads[Probes]
+            self.watch.probes = workloads[Probes]
             await self._stay_calm(workloads)
             self._warm = self._warm or resources.measure(self._cluster)
             await running.enter_async_context(self.restores.watching(self._points))
@@ -160,7 +160,10 @@ class Run:
                 await self._wait_served(workloads)
                 await self._faults.cut_all_power(cut_chance, migration)
             while trio.current_time() < end and not (self._only or self._timeline.problems):
-                await self._faults.wave()
+                async with trio.open_nursery() as nursery:
+                    if number > 1:  # the gate has no time for it
+                        nursery.start_soon(sickness.join_wave, self._faults, random.Random(chance.random()))
+                    await self._faults.wave()
                 # Otherwise the next wave meets a cluster that is still recovering.
                 if chance.random() < 0.6:
                     await self._wait_served(workloads)
@@ -287,6 +290,7 @@ async def soak(seed: int, seconds: float, only: Sequence[str] = (), *, replays: 
                     error = error.exceptions[0]
                 timeline.problem("".join(traceback.format_exception(error, limit=-6)))
             availability.conclude()
+            timeline.tell("judge", str(run.watch.slow_members))
     if not (failures := [*timeline.problems[:1], *timeline.findings]):
         cluster.remove_files()
         return run.restores

@@ -10,9 +10,11 @@ from functools import partial
 
 import trio
 
+from tests.soak import planned, sickness
 from tests.soak.cluster import RECOVERY_SECONDS
 from tests.soak.faults import Faults
 from tests.soak.injections import Period
+from tests.soak.slow_members import called_slow, noticed
 from tests.soak.workloads.base import Stage
 from tests.soak.workloads.probes import Probes
 from tests.support.waiting import until
@@ -25,7 +27,8 @@ CURRENT_SECONDS = 1.0
 LINGER_SECONDS = 1.5
 """A fault goes on for so long once the others are served, so that reads of their writes meet it."""
 SWITCH_ATTEMPTS = 3
-ROTATING_A_ROUND = 2
+ROTATING_AT_FIRST, ROTATING_A_ROUND = 2, 4
+"""The first round is all that the gate has time for."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -50,8 +53,10 @@ async def wait_settled(stage: Stage) -> int:
     cluster = stage.cluster
 
     def is_settled(found: Statuses) -> bool:
-        return cluster.is_whole(found) and all(
-            (found[n].applied.lag_seconds or 0) < CURRENT_SECONDS for n in cluster.shape.servers
+        return (
+            cluster.is_whole(found)
+            and not called_slow(found)
+            and all((found[n].applied.lag_seconds or 0) < CURRENT_SECONDS for n in cluster.shape.servers)
         )
 
     stage.is_catching_up = True
@@ -79,6 +84,14 @@ async def _switched(faults: Faults, leader: int) -> AsyncIterator[None]:
     yield
 
 
+@asynccontextmanager
+async def _switched_without_output(faults: Faults, leader: int) -> AsyncIterator[None]:
+    # The switchover gives each node something to log.
+    with sickness.blocked_output(faults.stage):
+        async with _switched(faults, leader):
+            yield
+
+
 def _on_both(name: str, strike: Callable, leader_seconds: float, **more) -> dict[str, Single]:
     # A silent follower holds commits back for its lease, and DDL for the locks that it owes.
     return {
@@ -88,9 +101,24 @@ def _on_both(name: str, strike: Callable, leader_seconds: float, **more) -> dict
 
 
 SILENCES = {**_on_both("freeze", Faults.frozen, 4), **_on_both("isolate", Faults.isolated, 4)}
+AFTER_0_5_0 = {
+    **_on_both("slow-disk", partial(noticed, sickness.slow_disk), 12),
+    "slow-lookups": Single(
+        strike=sickness.killed_with_name_server, leads=True, promised_seconds=2, ends_node=True
+    ),
+    **_on_both("balanced-restart", planned.stopped_behind_balancer, 12, ends_node=True),
+    **_on_both("starve", partial(noticed, sickness.starved), 20),
+    "blocked-output": Single(strike=_switched_without_output, leads=True, promised_seconds=12),
+    "hung-workers-leader": Single(strike=sickness.replaced_workers, leads=True, promised_seconds=20),
+    "hung-workers-follower": Single(strike=sickness.replaced_workers, leads=False, promised_seconds=3),
+    "switch-over-beside-dump": Single(strike=planned.switched_beside_dump, leads=True, promised_seconds=12),
+    **_on_both("hung-disk", partial(noticed, sickness.hung_disk), 20),
+}
+"""A cluster with a member of 0.5.0 promises nothing for these."""
 ROTATING = {
     "switch-over": Single(strike=_switched, leads=True, promised_seconds=12),
     **_on_both("kill", Faults.killed, 2, ends_node=True),
+    **AFTER_0_5_0,
     **_on_both("kill-mariadb", partial(Faults.killed, part=Part.MARIADB), 2, ends_node=True),
     **_on_both("restart", Faults.stopped, 12, ends_node=True),
 }
@@ -99,8 +127,8 @@ SINGLES = SILENCES | ROTATING
 
 def singles_of(round_number: int) -> list[str]:
     """Name the single faults of a round. The leader falls silent only once, since its repair takes long."""
-    last = ROTATING_A_ROUND * round_number
-    in_turn = itertools.islice(itertools.cycle(ROTATING), last - ROTATING_A_ROUND, last)
+    last = ROTATING_AT_FIRST + ROTATING_A_ROUND * (round_number - 1)
+    in_turn = itertools.islice(itertools.cycle(ROTATING), max(0, last - ROTATING_A_ROUND), last)
     silence = "freeze-leader" if round_number % 2 else "isolate-leader"
     return ["freeze-follower", "isolate-follower", *in_turn, silence]
 
@@ -108,6 +136,9 @@ def singles_of(round_number: int) -> list[str]:
 async def strike_alone(name: str, faults: Faults, probes: Probes, chance: random.Random) -> None:
     """Inject a single fault, wait until it is overcome, and judge the pause of the other nodes' clients."""
     single, stage, shape = SINGLES[name], faults.stage, faults.stage.cluster.shape
+    if shape.has_0_5_0 and name in AFTER_0_5_0:
+        stage.availability.count("a fault that is left out beside 0.5.0", name)
+        return
     spared = shape.veteran if single.ends_node else None
     order = chance.sample(shape.servers, len(shape.servers))
 

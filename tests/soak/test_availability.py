@@ -7,6 +7,7 @@ from tests.soak.availability import Availability
 from tests.soak.excuses import IN_DOUBT, NOT_RUN, Attempt, Risks, excuse_for
 from tests.soak.injections import Harm, Period
 from tests.soak.made_up import FOLLOWER, LEADER, OTHER, faults_of
+from tests.soak.slow_members import SlowMembers
 from tests.soak.timeline import Event, Timeline
 
 ERRORS = NOT_RUN | IN_DOUBT
@@ -74,3 +75,22 @@ def test_recovery_needs_a_fault_whatever_reason_the_log_gives(nodes, explained):
     found = list(node_logs.recoveries([Event(25, "", text) for text in texts], FOLLOWER, faults))
     assert len(found) == len(texts)
     assert [what for has_cause, what, _ in found if has_cause] == explained
+
+
+@pytest.mark.parametrize(
+    ("hit", "cause", "polls", "is_right"),
+    [
+        ((Harm.SLOW_DISK, FOLLOWER), "disk", range(20, 200), True),
+        ((Harm.SLOW_DISK, FOLLOWER), "disk", range(20, 900), False),
+        ((Harm.SLOW_DISK, FOLLOWER), "disk", [100], False),
+        ((Harm.SLOW_DISK, FOLLOWER), "processor", [20], False),
+        ((Harm.SLOW_DISK, OTHER), "disk", [20], False),
+        ((Harm.FROZEN, FOLLOWER), "processor", [20], True),
+        ((Harm.ENDED, FOLLOWER), "processor", [20], False),
+    ],
+)
+def test_member_may_be_called_slow_only_for_its_own_recent_fault(hit, cause, polls, is_right):
+    judge = SlowMembers(faults_of(hit), timeline := Timeline())
+    for at in polls:
+        judge.on_poll({(FOLLOWER, cause)}, at)
+    assert (not timeline.findings) == is_right

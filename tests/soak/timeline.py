@@ -66,7 +66,7 @@ def log_events(source: str, path: Path, messages: Sequence[str] = ()) -> Iterato
     """
     at = 0.0
     for line in path.read_text(errors="replace").splitlines() if path.exists() else ():
-        if messages and not any(message in line for message in messages):
+        if line.isspace() or (messages and not any(message in line for message in messages)):
             continue
         first, _, rest = line.partition(" ")
         try:

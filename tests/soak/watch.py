@@ -7,6 +7,7 @@ import trio
 
 from tests.soak import stalls
 from tests.soak.injections import ELECTION, Harm, Injection, Period
+from tests.soak.slow_members import SlowMembers, called_slow
 from tests.soak.workloads.base import Stage
 from tests.soak.workloads.probes import Probes
 from wolfscale.demo.conditions import Statuses, writable_node
@@ -21,6 +22,7 @@ class Watch:
 
     Attributes:
         probes: These are the probes of the current round.
+        slow_members: This judges whom the nodes call slow.
     """
 
     def __init__(self, stage: Stage) -> None:
@@ -29,6 +31,7 @@ class Watch:
         self._faults = stage.faults
         self._term = 0
         self._term_seen_at = 0.0
+        self.slow_members = SlowMembers(stage.faults, stage.timeline)
         self.probes: Probes | None = None
 
     async def run(self) -> None:
@@ -38,8 +41,9 @@ class Watch:
             nursery.start_soon(stalls.watch_run_queue, self._stage)
             while True:
                 asked_at, found = time.time(), await self._cluster.statuses()
+                self.slow_members.on_poll(called_slow(found), time.time())
                 if (leader := writable_node(found)) is not None:
-                    self._on_leader(leader, found[leader].term, asked_at)
+                    self._on_leader(leader, found, asked_at)
                     for each in self._faults.during(Period(began=asked_at), ~Harm(0)):
                         each.leaders.add(leader)
                         if each.lifted + NOTICE_SECONDS < asked_at and self._is_overcome(each, found):
@@ -48,10 +52,16 @@ class Watch:
                     self._stage.availability.judge_errors(before=asked_at - 2 * stalls.WINDOW_SECONDS)
                 await trio.sleep(POLL_SECONDS)
 
-    def _on_leader(self, leader: int, term: int, asked_at: float) -> None:
-        since = Period(began=self._term_seen_at)
+    def _on_leader(self, leader: int, found: Statuses, asked_at: float) -> None:
+        term, since = found[leader].term, Period(began=self._term_seen_at)
         if 0 < self._term < term:
             causes = self._faults.on_leader(since)
+            if self._faults.leader in dict(called_slow(found)) and not causes:
+                # The verdict, which has its own judge, may come after the end of the fault.
+                causes = [
+                    self._faults.add("a slow leader", Harm.DEPOSED, self._faults.leader, at=since.began)
+                ]
+                causes[0].lifted = asked_at
             detail = f"node-{leader} leads in term {term}, at a load of {os.getloadavg()[0]:.0f}"
             if causes:
                 self._stage.availability.count("an election")
