@@ -110,12 +110,11 @@ async def test_prepared_commit_of_changes_in_unnamed_tables_is_decided(
 
 
 @either_outcome
-async def test_commit_with_an_unconfirmed_marker_beside_marked_ones_is_decided(
+async def test_commit_does_not_depend_on_a_response_that_is_lost_with_its_own(
     servers: Pair, monkeypatch: pytest.MonkeyPatch, committed: bool
 ) -> None:
     async with ledger(servers, monkeypatch) as (leader, client):
         leader.confirms_marker = False
-        leader.meanwhile = lambda: servers.primary.execute("BEGIN", INSERT, SET_MARKER.decode(), "COMMIT")
         await run(client, "BEGIN", INSERT)
         assert_decided(servers, await leader.die(client, COMMIT, committed=committed), committed=committed)
 
@@ -131,6 +130,19 @@ async def test_commit_whose_marker_failed_is_not_taken_for_lost(
         [response] = await leader.die(client, COMMIT)
         assert response[0] == 0 or parse_error(response).errno == 1180
         assert entries(servers) == 2
+
+
+@either_path
+async def test_commit_whose_marker_gets_no_response_is_decided(
+    servers: Pair, monkeypatch: pytest.MonkeyPatch, relayed: bool
+) -> None:
+    async def cut_too(data: bytes, *_: object, **__: object) -> bytes:
+        return data
+
+    async with ledger(servers, monkeypatch, relayed=relayed) as (leader, client):
+        monkeypatch.setattr(leader, "_pass_marker", cut_too)
+        await run(client, "BEGIN", INSERT)
+        assert_decided(servers, await leader.die(client, COMMIT, committed=False), committed=False)
 
 
 async def test_commit_whose_marker_fails_succeeds(servers: Pair, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -10,8 +10,9 @@ can leave an outcome unknown, but cannot make it wrong.
 from wolfscale.mysql.binlog.commit_marker import SET_MARKER
 from wolfscale.mysql.constants import Command
 from wolfscale.mysql.error_numbers import Errno
-from wolfscale.mysql.errors import ConnectionLost, ServerError
+from wolfscale.mysql.errors import ConnectionLost, RemoteProtocolError, ServerError
 from wolfscale.proxy.backend.connection import BackendConnection
+from wolfscale.proxy.execution.steps import Run, Steps, take_steps
 from wolfscale.proxy.rules.statement import Statement
 from wolfscale.proxy.state.transaction.machine import Transaction
 from wolfscale.proxy.state.transaction.states import Open
@@ -41,19 +42,30 @@ def begin_commit(writer: BackendConnection, transaction: Transaction) -> bool:
     return is_due
 
 
+def marking(writer: BackendConnection, transaction: Transaction) -> Steps[None]:
+    """Set the marker, or give the connection up if its transaction may have been rolled back.
+
+    The COMMIT must wait for the response. If both responses were lost, the marker might have failed, and any
+    other session's group without a connection id could be this one's.
+    """
+    try:
+        yield Run(writer, (MARKER_COMMAND,))
+    except ServerError as error:
+        writer.closed |= error.errno not in HARMLESS_ERRORS
+    except (ConnectionLost, RemoteProtocolError):
+        writer.closed = True
+    else:
+        transaction.on_marker(confirmed=True)
+
+
 async def mark_commit(writer: BackendConnection, statement: Statement, transaction: Transaction) -> None:
-    """Set the marker in a round trip of its own, if the statement is a COMMIT that needs one.
+    """Set the marker if the statement is a COMMIT that needs one.
 
     Raises:
         ConnectionLost: the connection broke, or was closed because its transaction may have been rolled back.
     """
-    if not (statement.commit and begin_commit(writer, transaction)):
-        return
-    try:
-        await writer.run((MARKER_COMMAND,))
-    except ServerError as error:
-        if error.errno not in HARMLESS_ERRORS:
+    if statement.commit and begin_commit(writer, transaction):
+        await take_steps(marking(writer, transaction))
+        if writer.closed:
             await writer.abort()
-            raise ConnectionLost(f"the savepoint before a COMMIT failed: {error}") from error
-    else:
-        transaction.on_marker(confirmed=True)
+            raise ConnectionLost("the savepoint before a COMMIT failed")

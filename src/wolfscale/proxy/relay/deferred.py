@@ -13,10 +13,8 @@ from wolfscale.mysql.results import OK_HEADER, Ok, build_ok, parse_error
 from wolfscale.mysql.session_track import SessionChanges, build_session_changes
 from wolfscale.proxy.backend.connection import BackendConnection
 from wolfscale.proxy.execution.context import SessionContext
-from wolfscale.proxy.failover.commit_markers import HARMLESS_ERRORS
 from wolfscale.proxy.rules.statement import Effect, Statement
 from wolfscale.proxy.sql.set_statement import Assignment, Scope
-from wolfscale.proxy.state.transaction.machine import Transaction
 
 MAX_SET_BYTES = 48
 """A longer statement does more than set autocommit, or was typed by a person, and is not deferred."""
@@ -151,11 +149,10 @@ def _chains(writer: BackendConnection) -> bool:
 class DeferredResponses:
     """This parser removes the responses to deferred statements, which precede the client's response."""
 
-    __slots__ = ("_connection", "_due", "_marks", "_rest")
+    __slots__ = ("_connection", "_due", "_rest")
 
-    def __init__(self, connection: BackendConnection, due: int, *, marks: Transaction | None = None) -> None:
-        """Expect `due` responses, the last of which is that to the commit marker of `marks`, if given."""
-        self._marks = marks
+    def __init__(self, connection: BackendConnection, due: int) -> None:
+        """Expect `due` responses."""
         self._connection = connection
         self._due = due
         self._rest = b""
@@ -172,16 +169,10 @@ class DeferredResponses:
             if len(data) < max(end, 5):
                 self._rest = data
                 return b""
-            marked = self._marks if self._due == 1 else None
             if data[4] != OK_HEADER:
-                error = parse_error(data[4:end])
-                if not (marked and error.errno in HARMLESS_ERRORS):
-                    raise error
-            elif marked:
-                marked.on_marker(confirmed=True)
-            else:
-                # The status follows two one-byte counts, which are 0. Keep it, since a later error has none.
-                self._connection.tracker.status = (data[7] | data[8] << 8) & ~_STATE_CHANGED
+                raise parse_error(data[4:end])
+            # The status follows two one-byte counts, which are 0. Keep it, since a later error has none.
+            self._connection.tracker.status = (data[7] | data[8] << 8) & ~_STATE_CHANGED
             self._due -= 1
             data = data[end:]
         self._rest = b""

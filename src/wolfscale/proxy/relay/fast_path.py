@@ -19,7 +19,7 @@ from wolfscale.proxy.execution.prepared import PreparedStatements, preparing
 from wolfscale.proxy.execution.prepared_requests import executed_in_place
 from wolfscale.proxy.execution.runner import Runner
 from wolfscale.proxy.execution.steps import Await, Confirm, Run, Steps
-from wolfscale.proxy.failover.commit_markers import MARKER_COMMAND, begin_commit
+from wolfscale.proxy.failover.commit_markers import begin_commit, marking
 from wolfscale.proxy.failover.divided_queries import may_divide
 from wolfscale.proxy.relay.deferred import MAX_SET_BYTES, Deferral, DeferredResponses, ok_packet
 from wolfscale.proxy.relay.read_plan import ReadPlan, plan_for
@@ -287,15 +287,19 @@ class FastPath(ResponsePath):
         sql: bytes,
         data: bytes | bytearray,
         schema: bytes,
+        *,
+        may_mark: bool = True,
     ) -> Verdict:
+        if statement.commit and may_mark and begin_commit(connection, self._context.facts.transaction):
+            send = partial(self._send, code, statement, sql=sql, data=data, schema=schema, may_mark=False)
+            steps = marking(connection, self._context.facts.transaction)
+            self._pending, self.since = (steps, statement, send), monotonic()
+            return self.advance()
         self.begin(code, statement, connection, sql)
         self._meter.begin(statement.digest, schema, self.since)
-        self.data, marks = data, None
-        if statement.commit and begin_commit(connection, self._context.facts.transaction):
-            marks = self._context.facts.transaction
-            connection.deferred += (MARKER_COMMAND,)
+        self.data = data
         if connection.deferred:
-            self._deferred_responses = DeferredResponses(connection, len(connection.deferred), marks=marks)
+            self._deferred_responses = DeferredResponses(connection, len(connection.deferred))
             self.data = connection.take_deferred() + data
         return SEND
 
