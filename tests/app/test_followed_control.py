@@ -44,6 +44,12 @@ async def test_read_position_is_asked_again_in_the_next_term() -> None:
         assert asked == ["read_position"]
 
 
+async def test_read_position_is_asked_of_another_node_if_the_stream_has_ended() -> None:
+    async with replaced_when_asked() as (control, _):
+        control._caller.close()
+        assert await control.read_position() == 7
+
+
 async def test_intent_mark_fails_with_its_term_and_is_asked_of_nobody_else() -> None:
     async with replaced_when_asked() as (control, asked):
         with pytest.raises(ControlLost, match="the leader changed"):

@@ -79,7 +79,13 @@ class FollowedControl(ControlClient):
         if on_new_term is OnNewTerm.WAIT:
             return await super().request(name, **arguments)
         with self._cluster_views.while_term_lasts():
-            return await super().request(name, **arguments)
+            try:
+                return await super().request(name, **arguments)
+            except ControlLost:
+                # A dead node's stream breaks before its term ends. The proxy then turns to another node.
+                await trio.sleep(RETRY_SECONDS)
+                if self._asked() is self:
+                    raise
         if on_new_term is OnNewTerm.FAIL:
             raise ControlLost(f"the leader changed before the node answered {name}")
         return await self._asked().request(name, **arguments)
