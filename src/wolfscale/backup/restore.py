@@ -303,7 +303,7 @@ async def _tell(observer: Observer, selection: Selection, size: int, data: Path)
     while True:
         await trio.sleep(PROGRESS_SECONDS)
         observer.progress(selection.read_bytes, size)
-        if not has_room(data) and full.times(data):
+        if not await has_room(data) and full.times(data):
             _log.warning("the disk is nearly full, and MariaDB may wait for room", path=data)
 
 

@@ -2,7 +2,7 @@
 
 import secrets
 from collections.abc import AsyncIterator, Collection, Iterator, Sequence
-from contextlib import asynccontextmanager, closing, contextmanager
+from contextlib import asynccontextmanager, closing
 from dataclasses import replace
 from pathlib import Path
 from typing import Final
@@ -130,7 +130,7 @@ class RestoredServer:
         database = Database(server, apply_threads=apply_threads)
         records = RecordStore(own / RECORD_FILE, NodeRecord(data=DataState.PRESENT))
         try:
-            with _naming_causes(server):
+            async with _naming_causes(server):
                 await trio.to_thread.run_sync(_make_files, own, server.account, header)
                 await recover(database, records)
                 if header.settings is not None:
@@ -220,8 +220,8 @@ async def _check_zone(database: Database, wanted: Zone) -> None:
         )
 
 
-@contextmanager
-def _naming_causes(server: ManagedServer) -> Iterator[None]:
+@asynccontextmanager
+async def _naming_causes(server: ManagedServer) -> AsyncIterator[None]:
     """Name a server that is gone, and a full disk; the error log is quoted, since a drill removes it."""
     tail = LogTail(server.error_log)
     try:
@@ -233,7 +233,8 @@ def _naming_causes(server: ManagedServer) -> Iterator[None]:
                 "MariaDB has ended on the restored data. If `dmesg` shows that memory ran out, try again "
                 f"with a smaller buffer pool. Its error log says:\n{excerpt(tail.read())}"
             ) from raised
-        if isinstance(error, ServerError | OSError) and not has_room(place := server.data_directory.parent):
+        place = server.data_directory.parent
+        if isinstance(error, ServerError | OSError) and not await has_room(place):
             raise BackupError(
                 f"the disk of {place} was full, or nearly so ({error}): make room, and try again"
             ) from raised
