@@ -3,6 +3,9 @@
 It imports nothing of the tests, so that it also runs an earlier release.
 """
 
+from contextlib import suppress
+from importlib import import_module
+
 from wolfscale.app.backups import duty
 from wolfscale.app.node import retention
 from wolfscale.backup.keeper.orders import Schedule
@@ -10,8 +13,12 @@ from wolfscale.cli import main
 
 BACKUP_SECONDS = 30.0
 RETENTION_SECONDS = 5.0
+SLOWNESS_MEMORY_SECONDS = 10.0
+"""One slow leader follows another within minutes here, and not because of its load."""
 
 if __name__ == "__main__":
     duty.Schedule = lambda **fields: Schedule(**fields | {"every": BACKUP_SECONDS})
     retention.CHECK_SECONDS = RETENTION_SECONDS
+    with suppress(ModuleNotFoundError):
+        import_module("wolfscale.replication.members.slowness").MEMORY_SECONDS = SLOWNESS_MEMORY_SECONDS
     main()

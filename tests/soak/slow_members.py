@@ -1,6 +1,5 @@
 """A member is called slow if a fault has slowed it, and only then."""
 
-import time
 from collections import Counter
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager, suppress
@@ -20,9 +19,7 @@ VERDICT_SECONDS = 20.0
 """A member may be called slow up to so long after the end of its fault."""
 CHECK_SECONDS = 10.0
 """A load balancer has given a check up by then, which turns clients away too."""
-CLEARED_SECONDS = 360.0
-HANDOVER_SECONDS = 600.0
-"""A slow leader's process hands over at most once in this time."""
+CLEARED_SECONDS = 180.0
 
 
 def called_slow(found: Statuses) -> set[tuple[int, str]]:
@@ -76,13 +73,13 @@ class SlowMembers:
 
 @asynccontextmanager
 async def noticed(sickness: Callable, faults: Faults, number: int) -> AsyncIterator[None]:
-    """Keep a member sick until it is called slow, turns clients away, and has handed leadership over."""
+    """Keep a member sick until status names it, and it turns clients away, and has handed leadership over."""
     stage, cluster = faults.stage, faults.stage.cluster
-    lately = Period(began=max(cluster.starts[number][-1], time.time() - HANDOVER_SECONDS))
-    may_stay = any(number in each.leaders for each in slowing(stage.faults, number, "disk", lately))
 
     async def is_named() -> bool:
-        return number in dict(called_slow(await cluster.statuses()))
+        found = await cluster.statuses()
+        members = (member for status in found.values() if status for member in status.members)
+        return any(each.name == f"node-{number}" and (each.slow or each.host.log_problem) for each in members)
 
     async def is_unhealthy() -> bool:
         with suppress(ApiError):
@@ -91,9 +88,7 @@ async def noticed(sickness: Callable, faults: Faults, number: int) -> AsyncItera
         return True
 
     async with sickness(faults, number):
-        if await stage.expect(is_named, f"node-{number} is called slow"):
+        if await stage.expect(is_named, f"node-{number} is named in status"):
             await stage.expect(is_unhealthy, f"/health of the slow node-{number} fails")
-            await stage.expect(
-                lambda: may_stay or stage.faults.leader != number, f"the slow node-{number} hands over"
-            )
+            await stage.expect(lambda: stage.faults.leader != number, f"the slow node-{number} hands over")
         yield

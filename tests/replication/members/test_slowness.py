@@ -67,7 +67,7 @@ def test_load_that_slows_all_members_makes_none_slow(phases, random):
     assert not members.ever_slow
 
 
-@pytest.mark.parametrize(("resource", "use"), [(Resource.DISK, 5e7), (Resource.PROCESSOR, 0.9)])
+@pytest.mark.parametrize(("resource", "use"), [(Resource.DISK, 5e7), (Resource.PROCESSOR, 0.2)])
 def test_leader_delayed_by_its_own_work_is_not_slow(resource, use):
     members = Members(resource)
     members.run(100, only(0, sample=Measurement(delay_seconds=0.3, use=use)))
@@ -133,6 +133,15 @@ def test_members_of_a_release_without_measurements_are_no_healthy_majority():
         member.add({Resource.DISK: SLOW})
         member.compare(now, [SlownessNotice(), SlownessNotice()], majority=2, leads=True)
     assert member.cause is None
+
+
+def test_starved_member_that_samples_rarely_is_slow_after_three_samples_and_not_after_one_pause():
+    member, causes = Slowness(), []
+    for now in (60, 120, 180):
+        member.add({Resource.PROCESSOR: SLOW}, seconds=60)
+        member.compare(now, [SlownessNotice(measured={"processor": QUICK})] * 2, majority=2, leads=False)
+        causes.append(member.cause)
+    assert causes == [None, None, Resource.PROCESSOR]
 
 
 def test_slow_member_ranks_last_whatever_its_priority_but_before_one_that_is_far_behind():

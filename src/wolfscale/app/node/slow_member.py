@@ -55,8 +55,9 @@ class SlowMember:
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(self._give_up_leading)
                 while True:
+                    began = trio.current_time()
                     await sleep_aligned(POLL_SECONDS)
-                    self._slowness.add(await self._measure())
+                    self._slowness.add(await self._measure(), trio.current_time() - began)
                     if self._is_enabled:
                         self._compare()
                     self._announcement.slowness = self._slowness.notice(trio.current_time())

@@ -15,7 +15,8 @@ import msgspec
 
 SAMPLES, SLOW_SAMPLES = 10, 8
 """A member is judged by its last samples, which it takes once a second; this many of them must be slow."""
-MIN_DELAY_SECONDS = 0.04
+MAX_WEIGHT = 3
+"""A starved process samples rarely, so a sample counts for up to this many seconds. One pause is too few."""
 FACTOR = 10
 """A slow member's delay is at least this multiple of the others'."""
 RECOVERY_SECONDS, MAX_RECOVERY_SECONDS = 30.0, 480.0
@@ -31,7 +32,8 @@ class Resource(StrEnum):
     DISK = "disk"
 
 
-_LIGHT_USE = {Resource.PROCESSOR: 0.5, Resource.DISK: 4e6}
+_MIN_DELAY_SECONDS = {Resource.PROCESSOR: 0.07, Resource.DISK: 0.04}
+_LIGHT_USE = {Resource.PROCESSOR: 0.1, Resource.DISK: 4e6}
 """No healthy machine is delayed by this much use, however idle the others are."""
 
 
@@ -80,10 +82,10 @@ class Slowness:
         self._recovery_seconds = RECOVERY_SECONDS
         self._gave_up_for, self._gave_up_until, self._transfers = "", -math.inf, 0
 
-    def add(self, samples: Mapping[Resource, Measurement]) -> None:
-        """Record the measurements of one second, in which the log may not have been synced."""
+    def add(self, samples: Mapping[Resource, Measurement], seconds: float = 1.0) -> None:
+        """Record the measurements of so many seconds, in which the log may not have been synced."""
         for resource, sample in samples.items():
-            self._samples[resource].append(sample)
+            self._samples[resource].extend([sample] * min(max(1, int(seconds)), MAX_WEIGHT))
 
     def notice(self, now: float) -> SlownessNotice:
         """Return what the member tells its peers."""
@@ -134,14 +136,14 @@ class Slowness:
             return False
         delay = sorted(sample.delay_seconds for sample in samples)[-SLOW_SAMPLES]
         quick = _within(delay / FACTOR, resource, voters)
-        if delay < MIN_DELAY_SECONDS or len(quick) < majority:
+        if delay < _MIN_DELAY_SECONDS[resource] or len(quick) < majority:
             return False
         return _usual(samples).use <= max(_LIGHT_USE[resource], *(each.use for each in quick))
 
     def _is_still_worse(self, resource: Resource, voters: Sequence[SlownessNotice]) -> bool:
         """Return whether half the limits are exceeded; one voter suffices, as after the leader's death."""
         delay = 2 * _usual(self._samples[resource]).delay_seconds
-        return delay >= MIN_DELAY_SECONDS and bool(_within(delay / FACTOR, resource, voters))
+        return delay >= _MIN_DELAY_SECONDS[resource] and bool(_within(delay / FACTOR, resource, voters))
 
 
 def _usual(samples: Sequence[Measurement]) -> Measurement:
