@@ -8,7 +8,7 @@ from wolfscale.histogram import Histogram
 from wolfscale.replication.members.slowness import Resource
 
 
-async def test_meter_reports_the_mean_sync_since_its_last_sample_and_none_without_syncs():
+async def test_meter_reports_the_mean_sync_since_its_last_sample_and_none_without_syncs(autojump_clock):
     syncs = Histogram()
     meter = DelayMeter(syncs, lambda: [os.getpid(), 2**30], cores=2)
     syncs.observe(9)
@@ -23,4 +23,4 @@ async def test_meter_reports_the_mean_sync_since_its_last_sample_and_none_withou
 async def test_loop_delay_leaves_out_the_work_of_the_process_itself(monkeypatch, worked, delay):
     clocks = SimpleNamespace(monotonic=iter([0, 0.5]).__next__, process_time=iter([0, worked]).__next__)
     monkeypatch.setattr("wolfscale.app.observation.delays.time", clocks)
-    assert await loop_delay() == pytest.approx(delay)
+    assert await loop_delay(0.02) == pytest.approx(delay)

@@ -135,13 +135,14 @@ def test_members_of_a_release_without_measurements_are_no_healthy_majority():
     assert member.cause is None
 
 
-def test_starved_member_that_samples_rarely_is_slow_after_three_samples_and_not_after_one_pause():
+def test_starved_member_that_samples_rarely_is_slow_after_two_samples_and_not_after_one_pause():
     member, causes = Slowness(), []
-    for now in (60, 120, 180):
+    for now in (60, 120):
         member.add({Resource.PROCESSOR: SLOW}, seconds=60)
         member.compare(now, [SlownessNotice(measured={"processor": QUICK})] * 2, majority=2, leads=False)
         causes.append(member.cause)
-    assert causes == [None, None, Resource.PROCESSOR]
+    assert causes == [None, Resource.PROCESSOR]
+    assert member.since == 0
 
 
 def test_slow_member_ranks_last_whatever_its_priority_but_before_one_that_is_far_behind():

@@ -5,19 +5,21 @@ from collections.abc import Awaitable, Callable, Mapping
 import trio
 
 from wolfscale import logs
+from wolfscale.api.switching import UNDER_WAY
 from wolfscale.app.node.announcement import Announcement
 from wolfscale.app.node.cluster import NodeCluster
 from wolfscale.app.node.switch_over import SwitchOvers
-from wolfscale.net.timers import sleep_aligned
 from wolfscale.node.node import Node
 from wolfscale.raft.types import Suffrage
-from wolfscale.replication.members.ranking import successor
+from wolfscale.replication.members.cluster import Peer
+from wolfscale.replication.members.ranking import SLOW_SECONDS, seconds_to_writable, successor
 from wolfscale.replication.members.slowness import Measurement, Resource, Slowness, SlownessNotice
 
 log = logs.logger("wolfscale.app.slow_member")
 
-POLL_SECONDS = 1.0
-RETRY_SECONDS, MAX_RETRY_SECONDS = 2.0, 300.0
+STARVED_SECONDS = 0.15
+"""A drain takes dozens of turns of the loop, so a leader that runs this late is fenced instead."""
+RETRY_SECONDS, MAX_RETRY_SECONDS = 5.0, 300.0
 """A failed transfer is tried again after this time. It doubles, since an attempt may interrupt the writes."""
 
 
@@ -26,7 +28,7 @@ class SlowMember:
 
     Args:
         node: the Raft node, which knows the other members.
-        measure: a function that returns the node's measurements since its last call.
+        measure: a function that returns the node's measurements of the next second.
         announcement: the object that publishes them, and the conclusion.
         switch_overs: the object that checks and executes a switchover.
         is_enabled: whether the node may find itself slow; otherwise it only measures, for the others.
@@ -48,19 +50,20 @@ class SlowMember:
         self._switch_overs = switch_overs
         self._is_enabled = is_enabled
         self._slowness = Slowness()
+        self._refusals = logs.Repetition()
+        self._retry_at, self._retry_seconds = 0.0, RETRY_SECONDS
 
     async def run(self) -> None:
         """Measure, compare and publish until cancelled."""
         try:
             async with trio.open_nursery() as nursery:
-                nursery.start_soon(self._give_up_leading)
                 while True:
                     began = trio.current_time()
-                    await sleep_aligned(POLL_SECONDS)
                     self._slowness.add(await self._measure(), trio.current_time() - began)
                     if self._is_enabled:
                         self._compare()
                     self._announcement.slowness = self._slowness.notice(trio.current_time())
+                    self._give_up_leading(nursery)
         finally:
             self._announcement.slowness = SlownessNotice()
 
@@ -82,28 +85,36 @@ class SlowMember:
             seconds = round(slowness.notice(now).measured[slowness.cause].delay_seconds, 3)
             log.warning("this member is slow", cause=slowness.cause.value, delay_seconds=seconds)
 
-    async def _give_up_leading(self) -> None:
-        slowness, refusals, retry_seconds = self._slowness, logs.Repetition(), RETRY_SECONDS
-
-        def report(reason: str) -> None:
-            if times := refusals.times(reason):
-                log.warning("this slow member goes on leading", reason=reason, times=times)
-
-        while True:
-            await sleep_aligned(POLL_SECONDS)
-            cause = slowness.cause
-            if not (cause and slowness.is_delayed(trio.current_time()) and self._node.is_leader):
-                retry_seconds = RETRY_SECONDS
-                continue
-            heir = successor(peer for peer in self._cluster.peers() if not peer.notice.slowness.cause)
-            if (reason := self._why_stays()) or heir is None:
-                report(reason or "no member that is not slow can lead")
-            elif (outcome := await self._switch_overs.hand_over(heir.id)).word:
-                report(outcome.message)
-                await trio.sleep(retry_seconds)
-                retry_seconds = min(2 * retry_seconds, MAX_RETRY_SECONDS)
+    def _give_up_leading(self, nursery: trio.Nursery) -> None:
+        slowness, cause, now = self._slowness, self._slowness.cause, trio.current_time()
+        if not (cause and slowness.is_delayed(now) and self._node.is_leader):
+            self._retry_at, self._retry_seconds = 0.0, RETRY_SECONDS
+            return
+        heir = successor(peer for peer in self._cluster.peers() if not peer.notice.slowness.cause)
+        if heir is None or seconds_to_writable(heir.notice) > SLOW_SECONDS:
+            self._report("no member that is well can take writes soon")
+        elif reason := self._why_stays():
+            self._report(reason)
+        elif now >= self._retry_at:
+            self._retry_at = now + self._retry_seconds
+            self._retry_seconds = min(2 * self._retry_seconds, MAX_RETRY_SECONDS)
+            if slowness.notice(now).measured[Resource.PROCESSOR].delay_seconds < STARVED_SECONDS:
+                nursery.start_soon(self._switch_over, heir, cause)
+            elif reason := self._switch_overs.hand_over_at_once(heir):
+                self._report(reason)
             else:
-                slowness.note_transfer(trio.current_time(), cause)
+                slowness.note_transfer(now, cause)
+
+    async def _switch_over(self, heir: Peer, cause: Resource) -> None:
+        outcome = await self._switch_overs.hand_over(heir.id)
+        if not outcome.word:
+            self._slowness.note_transfer(trio.current_time(), cause)
+        elif outcome.word != UNDER_WAY:
+            self._report(outcome.message)
+
+    def _report(self, reason: str) -> None:
+        if times := self._refusals.times(reason):
+            log.warning("this slow member goes on leading", reason=reason, times=times)
 
     def _why_stays(self) -> str:
         """Return why a transfer may do more harm than good, or an empty string."""

@@ -181,6 +181,20 @@ class SwitchOvers:
         finally:
             self._under_way = False
 
+    def hand_over_at_once(self, heir: Peer) -> str:
+        """Begin a transfer without a drain, which ends the primary's work as a failover does.
+
+        Returns:
+            Why that member must not lead, or an empty string.
+        """
+        if self._lifecycle is not None:
+            member = self._node.membership.get(NodeId(heir.id))
+            if obstacle := self._obstacle(member, 0, self._lifecycle.concerns.soundness):
+                return str(obstacle)
+        log.info("handing over without a drain", to=heir.name, term=self._node.term)
+        self._cluster.transfer_leadership(heir.id)
+        return ""
+
     @asynccontextmanager
     async def prepared_to_stop(self, lifecycle: Lifecycle) -> AsyncIterator[None]:
         """Prepare the switchover of a leader that must stop, whether or not a successor gets ready."""

@@ -10,8 +10,10 @@ import trio
 
 from wolfscale.app.observation.recorder import Rates
 from wolfscale.histogram import Histogram
+from wolfscale.net.timers import next_aligned
 from wolfscale.replication.members.slowness import Measurement, Resource
 
+SAMPLE_SECONDS = 1.0
 PROBE_SECONDS = 0.02
 """This sleep outlasts the slice of time that a throttled process gets, so the process wakes up late."""
 _TICKS_PER_SECOND = os.sysconf("SC_CLK_TCK")
@@ -33,8 +35,10 @@ class DelayMeter:
         self._rates = Rates()
 
     async def measure(self) -> dict[Resource, Measurement]:
-        """Return the measurements since the last call; none for the disk if no sync has ended."""
-        delay = await loop_delay()
+        """Return the measurements of the next second or so; none for the disk if no sync ends."""
+        delay = await loop_delay(next_aligned(SAMPLE_SECONDS) - trio.current_time())
+        if delay < SAMPLE_SECONDS:  # otherwise a second sleep would only postpone the result
+            delay = await loop_delay(PROBE_SECONDS)
         ids = list(self._process_ids())
         totals = {
             "processor": sum(map(_processor_seconds, ids)) / self._cores,
@@ -50,11 +54,11 @@ class DelayMeter:
         return found
 
 
-async def loop_delay() -> float:
-    """Return by how many seconds a short sleep ends late, apart from this process's own work."""
+async def loop_delay(seconds: float) -> float:
+    """Return by how many seconds a sleep ends late, apart from this process's own work."""
     began, worked = time.monotonic(), time.process_time()
-    await trio.sleep(PROBE_SECONDS)
-    return max(0.0, time.monotonic() - began - max(PROBE_SECONDS, time.process_time() - worked))
+    await trio.sleep(max(0.0, seconds))
+    return max(0.0, time.monotonic() - began - max(seconds, time.process_time() - worked))
 
 
 def _processor_seconds(process_id: int) -> float:

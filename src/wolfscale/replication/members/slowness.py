@@ -15,7 +15,7 @@ import msgspec
 
 SAMPLES, SLOW_SAMPLES = 10, 8
 """A member is judged by its last samples, which it takes once a second; this many of them must be slow."""
-MAX_WEIGHT = 3
+MAX_WEIGHT = 4
 """A starved process samples rarely, so a sample counts for up to this many seconds. One pause is too few."""
 FACTOR = 10
 """A slow member's delay is at least this multiple of the others'."""
@@ -78,14 +78,17 @@ class Slowness:
         self.since = 0.0
         self.follows_leadership = False
         self._samples = {resource: deque[Measurement](maxlen=SAMPLES) for resource in Resource}
+        self._sample_seconds = deque[float](maxlen=SLOW_SAMPLES)
         self._delayed_at = -math.inf
         self._recovery_seconds = RECOVERY_SECONDS
         self._gave_up_for, self._gave_up_until, self._transfers = "", -math.inf, 0
 
     def add(self, samples: Mapping[Resource, Measurement], seconds: float = 1.0) -> None:
         """Record the measurements of so many seconds, in which the log may not have been synced."""
+        weight = min(max(1, round(seconds)), MAX_WEIGHT)
+        self._sample_seconds.extend([seconds / weight] * weight)
         for resource, sample in samples.items():
-            self._samples[resource].extend([sample] * min(max(1, int(seconds)), MAX_WEIGHT))
+            self._samples[resource].extend([sample] * weight)
 
     def notice(self, now: float) -> SlownessNotice:
         """Return what the member tells its peers."""
@@ -112,7 +115,7 @@ class Slowness:
                 is_relapse = now < self._delayed_at + MEMORY_SECONDS
                 doubled = min(2 * self._recovery_seconds, MAX_RECOVERY_SECONDS)
                 self._recovery_seconds = doubled if is_relapse else RECOVERY_SECONDS
-                self.since = now - SLOW_SAMPLES
+                self.since = now - sum(self._sample_seconds)
                 self.follows_leadership = any(voter.gave_up_for == found for voter in voters)
             self.cause = found
         if self.cause is not None and self._is_still_worse(self.cause, voters):
