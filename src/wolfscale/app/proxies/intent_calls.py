@@ -14,7 +14,8 @@ from wolfscale.replication.lifecycle.lifecycle import Lifecycle
 
 BEGIN = "intent.begin"
 END = "intent.end"
-CALL_SECONDS = 8.0
+CALL_SECONDS = 15.0
+"""A slow leader has usually handed over within this time, and the statement then runs on the next one."""
 
 
 class IntentCall(msgspec.Struct, frozen=True, kw_only=True):
