@@ -2,13 +2,15 @@ import os
 from types import SimpleNamespace
 
 import pytest
+import trio
 
 from wolfscale.app.observation.delays import DelayMeter, loop_delay
 from wolfscale.histogram import Histogram
 from wolfscale.replication.members.slowness import Resource
 
 
-async def test_meter_reports_the_mean_sync_since_its_last_sample_and_none_without_syncs(autojump_clock):
+async def test_meter_reports_the_mean_sync_since_its_last_sample_and_none_without_syncs(monkeypatch):
+    monkeypatch.setattr("wolfscale.app.observation.delays.next_aligned", lambda _: trio.current_time())
     syncs = Histogram()
     meter = DelayMeter(syncs, lambda: [os.getpid(), 2**30], cores=2)
     syncs.observe(9)

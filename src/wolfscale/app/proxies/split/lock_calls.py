@@ -42,7 +42,7 @@ SILENT_SECONDS = 60.0
 """A member that stays silent is waited for once in this time."""
 LINGER_SECONDS = 0.1
 """A demand outlasts its statement by this long, so that the statements of a migration share one."""
-CALL_SECONDS = 8.0
+CALL_SECONDS = 15.0
 VOTE_SECONDS = 0.5
 """A member looks this often whether it has gained or lost its vote."""
 
