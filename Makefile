@@ -98,9 +98,11 @@ test: ## That with all examples, and each promise on real servers and clusters; 
 gate: ## For each push, as .ci/run: test, docs, upgrade-test and two minutes of soak; 20 minutes
 	@.ci/run
 
+# The proof of the soak's judge runs alone, since it would starve the other tests.
 test-all: setup test-packages build/compiled ## For each issue: the tests that `make test` leaves out (ARGS; RESUME=1 omits those that have passed)
 	@$(PYTEST) --durations=10 -m "($(SLOW)) and not (essential or soak)" \
 		--record-passed=build/test-all.passed $(if $(filter-out 0,$(RESUME)),--resume) $(ARGS)
+	@$(if $(ARGS),,$(BIN)/pytest -q --tb=short tests/soak/test_without_replay.py)
 
 release-check: ## For each release: gate, test-all, compat, debian13, mysql-test, image-test, kubernetes-test (or PARTS)
 	@.ci/steps --keep-going $(PARTS)
@@ -111,7 +113,7 @@ upgrade-test: setup ## A rolling upgrade under writers from the last release (RE
 soak: fault-packages setup ## All workloads under overlapping faults (SOAK_SECONDS=3600; SEED=7 repeats a run; FAULTS=kill-leader has no others)
 	@docker/install-packages haproxy
 	@WOLFSCALE_SEED=$(SEED) WOLFSCALE_SOAK_SECONDS=$(SOAK_SECONDS) WOLFSCALE_SOAK_FAULTS="$(FAULTS)" \
-		$(BIN)/pytest -q -s --tb=short --no-skips -m soak tests/soak
+		$(BIN)/pytest -q -s --tb=short --no-skips -m soak tests/soak/test_soak.py
 
 crash-points: fault-packages setup ## Crash at every rename, unlink and sync of some migrations; many hours (POINTS=50 SEED=7 ARGS="-k alone")
 	@docker/install-packages xfsprogs

@@ -11,7 +11,7 @@ from tests.network.network_cluster import MARKS
 from tests.soak.run import SoakFailed, soak
 from tests.support.requirements import Requirement
 
-pytestmark = [*MARKS, pytest.mark.requires(Requirement.MOUNTS)]
+pytestmark = [*MARKS, pytest.mark.soak, pytest.mark.requires(Requirement.MOUNTS)]
 
 
 def test_soak_with_replay_switched_off_fails(monkeypatch):
