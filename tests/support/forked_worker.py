@@ -15,7 +15,9 @@ import traceback
 from collections.abc import Sequence
 from typing import Any, NoReturn, cast
 
-from wolfscale.app.proxies import worker, workers
+from wolfscale import logs
+from wolfscale.app.proxies import worker
+from wolfscale.app.watchdog import children
 from wolfscale.replication.mariadb.server.children import Child, spawn
 
 PR_SET_PDEATHSIG = 1
@@ -59,17 +61,19 @@ def keep_workers_ready(count: int) -> None:
             _become_worker(theirs)
         theirs.close()
 
-    def wake(_arguments: Sequence[str], *, pass_descriptors: Sequence[int], **_options: Any) -> Child:
+    def wake(arguments: Sequence[str], *, pass_descriptors: Sequence[int], **options: Any) -> Child:
+        if not ready or worker.__name__ not in arguments:
+            return spawn(arguments, pass_descriptors=pass_descriptors, **options)
         pid, ours = ready.pop()
-        if not ready:
-            vars(workers)["spawn"] = spawn
+        told = json.dumps([arguments[2:], [0, *pass_descriptors]]).encode()
         read, write = os.pipe()
         with ours:
-            socket.send_fds(ours, [json.dumps([0, *pass_descriptors]).encode()], [read, *pass_descriptors])
+            socket.send_fds(ours, [told], [read, *pass_descriptors])
         os.close(read)
         return Child(cast("subprocess.Popen[bytes]", _Process(pid, write)))
 
-    vars(workers)["spawn"] = wake
+    assert vars(children)["spawn"] is spawn
+    vars(children)["spawn"] = wake
 
 
 def _become_worker(node: socket.socket) -> NoReturn:
@@ -79,12 +83,14 @@ def _become_worker(node: socket.socket) -> NoReturn:
         with node:
             told, received, _, _ = socket.recv_fds(node, 1024, _MAX_DESCRIPTORS)
         if told:
-            _renumber(received, json.loads(told))
+            sys.argv, numbers = json.loads(told)
+            _renumber(received, numbers)
             sys.stdin = os.fdopen(0)
             worker.main()
     except BaseException:
         traceback.print_exc()
         code = 1
+    logs.flush()
     os._exit(code)
 
 
