@@ -95,6 +95,17 @@ def test_member_that_was_slow_before_its_election_hands_over_whatever_earlier_le
     assert members.leaders == [0, 1, 2, 0]
 
 
+def test_transfer_is_remembered_twice_as_long_each_time_however_many_attempts_it_takes():
+    members = Members()
+    for hours in (1, 2):
+        members.run(60, only())
+        members.leaders.append(0)
+        members.run(10, only(0))
+        members.all[0].note_transfer(members.now, Resource.DISK)
+        end = members.now + 3600 * hours
+        assert [members.all[0].notice(now).gave_up_for for now in (end - 1, end)] == ["disk", ""]
+
+
 def test_bursts_and_small_delays_make_nobody_slow():
     members = Members()
     for _ in range(10):

@@ -81,7 +81,9 @@ class Slowness:
         self._sample_seconds = deque[float](maxlen=SLOW_SAMPLES)
         self._delayed_at = -math.inf
         self._recovery_seconds = RECOVERY_SECONDS
-        self._gave_up_for, self._gave_up_until, self._transfers = "", -math.inf, 0
+        self._gave_up_for, self._gave_up_until = "", -math.inf
+        self._gave_up_in: set[float] = set()
+        """These values of `since` have led to a transfer, which may take several attempts."""
 
     def add(self, samples: Mapping[Resource, Measurement], seconds: float = 1.0) -> None:
         """Record the measurements of so many seconds, in which the log may not have been synced."""
@@ -130,8 +132,9 @@ class Slowness:
 
     def note_transfer(self, now: float, cause: Resource) -> None:
         """Record that the member has given up the leadership, since it was slow."""
-        self._gave_up_for, self._gave_up_until = cause.value, now + MEMORY_SECONDS * 2**self._transfers
-        self._transfers += 1
+        self._gave_up_in.add(self.since)
+        self._gave_up_for = cause.value
+        self._gave_up_until = now + MEMORY_SECONDS * 2 ** (len(self._gave_up_in) - 1)
 
     def _is_far_worse(self, resource: Resource, voters: Sequence[SlownessNotice], majority: int) -> bool:
         samples = self._samples[resource]
