@@ -73,6 +73,8 @@ POWER_CUT_SHARE = 1 / 3
 """All machines lose power in each round that begins in this first part of a run. The rest shows leaks."""
 WAVES_SHARE = 0.5
 """The waves get at least this share of a round's time, however long the single faults have taken."""
+FIRST_WAVES_SHARE = 0.1
+"""The first round is the gate's, which has time for only a wave or two."""
 CALM_SECONDS = 10.0
 SHOWN_EVENTS = 600
 
@@ -132,7 +134,7 @@ class Run:
             nursery.cancel_scope.cancel()
 
     async def _round(self, number: int, end: float, *, cuts_power: bool) -> None:
-        waves_seconds = WAVES_SHARE * (end - trio.current_time())
+        waves_seconds = (WAVES_SHARE if number > 1 else FIRST_WAVES_SHARE) * (end - trio.current_time())
         chance = random.Random(self._chance.getrandbits(64))
         workloads = {kind: kind(self._stage, random.Random(chance.getrandbits(64))) for kind in WORKLOADS}
         for workload in workloads.values():
