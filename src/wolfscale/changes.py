@@ -59,6 +59,17 @@ class Changes:
             self._event = trio.Event()
         await self._event.wait()
 
+    async def sleep_until(self, predicate: Callable[[], bool]) -> None:
+        """Wait as `wait_until` does, but check the predicate as a listener, so that the task sleeps on."""
+
+        def check() -> None:
+            if predicate():
+                held.notify()
+
+        held = Changes()
+        with self.calling(check):
+            await held.wait_until(predicate)
+
     async def wait_until(self, predicate: Callable[[], bool]) -> None:
         """Wait until the predicate holds; this is always a trio checkpoint."""
         await trio.lowlevel.checkpoint()

@@ -27,6 +27,7 @@ def test_options_arrive_as_they_were(certificates: CertificateFiles | None, tls:
         listen_descriptor=3,
         control_descriptor=4,
         reads_descriptor=7,
+        bell_descriptor=9,
         peers_descriptor=6,
         numbers_descriptor=5,
         place=1,

@@ -99,6 +99,7 @@ class Member:
         self.records = RecordStore.open(self.directory / "record")
         self.intent_mark = DurableIntentMark(self.records)
         self.announce_limit, self.announcements = None, Changes()
+        self.hurries = Changes()
         self.feed = Feed(
             self.view,
             user=FEED_LOGIN.user,

@@ -6,6 +6,7 @@ import trio
 from tests.faults.fault_rig import running_rig
 from tests.support.replication.groups import client_groups
 from tests.support.waiting import until
+from wolfscale.mysql.polling import Poll
 from wolfscale.replication.capture.dump import Dump
 from wolfscale.replication.lifecycle import announced_commits
 from wolfscale.replication.mariadb import primary_position
@@ -72,3 +73,19 @@ async def test_announced_commit_is_shown(monkeypatch):
                     while leader.announce_limit < written[0].index:
                         await leader.announcements.wait()
                     assert await leader.database.value("SELECT MAX(id) FROM shown.t") == str(count), engine
+
+
+async def test_commits_are_announced_after_the_connection_of_the_poll_is_killed(monkeypatch):
+    async with running_rig(1) as rig:
+        leader, polls = await rig.writable(), []
+        await rig.on_leader("CREATE DATABASE shown", "CREATE TABLE shown.t (id SERIAL)")
+        ask = Poll.ask
+
+        def kill(poll, _sql):
+            polls.append(poll)
+            ask(poll, b"KILL CONNECTION_ID()")
+
+        monkeypatch.setattr(Poll, "ask", kill)
+        while len(polls) < 3:
+            await rig.on_leader(INSERT)
+            await until(lambda: leader.announce_limit == leader.log.commit_index)

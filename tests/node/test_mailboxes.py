@@ -170,3 +170,13 @@ def test_endless_chunks_are_refused(monkeypatch: pytest.MonkeyPatch) -> None:
 def test_inbox_meets_hostile_bytes_with_errors_of_ours_only(data: bytes) -> None:
     with contextlib.suppress(FrameError, RaftError):
         Inbox().feed(data)
+
+
+def test_hurry_reaches_a_connected_peer_and_no_later_connection():
+    outbox, inbox = connected(), Inbox()
+    outbox.put_hurry()
+    assert (inbox.feed(drain(outbox)), inbox.hurry) == ([], True)
+    outbox.put_hurry()
+    outbox.disconnect()
+    outbox.put_hurry()
+    assert outbox.empty

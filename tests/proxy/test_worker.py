@@ -34,7 +34,7 @@ async def test_worker_serves_what_its_control_stream_tells_and_ends_with_it(
         if name == "report":
             counters.update(arguments["counters"])
             return None
-        if name != "follow_server":  # as often as it has to wait for the replica
+        if name != "report_unchecked_reads":  # as often as its reads last
             seen.append(name)
         if name == "plain_names":
             return {"rebound": 0, "plain": [True]}
@@ -69,7 +69,7 @@ async def test_worker_serves_what_its_control_stream_tells_and_ends_with_it(
     async with trio.open_nursery() as nursery, trio.open_nursery() as node_tasks:
         node_tasks.start_soon(node.watch)
         node_tasks.start_soon(publish)
-        node_tasks.start_soon(functools.partial(serve_control, process=1), stream, views, handle)
+        node_tasks.start_soon(functools.partial(serve_control, is_local=True), stream, views, handle)
         nursery.start_soon(worker._run, _options(listening, proxy_end, passed_on, memory))
 
         def client() -> None:
@@ -104,6 +104,7 @@ def _options(
         certificates=None,
         listen_descriptor=listening.detach(),
         control_descriptor=control.detach(),
+        bell_descriptor=reads.dup().detach(),
         reads_descriptor=reads.detach(),
         peers_descriptor=peers.detach(),
         numbers_descriptor=memory,

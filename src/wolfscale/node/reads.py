@@ -12,6 +12,7 @@ class Reads:
     Attributes:
         log: the entries that the node has received.
         changes: a notifier that fires when `lease` has changed, after that of `log`.
+        hurries: a notifier that fires when a follower has called `hurry_leader`.
         confirm: a function that sends a request to the leader; see `Raft.confirm_reads`.
     """
 
@@ -20,7 +21,13 @@ class Reads:
         self._links = links
         self.log = ReceivedLog(driver)
         self.changes = driver.confirmations
+        self.hurries = links.hurries
         self.confirm = driver.confirm_reads
+
+    def hurry_leader(self) -> None:
+        """Tell the leader that a read waits for commits; without that, it announces them a little later."""
+        if (leader := self._driver.raft.leader) is not None:
+            self._links.hurry(leader)
 
     @property
     def lease(self) -> Lease:

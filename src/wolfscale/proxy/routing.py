@@ -230,8 +230,10 @@ def _by_replica(
     wait, applied = NO_WAIT, progress.applied_sequence
     if not sees_all:
         wait = wait_for_replica(consistency, applied)
-        # A query of no table, such as a pool's SELECT 1, needs no lease, and no change of a table either.
-        if wait is not NO_WAIT and level is _CLUSTER and view.confirms_reads and lease is not None:
+        if level is not _CLUSTER or not view.confirms_reads:
+            views.on_unchecked_read()
+        elif wait is not NO_WAIT and lease is not None:
+            # A query of no table, such as a pool's SELECT 1, needs no lease, and no change of a table either.
             is_applied = lease.tables.are_applied(statement.reads, schema, applied, consistency.bound)
             wait = NO_WAIT if is_applied else wait
     elif lease is None:

@@ -1,7 +1,6 @@
 """Both ends of the control stream against each other, over memory streams."""
 
 import functools
-import os
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from typing import Any
@@ -18,8 +17,6 @@ from wolfscale.proxy.cluster.accounts import Account, Method
 from wolfscale.proxy.cluster.control_stream import MAX_FRAME_BYTES, ControlClient, serve_control
 from wolfscale.proxy.cluster.follow_requests import AGAIN_SECONDS
 from wolfscale.proxy.cluster.kill_calls import KillCall
-from wolfscale.proxy.cluster.progress import Progress
-from wolfscale.proxy.cluster.shared_numbers import SharedNumbers, shared_memory
 from wolfscale.proxy.cluster.view import View, Views
 from wolfscale.proxy.errors import ControlLost
 from wolfscale.proxy.statistics import Statistics
@@ -119,44 +116,6 @@ async def test_requests_are_answered_also_out_of_order() -> None:
             await client.intent_end(13, term=1, finished=True)
 
 
-async def test_worker_that_shares_memory_is_told_of_commits_only_while_it_waits() -> None:
-    descriptor = shared_memory(2)
-    node = _Node()
-    node.views = Views(View(node="n", term=1), progress=Progress(SharedNumbers(descriptor)))
-    proxy_end, node_end = trio.testing.memory_stream_pair()
-    told = 0
-
-    async def count(client: ControlClient) -> None:
-        nonlocal told
-        while True:
-            await client.views.changes.wait()
-            told += 1
-
-    def commit(sequence: int) -> None:
-        node.views.progress.note(term=1, committed=sequence, applied=sequence)
-        node.views.changes.notify()
-
-    async with trio.open_nursery() as nursery:
-        nursery.start_soon(functools.partial(serve_control, process=1), node_end, node.views, node.handle)
-        client = ControlClient(proxy_end, SharedNumbers(descriptor), 1)
-        os.close(descriptor)
-        await nursery.start(client.run)
-        nursery.start_soon(count, client)
-        await trio.testing.wait_all_tasks_blocked()
-        commit(1)
-        await trio.testing.wait_all_tasks_blocked()
-        assert (told, client.views.progress.applied_sequence) == (0, 1)
-        nursery.start_soon(client.views.wait_until, lambda: client.views.progress.applied_sequence >= 3)
-        await trio.testing.wait_all_tasks_blocked()
-        commit(2)
-        await trio.testing.wait_all_tasks_blocked()
-        commit(3)
-        await trio.testing.wait_all_tasks_blocked()
-        assert told == 2
-        assert not node.views.progress.is_awaited()
-        nursery.cancel_scope.cancel()
-
-
 @pytest.mark.autojump
 async def test_node_is_asked_to_follow_its_server_while_somebody_waits_for_that() -> None:
     node = _Node()
@@ -165,7 +124,8 @@ async def test_node_is_asked_to_follow_its_server_while_somebody_waits_for_that(
         await trio.testing.wait_all_tasks_blocked()
         assert node.seen == []
         for _ in range(100):
-            await client.views.wait_applied(lambda: True)
+            client.views.follow_server()
+            await trio.lowlevel.checkpoint()
         await trio.testing.wait_all_tasks_blocked()
         assert node.seen == [("follow_server", {})]
         await trio.sleep(1.5 * AGAIN_SECONDS)

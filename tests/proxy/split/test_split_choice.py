@@ -26,7 +26,7 @@ class Follower:
         self.milliseconds, self.sequence = 10_000, 0
         self.own_commands, self.demands = [], []
         session.context.connections.backends.reading_node = self
-        session.views.on_waits_for_server = lambda: self.demands.append(self.sequence)
+        session.views.follow_server = lambda: self.demands.append(self.sequence)
 
     async def table_changes(self, after, through):
         if through > self.sequence:
@@ -117,6 +117,12 @@ async def test_read_that_finds_the_replica_behind_has_it_fed_at_once(follower):
     follower.commit("t", ms_ago=100, is_applied=False)
     assert not await follower.run(b"COMMIT")
     assert follower.demands
+
+
+async def test_read_of_a_quiet_table_leaves_the_replica_fed_in_batches(follower):
+    follower.commit("t", ms_ago=100)
+    assert await follower.run(b"COMMIT")
+    assert not follower.demands
 
 
 async def test_open_split_reads_on_while_the_log_lacks_a_later_commit(follower):

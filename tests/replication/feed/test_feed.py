@@ -20,11 +20,11 @@ from wolfscale.mysql.binlog.format import BinlogFormat, parse_format_description
 from wolfscale.mysql.binlog.gtid import Gtid
 from wolfscale.mysql.binlog.header import HEADER, EventType, check_checksum, parse_header
 from wolfscale.mysql.errors import ConnectionLost, ServerError
+from wolfscale.replication.feed import batches
 from wolfscale.replication.feed import files as feed_files
 from wolfscale.replication.feed.feed import Feed
 from wolfscale.replication.feed.files import HEARTBEAT_POSITION
 from wolfscale.replication.log.fragments import Fragment, encode_fragment
-from wolfscale.replication.mariadb.replica import demand
 
 
 def log_of(*sequences: int) -> MemoryLog:
@@ -459,7 +459,7 @@ async def test_address_is_known_only_while_it_listens() -> None:
 
 
 async def test_what_is_committed_while_a_definition_is_settled_has_the_next_turn(monkeypatch):
-    monkeypatch.setattr(demand, "TURN_SECONDS", 10 * LIMIT_SECONDS)
+    monkeypatch.setattr(batches, "MIN_SECONDS", 10 * LIMIT_SECONDS)
     hooks, log = Hooks(), log_of(1)
     async with (
         feeding(log, before_not_plain=hooks.before, after_not_plain=hooks.after) as feed,
@@ -483,3 +483,35 @@ async def test_what_is_committed_while_a_definition_is_settled_has_the_next_turn
         feed.demand.renew()
         assert await client.data_events(6) == events(3, 5, plain=False) + events(4, 5, plain=False)
     assert hooks.calls[3] == "before 0-7-4 at 4"
+
+
+async def test_replica_that_reads_late_gets_what_its_socket_could_not_take():
+    log = log_of(1)
+    async with feeding(log) as feed, feed_client(feed) as client:
+        await client.start("")
+        await client.data_events(3)
+        feed.demand.renew(LIMIT_SECONDS)
+        for sequence in range(2, 200):
+            append_group(log, sequence, 70_000)
+            log.commit()
+            await trio.testing.wait_all_tasks_blocked()
+        assert feed.served.sequence < 199
+        for sequence in range(2, 200):
+            assert await client.data_events(3) == events(sequence, 70_000)
+
+
+async def test_hold_stops_a_small_transaction_for_an_idle_replica():
+    log = log_of(1)
+    async with feeding(log) as feed, feed_client(feed) as client:
+        await client.start("")
+        await client.data_events(3)
+        feed.applied_demand.renew(LIMIT_SECONDS)
+        with feed.gate.holds.hold() as hold:
+            hold.move(2)
+            append_group(log, 2, 10)
+            append_group(log, 3, 10)
+            log.commit()
+            assert await client.data_events(3) == events(2, 10)
+            await trio.testing.wait_all_tasks_blocked()
+            assert feed.served.sequence == 2
+        assert await client.data_events(3) == events(3, 10)

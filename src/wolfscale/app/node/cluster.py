@@ -160,6 +160,16 @@ class NodeCluster:
         """Set whether this member lets the other members campaign first in an election."""
         self._node.campaign_late(late)
 
+    @property
+    def last_index(self) -> int:
+        """Return the index of the log's last entry, committed or not."""
+        return self._node.log.last_index
+
+    @property
+    def hurries(self) -> Changes:
+        """Return the notifier that fires when a read on a follower waits for commits to be announced."""
+        return self._node.reads.hurries
+
     def announce_commits(self, limit: int | None) -> None:
         """Tell the followers of no commit after a log index while this member leads; None lifts that."""
         self._node.announce_commits(limit)

@@ -46,7 +46,7 @@ def call_handlers(
     handlers.add(NodeCalls.members, queries.members)
     handlers.add(NodeCalls.releases, queries.releases)
     handlers.add(NodeCalls.read_position, queries.read_position)
-    handlers.add(NodeCalls.follow_server, views.on_waits_for_server)
+    handlers.add(NodeCalls.follow_server, views.follow_server)
     handlers.add(NodeCalls.table_changes, tables.changes)
     handlers.add(NodeCalls.table_sources, tables.sources)
     handlers.add(NodeCalls.plain_names, names.plain_names)

@@ -68,7 +68,7 @@ class NameLookup:
         # The server may have applied DDL while it was asked.
         plain = [is_plain if self._are_stable(reached, stable) else None for is_plain, reached in found]
         if None in plain:
-            self._views.on_waits_for_server()
+            self._views.follow_server()
         return Plainness(rebound=self._rebindings.newest, plain=plain, slots=slots)
 
     async def _slots(self, tables: list[TableName]) -> tuple[int, ...] | None:

@@ -2,7 +2,7 @@
 
 The positions advance with each commit. The node writes them to the memory that it shares with its own
 proxies, from within the log's change callback and so before the commit is acknowledged. Only a proxy that
-waits for a position is sent a message.
+waits for a position is woken.
 """
 
 from collections.abc import Iterator
@@ -15,6 +15,7 @@ import trio
 from wolfscale.app.node.announcement import Announcement
 from wolfscale.app.node.leader_change import missing_for_majority
 from wolfscale.app.proxies.read_leases import ReadLeases
+from wolfscale.app.proxies.readers import Readers
 from wolfscale.changes import Changes
 from wolfscale.config import Config
 from wolfscale.locked_slots import LockedSlots
@@ -23,7 +24,6 @@ from wolfscale.net.timers import sleep_aligned
 from wolfscale.node.node import Node
 from wolfscale.pacing import Pacing
 from wolfscale.proxy.cluster.isolation import Contact, Isolation
-from wolfscale.proxy.cluster.local_reads import LocalReads
 from wolfscale.proxy.cluster.progress import Progress
 from wolfscale.proxy.cluster.shared_numbers import SharedNumbers
 from wolfscale.proxy.cluster.view import View, Views
@@ -67,10 +67,8 @@ class ViewPublisher:
         """This node's own proxy workers receive these views."""
         self.remote_views = Views()
         """Standalone proxies, which have no local MariaDB and connect as peers, receive these views."""
-        if lifecycle is not None:
-            self.views.on_waits_for_server = lifecycle.applied_demand.renew
-        self.local_reads = LocalReads()
-        """The node's proxy workers report their counters to this detector of pauses in local reads."""
+        self.readers = Readers(node, self.views, None if lifecycle is None else lifecycle.feed)
+        """This object wakes the readers that wait for a position."""
         self._node = node
         self._announcement = announcement
         self._database = database
@@ -159,26 +157,17 @@ class ViewPublisher:
             view = self._view()
             if view != self.views.current:
                 self.views.update(view)
-            elif self._progress.is_awaited():
-                self.views.changes.notify()
+            else:
+                self.readers.wake()
             self._update_followers(view)
             await changes.wait()
 
     def _on_progress(self) -> None:
         self._note()
-        if self._progress.is_awaited():
-            self.views.changes.notify()
+        self.readers.wake()
         if self._followers:
             self._update_followers(self.views.current)
-        if self._lifecycle is not None:
-            if self._followers:
-                self._lifecycle.applied_demand.renew()
-            elif not self._node.is_leader and self._may_be_read():
-                self._lifecycle.feed_demand.renew()
-
-    def _may_be_read(self) -> bool:
-        progress = self._progress
-        return progress.is_awaited() or (progress.has_clients() and not self.local_reads.have_paused)
+            self.views.follow_server()
 
     def _note(self) -> None:
         lifecycle = self._lifecycle

@@ -20,6 +20,7 @@ from wolfscale.app.proxies.peer_sessions import PeerSessions, serve_passed_on
 from wolfscale.app.proxies.worker_options import WorkerOptions
 from wolfscale.app.watchdog.beating import as_child
 from wolfscale.host.priority import raise_priority
+from wolfscale.net.bell import Bell
 from wolfscale.net.host_names import HostNames
 from wolfscale.net.reactor import EventLoop
 from wolfscale.net.timers import sleep_aligned
@@ -29,6 +30,7 @@ from wolfscale.node.peers.tls import Credentials
 from wolfscale.proxy.cluster.acknowledged import Acknowledged
 from wolfscale.proxy.cluster.consistency import Level
 from wolfscale.proxy.cluster.control_stream import ControlClient
+from wolfscale.proxy.cluster.follow_requests import FollowRequests
 from wolfscale.proxy.cluster.limits import SessionLimits
 from wolfscale.proxy.cluster.node_backends import ControlledBackends, open_local_socket
 from wolfscale.proxy.cluster.read_lease import ReadLease
@@ -72,6 +74,9 @@ async def _run(options: WorkerOptions) -> None:
     control = ControlClient(stream, numbers, options.place)
     lease = ReadLease(numbers, socket.socket(fileno=options.reads_descriptor), control.tables)
     control.views.lease = lease
+    bell = Bell(socket.socket(fileno=options.bell_descriptor))
+    unchecked_reads = FollowRequests(control.report_unchecked_reads)
+    control.views.on_waits_for_server, control.views.on_unchecked_read = bell.ring, unchecked_reads.want
     acknowledged = Acknowledged(numbers, options.place)
     os.close(options.numbers_descriptor)
 
@@ -88,6 +93,8 @@ async def _run(options: WorkerOptions) -> None:
             await nursery.start(control.run)
             nursery.start_soon(leader_links.run)
             nursery.start_soon(lease.run)
+            nursery.start_soon(bell.run, control.views.moves.notify)
+            nursery.start_soon(unchecked_reads.run)
             listener = Listener(
                 ControlledBackends(
                     control,
@@ -132,9 +139,9 @@ async def _drain_on_sigterm(listener: Listener) -> None:
 
 
 async def _follow_server(views: Views) -> None:
-    """Keep the node polling its MariaDB's position, because with `max_lag` every read depends on the lag."""
+    """Have each commit applied at once, because with `max_lag` every read depends on the lag."""
     while True:
-        views.on_waits_for_server()
+        views.follow_server()
         await trio.sleep(REPORT_SECONDS)
 
 

@@ -17,6 +17,7 @@ class WorkerOptions(msgspec.Struct, frozen=True, kw_only=True):
         listen_descriptor: the listening socket for clients.
         control_descriptor: the socket of the control stream.
         reads_descriptor: the socket for the requests of `ReadLease`.
+        bell_descriptor: the socket by which the worker and the node wake each other for a read that waits.
         peers_descriptor: the socket over which the node passes connections from other nodes' proxies.
         numbers_descriptor: the shared memory for `Acknowledged` and `Progress`.
         place: this worker's slot in the shared memory.
@@ -42,6 +43,7 @@ class WorkerOptions(msgspec.Struct, frozen=True, kw_only=True):
     listen_descriptor: int
     control_descriptor: int
     reads_descriptor: int
+    bell_descriptor: int
     peers_descriptor: int
     numbers_descriptor: int
     place: int

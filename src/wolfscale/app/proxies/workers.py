@@ -168,7 +168,8 @@ class Workers:
         ends = logs.Repetition()
         while not self._draining:
             with self._publisher.leases.serving() as reads:
-                code = await self._run_one(number, reads)
+                async with self._publisher.readers.bell_of(number + 1) as bell:
+                    code = await self._run_one(number, reads, bell)
             report = self._reports.pop(number, {})
             report.pop("sessions", None)
             self._past.update(report)
@@ -178,12 +179,13 @@ class Workers:
                 )
             await trio.sleep(RESTART_SECONDS)
 
-    async def _run_one(self, number: int, reads: socket.socket) -> int:
+    async def _run_one(self, number: int, reads: socket.socket, bell: socket.socket) -> int:
         ours, theirs = socket.socketpair()
         descriptors = (
             self._listener.fileno(),
             theirs.fileno(),
             reads.fileno(),
+            bell.fileno(),
             self._descriptor_passing.descriptor,
             self._numbers_descriptor,
         )
@@ -217,6 +219,7 @@ class Workers:
         listen_descriptor: int,
         control_descriptor: int,
         reads_descriptor: int,
+        bell_descriptor: int,
         peers_descriptor: int,
         numbers_descriptor: int,
         place: int,
@@ -229,6 +232,7 @@ class Workers:
             listen_descriptor=listen_descriptor,
             control_descriptor=control_descriptor,
             reads_descriptor=reads_descriptor,
+            bell_descriptor=bell_descriptor,
             peers_descriptor=peers_descriptor,
             numbers_descriptor=numbers_descriptor,
             place=place,
@@ -265,7 +269,7 @@ class Workers:
                     publisher.remote_views if remote else publisher.views,
                     (self._handlers if remote else self._handlers_of(number)).handle,
                     place=place,
-                    process=None if remote else number + 1,
+                    is_local=not remote,
                     callers=self._callers,
                     pause_seconds=REMOTE_PAUSE_SECONDS if remote else 0.0,
                 )
@@ -277,7 +281,6 @@ class Workers:
     def _handlers_of(self, number: int) -> Handlers:
         def on_counters(counters: dict[str, int]) -> None:
             self._reports[number] = counters
-            self._publisher.local_reads.note(self.status().counters)
 
         def on_peer_sessions(open: int) -> None:
             self._descriptor_passing.note(number, open)
@@ -290,4 +293,5 @@ class Workers:
         handlers.add(NodeCalls.report_counters, on_counters)
         handlers.add(NodeCalls.report_peer_sessions, on_peer_sessions)
         handlers.add(NodeCalls.report_drained, on_drained)
+        handlers.add(NodeCalls.report_unchecked_reads, self._publisher.readers.on_unchecked_reads)
         return handlers

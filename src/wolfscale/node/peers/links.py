@@ -14,6 +14,7 @@ import msgspec
 import trio
 
 from wolfscale import logs
+from wolfscale.changes import Changes
 from wolfscale.net.channels import Handler
 from wolfscale.net.dead_peers import unheard_ms
 from wolfscale.net.frames import FrameError
@@ -71,6 +72,7 @@ class RaftHello(msgspec.Struct, frozen=True, kw_only=True):
     address: str
     recipient: str
     leases: bool = False
+    takes_hurry: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -111,6 +113,7 @@ class _Link:
         "scope",
         "stated",
         "takes_history",
+        "takes_hurry",
         "unsent",
     )
 
@@ -122,6 +125,8 @@ class _Link:
         """This flag is set while an outgoing stream of `KIND` is open."""
         self.leases: bool | None = None
         """The peer's newest stream has said whether it knows read leases; None if it has opened none."""
+        self.takes_hurry = False
+        """The peer's newest stream has said that it knows the frame `HURRY`."""
         self.outbox = Outbox(encoder.encode)
         self.unsent: memoryview | bytes = b""
         """These bytes of a batch did not fit into the socket's send buffer."""
@@ -186,6 +191,8 @@ class Links:
         self._nursery: trio.Nursery | None = None
         self._notice: bytes | None = None
         self._until_repeated = trio.CancelScope()
+        self.hurries = Changes()
+        """This notifier fires when a peer has called `hurry` for this node."""
         self.to_former_peers = ""
         """This text is added to the refusal of a stream that is meant for another id at this address."""
         self.address = ""
@@ -222,6 +229,13 @@ class Links:
         # A peer that is not connected may return with an older release.
         if (link.leases and link.incoming and link.outgoing) or not isinstance(message, LEASE_MESSAGES):
             link.outbox.put(message)
+
+    def hurry(self, peer: NodeId) -> None:
+        """Ask a leader at once to announce its commits; one of an older release needs no such request."""
+        link = self._links.get(peer)
+        if link is not None and link.takes_hurry and link.incoming:
+            link.outbox.put_hurry()
+            self.flush()
 
     def send_history(self) -> None:
         """Queue the log's history for the next `flush`, for every connected peer that takes it."""
@@ -351,7 +365,7 @@ class Links:
         previous, link.incoming = link.incoming, stream
         # The peer knows its own address best; the local membership may not have that address yet.
         link.stated = hello.address
-        link.leases = hello.leases
+        link.leases, link.takes_hurry = hello.leases, hello.takes_hurry
         self._update()
         link.retry.set()
         if previous is not None:
@@ -411,6 +425,9 @@ class Links:
             self._on_notice(peer, notice)
         if messages:
             self._on_messages(peer, messages)
+        if inbox.hurry:
+            inbox.hurry = False
+            self.hurries.notify()
         if ended:
             stream.close(farewell=False)
 
@@ -465,7 +482,12 @@ class Links:
     async def _connect(self, link: _Link) -> None:
         await self._before_dialing(link.address)
         hello = RaftHello(
-            sender=self._id, name=self._name, address=self.address, recipient=link.peer, leases=True
+            sender=self._id,
+            name=self._name,
+            address=self.address,
+            recipient=link.peer,
+            leases=True,
+            takes_hurry=True,
         )
         header = msgspec.msgpack.encode(hello)
         dial = partial(self._dialer.open_nonblocking_stream, header=header, timeout=OPEN_TIMEOUT)

@@ -14,7 +14,7 @@ from wolfscale.raft.history import History, decode_history, encode_history
 from wolfscale.raft.messages import Append, InstallBase, Message
 from wolfscale.raft.types import data_bytes
 
-WHOLE, CHUNK, LAST_CHUNK, NOTICE, HISTORY = range(5)
+WHOLE, CHUNK, LAST_CHUNK, NOTICE, HISTORY, HURRY = range(6)
 
 CHUNK_BYTES = 64 * 1024
 BATCH_BYTES = 128 * 1024
@@ -59,6 +59,7 @@ class Outbox:
         "_chunks",
         "_encode",
         "_history",
+        "_hurry",
         "_notice",
         "_urgent",
         "connected",
@@ -73,6 +74,7 @@ class Outbox:
         self._chunks: Iterator[tuple[int, memoryview]] | None = None
         self._notice: bytes | None = None
         self._history: History | None = None
+        self._hurry = False
         self.connected = False
         self.dropped = 0
         """This many messages were dropped because the queue was full or the peer was disconnected."""
@@ -104,9 +106,13 @@ class Outbox:
         """Queue the log's history ahead of everything else, replacing one that has not been sent yet."""
         self._history = history
 
+    def put_hurry(self) -> None:
+        """Queue the empty frame that asks a leader to announce its commits, if the peer is connected."""
+        self._hurry = self.connected
+
     def disconnect(self) -> None:
         """Drop the messages that were queued for a connection that has closed."""
-        self.connected = False
+        self.connected = self._hurry = False
         self.dropped += len(self._urgent) + len(self._bulk)
         self._urgent.clear()
         self._bulk.clear()
@@ -120,6 +126,7 @@ class Outbox:
             self._urgent
             or self._bulk
             or self._history
+            or self._hurry
             or self._chunks is not None
             or self._notice is not None
         )
@@ -131,6 +138,9 @@ class Outbox:
         if self._history is not None:
             size += _write(out, HISTORY, encode_history(self._history))
             self._history = None
+        if self._hurry:
+            size += _write(out, HURRY, b"")
+            self._hurry = False
         while self._urgent:
             size += _write(out, WHOLE, encode_message(self._urgent.popleft()))
         if self._notice is not None:
@@ -158,7 +168,7 @@ class Outbox:
 class Inbox:
     """An inbox reassembles messages and notices from one peer's incoming bytes."""
 
-    __slots__ = ("_frames", "_partial", "_partial_bytes", "history", "notice")
+    __slots__ = ("_frames", "_partial", "_partial_bytes", "history", "hurry", "notice")
 
     def __init__(self) -> None:
         self._frames = FrameBuffer(1 + max(CHUNK_BYTES, MAX_NOTICE_BYTES))
@@ -168,6 +178,8 @@ class Inbox:
         """The peer's newest notice waits here; the consumer resets the attribute to None."""
         self.history: History | None = None
         """The peer's newest history waits here in the same way."""
+        self.hurry = False
+        """The peer has asked for commits to be announced; the consumer clears the flag."""
 
     def feed(self, data: bytes | bytearray) -> list[Message]:
         """Consume received bytes, and return the messages that they complete.
@@ -194,6 +206,8 @@ class Inbox:
                 self.notice = payload[1:]
             elif kind == HISTORY:
                 self.history = decode_history(payload[1:])
+            elif kind == HURRY:
+                self.hurry = True
             else:
                 raise FrameError(f"a frame of unknown kind {kind}")
         return messages

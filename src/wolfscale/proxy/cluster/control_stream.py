@@ -37,10 +37,6 @@ class PushedView(msgspec.Struct, frozen=True, tag="view"):
     place: int = 0
 
 
-class ProgressMade(msgspec.Struct, frozen=True, tag="progress"):
-    """The node notifies a waiting worker that the positions in their shared memory have advanced."""
-
-
 class ControlRequest(msgspec.Struct, frozen=True, tag="request"):
     """The worker or the node calls a function of the other end by name."""
 
@@ -57,7 +53,7 @@ class ControlReply(msgspec.Struct, frozen=True, tag="reply"):
     error: str | None = None
 
 
-Message = PushedView | ProgressMade | ControlRequest | ControlReply
+Message = PushedView | ControlRequest | ControlReply
 
 _decoder: msgspec.msgpack.Decoder[Message] = msgspec.msgpack.Decoder(Message)
 
@@ -150,7 +146,7 @@ class ControlClient(NodeLink):
         self._caller = Caller(self._frames, "node")
         super().__init__(self._caller.request, numbers)
         self._follow_requests = FollowRequests(self.follow_server)
-        self.views.on_waits_for_server = self._follow_requests.want
+        self.views.follow_server = self._follow_requests.want
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Read the stream until the node closes it. The task counts as started once the first view arrives.
@@ -183,8 +179,6 @@ class ControlClient(NodeLink):
                 if not started:
                     started = True
                     task_status.started()
-            elif isinstance(message, ProgressMade):
-                self.views.changes.notify()
             elif isinstance(message, ControlReply):
                 self._caller.resolve(message.id, message)
             else:
@@ -202,7 +196,7 @@ async def serve_control(
     handler: Handler,
     *,
     place: int = 0,
-    process: int | None = None,
+    is_local: bool = False,
     callers: set[Caller] | None = None,
     pause_seconds: float = 0.0,
 ) -> None:
@@ -214,7 +208,7 @@ async def serve_control(
         handler: the function that executes a request. A `WolfScaleError` or `OSError` is sent to the worker;
             any other exception is a bug and ends the node.
         place: the worker's slot among those that follow the node.
-        process: the worker's slot in the memory that it shares with the node; None if it shares none.
+        is_local: whether the worker shares the node's memory.
         callers: a set that holds the `Caller` for this worker while the worker lives.
         pause_seconds: the minimum time between two views; changes in between are sent as one view.
 
@@ -223,22 +217,16 @@ async def serve_control(
     """
     frames = _Frames(stream)
     limit = trio.CapacityLimiter(MAX_REQUESTS)
-    caller = Caller(frames, "proxy worker", is_local=process is not None)
+    caller = Caller(frames, "proxy worker", is_local=is_local)
 
     async def push() -> None:
         sent: View | None = None
-        progress = views.progress
-        notified = (0, 0)
         while True:
-            now = progress.committed_sequence, progress.applied_sequence
             if views.current != sent:
-                sent, notified = views.current, now
+                sent = views.current
                 await frames.send(PushedView(sent, place))
                 if pause_seconds:
                     await trio.sleep(pause_seconds)
-            elif process is not None and notified != now and progress.is_awaited(process):
-                notified = now
-                await frames.send(ProgressMade())
             else:
                 await views.changes.wait()
 

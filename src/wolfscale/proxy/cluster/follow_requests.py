@@ -1,7 +1,6 @@
-"""A worker asks its node to poll the local MariaDB closely while sessions wait for it to catch up.
+"""A worker asks its node for work at each commit only while sessions need it.
 
-The node then queries the server's position after each transaction, which costs both of them as much as
-applying a small transaction. Publishing the changes of tables is asked for in the same way.
+Such work is to feed the local MariaDB at once, or to publish the changes of tables.
 """
 
 import contextlib
@@ -13,11 +12,11 @@ from wolfscale.changes import Changes
 from wolfscale.proxy.errors import ControlLost
 
 AGAIN_SECONDS = 0.25
-"""The request is repeated this often while sessions wait; the node honours it for longer than that."""
+"""The request is repeated this often while sessions need it; the node honours it for longer than that."""
 
 
 class FollowRequests:
-    """This object throttles one worker's requests for close polling of the local MariaDB.
+    """This object throttles one worker's requests for one kind of work.
 
     Args:
         ask: a function that sends the request to the node, or raises `ControlLost`.
@@ -29,13 +28,13 @@ class FollowRequests:
         self._wanted = False
 
     def want(self) -> None:
-        """Note that a session is waiting for the local MariaDB."""
+        """Note that a session needs the work."""
         if not self._wanted:
             self._wanted = True
             self._changes.notify()
 
     async def run(self) -> None:
-        """Send the request whenever sessions are waiting, until cancelled."""
+        """Send the request whenever sessions need the work, until cancelled."""
         while True:
             await self._changes.wait_until(lambda: self._wanted)
             self._wanted = False

@@ -92,7 +92,11 @@ class NodeCalls:
 
     @call("follow_server")
     async def follow_server(self) -> None:
-        """Have the node poll its MariaDB's applied position closely for a while."""
+        """Have the node's MariaDB apply each commit at once and by itself, for a while."""
+
+    @call("report_unchecked_reads")
+    async def report_unchecked_reads(self) -> None:
+        """Report that sessions of this worker read without waiting for other nodes' writes."""
 
     @call("table_changes")
     async def table_changes(self, after: int | None, through: int) -> News | None:

@@ -120,24 +120,28 @@ class Views:
     Attributes:
         current: the newest view.
         relayed_term: the term whose leader the relay may send to; None while the task must check statements.
-        changes: the broadcast for each change of `current`, and of `progress` while a task is in
-            `wait_until`.
+        changes: the broadcast for each change of `current`.
+        moves: the same, and for each change of `progress` while this process waits for one.
         progress: the log's commit position and the applied position of the node's MariaDB.
         names: what the node has said about the tables and views of its MariaDB.
         lease: the node's read lease; None in a standalone proxy.
         place: this worker's slot among those that follow the node.
-        on_waits_for_server: the callback of `wait_applied`, which makes the node poll its MariaDB more often.
+        on_waits_for_server: the callback of `wait_applied`, which has the node's MariaDB fed at once.
+        follow_server: a callback that has each commit applied at once and by itself, for a second.
+        on_unchecked_read: the callback for a local read that does not wait for other nodes' writes.
         missed_sequence: a GTID sequence that a read timed out waiting for on this node's MariaDB; 0 if none.
     """
 
     __slots__ = (
         "_comes_with_views",
-        "_leader_changes",
         "changes",
         "current",
+        "follow_server",
         "lease",
         "missed_sequence",
+        "moves",
         "names",
+        "on_unchecked_read",
         "on_waits_for_server",
         "place",
         "progress",
@@ -153,14 +157,14 @@ class Views:
         """
         self.progress = progress or Progress()
         self.names = PlainNames(self.progress)
-        self.changes = Changes()
+        self.changes, self.moves = Changes(), Changes()
         self.lease: ReadLease | None = None
         self.place = 0
         self.missed_sequence = 0
         self.on_waits_for_server: Callable[[], None] = lambda: None
+        self.follow_server: Callable[[], None] = lambda: None
+        self.on_unchecked_read: Callable[[], None] = lambda: None
         self._comes_with_views = progress is None
-        self._leader_changes = Changes()
-        """This broadcast fires only for a new view, whereas `changes` may fire for each commit."""
         self.update(view or View())
 
     def update(self, view: View) -> None:
@@ -175,17 +179,17 @@ class Views:
             self.progress.note(
                 term=view.term, committed=view.committed_sequence, applied=view.applied_sequence
             )
-        self._leader_changes.notify()
         self.changes.notify()
+        self.moves.notify()
 
     def while_term_lasts(self) -> AbstractContextManager[trio.CancelScope]:
         """Cancel the block when the current term ends, since that term's leader may never respond."""
         term = self.current.term
-        return self._leader_changes.move_on_when(lambda: self.current.term != term)
+        return self.changes.move_on_when(lambda: self.current.term != term)
 
     def unless_cut_off(self) -> AbstractContextManager[trio.CancelScope]:
         """Cancel a block that waits for a leader or its response, as soon as the view is `cut_off`."""
-        return self._leader_changes.move_on_when(lambda: self.current.cut_off)
+        return self.changes.move_on_when(lambda: self.current.cut_off)
 
     def whole(self) -> View:
         """Return the newest view with the current commit and applied positions filled in."""
@@ -203,11 +207,11 @@ class Views:
         """
         self.progress.begin_waiting()
         try:
-            await self.changes.wait_until(predicate)
+            await self.moves.sleep_until(predicate)
         finally:
             self.progress.end_waiting()
 
     async def wait_applied(self, predicate: Callable[[], bool]) -> None:
-        """Wait until a predicate on the applied position holds, and have the node poll it closely."""
+        """Wait until a predicate on the applied position holds, and have the node hurry."""
         self.on_waits_for_server()
         await self.wait_until(predicate)

@@ -65,6 +65,8 @@ class ReadPlan:
         if limits is not None and (limits.staleness.is_exceeded(applied) or limits.exceeds_max_lag(progress)):
             return False
         if lease is None:
+            if not self._needs_lease:
+                views.on_unchecked_read()
             return wait_for_replica(self._consistency, applied) is NO_WAIT
         return lease.tables.are_applied(read.reads, self._schema, applied, self._consistency.required)
 

@@ -17,9 +17,8 @@ stream (memory, trio's TLS, compression) is served by its task alone.
 
 from collections.abc import Callable
 from enum import Enum, auto
+from functools import partial
 from typing import Protocol
-
-import trio
 
 from wolfscale.net.channels import Handler
 from wolfscale.net.reactor import Descriptor, EventLoop
@@ -68,16 +67,13 @@ class Relay:
 
     async def run(self) -> None:
         """Run the relay's event loop until cancelled."""
-        async with trio.open_nursery() as nursery:
-            nursery.start_soon(self._release)
+        with self._views.moves.calling(partial(self._loop.call_soon, self._release)):
             await self._loop.run()
 
-    async def _release(self) -> None:
-        """Notify the held responses of each change, so that they are sent once their GTID is committed."""
-        while True:
-            await self._views.changes.wait()
-            for response in list(self._held):
-                response.on_view()
+    def _release(self) -> None:
+        """Notify the held responses of a change, so that they are sent once their GTID is committed."""
+        for response in list(self._held):
+            response.on_view()
 
     def watch(self, descriptor: Descriptor, mask: int, handler: Handler) -> None:
         """Call the handler whenever the descriptor is ready, replacing any earlier handler for it."""

@@ -251,9 +251,10 @@ class SplitTransactions:
             pause = WRITERS_BUSY_NANOSECONDS if split.profile.expects_write else BUSY_NANOSECONDS
             if changes.are_busy(sources, pause):
                 return False
-            # An unread replica is fed and polled in batches, which would keep the floor too low to read it.
-            self._context.views.on_waits_for_server()
-        return not changes.changed_after(sources, floor)
+        if is_changed := changes.changed_after(sources, floor):
+            # A replica that is fed in batches would keep the floor too low for the next transactions too.
+            self._context.views.follow_server()
+        return not is_changed
 
     def _redefined(self, split: LocalPart) -> int:
         """Return the newest `Progress.redefined` that the leader or this node has told."""

@@ -197,7 +197,7 @@ class FeedDump:
             position: the replica's GTID position; None if the replica named a file and position.
             gate: the feed's gate for non-transactional groups.
             statistics: the feed's counters.
-            wait_more: returns when the reader has more groups and it is time to send them.
+            wait_more: returns when it is time to send more groups; it may call `send_at_once` meanwhile.
             on_served: called with the newest GTID whenever groups have been sent.
             may_serve: called with the MariaDB version that wrote the next group, whenever the format changes;
                 returns whether the group may be sent.
@@ -225,6 +225,11 @@ class FeedDump:
         self._last_sent = position[0] if position else None
         self._encoder = DumpEncoder(sequence=packets.next_sequence)
         self._format: BinlogFormat | None = None
+        self._unsent: list[LoggedGroup] = []
+        """These groups were read by `send_at_once`, which has left them to the task."""
+        self._milestone: Gtid | None = None
+        """The replica must have applied this group when `statistics.bytes` reaches `_milestone_bytes`."""
+        self._milestone_bytes = statistics.bytes + AHEAD_BYTES
         self._out: list[bytes] = []
         self._out_bytes = 0
 
@@ -244,9 +249,8 @@ class FeedDump:
         if pending is not None and any(gtid.sequence >= pending[0].sequence for gtid in self._position or ()):
             # An earlier connection sent the replica this group; later groups must wait for it here too.
             await self._with_heartbeats(self._gate.leave)
-        milestone, sent_bytes = None, self._statistics.bytes
         while True:
-            groups = self._reader.read()
+            groups, self._unsent = self._unsent or self._reader.read(), []
             if until is not None:
                 groups = until.admit(groups)
                 if until.is_reached:
@@ -257,9 +261,10 @@ class FeedDump:
             is_behind = self._reader.has_more
             if groups:
                 await self._send_admitted(groups)
-                if self._statistics.bytes - sent_bytes >= AHEAD_BYTES:
-                    await self._with_heartbeats(partial(self._gate.wait_applied, milestone))
-                    milestone, sent_bytes = groups[-1].gtid, self._statistics.bytes
+                if self._statistics.bytes >= self._milestone_bytes:
+                    await self._with_heartbeats(partial(self._gate.wait_applied, self._milestone))
+                    self._milestone = groups[-1].gtid
+                    self._milestone_bytes = self._statistics.bytes + AHEAD_BYTES
             elif is_behind:
                 await trio.lowlevel.checkpoint()
             elif self._non_blocking:
@@ -267,6 +272,42 @@ class FeedDump:
                 return
             if not (is_behind or self._non_blocking):
                 await self._wait()
+
+    def send_at_once(self) -> bool:
+        """Send the next groups if nothing must be awaited for them; return False if work is left for `run`.
+
+        Only `wait_more` may call this. It raises as `run` does.
+        """
+        groups = self._reader.read()
+        if groups:
+            if self._may_wait_for(groups) or self._gate.holds.admit(groups) < len(groups):
+                self._unsent = groups
+                return False
+            for group in self._joined(groups):
+                for data in self._packets_of(group):
+                    self._queue(data)
+            self._flush_now()
+            self._last_plain = groups[-1].gtid
+            self._statistics.groups += len(groups)
+            self._on_served(groups[-1].gtid)
+        return not (self._out or self._reader.has_more)
+
+    def _may_wait_for(self, groups: list[LoggedGroup]) -> bool:
+        """Return whether the replica or any of these groups needs more than a small transaction does."""
+        tables = self._gate.preparation
+        if self._statistics.bytes >= self._milestone_bytes or (tables and not tables.has_global_zone):
+            return True
+        return not all(
+            group.plain and group.first_index == group.index and group.format == self._format
+            for group in groups
+        )
+
+    def _joined(self, groups: list[LoggedGroup]) -> list[LoggedGroup]:
+        """Return the groups as the replica gets them: small ones joined, dummies for those that it has."""
+        if (resumption := self._gate.resumption) is not None:
+            groups = [_dummy(each) if resumption.has_run(each.gtid.sequence) else each for each in groups]
+        max_bytes = self._joined_bytes() if len(groups) > 1 else 0
+        return list(joined(groups, max_bytes)) if max_bytes else groups
 
     async def _send_admitted(self, groups: list[LoggedGroup]) -> None:
         holds = self._gate.holds
@@ -285,12 +326,11 @@ class FeedDump:
             await self._wait_more()
         if silence.cancelled_caught:
             await self._send_heartbeat()
+        await self._flush()
 
     async def _send_groups(self, groups: list[LoggedGroup]) -> None:
-        if (resumption := self._gate.resumption) is not None:
-            groups = [_dummy(each) if resumption.has_run(each.gtid.sequence) else each for each in groups]
-        max_bytes = self._joined_bytes() if len(groups) > 1 else 0
-        for part in _parts(list(joined(groups, max_bytes)) if max_bytes else groups):
+        resumption = self._gate.resumption
+        for part in _parts(self._joined(groups)):
             first, last = part[0], part[-1]
             if first.format != self._format and not self._may_serve(first.format.server_version):
                 await self._flush()
@@ -345,6 +385,15 @@ class FeedDump:
         return group
 
     async def _send_group(self, group: LoggedGroup, *, is_repeated: bool = False) -> None:
+        for data in self._packets_of(group, is_repeated=is_repeated):
+            self._queue(data)
+            if self._out_bytes >= SEND_BYTES or not data:
+                await self._flush()
+                # A send that does not block is not a trio checkpoint, and the leader waits for this process.
+                await trio.lowlevel.checkpoint()
+
+    def _packets_of(self, group: LoggedGroup, *, is_repeated: bool = False) -> Iterator[bytes]:
+        """Begin a group's file if need be, and yield the packets of each of its slices for the queue."""
         self._last_sent = group.gtid
         if self._format is None and self._position is None:
             # The file that the replica has named comes first, even if this group is in the next one.
@@ -353,11 +402,7 @@ class FeedDump:
         size = 0
         for body in repeatable_events(self._select(group)) if is_repeated else self._select(group):
             size += len(body)
-            self._queue(self._encoder.encode(body))
-            if self._out_bytes >= SEND_BYTES or not body:
-                await self._flush()
-                # A send that does not block is not a trio checkpoint, and the leader waits for this process.
-                await trio.lowlevel.checkpoint()
+            yield self._encoder.encode(body)
         self._files.advance(group, size)
         if self._encoder.in_event:
             raise InvariantError(f"the events of group {group.gtid} end in the middle of one")
@@ -449,14 +494,26 @@ class FeedDump:
         self._out.append(data)
         self._out_bytes += len(data)
 
-    async def _flush(self) -> None:
-        if not self._out:
-            return
+    def _dequeue(self) -> bytes:
         data = b"".join(self._out)
         self._out.clear()
         self._out_bytes = 0
-        self._statistics.bytes += len(data)
         self._statistics.sends += 1
+        return data
+
+    def _flush_now(self) -> None:
+        """Send what the socket takes without a wait, and leave the rest in the queue."""
+        data = self._dequeue()
+        sent = self._packets.send_now(data)
+        self._statistics.bytes += sent
+        if sent < len(data):
+            self._queue(data[sent:])
+
+    async def _flush(self) -> None:
+        if not self._out:
+            return
+        data = self._dequeue()
+        self._statistics.bytes += len(data)
         try:
             await self._packets.send_raw(data)
         except ConnectionLost as error:

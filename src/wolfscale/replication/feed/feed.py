@@ -25,6 +25,7 @@ from wolfscale.mysql.commands import BinlogDump
 from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.mysql.transport import PacketStream
 from wolfscale.net.streams import NonblockingStream
+from wolfscale.replication.feed.batches import unread_pause_seconds
 from wolfscale.replication.feed.dump import FeedDump, FeedStatistics, Gate, NotPlainHook
 from wolfscale.replication.feed.joining import JOINED_BYTES, PARALLEL_JOINED_BYTES, without_marker
 from wolfscale.replication.feed.session import FeedSession, ReplicaGone
@@ -32,8 +33,9 @@ from wolfscale.replication.feed.stray_zones import without_stray_zones
 from wolfscale.replication.log.fragments import MAX_SLICE_BYTES
 from wolfscale.replication.log.group_reader import GroupReader
 from wolfscale.replication.log.interface import ReplicatedLog
+from wolfscale.replication.log.pace import READERS_SECONDS, Pace
 from wolfscale.replication.log.start_position import POSITION_ERRNO, find_start
-from wolfscale.replication.mariadb.replica.demand import Demand, Pace
+from wolfscale.replication.mariadb.replica.demand import Demand
 
 log = logs.logger("wolfscale.replication.feed")
 
@@ -50,6 +52,8 @@ class Feed:
             later and in larger batches.
         applied_demand: renewed by callers that wait until the replica has applied a certain group. No
             transactions are joined then, so that a later group does not delay that one.
+        pace: times the batches; a read that waits hurries it.
+        may_be_read: returns whether clients may read from the replica, for whom batches are kept small.
         gate: the gate that non-transactional groups pass.
         statistics: the feed's counters.
     """
@@ -81,6 +85,8 @@ class Feed:
         self.changes = Changes()
         self.demand = Demand()
         self.applied_demand = Demand(self.demand)
+        self.pace = Pace(log, self._pause_seconds)
+        self.may_be_read: Callable[[], bool] = lambda: False
         self.statistics = FeedStatistics()
         self.gate = Gate(before_not_plain, after_not_plain)
         self._applies = applies
@@ -206,12 +212,10 @@ class Feed:
             self.statistics.dumps += 1
             log.info("a replica follows the feed", position=queries.position)
             reader = GroupReader(self._log, next_index)
-            pace = Pace(self.demand, lambda: self._log.commit_index)
 
             async def wait_more() -> None:
-                await pace.turn()
-                while not reader.has_more:
-                    await self._log.changes.wait()
+                with self.demand.began.calling(self.pace.reconsider):
+                    await self.pace.run(dump.send_at_once)
 
             dump = FeedDump(
                 session.packets,
@@ -242,6 +246,11 @@ class Feed:
         if not isinstance(error, ServerError):
             error = ServerError(POSITION_ERRNO, "HY000", str(error))
         await session.refuse(error)
+
+    def _pause_seconds(self) -> float:
+        if self.demand.lasts:
+            return 0.0
+        return READERS_SECONDS if self.may_be_read() else unread_pause_seconds(self.pace.entries_a_second)
 
     def _joined_bytes(self) -> int:
         if not self._joins or self.applied_demand.lasts:

@@ -197,7 +197,7 @@ class Condition:
             heir=self.transfer.unsound_heir,
             two_phase_alter=database.two_phase_alter,
             open_alters=context.open_alters.announced,
-            is_awaited=context.applied_demand.lasts,
+            is_awaited=context.feed.demand.lasts,
         )
 
     def _explanation(self) -> str:

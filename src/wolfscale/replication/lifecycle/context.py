@@ -10,7 +10,6 @@ from wolfscale.replication.lifecycle.first_database import Application
 from wolfscale.replication.lifecycle.global_settings import GlobalSettings
 from wolfscale.replication.lifecycle.statistics import LifecycleStatistics
 from wolfscale.replication.mariadb.held_up import HeldUp
-from wolfscale.replication.mariadb.replica.demand import Demand
 from wolfscale.replication.mariadb.replica.replica_errors import Retries
 from wolfscale.replication.mariadb.server.process import Account
 from wolfscale.replication.recovery.durable_intent_mark import DurableIntentMark
@@ -46,7 +45,6 @@ class DatabaseContext(RepairContext):
         application: the database and account that the primary creates if they do not exist.
         side_tasks: runs the tasks whose failure must not end the node.
         statistics: the lifecycle's counters.
-        applied_demand: the demand that tasks renew when they wait for the server to apply a group.
         held_up: the session whose lock keeps the server from writing.
         schema_changes: the schema changes that the server is running.
         probe_seconds: the idle time after which a primary must show progress, and the timeout for doing so.
@@ -64,7 +62,6 @@ class DatabaseContext(RepairContext):
     application: Application
     side_tasks: SideTasks
     statistics: LifecycleStatistics
-    applied_demand: Demand
     held_up: HeldUp
     schema_changes: SchemaChanges
     probe_seconds: float

@@ -155,10 +155,8 @@ class Lifecycle:
         """The callback counts the long commands that proxies are forwarding; a drain lets them finish."""
         self.before_writable: Callable[[], Awaitable[None]] = trio.lowlevel.checkpoint
         """A new primary awaits this callback when it has all data, and before it announces itself."""
-        self.feed_demand = feed.demand
-        """Tasks renew this demand while a client may notice how far this MariaDB lags."""
-        self.applied_demand = feed.applied_demand
-        """Tasks that wait for the replica renew this demand; only then is its position polled at once."""
+        self.feed = feed
+        """The node tells the feed how soon its readers need each commit."""
         self.findings = findings = Findings(cluster, records.directory)
         """The findings hold the verdicts on the objects that differ between members."""
         self.concerns = Concerns(cluster, records, findings)
@@ -187,7 +185,6 @@ class Lifecycle:
             application=application,
             side_tasks=side_tasks,
             statistics=self.statistics,
-            applied_demand=self.applied_demand,
             held_up=HeldUp(),
             schema_changes=SchemaChanges(database.query, self._may_change_schema),
             retries=Retries(database),
@@ -433,7 +430,7 @@ class Lifecycle:
         with (
             self.concerns.changes.calling(publish),
             self._context.open_alters.changes.calling(publish),
-            self.applied_demand.began.calling(self.notify_peers),
+            self.feed.demand.began.calling(self.notify_peers),
         ):
             while True:
                 await self.findings.changes.wait()

@@ -88,7 +88,7 @@ class ParallelApply:
         """Wait until the SQL thread cannot keep up, and return its transactions per second."""
         tracker = self._tracker
         while True:
-            await self._feed.changes.wait_until(self._has_backlog)
+            await self._feed.changes.sleep_until(self._has_backlog)
             sent = self._sent
             await trio.sleep(BEHIND_SECONDS)
             if tracker.applied_sequence >= sent:

@@ -184,9 +184,8 @@ class ReplicaRole:
             self._held_up.end()
 
     async def _forward(self, applied: Changes) -> None:
-        while True:
-            await self.tracker.changes.wait()
-            applied.notify()
+        with self.tracker.changes.calling(applied.notify):
+            await trio.sleep_forever()
 
     async def _watch_lineage(self) -> None:
         while newest_lineage(self._cluster.peers()) <= self._records.current.lineage:

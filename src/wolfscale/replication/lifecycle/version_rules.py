@@ -35,13 +35,16 @@ class VersionRules:
     async def watch(self, changed: Callable[[], None]) -> None:
         """Call `changed` whenever this server becomes too old for the log, or ceases to be."""
         known = self.outdated
+
+        def has_changed() -> bool:
+            return self.outdated is not known
+
         while True:
-            await self._feed.changes.wait()
-            if self.outdated is not known:
-                known = self.outdated
-                if known:
-                    log.warning("MariaDB waits for an upgrade", reason=self.why(self._feed.held))
-                changed()
+            await self._feed.changes.sleep_until(has_changed)
+            known = self.outdated
+            if known:
+                log.warning("MariaDB waits for an upgrade", reason=self.why(self._feed.held))
+            changed()
 
     def known(self) -> tuple[list[str], bool]:
         """Return the known versions of the members' servers, and whether every voter's is among them."""

@@ -13,6 +13,7 @@ import trio
 from wolfscale.mysql.client import Row
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ServerError
+from wolfscale.mysql.polling import Rows
 from wolfscale.replication.log.file_names import file_number
 from wolfscale.replication.log.file_positions import FilePosition, GroupEnds
 from wolfscale.replication.log.gtid_position import parse_position
@@ -26,6 +27,8 @@ READINGS = 6
 RECENT_GROUPS = 256
 """The search ends after this many groups, since MariaDB may show the position of an old snapshot."""
 
+SHOW_POSITION = "SHOW STATUS LIKE 'binlog_snapshot_%'"
+
 _WAIT_FOR_COMMITS = "FLUSH LOCAL BINARY LOGS DELETE_DOMAIN_ID=(4294967295)"
 """For an unused domain this changes nothing, but it queues behind the commits of all groups in the binlog."""
 
@@ -35,7 +38,7 @@ Run = Callable[[str], Awaitable[Sequence[Row]]]
 
 async def shown_position(run: Run) -> BinlogPosition:
     """Return, unchecked, the position of the session's snapshot, or else of the engine's last commit."""
-    [(_, file), (_, offset)] = await run("SHOW STATUS LIKE 'binlog_snapshot_%'")
+    [(_, file), (_, offset)] = await run(SHOW_POSITION)
     return BinlogPosition(file=file or "", offset=int(offset or 0))
 
 
@@ -105,14 +108,25 @@ class EngineCommits:
         Around a rotation of the binlog, this waits for the commits in progress.
         """
         shown = await shown_position(self._run)
-        if (order(shown.file), shown.offset) < (order(end.file), end.offset):
-            return False
-        if shown == end or self._sequence_at(shown) >= sequence:
-            return True
+        if (verdict := self._verdict(shown, sequence, end)) is not None:
+            return verdict
         async with self._lock:
             if self._waited_for < sequence and await _wait_for_commits(self._run):
                 self._waited_for = sequence
         return self._waited_for >= sequence
+
+    def is_proven(self, rows: Rows, sequence: int, end: BinlogPosition) -> bool:
+        """Return whether the rows of `SHOW_POSITION` suffice to show that the engine `includes` a group."""
+        [(_, file), (_, offset)] = rows
+        shown = BinlogPosition(file=(file or b"").decode(errors="replace"), offset=int(offset or 0))
+        return bool(self._verdict(shown, sequence, end))
+
+    def _verdict(self, shown: BinlogPosition, sequence: int, end: BinlogPosition) -> bool | None:
+        if shown == end:
+            return True
+        if (order(shown.file), shown.offset) < (order(end.file), end.offset):
+            return False
+        return self._sequence_at(shown) >= sequence or None
 
     def _sequence_at(self, shown: BinlogPosition) -> int:
         # One reading is enough for a lower bound: another session's snapshot holds only committed groups.

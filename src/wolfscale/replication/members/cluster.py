@@ -94,6 +94,14 @@ class Cluster(Protocol):
     def campaign_late(self, late: bool) -> None:
         """Set whether this member lets the others campaign first in an election."""
 
+    @property
+    def last_index(self) -> int:
+        """Return the index of the log's last entry, committed or not."""
+
+    @property
+    def hurries(self) -> Changes:
+        """Return the notifier that fires when a read on a follower waits for commits to be announced."""
+
     def announce_commits(self, limit: int | None) -> None:
         """Tell the followers of no commit after a log index while this member leads; None lifts that."""
 

@@ -24,7 +24,6 @@ from wolfscale.mysql.binlog.gtid import Gtid
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.errors import ConnectionLost
 from wolfscale.replication.log.positions import CommittedSequence
-from wolfscale.replication.mariadb.replica import demand
 from wolfscale.replication.mariadb.replica.applied import AppliedTracker
 
 pytestmark = pytest.mark.mariadb
@@ -135,11 +134,8 @@ async def test_tracker_connects_again_after_the_replica_was_restarted(servers: S
             await tracker.wait_applied(513)
 
 
-async def test_nobody_waits_for_a_group_that_takes_long_after_their_own(
-    servers: Servers, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_nobody_waits_for_a_group_that_takes_long_after_their_own(servers: Servers) -> None:
     primary, replica, log = servers
-    monkeypatch.setattr(demand, "DEMAND_SECONDS", math.inf)
     tracker, committed = AppliedTracker(connector(replica), log), CommittedSequence(log)
     async with (
         capturing(primary, log, start=Gtid(domain=0, server_id=TERM, sequence=513)),
@@ -148,7 +144,7 @@ async def test_nobody_waits_for_a_group_that_takes_long_after_their_own(
         await follow(replica, feed, position=f"0-{TERM}-513")
         await run(primary, "CREATE TABLE t.locked (i INT)")
         await run(replica, f"SELECT MASTER_GTID_WAIT('0-{TERM}-514')", "STOP SLAVE SQL_THREAD")
-        feed.applied_demand.renew()
+        feed.applied_demand.renew(math.inf)
         await run(primary, "INSERT INTO t.a VALUES (-2)", "INSERT INTO t.locked VALUES (1)")
         with trio.fail_after(LIMIT_SECONDS):
             await log.changes.wait_until(lambda: committed.value == 516)

@@ -2,8 +2,7 @@
 
 `MASTER_GTID_WAIT` returns within a quarter of a millisecond after the replica has applied a group, so it
 serves as a notification: the tracker waits with it for one committed group after another. While the replica
-is up to date the tracker sends no query, and while no task needs the position it sends few, because each
-response costs the server and this process as much as applying a small transaction.
+is up to date the tracker sends no query, and otherwise about one for each batch of the feed.
 """
 
 import trio
@@ -13,11 +12,12 @@ from wolfscale.changes import Changes
 from wolfscale.mysql.binlog.gtid import Gtid
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.errors import ConnectionLost, ServerError
+from wolfscale.mysql.polling import Poll, Rows
 from wolfscale.replication.capture.capture import Connect
 from wolfscale.replication.log.gtid_position import parse_position
 from wolfscale.replication.log.interface import ReplicatedLog
 from wolfscale.replication.log.positions import CommittedSequence
-from wolfscale.replication.mariadb.replica.demand import Demand, Pace
+from wolfscale.replication.mariadb.replica.demand import Demand
 
 log = logs.logger("wolfscale.replication.applied")
 
@@ -33,6 +33,8 @@ as DDL.
 
 RETRY_SECONDS = 0.2
 
+_WAIT = b"SELECT MASTER_GTID_WAIT('0-1-%d', %g), @@GLOBAL.gtid_slave_pos"
+
 
 class AppliedTracker:
     """The tracker follows one replica's applied position. One task calls `run`; any task may use the rest.
@@ -47,7 +49,7 @@ class AppliedTracker:
         Args:
             connect: opens a connection to the replica.
             log: the log that the replica applies.
-            demand: renewed by tasks that wait for the replica without calling `wait_applied`.
+            demand: the feed's demand, which `wait_applied` renews.
         """
         self.changes = Changes()
         self._connect = connect
@@ -86,16 +88,19 @@ class AppliedTracker:
                 await trio.sleep(RETRY_SECONDS)
 
     async def _follow(self, connection: Connection) -> None:
-        self._on_position(await connection.value("SELECT @@GLOBAL.gtid_slave_pos"))
-        pace = Pace(self._demand, lambda: self._log.commit_index)
-        while True:
-            await pace.turn()
-            await self._log.changes.wait_until(self.is_behind)
-            target = min(self._committed.value, self._applied_sequence + STEP_GROUPS)
-            # The alias keeps the column name constant, so that the client need not parse it each time.
-            wait = f"MASTER_GTID_WAIT('0-1-{target}', {WAIT_SECONDS})"
-            result = await connection.query(f"SELECT {wait} AS waited, @@GLOBAL.gtid_slave_pos")
-            self._on_position(result.rows[0][1])
+        def ask() -> None:
+            if not poll.is_asking and self.is_behind():
+                target = min(self._committed.value, self._applied_sequence + STEP_GROUPS)
+                poll.ask(_WAIT % (target, WAIT_SECONDS))
+
+        def on_rows(rows: Rows) -> None:
+            self._on_position((rows[0][-1] or b"").decode())
+            ask()
+
+        poll = Poll(connection, on_rows)
+        poll.ask(b"SELECT @@GLOBAL.gtid_slave_pos")
+        with self._log.changes.calling(ask):
+            await poll.run()
 
     def _on_position(self, text: str | None) -> None:
         position = parse_position(text)
