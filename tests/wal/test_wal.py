@@ -55,6 +55,17 @@ def test_log_compressed_is_smaller(tmp_path: Path) -> None:
     assert sizes[0] * 5 < sizes[1]
 
 
+@pytest.mark.parametrize(("compressed", "shrinks"), [(99, True), (100, False)])
+def test_batch_of_compressed_records_is_stored_as_it_is(
+    tmp_path: Path, compressed: int, shrinks: bool
+) -> None:
+    log = Wal.open(tmp_path, options=WalOptions(is_compressed=lambda record: record.index <= compressed))
+    log.append(expected := records(1, 100, size=1000))
+    assert (log.segments()[0].bytes < sum(len(record.data) for record in expected)) == shrinks
+    check(log, expected)
+    log.close()
+
+
 def test_log_opened_twice_refuses_the_second(tmp_path: Path) -> None:
     log = Wal.open(tmp_path)
     with pytest.raises(WalBusy, match="another process"):

@@ -12,7 +12,7 @@ Neither a block that the file system misplaced nor a log stored as a record's da
 """
 
 import struct
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from enum import IntEnum
 from zlib import crc32
 
@@ -219,7 +219,14 @@ def decode_batch(header: BatchHeader, stored: bytes) -> list[Record]:
 
 
 def encode_append(
-    records: Sequence[Record], *, number: int, offset: int, append: int, previous_key: int, compress: bool
+    records: Sequence[Record],
+    *,
+    number: int,
+    offset: int,
+    append: int,
+    previous_key: int,
+    compress: bool,
+    is_compressed: Callable[[Record], bool],
 ) -> tuple[list[BatchHeader], bytes]:
     """Encode the records of one append as batches that begin at `offset` in segment `number`.
 
@@ -248,7 +255,7 @@ def encode_append(
             offset=offset,
             flags=flags,
             raw=encode_body(records[start:end]),
-            compress=compress,
+            compress=compress and not all(map(is_compressed, records[start:end])),
             count=end - start,
             kinds=kinds,
             append=append,

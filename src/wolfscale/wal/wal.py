@@ -28,6 +28,8 @@ class WalOptions:
 
     compression: bool = True
     """If True, each batch is compressed with LZ4, unless compression does not make it smaller."""
+    is_compressed: Callable[[Record], bool] = lambda _: False
+    """A batch is stored as it is if this function says of all its records that they are compressed."""
     segment_bytes: int = 64 << 20
     """A segment is closed once it reaches this size; its last append may go beyond the size."""
     fsync: bool = True
@@ -119,6 +121,7 @@ class Wal:
                 synced=synced,
                 fsync=options.fsync,
                 compress=options.compression,
+                is_compressed=options.is_compressed,
                 segment_bytes=options.segment_bytes,
                 ahead_bytes=options.ahead_bytes,
                 now_ms=lambda: int(now() * 1000),

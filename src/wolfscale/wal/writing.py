@@ -36,6 +36,7 @@ class SegmentWriter:
         synced: SyncedMark,
         fsync: bool,
         compress: bool,
+        is_compressed: Callable[[Record], bool],
         segment_bytes: int,
         ahead_bytes: int,
         now_ms: Callable[[], int],
@@ -45,6 +46,7 @@ class SegmentWriter:
         self._synced = synced
         self._fsync = fsync
         self._compress = compress
+        self._is_compressed = is_compressed
         self._segment_bytes = segment_bytes
         self._ahead_bytes = ahead_bytes if fsync else 0
         self._now_ms = now_ms
@@ -181,6 +183,7 @@ class SegmentWriter:
             append=segment.last_append + 1,
             previous_key=previous_key,
             compress=self._compress,
+            is_compressed=self._is_compressed,
         )
         self._write(segment, data, ahead=self._ahead_bytes > 0 and len(data) <= SMALL_APPEND_BYTES)
         self._mark_synced(segment)
