@@ -24,18 +24,23 @@ ROWS_IN_MB = 2050
 FILL_ROWS = 50_000
 BEAT_SECONDS = 0.02
 SETTLE_SECONDS = 3
+NOTES = {
+    "repetitive": "CONCAT(SHA2(seq, 512), REPEAT(MD5(seq), 11))",
+    "hexadecimal": "HEX(RANDOM_BYTES(240))",
+    "random": "RANDOM_BYTES(480)",
+}
+"""These expressions fill the rows. LZ4 shrinks only the first kind."""
 
 
-def _fill(endpoint: Endpoint, megabytes: int) -> None:
+def _fill(endpoint: Endpoint, megabytes: int, note: str) -> None:
     endpoint.execute(
-        "CREATE OR REPLACE TABLE old (id INT PRIMARY KEY, note VARCHAR(500))",
+        "CREATE OR REPLACE TABLE old (id INT PRIMARY KEY, note VARBINARY(500))",
         "CREATE OR REPLACE TABLE beats (id SERIAL)",
     )
     rows = megabytes * ROWS_IN_MB
     for done in range(0, rows, FILL_ROWS):
         endpoint.execute(
-            "INSERT INTO old SELECT seq, CONCAT(SHA2(seq, 512), REPEAT(MD5(seq), 11)) "
-            f"FROM seq_{done + 1}_to_{min(rows, done + FILL_ROWS)}"
+            f"INSERT INTO old SELECT seq, {note} FROM seq_{done + 1}_to_{min(rows, done + FILL_ROWS)}"
         )
 
 
@@ -56,15 +61,15 @@ def _longest_commit(endpoint: Endpoint, before_commit: Callable[[], None] = lamb
     return longest
 
 
-async def _round(cluster: DemoCluster, single: Endpoint, megabytes: int) -> dict[str, float]:
-    await trio.to_thread.run_sync(_fill, single, megabytes)
+async def _round(cluster: DemoCluster, single: Endpoint, megabytes: int, note: str) -> dict[str, float]:
+    await trio.to_thread.run_sync(_fill, single, megabytes, note)
     alone = await trio.to_thread.run_sync(_longest_commit, single)
     # The purge of the deleted rows would take processor time from the cluster.
     await trio.to_thread.run_sync(single.execute, "DROP TABLE old")
 
     endpoint, _ = await proxies(cluster)
     nodes = [processes(cluster, number)["node"] for number in await leader_and_follower(cluster)]
-    await trio.to_thread.run_sync(_fill, endpoint, megabytes)
+    await trio.to_thread.run_sync(_fill, endpoint, megabytes, note)
     await cluster.wait_for(level(*cluster.numbers), "all nodes to be level")
     before: list[float] = []
     ours = await trio.to_thread.run_sync(
@@ -82,7 +87,7 @@ async def _round(cluster: DemoCluster, single: Endpoint, megabytes: int) -> dict
     }
 
 
-async def main(directory: Path, megabytes: int, rounds: int) -> None:
+async def main(directory: Path, megabytes: int, rounds: int, note: str) -> None:
     """Print the median of each figure, and its value in each round; processor time is that of the COMMIT."""
     await trio.Path(directory).chmod(0o755)
     settings = {"database": {"buffer_pool_mb": BUFFER_POOL_MB}}
@@ -95,7 +100,7 @@ async def main(directory: Path, megabytes: int, rounds: int) -> None:
         await cluster.start()
         await cluster.on_writable([f"CREATE DATABASE IF NOT EXISTS {DATABASE}"])
         single = Endpoint("single MariaDB", (server.port,))
-        figures = [await _round(cluster, single, megabytes) for _ in range(rounds)]
+        figures = [await _round(cluster, single, megabytes, note) for _ in range(rounds)]
     finally:
         server.kill()
         await cluster.stop()
@@ -108,6 +113,7 @@ if __name__ == "__main__":
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--megabytes", type=int, default=200, help="the size of the deleted rows")
     parser.add_argument("--rounds", type=int, default=3)
+    parser.add_argument("--rows", choices=NOTES, default="repetitive", help="what the rows hold")
     options = parser.parse_args()
     with tempfile.TemporaryDirectory(prefix="wolfscale-bench-") as place:
-        trio.run(main, Path(place), options.megabytes, options.rounds)
+        trio.run(main, Path(place), options.megabytes, options.rounds, NOTES[options.rows])
