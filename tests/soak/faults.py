@@ -347,6 +347,8 @@ class Faults:
         self._tell(f"load in bulk through node-{number}")
         statements = [
             "CREATE TABLE IF NOT EXISTS bulk (id INT PRIMARY KEY, noise VARBINARY(1000))",
+            # The leader compresses these rows, and the next ones fill the log.
+            "REPLACE INTO bulk SELECT -CAST(seq AS INT), REPEAT(MD5(seq), 31) FROM seq_1_to_3000",
             f"REPLACE INTO bulk SELECT seq, RANDOM_BYTES(1000) FROM seq_1_to_{BULK_ROWS}",
             "TRUNCATE TABLE bulk",
         ]
