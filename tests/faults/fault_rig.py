@@ -264,6 +264,10 @@ class Member:
         self.rig.nursery.start_soon(_give_clone, giver, theirs, decode(request, Request))
         return ours
 
+    @property
+    def members_elsewhere(self) -> int:
+        return len(self.rig.members) - 1
+
     def names_with_data(self) -> Sequence[str]:
         return [member.name for member in self.rig.members.values()]
 

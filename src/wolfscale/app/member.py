@@ -81,7 +81,7 @@ from wolfscale.raft.types import Suffrage
 from wolfscale.replication.lifecycle.lifecycle import Lifecycle
 from wolfscale.replication.lifecycle.promotion import ANNOUNCED_SECONDS
 from wolfscale.replication.lifecycle.witness import run_witness
-from wolfscale.replication.log.fragments import sequence_of
+from wolfscale.replication.log.fragments import is_compressed, sequence_of
 from wolfscale.replication.mariadb.server.error_log import keep_error_log_short
 from wolfscale.replication.mariadb.waits import Waits
 from wolfscale.replication.members.notice import MemberNotice, encode_notice
@@ -129,6 +129,7 @@ async def _run(config: Config, bootstrap: bool, note: Path) -> int:
         config.data_dir,
         wal_options=WalOptions(
             compression=config.wal.compression,
+            is_compressed=is_compressed,
             segment_bytes=config.wal.segment_size_mb << 20,
             fsync=config.wal.fsync,
         ),

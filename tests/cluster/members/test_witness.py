@@ -12,7 +12,9 @@ import trio
 from tests.support.cluster.commands import config_of, wolfscale
 from tests.support.cluster.damage import wait_graded, wait_result
 from tests.support.cluster.http import Http
+from tests.support.cluster.large_groups import compresses_large_group
 from tests.support.forked_nodes import ForkedCluster
+from tests.support.waiting import until
 from wolfscale.api.client import ask
 from wolfscale.api.dashboard_models import DashboardData
 from wolfscale.demo.cluster import DemoCluster
@@ -121,9 +123,12 @@ async def test_witness_gives_two_servers_a_majority_when_one_dies(scratch: Path)
         await assert_witness_shows_itself(cluster)
         await assert_witness_passes_requests_on(cluster)
         await assert_witness_is_no_heir(cluster)
+        await until(lambda: compresses_large_group(cluster, 1))
+        await cluster.wait_for(level(1, 2), "both servers to be level")
         cluster.kill(1)
         assert await cluster.wait_writable(other_than=1) == 2
         await trio.to_thread.run_sync(create_and_insert, cluster.node(2).mysql_port)
+        assert not await compresses_large_group(cluster, 2)
         cluster.launch(1)
         await cluster.wait_for(level(1, 2), "the killed node to catch up")
         assert await cluster.query(1, "SELECT a FROM demo.written") == ((1,),)

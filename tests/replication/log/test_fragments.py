@@ -102,8 +102,8 @@ def test_header_of_a_usual_fragment_is_small() -> None:
 def test_fragment_of_a_newer_version_says_what_to_do() -> None:
     data = encode_fragment(Fragment(gtid=GTID, flags2=4, number=1, is_last=True, body=b""))
     with pytest.raises(FragmentDamaged, match="update this node"):
-        decode_fragment(b"\x02" + data[1:])
-    assert sequence_of(b"\x02" + data[1:]) == 0
+        decode_fragment(b"\x03" + data[1:])
+    assert sequence_of(b"\x03" + data[1:]) == 0
 
 
 def test_fragment_that_cannot_be_stored_is_refused() -> None:

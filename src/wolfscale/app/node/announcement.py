@@ -145,6 +145,7 @@ class Announcement:
             import_state=self.import_state,
             locked_until=locked.newest if locked else 0,
             locked_slots=locked,
+            accepts_compressed=self._config.wal.compression,
             locks_first=self.locks_first,
             priority=self._priority,
             wants_vote=self.wants_vote,

@@ -115,6 +115,11 @@ class NodeCluster:
             for member in self._node.membership.members
         )
 
+    @property
+    def members_elsewhere(self) -> int:
+        """Return the number of other members, with learners and witnesses, connected or not."""
+        return sum(member.id != self._node.id for member in self._node.membership.members)
+
     def names_with_data(self) -> Sequence[str]:
         """Return the names of all members but witnesses, connected or not."""
         return [one.name for one in self._node.membership.members if one.suffrage is not Suffrage.WITNESS]

@@ -34,7 +34,12 @@ from wolfscale.replication.capture.dump_commands import start_dump
 from wolfscale.replication.capture.flow_control import FlowControl, Gate, Piece
 from wolfscale.replication.capture.groups import CapturedGroup, CaptureStatistics, captured_group
 from wolfscale.replication.errors import BinlogGap, Diverged, LeadershipLost
-from wolfscale.replication.log.fragments import checkpoint_fragment, encode_fragment, fragment_of
+from wolfscale.replication.log.fragments import (
+    checkpoint_fragment,
+    encode_compressed,
+    encode_fragment,
+    fragment_of,
+)
 from wolfscale.replication.log.interface import ReplicatedLog
 
 log = logs.logger("wolfscale.replication.capture")
@@ -96,6 +101,7 @@ class Capture:
         statistics: CaptureStatistics | None = None,
         flow_control: FlowControl | None = None,
         sync: Callable[[], Awaitable[None]] | None = None,
+        may_compress: Callable[[], bool] = lambda: False,
     ) -> None:
         """Set up the capture without connecting to the primary.
 
@@ -113,6 +119,7 @@ class Capture:
             statistics: the counters of earlier captures, which this capture continues.
             flow_control: decides when a group may be proposed; with None, groups are proposed at once.
             sync: makes the effect of a statement durable before flow control lets it into the log.
+            may_compress: returns whether the next fragment of a large group may be compressed.
         """
         self.changes = Changes()
         self.statistics = statistics or CaptureStatistics()
@@ -125,6 +132,7 @@ class Capture:
         self._unpersisted_limit_bytes = unpersisted_limit_bytes
         self._flow_control = flow_control
         self._sync = sync
+        self._may_compress = may_compress
         self._sync_began: float | None = None
         self._captured = start
         self._proposed_end: GroupEnd | Checkpoint | None = None
@@ -306,7 +314,8 @@ class Capture:
                     group = captured_group(piece, piece.end, self._index_of(piece.gtid))
                     dump.queue(group, piece.end, read_at)
                 continue
-            datas.append(encode_fragment(fragment_of(piece, assembler.format)))
+            encode = encode_compressed if piece.number and self._may_compress() else encode_fragment
+            datas.append(encode(fragment_of(piece, assembler.format)))
             self.statistics.bytes += len(piece.data)
             if piece.end is not None:
                 if not piece.end.plain:

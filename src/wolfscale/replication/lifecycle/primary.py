@@ -33,7 +33,7 @@ from wolfscale.replication.mariadb.directory_sync import SchemaSync
 from wolfscale.replication.mariadb.primary_position import EngineCommits
 from wolfscale.replication.mariadb.scheduled_events import ScheduledEvents
 from wolfscale.replication.mariadb.watchdog import Progress
-from wolfscale.replication.members.cluster import Peer
+from wolfscale.replication.members.cluster import Peer, all_accept_compressed
 from wolfscale.replication.members.notice import MemberNotice
 from wolfscale.replication.members.ranking import ranked
 from wolfscale.replication.recovery.boot import end_tenure
@@ -146,6 +146,7 @@ class PrimaryRole:
                 statistics=context.statistics.capture,
                 flow_control=self._flow_control,
                 sync=SchemaSync(context.database.data_directory).sync,
+                may_compress=lambda: all_accept_compressed(context.cluster),
             )
             nursery.start_soon(self._capture.run)
             nursery.start_soon(self._pace, self._flow_control, self._capture)

@@ -50,7 +50,7 @@ def newest_boundary(log: ReplicatedLog, index: int) -> Boundary | None:
     while index >= log.first_index:
         [entry] = log.read(index, index, 1)
         if entry.kind == EVENTS:
-            fragment = decode_fragment(entry.data)
+            fragment = decode_fragment(entry.data, decompress=False)
             if fragment.file:
                 return Boundary(
                     position=FilePosition(

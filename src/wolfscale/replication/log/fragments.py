@@ -10,7 +10,7 @@ reader of groups, release 0.1.0 included, skips it as a group whose end never ca
 
 The layout is little-endian:
 
-    version       u8   = 1
+    version       u8   1, or 2 if the slice is compressed
     flags         u8   LAST 1, PLAIN 2 (a transactional group; last fragment only), see `_Flag`
     flags2        u8   the flags of the group's Gtid event
     file length   u8   bytes of the binlog file's name; 0 unless LAST, or a checkpoint
@@ -24,12 +24,17 @@ The layout is little-endian:
     version length u8, the server version from the primary's Format Description event
     lengths length u8, the post-header lengths; empty if they are the usual ones
     -- then the slice
+
+In version 2 the slice is one LZ4 block, which decompresses to exactly 1 MiB. Only the fragments between a
+group's first and last can have this version. Releases up to 0.5.0 refuse to decode it, but would silently
+miss the end of a group in it.
 """
 
 import functools
 import struct
 from enum import IntFlag
 
+import lz4.block
 import msgspec
 
 from wolfscale.mysql.binlog.events import GroupFlag
@@ -38,8 +43,11 @@ from wolfscale.mysql.binlog.groups import SLICE_BYTES, GroupSlice
 from wolfscale.mysql.binlog.gtid import Gtid
 from wolfscale.mysql.binlog.primary_dump import Checkpoint
 from wolfscale.replication.errors import FragmentDamaged
+from wolfscale.replication.log.interface import EVENTS, LogEntry
 
 VERSION = 1
+COMPRESSED_VERSION = 2
+_COMPRESSED_PREFIX = bytes((COMPRESSED_VERSION,))
 MAX_SLICE_BYTES = SLICE_BYTES
 _HEAD = struct.Struct("<BBBBIIQIQ")
 _HEAD_BYTES = _HEAD.size
@@ -48,6 +56,11 @@ _read_key = struct.Struct("<BB10xQ").unpack_from
 _MAX_NAME = 255
 _COPIED_BYTES = 4096
 """A fragment below this size has its body copied, because a memoryview would cost more than the copy."""
+_SAMPLE_BYTES = 16 << 10
+"""A slice is compressed if this much of it shrinks to half.
+
+Compressing takes the time of the leader's event loop, which regains it only by sending far fewer bytes.
+"""
 
 
 class _Flag(IntFlag):
@@ -143,6 +156,22 @@ def encode_fragment(fragment: Fragment) -> bytes:
     return b"".join((head, file, _encode_format(fragment.format), fragment.body))
 
 
+def encode_compressed(fragment: Fragment) -> bytes:
+    """Encode a fragment with its slice compressed, if that pays and it is not its group's first or last."""
+    if not fragment.number or fragment.is_last or len(fragment.body) != MAX_SLICE_BYTES:
+        return encode_fragment(fragment)
+    sample = fragment.body[:_SAMPLE_BYTES]
+    if len(lz4.block.compress(sample)) > _SAMPLE_BYTES // 2:
+        return encode_fragment(fragment)
+    head = encode_fragment(msgspec.structs.replace(fragment, body=b""))
+    return b"".join((_COMPRESSED_PREFIX, head[1:], lz4.block.compress(fragment.body, store_size=False)))
+
+
+def is_compressed(entry: LogEntry) -> bool:
+    """Return whether a log entry is a fragment with a compressed slice."""
+    return entry.data.startswith(_COMPRESSED_PREFIX) and entry.kind == EVENTS
+
+
 @functools.lru_cache(maxsize=16)
 def _encode_file(name: str) -> bytes:
     file = name.encode(errors="surrogateescape")
@@ -162,8 +191,12 @@ def _encode_format(binlog_format: BinlogFormat) -> bytes:
     return b"".join((bytes((len(version),)), version, bytes((len(lengths),)), lengths))
 
 
-def decode_fragment(data: bytes) -> Fragment:
+def decode_fragment(data: bytes, *, decompress: bool = True) -> Fragment:
     """Decode a log entry's data into a fragment; a long body is a view of the data, not a copy.
+
+    Args:
+        data: the entry's data.
+        decompress: with False, a compressed fragment gets an empty body.
 
     Raises:
         FragmentDamaged: the data is not a fragment, or has an unknown version.
@@ -175,10 +208,17 @@ def decode_fragment(data: bytes) -> Fragment:
         _HEAD.unpack_from(data)
     )
     if version != VERSION:
-        raise FragmentDamaged(
-            f"a fragment has version {version}, this node knows {VERSION}: a newer WolfScale wrote it, so "
-            "update this node"
-        )
+        if version != COMPRESSED_VERSION:
+            raise FragmentDamaged(
+                f"a fragment has version {version}, this node knows {VERSION} and {COMPRESSED_VERSION}: a "
+                "newer WolfScale wrote it, so update this node"
+            )
+        gtid = Gtid(domain=domain, server_id=server_id, sequence=sequence)
+        name = f"the compressed fragment {number} of group {gtid}"
+        if not number or flags or file_length or end_position:
+            raise FragmentDamaged(f"{name} is damaged: it has the header of a first or last fragment")
+        body = _decompress(memoryview(data)[_HEAD_BYTES:], name) if decompress else b""
+        return Fragment(gtid=gtid, flags2=flags2, number=number, is_last=False, body=body)
     start = _HEAD_BYTES + file_length
     if number == 0:
         try:
@@ -200,6 +240,16 @@ def decode_fragment(data: bytes) -> Fragment:
         format=binlog_format,
         body=data[start:] if size < _COPIED_BYTES else memoryview(data)[start:],
     )
+
+
+def _decompress(block: memoryview, name: str) -> memoryview:
+    try:
+        body = lz4.block.decompress(block, uncompressed_size=MAX_SLICE_BYTES)
+    except lz4.block.LZ4BlockError as error:
+        raise FragmentDamaged(f"{name} is damaged: it is no LZ4 block of {MAX_SLICE_BYTES} bytes") from error
+    if len(body) != MAX_SLICE_BYTES:
+        raise FragmentDamaged(f"{name} is damaged: it holds {len(body)} bytes instead of {MAX_SLICE_BYTES}")
+    return memoryview(body)
 
 
 @functools.lru_cache(maxsize=16)

@@ -108,7 +108,7 @@ class GroupReader:
         return self._requested_index < self._log.first_index
 
     def read(self, last: int | None = None) -> list[LoggedGroup]:
-        """Read about 1 MiB of further committed entries, and return the groups that they complete.
+        """Read about 1 MiB of further committed events, and return the groups that they complete.
 
         The list is empty if there are no more entries, or only parts of groups; see `has_more`.
 
@@ -123,21 +123,18 @@ class GroupReader:
         if last < self.next_index:
             return []
         groups = []
-        for entry in self._entries(self.next_index, last):
+        end, decompress = last, True
+        if self._open is not None and self._open.size >= READ_BYTES:
+            # The log counts compressed bytes, so it could return hundreds of slices.
+            end, decompress = self.next_index, self._needs_middle(self._open)
+        for entry in self._entries(self.next_index, end):
             self.next_index = entry.index + 1
             if entry.kind == EVENTS:
-                group = self._take(entry.index, decode_fragment(entry.data))
+                group = self._take(entry.index, decode_fragment(entry.data, decompress=decompress))
                 if group is not None:
                     groups.append(group)
-        opened = self._open
-        # Damage in a group that cannot be rolled back must be found before any of it is applied.
-        if (
-            opened is not None
-            and opened.bodies is None
-            and is_transactional(opened.flags2)
-            and not self._on_part
-        ):
-            self._skip_middle(opened, last)
+        if self._open is not None and not self._needs_middle(self._open):
+            self._skip_middle(self._open, last)
         return groups
 
     def bodies(self, group: LoggedGroup) -> Iterator[bytes | memoryview]:
@@ -155,6 +152,11 @@ class GroupReader:
                         raise _out_of_order(entry.index, fragment)
                     number += 1
                     yield fragment.body
+
+    def _needs_middle(self, opened: _Open) -> bool:
+        """Return whether `read` has a use for an open group's further slices."""
+        # Damage in a group that cannot be rolled back must be found before any of it is applied.
+        return opened.bodies is not None or not is_transactional(opened.flags2) or self._on_part is not None
 
     def _skip_middle(self, opened: _Open, last: int) -> None:
         """Move on to an open group's last fragment, if only its other fragments can lie before that."""

@@ -50,7 +50,7 @@ def heavy_groups(log: ReplicatedLog, first: int, last: int) -> tuple[list[HeavyG
     for entry in (entry for entry in entries if entry.kind == EVENTS):
         if sequence_of(entry.data) and not sequence_of_statement(entry.data):
             continue
-        fragment = decode_fragment(entry.data)
+        fragment = decode_fragment(entry.data, decompress=False)
         sequence = fragment.gtid.sequence
         if fragment.number or not fragment.body:
             continue

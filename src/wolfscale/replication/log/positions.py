@@ -24,7 +24,8 @@ def _newest_end(log: ReplicatedLog, index: int, above: int = 0) -> LogEntry | No
         if entry.kind == EVENTS:
             if sequence_of(entry.data):
                 return entry
-            last -= decode_fragment(entry.data).number  # the group's earlier fragments end nothing either
+            # The group's earlier fragments end nothing either.
+            last -= decode_fragment(entry.data, decompress=False).number
         last -= 1
     return None
 
@@ -39,7 +40,7 @@ def newest_writer(log: ReplicatedLog) -> str:
     while index >= log.first_index:
         [entry] = log.read(index, index, 1)
         if entry.kind == EVENTS:
-            fragment = decode_fragment(entry.data)
+            fragment = decode_fragment(entry.data, decompress=False)
             if fragment.format is not None:
                 return fragment.format.server_version
             index -= fragment.number

@@ -82,6 +82,10 @@ class Cluster(Protocol):
     def votes_elsewhere(self) -> int:
         """Return the number of other voters in the membership, connected or not."""
 
+    @property
+    def members_elsewhere(self) -> int:
+        """Return the number of other members, with learners and witnesses, connected or not."""
+
     def names_with_data(self) -> Sequence[str]:
         """Return the names of all members but witnesses, connected or not."""
 
@@ -122,6 +126,14 @@ def primary_of(cluster: Cluster) -> Peer | None:
     """Return the peer that takes writes in this node's current term, or None."""
     writable = (peer for peer in cluster.peers() if peer.notice.writable)
     return next((peer for peer in writable if peer.notice.term == cluster.term), None)
+
+
+def all_accept_compressed(cluster: Cluster) -> bool:
+    """Return whether every member accepts compressed fragments; a silent one may return with any release."""
+    peers = cluster.peers()
+    return len(peers) == cluster.members_elsewhere and all(
+        member.notice.accepts_compressed for member in (cluster.own, *peers)
+    )
 
 
 def last_resorts_of(cluster: Cluster) -> LastResorts:

@@ -389,6 +389,7 @@ class MemberNotice(msgspec.Struct, frozen=True, kw_only=True):
         locked_until: the GTID sequence that a replica must have applied to show no half-done work of
             `LOCK TABLES ... WRITE` in `term`; beyond any while such a lock is held.
         locked_slots: the tables that this work may change; None for any table.
+        accepts_compressed: whether the member reads compressed fragments, and wants its log compressed.
         locks_first: whether the member's transactions owe the leader no metadata locks, and incur none.
         is_awaited: whether clients or tasks have lately waited for the member's replica; None for a witness,
             and for a release that announces commits before its primary shows them.
@@ -446,6 +447,7 @@ class MemberNotice(msgspec.Struct, frozen=True, kw_only=True):
     import_state: bytes = b""
     locked_until: int = 0
     locked_slots: LockedSlots | None = None
+    accepts_compressed: bool = False
     locks_first: bool = False
     is_awaited: bool | None = None
     last_resorts: LastResorts | None = None
