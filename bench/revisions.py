@@ -26,6 +26,7 @@ from unittest.mock import patch
 import trio
 
 from bench import sysbench
+from bench.connections import READ, WRITE
 from bench.servers import Server
 from bench.sysbench import Endpoint
 from wolfscale.demo import ClusterPlan, DemoCluster
@@ -35,6 +36,7 @@ from wolfscale.demo.plan import free_ports
 ROOT = Path(__file__).resolve().parent.parent
 SEMI_SYNC = "semi-sync"
 ALL, LEADER, FOLLOWER = slice(None), slice(1), slice(-1, None)
+ORM_SESSION = ("SET NAMES utf8mb4", "SET sql_mode = 'TRADITIONAL'", "SELECT k FROM sbtest1 LIMIT 1")
 
 Settle = Callable[[], Awaitable[Endpoint]]
 """Such a function waits until a system has applied everything, and returns its ports, the leader's first."""
@@ -48,12 +50,13 @@ def transactions(
     return sysbench.run(endpoint, *options, script=script, clients=clients, seconds=seconds).rate
 
 
-def sessions(endpoint: Endpoint, seconds: int) -> float:
-    """Return how many sessions a second connect, set what an ORM sets, read once and leave."""
+def sessions(statements: tuple[str, ...], nodes: slice, endpoint: Endpoint, seconds: int) -> float:
+    """Return how many sessions a second connect to some of the nodes, run these statements and leave."""
+    endpoint = replace(endpoint, ports=endpoint.ports[nodes])
     began, count = time.monotonic(), 0
     while (elapsed := time.monotonic() - began) < seconds:
         with endpoint.connect(count) as connection:
-            for sql in ("SET NAMES utf8mb4", "SET sql_mode = 'TRADITIONAL'", "SELECT k FROM sbtest1 LIMIT 1"):
+            for sql in statements:
                 connection.query(sql)
         count += 1
     return count / elapsed
@@ -98,7 +101,11 @@ WORKLOADS: dict[str, Callable[[Endpoint, int], float]] = {
     "12 transactions": partial(transactions, "oltp_read_write", 12, ALL),
     "own writes": own_writes,
     "12 select": partial(transactions, "oltp_point_select", 12, ALL),
-    "new sessions": sessions,
+    "new sessions": partial(sessions, ORM_SESSION, ALL),
+    "connect and read, leader": partial(sessions, (READ,), LEADER),
+    "connect and read, follower": partial(sessions, (READ,), FOLLOWER),
+    "connect and write, leader": partial(sessions, (READ, WRITE), LEADER),
+    "connect and write, follower": partial(sessions, (READ, WRITE), FOLLOWER),
     "DDL": definitions,
     "schema file": partial(definitions, inserts=6),
 }
