@@ -20,8 +20,8 @@ class Acknowledged:
             numbers: the memory shared with the other workers; None if this is the only worker.
             place: this worker's slot, which no other worker has at the same time.
         """
-        numbers = numbers or SharedNumbers()
-        self._sequences, self._clients = numbers.acknowledged, numbers.clients
+        self._sequences = numbers.acknowledged if numbers else [0]
+        self._clients = numbers.clients if numbers else [0]
         self._place = place
         # A worker that died in this slot could not reset its count.
         self._clients[place] = 0

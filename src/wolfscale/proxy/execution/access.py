@@ -64,6 +64,8 @@ class Access(Freshness):
         """Return a login's route once it needs no more confirmation; None if this node's log is behind."""
         views, consistency = self._backends.views, self._consistency
         if consistency.now is Level.CLUSTER and views.current.leader is not None:
+            if views.current.confirms_reads and not (leased := self._route(ACCESS)).confirms:
+                return leased
             with trio.move_on_after(LOGIN_WAIT_SECONDS):
                 chosen = await self._confirmed(ACCESS)
                 if views.current.confirms_reads:
