@@ -10,13 +10,15 @@ changes may follow.
 import struct
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
+from itertools import islice
 
 import msgspec
 
 from wolfscale.mysql.buffer import PacketBuffer, lenenc_at, lenenc_bytes, lenenc_int
 from wolfscale.mysql.character_sets import codec_of_collation, default_collation
-from wolfscale.mysql.constants import UTF8MB3_GENERAL_CI, Capability, ColumnType, Status
+from wolfscale.mysql.constants import MAX_PACKET_PAYLOAD, UTF8MB3_GENERAL_CI, Capability, ColumnType, Status
 from wolfscale.mysql.errors import RemoteProtocolError, ServerError
+from wolfscale.mysql.framing import PacketReader
 from wolfscale.mysql.session_track import SessionChanges, parse_session_changes
 
 _SESSION_STATE_CHANGED = int(Status.SESSION_STATE_CHANGED)
@@ -256,6 +258,36 @@ def parse_text_row(payload: bytes, columns: int) -> tuple[bytes | None, ...]:
     if buffer.remaining:
         raise RemoteProtocolError(f"{buffer.remaining} bytes behind the last value of a row")
     return row
+
+
+def text_rows(
+    response: bytes | bytearray, capabilities: int, definitions: list[Column] | None = None
+) -> list[tuple[bytes | None, ...]]:
+    """Parse the rows of all result sets in a successful response to COM_QUERY, which may be cut short.
+
+    Args:
+        response: the packets with their headers, which a `ResponseTracker` has accepted.
+        capabilities: the capability flags in effect.
+        definitions: a list that receives the column definitions.
+    """
+    reader, rows = PacketReader(), []
+    reader.feed(response)
+    payloads = iter(reader.next, None)
+    for first in payloads:
+        if first[0] == OK_HEADER:
+            continue
+        columns, _ = lenenc_at(first, 0, len(first))
+        for payload in islice(payloads, columns):
+            if definitions is not None:
+                definitions.append(parse_column(payload, capabilities))
+        if not capabilities & Capability.DEPRECATE_EOF:
+            reader.next()
+        for payload in payloads:
+            # A row begins with this byte only if its first value has 16 MiB or more.
+            if payload[0] == EOF_HEADER and len(payload) < MAX_PACKET_PAYLOAD:
+                break
+            rows.append(parse_text_row(payload, columns))
+    return rows
 
 
 def in_character_set(

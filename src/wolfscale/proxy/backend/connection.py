@@ -12,7 +12,7 @@ from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ConnectionLost, RemoteProtocolError, ServerError
 from wolfscale.mysql.framing import packet
 from wolfscale.mysql.own_queries import NO_ROWS, select
-from wolfscale.mysql.results import Column, parse_column, parse_text_row
+from wolfscale.mysql.results import Column, text_rows
 from wolfscale.mysql.session_reset import identity_check
 from wolfscale.mysql.tracker import ResponseTracker
 from wolfscale.mysql.transport import PacketStream
@@ -393,25 +393,20 @@ class BackendConnection:
         return results[len(deferred) + 1 : -1] if self.profiles else results[len(deferred) :]
 
     async def _read_response(self, command: int, definitions: list[Column] | None = None) -> Rows:
-        tracker = self.tracker
+        tracker, received = self.tracker, bytearray()
         tracker.begin(command)
-        rows: Rows = []
-        expected = 0
         while not tracker.done:
-            payload = await self.packets.read()
-            if expected and definitions is not None:
-                definitions.append(parse_column(payload, self.capabilities))
-                expected -= 1
-            elif not tracker.columns:
-                tracker.packet(payload)
-                expected = tracker.columns
-                continue
-            seen = tracker.rows
-            tracker.packet(payload)
-            if tracker.rows > seen and tracker.columns and len(rows) < MAX_ROWS:
-                rows.append(parse_text_row(payload, tracker.columns))
+            data = await self.packets.receive_raw()
+            # The tracker counts a row at its first byte.
+            is_kept = tracker.rows <= MAX_ROWS
+            if (end := tracker.feed(data)) < len(data):
+                self.packets.unread(memoryview(data)[end:])
+            if is_kept:
+                received += data[:end]
         self.note_changes()
-        return rows
+        if tracker.error is not None or (definitions is None and not tracker.rows):
+            return []
+        return text_rows(received, self.capabilities, definitions)[:MAX_ROWS]
 
     def note_changes(self, passing: frozenset[bytes] = frozenset()) -> dict[bytes, bytes]:
         """Store the tracked variables that the last response reported.
