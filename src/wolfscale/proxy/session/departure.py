@@ -65,6 +65,14 @@ class Departure:
             connections.phase, connections.reusable = Phase.KILLED, False
             self._passed = stream.half_close()
 
+    def end_idle(self) -> None:
+        """End the session with a TCP reset and no error packet, as MariaDB does after `wait_timeout`.
+
+        So the client fails to send its next command (2006), instead of losing the response to it (2013).
+        """
+        self.stream.reset_on_close()
+        self._interruption.scope.cancel()
+
     def _has_input(self) -> bool:
         """Return whether bytes that the client has sent are still on their way to a server."""
         return (

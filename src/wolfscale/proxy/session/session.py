@@ -80,12 +80,13 @@ class Session:
         self._relayed = parts.relayed
         self._hangups = worker.hangups
         self._departure = Departure(client.packets, parts.relayed, self.connections, parts.interruption)
+        # No part may refer to the session, or only the garbage collector could free them all.
         self._lifetime = Lifetime(
             context=self._context,
             activity=self._activity,
             idle_sessions=worker.idle_sessions,
-            is_sending=lambda: self._relayed is not None and self._relayed.is_sending,
-            end=self._end_idle,
+            is_sending=lambda: parts.relayed is not None and parts.relayed.is_sending,
+            end=self._departure.end_idle,
         )
         client.packets.max_payload_bytes = HEAD_BYTES
 
@@ -174,14 +175,6 @@ class Session:
         return not self._lifetime.in_transaction and is_pool_check(
             command, age=(now - self._began) / request_seconds, elapsed=(now - since) / request_seconds
         )
-
-    def _end_idle(self) -> None:
-        """End the session with a TCP reset and no error packet, as MariaDB does after `wait_timeout`.
-
-        So the client fails to send its next command (2006), instead of losing the response to it (2013).
-        """
-        self._departure.stream.reset_on_close()
-        self.interruption.scope.cancel()
 
     @property
     def user(self) -> str:
