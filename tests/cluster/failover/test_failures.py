@@ -282,7 +282,7 @@ async def _session_of_the_relay_engine(cluster: ClusterUnderTest, node: int) -> 
 
     await trio.to_thread.run_sync(use)
     with trio.fail_after(60):
-        while await _relayed(cluster, node) < before + 2:
+        while await _relayed(cluster, node) < before + 3:  # one is the driver's SET NAMES
             await trio.sleep(POLL_SECONDS)
             # Just after a failover, the session's task may have taken the statements.
             await trio.to_thread.run_sync(use)

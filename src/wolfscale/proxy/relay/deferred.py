@@ -1,7 +1,8 @@
 """The proxy responds at once to statements whose result is known, and sends them with the next command.
 
 Most applications wrap each transaction in BEGIN or SET autocommit, and pools send a ROLLBACK at the end. Each
-of these would otherwise cost a round trip to the leader.
+of these would otherwise cost a round trip to the leader. Many drivers also begin a session with SET NAMES for
+the character set of their login.
 """
 
 import functools
@@ -26,6 +27,14 @@ _sets_autocommit = re.compile(
     rb"\s*+SET\s++(?:SESSION\s++|@@(?:SESSION\.)?+)?+AUTOCOMMIT\s*+=\s*+(?:(1|ON|TRUE)|0|OFF|FALSE)\s*+",
     re.IGNORECASE,
 ).fullmatch
+_sets_names = re.compile(
+    rb"SET NAMES ('?)utf8mb4\1(?: COLLATE ('?)utf8mb4_(?:bin|general_ci|unicode_ci|unicode_520_ci)\2)?",
+    re.IGNORECASE,
+).fullmatch
+"""Every server has these collations, so it accepts the statement."""
+_NAMES = Assignment(scope=Scope.CHARACTER_SET, name="NAMES", constant=True)
+_IN_UTF8 = {b"character_set_" + part: b"utf8mb4" for part in (b"client", b"connection", b"results")}
+_REPORTS_UTF8 = build_session_changes(SessionChanges(variables=_IN_UTF8))
 _QUERY = bytes((Command.QUERY,))
 _SETS_AUTOCOMMIT = _QUERY + b"SET autocommit="
 _AUTOCOMMIT = Assignment(scope=Scope.SESSION, name="AUTOCOMMIT", constant=True)
@@ -37,7 +46,7 @@ _TRACKS_VARIABLES = "SESSION_TRACK_SYSTEM_VARIABLES"
 
 
 class Deferral:
-    """A deferral responds to one session's BEGIN, SET autocommit and empty COMMIT in its server's place."""
+    """A deferral responds to one session's BEGIN, empty COMMIT and usual SETs in its server's place."""
 
     __slots__ = (
         "_capabilities",
@@ -101,6 +110,28 @@ class Deferral:
         changes = SessionChanges(variables={b"autocommit": b"ON" if on else b"OFF"})
         return self._ok(writer, build_session_changes(changes))
 
+    def set_names(self, sql: bytes) -> bytes | None:
+        """Defer a SET NAMES that changes no dialect; return its OK packet, or None if it must run now.
+
+        The session must have sent no server a statement, so that it has only the connection of its login.
+        """
+        connection = self._context.last
+        if (
+            self._context.exchange.command
+            or not _sets_names(sql)
+            or connection.variables.get(b"character_set_client") != b"utf8mb4"
+            or not connection.is_passable(self._journal.last_number)
+            or self._facts.chosen_node
+            or not self._is_possible()
+        ):
+            return None
+        self._journal.add_settings((_NAMES,), sql)
+        self._journal.note_applied(connection)
+        connection.variables |= _IN_UTF8
+        others = [each for each in connection.deferred if not _sets_names(each[1:])]
+        connection.deferred = (*others, _QUERY + sql)
+        return self._ok(connection, _REPORTS_UTF8)
+
     def _has_own_tracked_variables(self) -> bool:
         """Return whether the client has set its own list of tracked system variables."""
         return self._tracks_session and self._journal.sets(_TRACKS_VARIABLES)
@@ -127,11 +158,11 @@ class Deferral:
         """Return the deferred commands without the last COMMIT or ROLLBACK, which a new one replaces."""
         return [each for each in writer.deferred if each != self._ending]
 
-    def _ok(self, writer: BackendConnection, session_data: bytes = b"") -> bytes:
-        self._context.exchange.connection = writer
+    def _ok(self, connection: BackendConnection, session_data: bytes = b"") -> bytes:
+        self._context.exchange.connection = connection
         earlier = self._context.earlier
-        if writer is not earlier.only:
-            earlier.note_unseen(writer)
+        if connection is not earlier.only:
+            earlier.note_unseen(connection)
         return ok_packet(self._context.settings.status, self._capabilities, session_data)
 
 

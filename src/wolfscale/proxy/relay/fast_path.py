@@ -134,7 +134,7 @@ class FastPath(ResponsePath):
         """Decide what the relay does with a COM_QUERY or COM_STMT_PREPARE, given its cache entry."""
         self._plan = None
         if statement is None or statement.kind is _SETTINGS:
-            return self._set_autocommit(sql) if code == _QUERY else FALL_BACK
+            return self._defer_set(sql) if code == _QUERY else FALL_BACK
         if not statement.one_result and may_divide(statement, sql, self._context):
             return FALL_BACK
         connection = self._connection_for(statement)
@@ -319,15 +319,19 @@ class FastPath(ResponsePath):
             self._respond_deferred(statement.digest, ok)
         return ok is not None
 
-    def _set_autocommit(self, sql: bytes) -> Verdict:
-        writer = self._connection_for(_A_SETTING) if len(sql) < MAX_SET_BYTES else None
-        if writer is None or (ok := self._deferral.set_autocommit(writer, sql)) is None:
-            return FALL_BACK
+    def _defer_set(self, sql: bytes) -> Verdict:
+        if (ok := self._deferral.set_names(sql)) is None:
+            writer = self._connection_for(_A_SETTING) if len(sql) < MAX_SET_BYTES else None
+            if writer is None or (ok := self._deferral.set_autocommit(writer, sql)) is None:
+                return FALL_BACK
         self._respond_deferred(self._classifier.digests(self._context.settings.mode).describe(sql), ok)
         return DONE
 
     def _respond_deferred(self, digest: DigestText | None, ok: bytes) -> None:
-        self._statistics.leader_statements += 1
+        if self.exchange.connection.leader:
+            self._statistics.leader_statements += 1
+        else:
+            self._statistics.local_statements += 1
         self._statistics.relayed_statements += 1
         self._respond(ok)
         self._meter.begin(digest, self._schema, self.since)

@@ -129,9 +129,9 @@ class ResponsePath:
             try:
                 data = self._deferred_responses.feed(data)
             except ServerError as refusal:
-                # The command may have run outside its transaction, unless the server has stopped reading.
+                # A leader may have run the command outside its transaction, unless it has stopped reading.
                 connection.closed = True
-                return REPLAY if refusal.errno in _CLOSING else BROKEN
+                return REPLAY if refusal.errno in _CLOSING or not connection.leader else BROKEN
             if not data:
                 self.data = data
                 return SEND
