@@ -51,26 +51,29 @@ def write(writer):
     return value(writer, "SELECT n FROM paced")
 
 
-def local_statements(reader):
+def counter(reader, name):
     with reader.cursor() as cursor:
         cursor.execute("SHOW WOLFSCALE STATUS")
-        return int(dict(cursor.fetchall())["Wolfscale_local_statements"])
+        return int(dict(cursor.fetchall())[f"Wolfscale_{name}"])
 
 
-@pytest.mark.parametrize("level", ["cluster", "strong"])
-def test_read_that_waits_hurries_the_leader_and_the_feed(pausing, level):
+@pytest.mark.parametrize(
+    ("level", "counted"),
+    [("cluster", "relayed_statements"), ("cluster", "local_statements"), ("strong", "local_statements")],
+)
+def test_read_that_waits_hurries_the_leader_and_the_feed(pausing, level, counted):
     leader = trio.run(pausing.wait_writable)
     follower = pausing.followers(leader)[0]
     with pausing.clients.connect(leader) as writer, pausing.clients.connect(follower) as reader:
         reader.query(f"SET wolfscale_consistency = '{level}'")
 
         def waits_and_reads_locally():
-            written, before = write(writer), local_statements(reader)
+            written, before = write(writer), counter(reader, counted)
             told, committed = [
                 trio.run(pausing.status_of, node).log.commit_index for node in (follower, leader)
             ]
             assert value(reader, "SELECT n FROM paced") == written
-            return told < committed and local_statements(reader) > before
+            return told < committed and counter(reader, counted) > before
 
         for _ in range(3):
             until_blocking(waits_and_reads_locally)

@@ -206,6 +206,10 @@ class TableChanges(PublishedChanges):
             return received
         return min(received, max(self._wholesale[0], *map(self._changed.__getitem__, slots)))
 
+    def knows_read(self, tables: frozenset[TableName] | None, schema: bytes) -> bool:
+        """Return whether `learn_read` has nothing to add for these tables."""
+        return self.is_scanned and self._barrier[0] == self._sources_at and (tables, schema) in self._of_reads
+
     async def learn_read(self, tables: frozenset[TableName], schema: bytes) -> None:
         """Ask the node for what `newest_change` needs to tell these tables from others.
 

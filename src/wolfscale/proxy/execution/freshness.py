@@ -2,6 +2,8 @@
 
 import contextlib
 from collections.abc import Callable
+from functools import partial
+from time import monotonic
 from typing import Protocol
 
 import trio
@@ -14,7 +16,7 @@ from wolfscale.proxy.cluster.consistency import Level, SessionConsistency, seque
 from wolfscale.proxy.cluster.limits import SessionLimits
 from wolfscale.proxy.cluster.read_lease import Confirmation, ReadLease
 from wolfscale.proxy.errors import ControlLost, ProxyError
-from wolfscale.proxy.execution.steps import Confirm, Steps
+from wolfscale.proxy.execution.steps import Await, Confirm, Steps, Until
 from wolfscale.proxy.execution.waits import Waits
 from wolfscale.proxy.routing import LOCAL, NO_WAIT, Route, Wait, route, tables_to_see
 from wolfscale.proxy.rules.statement import Statement
@@ -26,6 +28,8 @@ CONFIRMATION = "Waiting for a majority to confirm what is committed"
 CONFIRM_SECONDS = 10.0
 """A read waits this long for a confirmation, beyond the time in which a node notices that it is cut off."""
 RETRY_SECONDS = 0.05
+RELAYED_WAIT_SECONDS = 0.01
+"""The relay leaves a read that has waited this long for the replica to the task, where a KILL can end it."""
 
 
 class Unconfirmed(ProxyError):
@@ -76,6 +80,8 @@ class Freshness:
         self._journal = journal
         self._consistency = consistency
         self._limits = limits
+        self._waited_seconds = 0.0
+        """The current read has waited this long in the relay."""
 
     def confirm_at_once(self, read: Statement, unconfirmed: Route) -> Steps[Route]:
         """Confirm a read for the relay and return its route, which is `unconfirmed` if it needs the task."""
@@ -88,6 +94,28 @@ class Freshness:
         chosen = self._route(read, is_confirmed=True)
         is_ready = chosen.wait is NO_WAIT and not chosen.asks_names
         return chosen if is_ready and chosen.target is unconfirmed.target else unconfirmed
+
+    def wait_at_once(self, read: Statement, chosen: Route) -> Steps[Route]:
+        """Let the relay wait briefly until the received changes of a confirmed read's tables are applied."""
+        views, tables, schema = self._backends.views, tables_to_see(read, self._facts), self._journal.schema
+        view, progress, lease = views.current, views.progress, views.lease
+        if (
+            lease is not None
+            and lease.tables.knows_read(tables, schema)
+            and self._consistency.required <= lease.tables.received
+            and progress.applied_sequence >= views.missed_sequence
+        ):
+            required, began = lease.tables.newest_change(tables, schema), monotonic()
+            until = began + min(RELAYED_WAIT_SECONDS, self._limits.replica_seconds)
+            views.on_waits_for_server()
+            yield Until(lambda: progress.applied_sequence >= required or monotonic() >= until)
+            if progress.applied_sequence >= required and views.current is view:
+                now = self._route(read)
+                if now.target is LOCAL and not now.asks_names:
+                    return chosen
+            self._waited_seconds = monotonic() - began
+        yield Await(partial(self.before_replica, read, chosen))
+        return chosen
 
     async def before_leader(self, read: Statement) -> None:
         """Make sure that the leader still leads, if a query needs that before it runs there.
@@ -106,14 +134,14 @@ class Freshness:
         Raises:
             Unconfirmed: no majority confirms what is committed.
         """
+        waited, self._waited_seconds = self._waited_seconds, 0.0
         confirmed = await self._confirmed(read) if chosen.confirms else chosen
         if confirmed is None or confirmed.target is not LOCAL:
             return False
         if confirmed.wait is NO_WAIT:
             return True
-        waiting = (
-            self._wait_for_tables(read) if confirmed.wait is Wait.RECEIVED else self.wait(confirmed.wait)
-        )
+        wait = confirmed.wait
+        waiting = self._wait_for_tables(read, waited) if wait is Wait.RECEIVED else self.wait(wait)
         return await waiting and self._route(read).target is LOCAL
 
     async def wait(self, wait: Wait) -> bool:
@@ -182,7 +210,7 @@ class Freshness:
             await trio.sleep(RETRY_SECONDS)
         return False
 
-    async def _wait_for_tables(self, read: Statement) -> bool:
+    async def _wait_for_tables(self, read: Statement, waited_seconds: float) -> bool:
         """Wait until the received changes of a read's tables are applied, and return whether they are."""
         views, consistency = self._backends.views, self._consistency
         if views.lease is None:
@@ -200,9 +228,9 @@ class Freshness:
                 return consistency.bound
             return min(newest, changes.received) if is_received else consistency.required
 
-        return await self._wait_applied(required)
+        return await self._wait_applied(required, waited_seconds)
 
-    async def _wait_applied(self, required: Callable[[], int]) -> bool:
+    async def _wait_applied(self, required: Callable[[], int], waited_seconds: float = 0.0) -> bool:
         """Wait for the local MariaDB to apply a GTID sequence, and return whether it has in time.
 
         The wait is short if the leader can respond instead. After one has timed out, no session waits again
@@ -227,7 +255,7 @@ class Freshness:
             return False
         waiting = self._connections.waits.interruptible("Waiting for the local server to catch up")
         with waiting, trio.move_on_after(limits.node_seconds):
-            with trio.move_on_after(limits.replica_seconds):
+            with trio.move_on_after(max(0.0, limits.replica_seconds - waited_seconds)):
                 await views.wait_applied(is_over)
             if not is_over():
                 await views.wait_applied(lambda: is_over() or has_leader())

@@ -30,13 +30,19 @@ class Confirm(msgspec.Struct, frozen=True, gc=False):
     term: int
 
 
+class Until(msgspec.Struct, frozen=True, gc=False):
+    """Only the relay takes this step: it waits for a condition on the view, the positions and the time."""
+
+    is_over: Callable[[], bool]
+
+
 class Await(msgspec.Struct, frozen=True, gc=False):
     """This step needs the session's task."""
 
     work: Callable[[], Awaitable[object]]
 
 
-Step = Run | Confirm | Await
+Step = Run | Confirm | Until | Await
 _Result = TypeVar("_Result")
 Steps = Generator[Step, None, _Result]
 FAILURES = (ConnectionLost, RemoteProtocolError, ServerError, ControlLost)
@@ -76,4 +82,5 @@ async def _take(step: Step) -> Exception | None:
         finally:
             step.connection.variables = variables
         return None
+    assert isinstance(step, Confirm)
     return failure_of(await step.lease.confirm(step.term))

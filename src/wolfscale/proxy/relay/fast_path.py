@@ -18,7 +18,7 @@ from wolfscale.proxy.execution.connections import Phase
 from wolfscale.proxy.execution.prepared import PreparedStatements, preparing
 from wolfscale.proxy.execution.prepared_requests import executed_in_place
 from wolfscale.proxy.execution.runner import Runner
-from wolfscale.proxy.execution.steps import Await, Confirm, Run, Steps
+from wolfscale.proxy.execution.steps import Await, Confirm, Run, Steps, Until
 from wolfscale.proxy.failover.commit_markers import begin_commit, marking
 from wolfscale.proxy.failover.divided_queries import may_divide
 from wolfscale.proxy.relay.deferred import MAX_SET_BYTES, Deferral, DeferredResponses, ok_packet
@@ -71,7 +71,7 @@ class FastPath(ResponsePath):
         self._splits = splits
         self._pending: tuple[Steps[Route | None], Statement, _Sender] | None = None
         """These steps precede this statement, which this function then sends."""
-        self.step: Run | Confirm | None = None
+        self.step: Run | Confirm | Until | None = None
         self.take_over()
 
     def take_over(self) -> None:
@@ -243,13 +243,15 @@ class FastPath(ResponsePath):
         return connection if connection.is_passable(context.journal.last_number) else None
 
     def _begin_steps(self, code: int, statement: Statement, send: _Sender) -> Verdict:
-        """Begin a confirmation or the steps of a split transaction, if a statement waits for no more."""
+        """Begin a read's confirmation or wait, or the steps of a split transaction, if these suffice."""
         wait, reader = self._meter.route.wait, self._context.connections.reader
         steps: Steps[Route | None]
         if self._keeps_diagnostics(statement):
             return FALL_BACK
         if self._meter.route.confirms and statement.kind is _READ:
             steps = self._context.freshness.confirm_at_once(statement, self._meter.route)
+        elif wait is Wait.RECEIVED and statement.kind is _READ:
+            steps = self._context.freshness.wait_at_once(statement, self._meter.route)
         elif (
             (wait is not _SPLIT and wait is not _SPLIT_END)
             or self._writer_for(statement) is None

@@ -20,6 +20,8 @@ from enum import Enum, auto
 from functools import partial
 from typing import Protocol
 
+import trio
+
 from wolfscale.net.channels import Handler
 from wolfscale.net.reactor import Descriptor, EventLoop
 from wolfscale.net.streams import NonblockingStream
@@ -30,6 +32,9 @@ CHUNK_BYTES = 1 << 15
 """One receive reads this much: at least a TLS record, so no decrypted bytes stay hidden from epoll."""
 MAX_COMMAND_BYTES = 1 << 16
 """The relay leaves a longer command to the session's task, which can stream it."""
+
+
+POLL_SECONDS = 0.01
 
 
 class Arrival(Enum):
@@ -50,30 +55,41 @@ class Arrival(Enum):
 
 
 class Held(Protocol):
-    """A held response waits for the log to commit its transaction before its end is sent."""
+    """A held session waits for the log to commit its write, or for the replica before its read."""
 
     def on_view(self) -> None:
-        """Handle a new view or a new commit position."""
+        """Handle a new view, a new position, or the passing of `POLL_SECONDS`."""
         ...
 
 
 class Relay:
-    """The relay serves the sockets of relayed sessions, and notifies held responses of new commits."""
+    """The relay serves the sockets of relayed sessions, and notifies those that it holds of new positions."""
 
     def __init__(self, views: Views) -> None:
         self._views = views
         self._loop = EventLoop()
         self._held: dict[Held, None] = {}
+        self._has_held = trio.Event()
 
     async def run(self) -> None:
         """Run the relay's event loop until cancelled."""
         with self._views.moves.calling(partial(self._loop.call_soon, self._release)):
-            await self._loop.run()
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(self._poll)
+                await self._loop.run()
+
+    async def _poll(self) -> None:
+        """Let held sessions notice their timeouts; one timer for all is cheaper than one for each wait."""
+        while True:
+            await self._has_held.wait()
+            await trio.sleep(POLL_SECONDS)
+            self._release()
+            if not self._held:
+                self._has_held = trio.Event()
 
     def _release(self) -> None:
-        """Notify the held responses of a change, so that they are sent once their GTID is committed."""
-        for response in list(self._held):
-            response.on_view()
+        for session in list(self._held):
+            session.on_view()
 
     def watch(self, descriptor: Descriptor, mask: int, handler: Handler) -> None:
         """Call the handler whenever the descriptor is ready, replacing any earlier handler for it."""
@@ -83,16 +99,17 @@ class Relay:
         """Stop watching a descriptor. This must be called before the descriptor is closed."""
         self._loop.forget(descriptor)
 
-    def hold(self, response: Held) -> None:
-        """Notify a held response of each new view and each commit from now on."""
-        if response not in self._held:
-            self._held[response] = None
+    def hold(self, session: Held) -> None:
+        """Notify a session of each new view and position from now on."""
+        if session not in self._held:
+            self._held[session] = None
+            self._has_held.set()
             self._views.progress.begin_waiting()
 
-    def let_go(self, response: Held) -> None:
-        """Stop notifying a response that was held."""
-        if response in self._held:
-            del self._held[response]
+    def let_go(self, session: Held) -> None:
+        """Stop notifying a session that was held."""
+        if session in self._held:
+            del self._held[session]
             self._views.progress.end_waiting()
 
 

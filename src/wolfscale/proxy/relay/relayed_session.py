@@ -20,7 +20,7 @@ from wolfscale.mysql.framing import read_header
 from wolfscale.mysql.transport import PacketStream
 from wolfscale.net.streams import NOT_NOW, NonblockingStream
 from wolfscale.proxy.backend.connection import BackendConnection
-from wolfscale.proxy.execution.steps import Confirm, failure_of
+from wolfscale.proxy.execution.steps import Confirm, Until, failure_of
 from wolfscale.proxy.relay.fast_path import FastPath
 from wolfscale.proxy.relay.own_steps import OwnCommands
 from wolfscale.proxy.relay.relay import CHUNK_BYTES, MAX_COMMAND_BYTES, Arrival, BackendSocket, Relay
@@ -45,7 +45,7 @@ class State(Enum):
     COMMAND = auto()
     """The relay is waiting for the client's next command."""
     STEP = auto()
-    """The command is kept until a step has ended: of a split transaction, or a confirmation."""
+    """The command is kept until a step has ended: of a split transaction, a confirmation, or a wait."""
     RESPONSE = auto()
     """A server has the command, and the relay is waiting for its response."""
     HELD = auto()
@@ -320,6 +320,10 @@ class RelayedSession:
                 step.term, lambda result: self._guarded(lambda: self._after_step(failure_of(result)))
             )
             return
+        if isinstance(step, Until):
+            self._relay.hold(self)
+            self._release()
+            return
         connection = step.connection
         end = self._end = self._ends.get(connection) or self._new_end(connection)
         is_sent = False
@@ -418,12 +422,15 @@ class RelayedSession:
             self._guarded(lambda: self._answer(self._fast_path.lost()))
 
     def on_view(self) -> None:
-        """Handle a new view or commit position while the end of a response is held."""
+        """Handle a new view or position while a read or the end of a response is held."""
         self._guarded(self._release)
 
     def _release(self) -> None:
-        verdict = self._fast_path.release()
-        if verdict is not HOLD:
+        if isinstance(step := self._fast_path.step, Until):
+            if step.is_over():
+                self._relay.let_go(self)
+                self._after_step(None)
+        elif (verdict := self._fast_path.release()) is not HOLD:
             self._relay.let_go(self)
             self._answer(verdict)
 
