@@ -52,7 +52,6 @@ SECTIONS: dict[str, tuple[str, Callable[[Systems, Scale], Awaitable[page.Values]
     "round-trips": ("Round trips between nodes", round_trips.measure),
     "transactions": ("Transactions through followers", transactions.measure),
     "fresh-reads": ("Fresh reads on every node", fresh_reads.measure),
-    # This one takes the time that the others have left.
     "capacity": (results.CAPACITY, capacity.measure),
 }
 """This table gives each section's heading in the template and its benchmark, in the order of running."""

@@ -5,13 +5,14 @@ import json
 import os
 import subprocess
 import tempfile
+import time
 from pathlib import Path
 from unittest.mock import patch
 
 import trio
 
-from bench import capacity, costs, page, turns
-from bench.capacity import FOLLOWERS, SCRIPTS, SINGLE, SPREAD
+from bench import capacity, costs, page, saturation
+from bench.capacity import FOLLOWERS, SCRIPTS, SPREAD
 from bench.scale import FULL, QUICK, Scale
 from bench.systems import Systems, interrupt_at_sigterm
 from tests.support.releases import source_of
@@ -20,33 +21,36 @@ SECONDS = 8 * 60
 SAVED = page.ROOT / "build" / "against.json"
 
 
-async def measure(commit: str, directory: Path, scale: Scale) -> capacity.Found:
-    """Let the single server and both clusters take turns; the commit's has clients on all nodes."""
+async def measure(commit: str, directory: Path, scale: Scale) -> costs.Found:
+    """Let the machines of the single server and of both clusters take turns."""
+    deadline = time.monotonic() + SECONDS
     ours, theirs = Systems(directory), Systems(directory)
     try:
         with patch.dict(os.environ, PYTHONPATH=str(source_of(commit))):
             await theirs.start()
         await ours.start()
-        setups = capacity.own_setups(ours) | {commit: turns.wolfscale(theirs)}
-        work = dict.fromkeys(capacity.RUNNING_ORDER, setups)
-        return await turns.take_rounds(work, scale, ours.began + SECONDS)
+        placements = [
+            capacity.single_placement(ours),
+            *capacity.cluster_placements(ours),
+            *capacity.cluster_placements(theirs, commit),
+        ]
+        return await saturation.take_rounds(placements, SCRIPTS, scale, deadline)
     finally:
         await ours.stop()
         await theirs.stop()
 
 
-def report(found: capacity.Found, commit: str) -> None:
-    """Print the processor times, and the capacities against each baseline."""
-    print("\n| workload | busiest machine, µs | proxy | node | MariaDB | in all | a second | retried |")
+def report(found: costs.Found, commit: str) -> None:
+    """Print the processor times, and the tree's capacities against the single server and the commit."""
+    print("\n| workload | machine | proxy | node | MariaDB | in all, µs | a second | busy | other cores |")
     print(capacity.time_rows(found))
-    names = [SINGLE, commit, SPREAD, FOLLOWERS]
-    for place, base in enumerate(names[:-1], 1):
-        heading = [f"as a multiple of {base}", *map(capacity.label, SCRIPTS)]
-        table = [
-            [name, *(costs.capacity(found[script][name], found[script][base]) for script in SCRIPTS)]
-            for name in names[place:]
-        ]
-        print(f"\n{page.rows([heading, *table])}")
+    for name in (SPREAD, FOLLOWERS):
+        table = [[name, "as a multiple of one server", f"of {commit}"]]
+        for script, machines in found.items():
+            ours = capacity.cluster_costs(machines)[name]
+            baselines = (capacity.single_cost(machines), capacity.cluster_costs(machines, commit)[name])
+            table.append([capacity.label(script), *(costs.capacity(ours, each) for each in baselines)])
+        print(f"\n{page.rows(table)}")
 
 
 def main() -> None:
@@ -61,6 +65,7 @@ def main() -> None:
     with tempfile.TemporaryDirectory(prefix="wolfscale-bench-", dir="/tmp") as directory:
         Path(directory).chmod(0o755)
         found = trio.run(measure, commit, Path(directory), QUICK if arguments.quick else FULL)
+        SAVED.parent.mkdir(exist_ok=True)
         SAVED.write_text(json.dumps(found), encoding="utf-8")
         report(found, commit)
 

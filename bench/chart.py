@@ -4,7 +4,8 @@ from collections.abc import Mapping, Sequence
 
 from bench.costs import Capacity
 
-TITLE = "What three machines carry, as a multiple of one MariaDB server"
+TITLE = "What three machines would carry, as a multiple of one MariaDB server"
+LEGEND = "Calculated from single machines. A thin line runs from the lowest round to the highest."
 WIDTH, TOP, ROW, BAR = 760, 84, 21, 15
 LEFT, RIGHT = 320, 730
 """The bars lie between these coordinates."""
@@ -37,7 +38,7 @@ def draw(workloads: Sequence[str], systems: Mapping[str, Sequence[Capacity]]) ->
         STYLE,
         f'<rect class="ground" width="{WIDTH}" height="{y}" rx="6"/>',
         f'<text class="head" x="16" y="28" style="font-size: 17px">{TITLE}</text>',
-        '<text x="16" y="50">Longer is better. A thin line runs from the lowest round to the highest.</text>',
+        f'<text x="16" y="50">{LEGEND}</text>',
         *shapes,
         f'<path d="M{one} {TOP + 4}V{y - 16}" stroke-dasharray="4 4" opacity=".6"/>',
         f'<text x="{one}" y="{TOP - 2}" text-anchor="middle">one server</text>',

@@ -6,22 +6,39 @@ add up to that of the whole, and the median of ratios is not the ratio of median
 
 from collections.abc import Sequence
 from dataclasses import dataclass
+from enum import StrEnum
 from statistics import fmean
 from typing import TypedDict
 
 
 class Turn(TypedDict):
-    """A turn is one measurement of one system, as it is saved.
+    """A turn is one measurement of one machine, as it is saved.
 
     Attributes:
         rate: So many transactions succeeded in a second.
-        retried: This share of the attempts failed with a deadlock or a conflict.
-        machines: One transaction cost each part of each machine so many microseconds.
+        busy: The measured core was busy for this share of the time.
+        others_busy: The other cores were busy for this share of the time.
+        parts: One transaction cost each part of the machine so many microseconds.
     """
 
     rate: float
-    retried: float
-    machines: list[dict[str, float]]
+    busy: float
+    others_busy: float
+    parts: dict[str, float]
+
+
+class Clients(StrEnum):
+    """The clients of a turn are connected to the measured machine, or to another of its cluster."""
+
+    OWN = "its own"
+    OTHERS = "another's"
+
+
+Machine = dict[Clients, list[Turn]]
+"""These are one machine's turns of all rounds."""
+
+Found = dict[str, dict[str, Machine]]
+"""These are all turns, by the script and the machine's name."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -36,31 +53,29 @@ class Capacity:
         return f"{self.value:.2f} ({self.lowest:.2f} to {self.highest:.2f})"
 
 
-def by_machine(turns: Sequence[Turn]) -> list[float]:
-    """Return the mean microseconds that a transaction costs each machine."""
-    machines = zip(*(turn["machines"] for turn in turns), strict=True)
-    return [fmean(sum(parts.values()) for parts in rounds) for rounds in machines]
-
-
-def _busiest(turns: Sequence[Turn]) -> list[dict[str, float]]:
-    # The busiest machine of each single round would turn noise into cost.
-    means = by_machine(turns)
-    return [turn["machines"][means.index(max(means))] for turn in turns]
-
-
 def by_part(turns: Sequence[Turn]) -> dict[str, float]:
-    """Return the mean microseconds that a transaction costs each part of the busiest machine."""
-    rounds = _busiest(turns)
-    return {part: fmean(parts[part] for parts in rounds) for part in rounds[0]}
+    """Return the mean microseconds that a transaction costs each part of a machine."""
+    return {part: fmean(turn["parts"][part] for turn in turns) for part in turns[0]["parts"]}
 
 
-def capacity(turns: Sequence[Turn], baseline: Sequence[Turn]) -> Capacity:
-    """Return the time of the baseline's busiest machine, divided by that of a system's."""
-    own, base = ([sum(parts.values()) for parts in _busiest(each)] for each in (turns, baseline))
-    ratios = [theirs / ours for ours, theirs in zip(own, base, strict=True)]
-    return Capacity(value=fmean(base) / fmean(own), lowest=min(ratios), highest=max(ratios))
+def totals(turns: Sequence[Turn], without: str = "") -> list[float]:
+    """Return the microseconds that a transaction costs a machine in each round, less one part's if named."""
+    return [sum(cost for part, cost in turn["parts"].items() if part != without) for turn in turns]
 
 
-def carried(*, machines: int, share: float, read: float, read_on_leader: float, write: float) -> float:
-    """Return what a cluster carries in units of a single server, by the formula of docs/sizing.md."""
-    return 1 / (share * (read + (machines - 1) * read_on_leader) / machines + (1 - share) * write)
+def with_share(machine: Machine, share: float, without: str = "") -> list[float]:
+    """Return each round's mean cost of a transaction to a machine whose own clients send `share` of them."""
+    own, others = totals(machine[Clients.OWN], without), totals(machine[Clients.OTHERS], without)
+    return [share * mine + (1 - share) * theirs for mine, theirs in zip(own, others, strict=True)]
+
+
+def busiest(*machines: list[float]) -> list[float]:
+    """Return the rounds' costs of the machine that is full first."""
+    # The busiest machine of each single round would turn noise into cost.
+    return max(machines, key=fmean)
+
+
+def capacity(rounds: Sequence[float], baseline: Sequence[float]) -> Capacity:
+    """Return the cost of a transaction to a baseline, divided by its cost to a system's busiest machine."""
+    ratios = [theirs / ours for ours, theirs in zip(rounds, baseline, strict=True)]
+    return Capacity(value=fmean(baseline) / fmean(rounds), lowest=min(ratios), highest=max(ratios))

@@ -1,8 +1,9 @@
 -- This script runs another of sysbench's, and lets turns.py pause and count its clients through a shared file.
+package.path = package.path .. ";" .. os.getenv("COUNTED_DIRECTORY") .. "/?.lua"
 require(os.getenv("COUNTED_SCRIPT"))
 local ffi = require("ffi")
 ffi.cdef [[
-   typedef struct { int64_t command, paused, attempts, transactions; } counted_client;
+   typedef struct { int64_t command, paused, transactions; } counted_client;
    int open(const char *, int);
    void *mmap(void *, size_t, int, int, int, long);
    int usleep(unsigned);
@@ -20,7 +21,6 @@ function thread_init()
 end
 
 function event()
-   client.attempts = client.attempts + 1
    transaction()
    client.transactions = client.transactions + 1
    -- A client pauses only after a success, since a failed transaction may still hold locks.

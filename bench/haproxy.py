@@ -24,16 +24,17 @@ listen galera
 
 
 @contextmanager
-def before(servers: Sequence[Server], *, writer: Server | None = None) -> Iterator[dict[int, int]]:
-    """Yield each HAProxy's process id by its port. It sends clients to `writer`, or to its own server."""
+def before(servers: Sequence[Server]) -> Iterator[dict[int, int]]:
+    """Yield each HAProxy's process id by its port. It sends clients to its own server's socket."""
     with ExitStack() as stack:
         pids = {}
         for server in servers:
-            address = server.socket_path if writer in (None, server) else f"{HOST}:{writer.port}"
             with socket.create_server((HOST, 0)) as listener:
                 port = listener.getsockname()[1]
                 path = server.directory.with_name(f"haproxy-{port}.cfg")
-                path.write_text(CONFIGURATION.format(descriptor=listener.fileno(), address=address))
+                path.write_text(
+                    CONFIGURATION.format(descriptor=listener.fileno(), address=server.socket_path)
+                )
                 # HAProxy gets the priority that WolfScale's proxy has.
                 command = ["nice", f"-n{NICE}", "haproxy", "-db", "-f", path]
                 process = stack.enter_context(subprocess.Popen(command, pass_fds=[listener.fileno()]))

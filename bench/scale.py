@@ -10,9 +10,8 @@ class Scale:
     Attributes:
         rounds: Each figure is the median of this many measurements.
         seconds: One run of sysbench takes this long.
-        run_seconds: The rounds for the capacity go on until the whole run has taken this long.
-        capacity_rounds: These are the fewest and the most of those rounds.
-        turn_seconds: Each system is measured for this long in such a round.
+        capacity_rounds: The capacity takes this many rounds, or fewer if its time runs out.
+        turn_seconds: Each machine is measured for at least this long in such a round.
         slow_disk_seconds: One run of sysbench on a slowed disk takes this long.
         shape_seconds: Statements of one shape are sent through the follower for this long in a round.
         tenants_per_round: Each round reads this many tables that were not read before.
@@ -29,8 +28,7 @@ class Scale:
 
     rounds: int
     seconds: int
-    run_seconds: int
-    capacity_rounds: tuple[int, int]
+    capacity_rounds: int
     turn_seconds: float
     slow_disk_seconds: int
     shape_seconds: float
@@ -49,9 +47,8 @@ class Scale:
 FULL = Scale(
     rounds=3,
     seconds=2,
-    run_seconds=24 * 60,
-    capacity_rounds=(5, 16),
-    turn_seconds=1,
+    capacity_rounds=12,
+    turn_seconds=0.5,
     slow_disk_seconds=1,
     shape_seconds=0.4,
     tenants_per_round=100,
@@ -70,8 +67,7 @@ FULL = Scale(
 QUICK = Scale(
     rounds=1,
     seconds=1,
-    run_seconds=0,
-    capacity_rounds=(2, 2),
+    capacity_rounds=1,
     turn_seconds=0.2,
     slow_disk_seconds=1,
     shape_seconds=0.1,

@@ -6,7 +6,6 @@ import signal
 import subprocess
 import sys
 import tempfile
-import time
 from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import TypeVar
@@ -44,7 +43,6 @@ class Systems:
 
     Attributes:
         directory: All files of the run are below this directory.
-        began: The run began at this time of the monotonic clock.
         cluster: This is the WolfScale cluster, if it runs.
         single_server: This is the baseline, if it runs.
         galera_servers: These are Galera's nodes, if they run.
@@ -55,7 +53,6 @@ class Systems:
 
     def __init__(self, directory: Path) -> None:
         self.directory = directory
-        self.began = time.monotonic()
         self.galera_servers: list[servers.Server] = []
         self._running = False
         self._delay_path = directory / "sync-delay"

@@ -34,11 +34,12 @@ async def commits(systems: Systems, scale: Scale) -> page.Values:
         work = partial(sysbench.run, script="oltp_insert", clients=clients, seconds=scale.seconds)
         found = await systems.take_turns(f"oltp_insert, {clients} clients", work, endpoints, scale.rounds)
         table.append([clients, *_rates(found)])
-    crowded = [
-        await turns.take_turn(cluster, "oltp_insert", scale.turn_seconds, COMMITTING_CLIENTS)
-        for _ in range(scale.rounds)
-    ]
-    commit_us = statistics.median(turn["machines"][0]["node"] for turn in crowded)
+    layout = await cluster()
+    async with turns.warmed_up(cluster, layout.ports, "oltp_insert", COMMITTING_CLIENTS) as load:
+        crowded = [
+            await turns.take_turn(load, cluster, layout, 0, scale.seconds) for _ in range(scale.rounds)
+        ]
+    commit_us = statistics.median(turn["parts"]["node"] for turn in crowded)
     return {
         "rows": page.rows(table),
         "seconds": scale.seconds,

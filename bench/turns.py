@@ -1,46 +1,50 @@
-"""This module loads systems by turns, and measures the processor time that a transaction costs a machine."""
+"""This module loads a system, and measures the processor time that a transaction costs a machine."""
 
 import ctypes
 import mmap
 import os
+import signal
 import subprocess
 import tempfile
 import time
-import traceback
-from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping, Sequence
+from contextlib import asynccontextmanager, contextmanager
 from dataclasses import dataclass
 from enum import IntEnum
 from pathlib import Path
 
 import trio
 
-from bench import sysbench
+from bench import cores, sysbench
 from bench.costs import Turn
 from bench.processor_time import processes, seconds_of
-from bench.scale import Scale
 from bench.servers import Server
 from bench.systems import Systems
 
-CLIENTS = 24
 WARM_UP_SECONDS = 0.2
+FEWEST_TRANSACTIONS = 2
+"""Clients begin in step, so they run until they have finished so many transactions each, on average."""
 TIMEOUT_SECONDS = 60
 COUNTED = str(Path(__file__).with_name("counted.lua"))
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Layout:
-    """A layout gives the ports that clients use, and each machine's process ids by the part they play."""
+    """A layout gives each machine's port for clients, and its process ids by the part they play."""
 
     ports: tuple[int, ...]
     machines: Sequence[Mapping[str, Sequence[int]]]
+
+    def process_ids(self, place: int) -> list[int]:
+        """Return the ids of all processes of one machine."""
+        return [pid for pids in self.machines[place].values() for pid in pids]
 
 
 Setup = Callable[[], Awaitable[Layout]]
 """A setup waits until its system has applied all writes, and returns its layout."""
 
 
-def wolfscale(systems: Systems, *, followers_only: bool = False) -> Setup:
+def wolfscale(systems: Systems) -> Setup:
     """Return the setup of a WolfScale cluster, whose first machine is the leader's."""
 
     async def settled() -> Layout:
@@ -48,7 +52,7 @@ def wolfscale(systems: Systems, *, followers_only: bool = False) -> Setup:
         numbers = sorted(cluster.numbers, key=lambda number: number != leader)
         ports = tuple(cluster.node(number).mysql_port for number in numbers)
         machines = [processes(cluster, number) for number in numbers]
-        return Layout(ports=ports[1:] if followers_only else ports, machines=machines)
+        return Layout(ports=ports, machines=machines)
 
     return settled
 
@@ -79,52 +83,67 @@ class _Command(IntEnum):
 class _Client(ctypes.Structure):
     """This is `counted_client` of counted.lua."""
 
-    _fields_ = [(name, ctypes.c_int64) for name in ("command", "paused", "attempts", "transactions")]
+    _fields_ = [(name, ctypes.c_int64) for name in ("command", "paused", "transactions")]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class _Load:
+class Load:
     """A load is a running sysbench whose clients stay connected while they pause."""
 
     process: subprocess.Popen[str]
     clients: Sequence[_Client]
 
+    @property
+    def transactions(self) -> int:
+        """Return the number of transactions that have succeeded in the latest run."""
+        return sum(client.transactions for client in self.clients)
+
     def tell(self, command: _Command) -> None:
+        """Give all clients a command, which each obeys after its transaction."""
         for client in self.clients:
             client.command = command
+        self.process.send_signal(signal.SIGCONT)
+
+    async def _until(self, condition: Callable[[], bool]) -> None:
+        with trio.fail_after(TIMEOUT_SECONDS):
+            while not condition():
+                if self.process.poll() is not None:
+                    raise RuntimeError(f"sysbench has ended:\n{self.process.communicate()[0][-1500:]}")
+                await trio.sleep(0.01)
 
     async def pause(self) -> None:
         """Wait until each client has finished a transaction and begins no other."""
         self.tell(_Command.PAUSE)
-        while not all(client.paused for client in self.clients):
-            if self.process.poll() is not None:
-                raise RuntimeError(f"sysbench has ended:\n{self.process.communicate()[0][-1500:]}")
-            await trio.sleep(0.01)
+        await self._until(lambda: all(client.paused for client in self.clients))
+        # Paused clients poll, which would take processor time from another load's turn.
+        self.process.send_signal(signal.SIGSTOP)
 
     async def run(self, seconds: float) -> float:
         """Count from zero while the clients work; return the seconds until the last of them has paused."""
         for client in self.clients:
-            client.attempts = client.transactions = 0
+            client.transactions = 0
         began = time.monotonic()
         self.tell(_Command.RUN)
         await trio.sleep(seconds)
+        await self._until(lambda: self.transactions >= FEWEST_TRANSACTIONS * len(self.clients))
         await self.pause()
         return time.monotonic() - began
 
 
 @contextmanager
-def _connected(ports: tuple[int, ...], script: str, clients: int) -> Iterator[_Load]:
+def _connected(ports: tuple[int, ...], script: str, clients: int) -> Iterator[Load]:
     command = sysbench.command_for(sysbench.Endpoint(script, ports), COUNTED)
-    command += [f"--threads={clients}", "--time=0", "--db-ps-mode=disable"]
+    command += [f"--threads={clients}", "--time=0", "--db-ps-mode=disable", "--rand-type=uniform"]
     command += [f"--mysql-ignore-errors={sysbench.RETRIED_ERRORS}", "run"]
     with tempfile.NamedTemporaryFile() as file:
         file.truncate(clients * ctypes.sizeof(_Client))
         shared = (_Client * clients).from_buffer(mmap.mmap(file.fileno(), 0))
         environment = {**os.environ, "COUNTED_SCRIPT": script, "COUNTED_FILE": file.name}
+        environment["COUNTED_DIRECTORY"] = str(Path(COUNTED).parent)
         with subprocess.Popen(
             command, env=environment, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True
         ) as process:
-            load = _Load(process=process, clients=shared)
+            load = Load(process=process, clients=shared)
             try:
                 yield load
                 load.tell(_Command.LEAVE)
@@ -133,71 +152,32 @@ def _connected(ports: tuple[int, ...], script: str, clients: int) -> Iterator[_L
                 process.kill()
 
 
-def _seconds(layout: Layout) -> list[dict[str, float]]:
-    return [{part: seconds_of(pids) for part, pids in machine.items()} for machine in layout.machines]
-
-
-async def take_turn(setup: Setup, script: str, seconds: float, clients: int = CLIENTS) -> Turn:
-    """Measure whole transactions of clients that have logged in, until all machines have applied them."""
-    layout = await setup()
-    with trio.fail_after(TIMEOUT_SECONDS), _connected(layout.ports, script, clients) as load:
+@asynccontextmanager
+async def warmed_up(setup: Setup, ports: tuple[int, ...], script: str, clients: int) -> AsyncIterator[Load]:
+    """Yield paused clients that have logged in and run a script of sysbench's, or one of this directory."""
+    with _connected(ports, script, clients) as load:
         await load.pause()
         await load.run(WARM_UP_SECONDS)
         await setup()
-        before = _seconds(layout)
-        elapsed = await load.run(seconds)
-        after = _seconds(layout)
-        if await setup() != layout:
-            raise RuntimeError("the leader or a process has changed during a turn; use an idle machine")
-        # What a server had yet to apply belongs to the cost; a node's responses to our polls do not.
-        for machine, settled in zip(after, _seconds(layout), strict=True):
-            machine["MariaDB"] = settled["MariaDB"]
-        done = sum(client.transactions for client in load.clients)
-        return Turn(
-            rate=round(done / elapsed, 1),
-            retried=round(1 - done / sum(client.attempts for client in load.clients), 4),
-            machines=[
-                {part: round(1e6 * (new[part] - old[part]) / done, 1) for part in old}
-                for old, new in zip(before, after, strict=True)
-            ],
-        )
+        yield load
 
 
-async def _round(script: str, setups: Mapping[str, Setup], seconds: float) -> dict[str, Turn]:
-    found = {}
-    for name, setup in setups.items():
-        try:
-            turn = await take_turn(setup, script, seconds)
-        except (RuntimeError, OSError, trio.TooSlowError):
-            # One election must not cost all rounds.
-            traceback.print_exc()
-            print(f"{script}, {name}: the turn FAILED, and is repeated once", flush=True)
-            turn = await take_turn(setup, script, seconds)
-        shown = " / ".join(f"{sum(machine.values()):.0f}" for machine in turn["machines"])
-        print(f"{script}, {name}: {turn['rate']:.0f}/s, µs by machine: {shown}", flush=True)
-        found[name] = turn
-    return found
-
-
-async def take_rounds(
-    work: Mapping[str, Mapping[str, Setup]], scale: Scale, deadline: float
-) -> dict[str, dict[str, list[Turn]]]:
-    """Run each script on its setups, in as many rounds as its share of the time until `deadline` allows.
-
-    The scripts do not alternate, since a proxy remembers how transactions have ended and who has read.
-    """
-    found: dict[str, dict[str, list[Turn]]] = {}
-    fewest, most = scale.capacity_rounds
-    for script, setups in work.items():
-        share = len(setups) / sum(len(work[other]) for other in work if other not in found)
-        end = time.monotonic() + share * (deadline - time.monotonic())
-        await _round(script, setups, WARM_UP_SECONDS)
-        rounds, took = [], 0.0
-        while len(rounds) < fewest or (len(rounds) < most and time.monotonic() + took < end):
-            began = time.monotonic()
-            # The order alternates, so that no setup always comes after the same one.
-            ordered = dict(reversed(setups.items())) if len(rounds) % 2 else setups
-            rounds.append(await _round(script, ordered, scale.turn_seconds))
-            took = time.monotonic() - began
-        found[script] = {name: [each[name] for each in rounds] for name in setups}
-    return found
+async def take_turn(load: Load, setup: Setup, layout: Layout, place: int, seconds: float) -> Turn:
+    """Measure what whole transactions cost one machine of a layout, until it has applied them."""
+    machine = layout.machines[place]
+    before = {part: seconds_of(pids) for part, pids in machine.items()}
+    idle = {each: cores.idle_seconds(each) for each in (cores.MEASURED, cores.OTHERS)}
+    elapsed = await load.run(seconds)
+    busy, others_busy = (max(0, 1 - (cores.idle_seconds(each) - old) / elapsed) for each, old in idle.items())
+    after = {part: seconds_of(pids) for part, pids in machine.items()}
+    if await setup() != layout:
+        raise RuntimeError("the leader or a process has changed during a turn; use an idle machine")
+    # What a server had yet to apply belongs to the cost; a node's responses to our polls do not.
+    after["MariaDB"] = seconds_of(machine["MariaDB"])
+    done = load.transactions
+    return Turn(
+        rate=round(done / elapsed, 1),
+        busy=round(busy, 2),
+        others_busy=round(others_busy, 2),
+        parts={part: round(1e6 * (after[part] - before[part]) / done, 1) for part in machine},
+    )

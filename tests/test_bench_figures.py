@@ -3,32 +3,61 @@
 import re
 from pathlib import Path
 
-from bench import capacity, costs, results
+import pytest
+
+from bench import against, capacity, costs, results
+from bench.costs import Clients
 from tests.support.paths import ROOT
 
 
-def turns(*rounds: list[dict[str, float]]) -> list[costs.Turn]:
-    return [costs.Turn(rate=1, retried=0, machines=machines) for machines in rounds]
+def turns(*rounds: dict[str, float]) -> list[costs.Turn]:
+    return [costs.Turn(rate=1, busy=0.9, others_busy=0.5, parts=parts) for parts in rounds]
+
+
+def machine(own: float, others: float) -> costs.Machine:
+    return {
+        Clients.OWN: turns({"proxy": 50, "MariaDB": own - 50}),
+        Clients.OTHERS: turns({"proxy": 0, "MariaDB": others}),
+    }
+
+
+MACHINES = {
+    capacity.SINGLE: {Clients.OWN: turns({"MariaDB": 100})},
+    "WolfScale's leader": machine(200, 50),
+    "WolfScale's follower": machine(220, 30),
+    capacity.GALERA: machine(125, 12.5),
+}
 
 
 def test_capacity_of_noisy_rounds_is_the_ratio_of_the_times_shown() -> None:
-    single = turns([{"MariaDB": 400}], [{"MariaDB": 800}], [{"MariaDB": 900}])
-    ours = turns(*([{"proxy": a, "MariaDB": b}] for a, b in ((900, 700), (300, 500), (600, 1200))))
-    assert costs.by_part(single) == {"MariaDB": 700}
+    ours = turns(*({"proxy": a, "MariaDB": b} for a, b in ((900, 700), (300, 500), (600, 1200))))
     assert costs.by_part(ours) == {"proxy": 600, "MariaDB": 800}
-    assert str(costs.capacity(ours, single)) == "0.50 (0.25 to 1.00)"
+    assert str(costs.capacity(costs.totals(ours), [400, 800, 900])) == "0.50 (0.25 to 1.00)"
 
 
 def test_busiest_machine_is_chosen_over_all_rounds() -> None:
-    noisy = turns([{"MariaDB": 5}, {"MariaDB": 4}], [{"MariaDB": 1}, {"MariaDB": 4}])
-    assert costs.by_part(noisy) == {"MariaDB": 4}
+    assert costs.busiest([5, 1], [4, 4]) == [4, 4]
 
 
-def test_cost_of_a_read_adds_up_both_followers() -> None:
-    cluster = turns([{"MariaDB": 10}, {"MariaDB": 80}, {"MariaDB": 70}])
-    setups = dict.fromkeys((*capacity.CHARTED, capacity.DIRECT), cluster)
-    found = {script: {capacity.SINGLE: turns([{"MariaDB": 100}]), **setups} for script in capacity.SCRIPTS}
-    assert "| point select | 1.50 | 0.10 |" in capacity.figures(found)["reads"]
+def test_capacities_follow_the_formulas_of_the_page() -> None:
+    figures = capacity.figures({"mix": MACHINES})
+    assert figures["others"]["leader"] == "0.50 (90%)"
+    for name, expected in {
+        capacity.SPREAD: 3 / (2 + 2 * 0.5),
+        capacity.FOLLOWERS: 2 / (2.2 + 0.3),
+        capacity.GALERA_SPREAD: 3 / (1.25 + 2 * 0.125),
+        capacity.GALERA_ONE: 1 / 1.25,
+        capacity.GALERA_BARE: 3 / (0.75 + 2 * 0.125),
+    }.items():
+        assert f"| {name} | {expected:.2f} (" in figures["capacities"]
+
+
+def test_tree_with_half_the_costs_of_a_commit_carries_twice_as_much(
+    capsys: pytest.CaptureFixture[str],
+) -> None:
+    older = {"abc's leader": machine(400, 100), "abc's follower": machine(440, 60)}
+    against.report({"mix": MACHINES | older}, "abc")
+    assert "| mix | 1.00 (1.00 to 1.00) | 2.00 (2.00 to 2.00) |" in capsys.readouterr().out
 
 
 def test_readme_has_the_capacities_of_the_page() -> None:
@@ -38,8 +67,8 @@ def test_readme_has_the_capacities_of_the_page() -> None:
     assert set(rows) <= set(page.splitlines())
 
 
-def test_page_and_chart_are_those_of_the_saved_results(tmp_path: Path) -> None:
+def test_page_chart_and_readme_are_those_of_the_saved_results(tmp_path: Path) -> None:
     results.save(tmp_path, results.load(ROOT))
     results.render(tmp_path)
-    for name in (results.PAGE, results.CHART):
+    for name in (results.PAGE, results.CHART, results.README):
         assert (tmp_path / name).read_bytes() == (ROOT / name).read_bytes(), "run: python -m bench --render"
