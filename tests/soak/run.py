@@ -31,10 +31,12 @@ from tests.soak.workloads.bystanders import Bystanders
 from tests.soak.workloads.fresh_reads import FreshReads
 from tests.soak.workloads.histories import Orm, Transfers, Writers
 from tests.soak.workloads.multi_statements import MultiStatements
+from tests.soak.workloads.own_writes import OwnWrites
 from tests.soak.workloads.pollers import Pollers
 from tests.soak.workloads.probes import Probes
 from tests.soak.workloads.programs import Batches, Calls, Reports, Visits
 from tests.soak.workloads.refills import Refills
+from tests.soak.workloads.requests import Requests
 from tests.soak.workloads.scripted import Accounts, Exports, LongMigrations, Migrations, Orders
 from tests.soak.workloads.searches import Searches
 from tests.soak.workloads.tenants import Tenants
@@ -66,6 +68,8 @@ WORKLOADS = (
     Bystanders,
     Tenants,
     Probes,
+    OwnWrites,
+    Requests,
 )
 ROUND_SECONDS = 120.0
 """The faults of a round last so long. Rounds bound the histories, and the log that a restore applies."""

@@ -116,7 +116,7 @@ class FreshReads(Workload):
         # The veteran tests the default. Another voter may lose its disk, and its vote with it.
         if number != self._shape.veteran:
             rows(client, "SET wolfscale_consistency = 'cluster'")
-        statement_id = _prepare(client, _SELECT.format("parents"))
+        statement_id = prepare(client, _SELECT.format("parents"))
         while not self.stopping.is_set():
             self._read(client, number, statement_id)
 
@@ -145,7 +145,7 @@ class FreshReads(Workload):
             self._busy_until[number] = time.monotonic() + SPACING_SECONDS
             required, began = self._acknowledged.copy(), time.time()
             sql = _SELECT.format(_TABLES.get(form, "parents"))
-            found = _execute(client, statement_id) if form is Form.PREPARED else rows(client, sql)
+            found = execute(client, statement_id) if form is Form.PREPARED else rows(client, sql)
             seen = {writer: version for writer, version in found if writer in required}
             self._reads.append(
                 Read(began=began, ended=time.time(), node=number, form=form, required=required, seen=seen)
@@ -166,13 +166,13 @@ class FreshReads(Workload):
         return False
 
 
-def _prepare(client: Client, sql: str) -> bytes:
+def prepare(client: Client, sql: str) -> bytes:
     """Prepare a query without parameters in the binary protocol, which PyMySQL lacks; return its id."""
     client._execute_command(COMMAND.COM_STMT_PREPARE, sql)
     return _until_eof(client)[0][1:5]
 
 
-def _execute(client: Client, statement_id: bytes) -> list[tuple[int, int]]:
+def execute(client: Client, statement_id: bytes) -> list[tuple[int, int]]:
     """Execute a prepared query whose rows are two INTs."""
     client._execute_command(COMMAND.COM_STMT_EXECUTE, statement_id + struct.pack("<BI", 0, 1))
     _until_eof(client)
