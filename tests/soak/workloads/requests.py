@@ -30,8 +30,9 @@ class Requests(Workload):
         f"GRANT SELECT, UPDATE ON requests.* TO {', '.join(USERS)}",
     )
     PAUSE_SECONDS = 0.5
-    RISKS = Risks(conflicts=True, failover={1180, 1213})
-    """The write may use autocommit, or wait for the rollback of the previous request."""
+    RISKS = Risks(conflicts=True, failover={1180, 1213, 1927})
+    """The write may use autocommit, or wait for the rollback of the previous request. The leader may die
+    before the proxy has the variable."""
 
     def _work_through(self, number: int, place: int, chance: random.Random) -> None:
         # The requests stay with one node, so that they meet each other's pooled connections.
