@@ -58,14 +58,15 @@ def deliver_without_disk(cluster, slow):
                 cluster.persist(id)
 
 
-def test_simulation_with_drift_pauses_and_elections_keeps_reads_fresh():
+@pytest.mark.parametrize("seeds", [range(5), pytest.param(range(5, 20), marks=pytest.mark.slow)], ids=str)
+def test_simulation_with_drift_pauses_and_elections_keeps_reads_fresh(seeds):
     covered = Counter()
-    for seed in [secrets.randbelow(1 << 32) for _ in range(1000)] if CHAOS else range(20):
+    for seed in [secrets.randbelow(1 << 32) for _ in range(50 * len(seeds))] if CHAOS else seeds:
         schedule = LeaseSchedule(seed)
         schedule.run(600 if CHAOS else 200)
         covered += schedule.cluster.checker.covered
-    assert covered["read leases"] > 5000
-    assert covered["confirmed reads"] > 200
+    assert covered["read leases"] > 250 * len(seeds)
+    assert covered["confirmed reads"] > 10 * len(seeds)
 
 
 def forget_earlier_leases(self, state, clock, init=LeaseGrants.__init__):
