@@ -7,12 +7,12 @@ from dataclasses import dataclass, field
 
 from tests.support.differential import allowances
 from tests.support.differential.client import Client, Response
-from tests.support.differential.program import Loss, Program, Step
+from tests.support.differential.program import HOLD, RELEASE, Loss, Program, Step
 from tests.support.differential.servers import ORACLE, Servers
 from tests.support.differential.statements import NO_WAITS, PROBE, READ_ONLY_BEGINS, XA_ROLLBACK, xid_of
 from tests.support.proxy.raw_client import MODERN_CLIENT, OLD_CLIENT
 from wolfscale.demo.accounts import ACCOUNT
-from wolfscale.mysql.constants import Capability
+from wolfscale.mysql.constants import Capability, Status
 
 _RESHAPED = re.compile(r"(?:INTO|DELETE FROM|ALTER TABLE|TRUNCATE|VIEW) (\S+)")
 _run_numbers = itertools.count()
@@ -144,6 +144,7 @@ class _Run:
             self._transcript.append(f"-- {self._program.loss.value}")
             await self._run(self._program.after)
         for session, twins in enumerate(self._sessions):
+            self._servers.brakes.release(twins.node)
             for client in (twins.cluster, twins.oracle):
                 if self.difference:
                     await self._roll_back(session, client)  # a prepared XA transaction outlives its client
@@ -168,14 +169,22 @@ class _Run:
                     await self._run_statement(step, sql.replace("$", self._number))
 
     async def _run_statement(self, step: Step, sql: str) -> None:
-        twins = self._sessions[step.session]
+        twins, brakes = self._sessions[step.session], self._servers.brakes
+        if sql in (HOLD, RELEASE):
+            self._transcript.append(f"{step.session}: {sql}")
+            brakes.release(twins.node)
+            if sql == HOLD and twins.node != self._servers.places[0]:
+                await brakes.hold(twins.node)
+            return
         if allowances.lacks_warnings(sql, twins.history) or allowances.lacks_found_rows(sql, twins.history):
             return
         if self._program.is_calm and "SELECT" in sql and twins.node != self._servers.places[0]:
             await self._servers.wait_calm(twins.node, is_stirred=self._is_stirred)
             self._is_stirred = False
         self._is_stirred |= "LOCK TABLES" in sql or "CALL" in sql or "EXECUTE" in sql
-        got = await twins.cluster.run(sql, binary=step.binary)
+        is_open = any(response[-1].status & Status.IN_TRANS for _, response in twins.history[-1:])
+        async with brakes.watching(twins.node, sql, binary=step.binary, in_transaction=is_open):
+            got = await twins.cluster.run(sql, binary=step.binary)
         line = f"{step.session}{' prepared' * step.binary}: {sql}"
         if await twins.may_get(sql, got[-1].errno):
             await self._mirror(step.session, got[-1].errno)

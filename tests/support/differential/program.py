@@ -3,6 +3,9 @@
 from dataclasses import dataclass
 from enum import Enum
 
+HOLD, RELEASE = "-- the follower applies only what is waited for", "-- the follower applies all again"
+"""These stand among a step's statements, and concern the node of its session unless that leads."""
+
 
 class Loss(Enum):
     """A program loses its leader in one of these ways."""

@@ -10,11 +10,13 @@ from tests.support.cluster.http import Http
 from tests.support.cluster.under_test import WORKERS, ClusterUnderTest
 from tests.support.differential import schema
 from tests.support.differential.allowances import FINAL_ROWS
+from tests.support.differential.brakes import Brakes
 from tests.support.differential.program import Loss
 from tests.support.mariadb import ScratchMariaDB
 from tests.support.proxy.raw_client import MODERN_CLIENT
 from tests.support.waiting import PATIENCE, until
 from wolfscale.demo.accounts import ACCOUNT, DATABASE, PASSWORD, account_statements, database_statement
+from wolfscale.demo.conditions import writable_node
 from wolfscale.demo.plan import LOOPBACK
 from wolfscale.mysql.client import Connection, Row
 from wolfscale.proxy.relay import fast_path
@@ -44,10 +46,12 @@ class Servers:
 
     Attributes:
         places: the numbers of the nodes, with the leader first, as of the last `wait_ready`.
+        brakes: the means to keep followers behind.
     """
 
     def __init__(self, cluster: ClusterUnderTest, oracle: ScratchMariaDB) -> None:
         self.places: list[int] = []
+        self.brakes = Brakes(cluster, self._query)
         self._cluster = cluster
         self._oracle = oracle
         self._own: dict[int, Connection] = {}
@@ -148,19 +152,37 @@ class Servers:
         return {name: [row[1:] for row in rows if row[0] == str(n)] for n, name in enumerate(schema.TABLES)}
 
     async def lose_leader(self, loss: Loss) -> None:
-        """Take the leader away. After a kill, the next statements meet a cluster without a leader."""
+        """Take the leader away. After a kill, the next statements meet a cluster without a leader.
+
+        If followers are held, this waits for the next leader, and only that one catches up.
+        """
         cluster, (leader, successor, _) = self._cluster, self.places
+        term = (await cluster.status_of(leader)).term if self.brakes.are_on else 0
         if loss is Loss.SWITCHOVER:
+            self.brakes.release(successor)
             await Http(cluster).done(leader, "/cluster/leader", {"to": cluster.node(successor).name})
         elif loss is Loss.KILL:
             self._counts_of_killed += await self._counts_of(leader)
-            await self._own.pop(leader).aclose()
+            if leader in self._own:
+                await self._own.pop(leader).aclose()
             for tables in self._fresh.values():
                 tables.discard("myisam")
             processes = cluster.process_ids(leader)
             cluster.kill_together([leader])
             await cluster.wait_dead(processes)
             cluster.launch(leader)
+        if loss is not Loss.NONE and self.brakes.are_on:
+            await until(lambda: self._has_leader_after(term), "the next leader")
+            self.brakes.on_loss()
+
+    async def _has_leader_after(self, term: int) -> bool:
+        found = await self._cluster.statuses()
+        for number, status in found.items():
+            if status and status.term > term and status.role == "leader":
+                self.brakes.release(number)
+                self.places = [number, *self._cluster.followers(number)]
+                return writable_node(found) == number
+        return False
 
     async def counts(self) -> Counter[str]:
         """Return the sums of the proxies' counters."""
@@ -169,6 +191,7 @@ class Servers:
 
     async def aclose(self) -> None:
         """Close the connections that are not a program's."""
+        self.brakes.close()
         for connection in self._own.values():
             await connection.aclose_forcefully()
 
