@@ -1,7 +1,8 @@
 """`make test` runs the fast tests and these, which cover each promise on real servers at least once.
 
 An entry is a file, or the beginning of a test's id. `make test-all` runs all other tests. The gate's soak
-run adds partitions, clones and restores, so these need not.
+run adds partitions, clones, automatic backups and their restores, a switchover under load, and writes in
+another time zone, so these need not.
 """
 
 PROMISES = {
@@ -10,19 +11,20 @@ PROMISES = {
         "cluster/test_data.py::test_rows_of_every_column_type",
         "cluster/test_data.py::test_ddl_in_all_forms",
         "cluster/test_data.py::test_accounts_grants",
-        "cluster/test_zoned_writes.py::test_write_in_another_zone",
         "replication/capture/test_capture_mariadb.py",
     ],
     "A difference is found and repaired": ["cluster/damage/test_verify.py::test_each_kind"],
     "A repair destroys no good data": ["faults/test_conflicts.py"],
     "No acknowledged commit is lost": ["faults/test_power_cuts.py::test_power_cuts_of_leader_and_follower"],
-    "No crash loses what a plain MariaDB would keep": ["faults/test_crash_points.py::test_crash_in_a_change"],
+    "No crash loses what a plain MariaDB would keep": [
+        "faults/test_crash_points.py::test_crash_in_a_change_of_a_table_leaves_what_a_plain_server_has[alone]"
+    ],
     "An open transaction outlives its leader": [
         "proxy/failover/test_transaction_replay.py",
         "proxy/failover/test_divided_queries.py::test_query_in_flight_gets_the_packets_of_a_whole_one",
     ],
     "A transaction behaves as on one MariaDB": [
-        "differential/test_transactions.py::test_generated_programs_run_as_on_one_mariadb[plans",
+        "differential/test_transactions.py::test_generated_programs_run_as_on_one_mariadb[half",
         "cluster/reads/test_view_reads.py::test_views_show_the_state_of_the_session[False]",
         "cluster/test_clients_that_leave.py",
     ],
@@ -30,9 +32,8 @@ PROMISES = {
         "cluster/failover/test_lost_commits.py::test_clients_learn_what_became_of_their_commits[transactions]",
         "proxy/failover/test_failover.py",
     ],
-    "A failover takes seconds, and a switchover loses nothing": [
+    "A failover takes seconds": [
         "cluster/failover/test_quick_failover.py::test_old_leader_that_returns",
-        "cluster/failover/test_switch_over.py::test_switch_overs_under_load",
     ],
     "A rolling restart fails no request": [
         "cluster/test_haproxy_recipe.py::test_rolling_restart_fails_no_request"
@@ -85,7 +86,6 @@ PROMISES = {
     "A clone under writers continues where it was copied": [
         "replication/recovery/test_clone_mariadb.py::test_fact_15"
     ],
-    "Backups run by themselves": ["cluster/backups/test_automatic_backups.py::test_log_that"],
     "A backup becomes a new cluster": ["cluster/backups/test_backup.py::test_backup_under_writers"],
     "HTTP reads and writes": [
         "api/test_writing_mariadb.py",

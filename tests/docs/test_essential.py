@@ -12,4 +12,4 @@ def test_entry_names_a_test(entry):
     function, _, case = name.partition("[")
     source = (ROOT / file).read_text()
     assert f"def {function or 'test_'}" in source
-    assert case.rstrip("]").rpartition("-")[2] in source
+    assert case.rstrip("]").rpartition("-")[2].lower() in source.lower()

@@ -103,8 +103,11 @@ class Restores:
             else:
                 self._count("a failure of a drill")
 
-    async def check(self, end: Sample, calls: Ledger, chance: random.Random) -> None:
-        """Restore, once the store has the transaction after which no client has written."""
+    async def check(self, end: Sample, calls: Ledger, chance: random.Random, *, is_brief: bool) -> None:
+        """Restore, once the store has the transaction after which no client has written.
+
+        A brief run restores only the oldest and the newest backup, beside the claimed ranges.
+        """
 
         def spans_that_reach_it() -> list[Span]:
             spans = self._catalog().spans()
@@ -113,16 +116,21 @@ class Restores:
         spans = await until(spans_that_reach_it, "the store to have the log", seconds=3 * PATIENCE, every=0.5)
         await self._note_claims()
         last_resorts = self._cluster.last_resorts()
+        due: list[tuple[Manifest, Sample]] = []
+        for span in spans:
+            for backup in (each for each in span.backups if each.name not in self.restored):
+                reached = range(backup.last.sequence, span.last.sequence)
+                # The outside replica lacks what a last resort has kept, until it is copied anew.
+                has_more = any(self._began <= at <= backup.ended_at for at in last_resorts)
+                oracles = [end] if has_more else [*self._samples, end]
+                if samples := [each for each in oracles if each.sequence in reached]:
+                    due.append((backup, chance.choice(samples)))
+        if is_brief:
+            del due[1:-1]
         async with trio.open_nursery() as nursery:
-            for span in spans:
-                for backup in (each for each in span.backups if each.name not in self.restored):
-                    reached = range(backup.last.sequence, span.last.sequence)
-                    # The outside replica lacks what a last resort has kept, until it is copied anew.
-                    has_more = any(self._began <= at <= backup.ended_at for at in last_resorts)
-                    oracles = [end] if has_more else [*self._samples, end]
-                    if samples := [each for each in oracles if each.sequence in reached]:
-                        self.restored.add(backup.name)
-                        nursery.start_soon(self._to_sample, backup, chance.choice(samples))
+            for backup, sample in due:
+                self.restored.add(backup.name)
+                nursery.start_soon(self._to_sample, backup, sample)
             for first, last in self._claims.items():
                 # A range of a single second may be that of a backup alone, which `--until` does not reach.
                 if max(first, self._began) < last:

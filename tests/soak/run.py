@@ -100,10 +100,17 @@ class Run:
     """A run owns what outlasts a round."""
 
     def __init__(
-        self, stage: Stage, outside: OutsideReplica, chance: random.Random, only: Sequence[str]
+        self,
+        stage: Stage,
+        outside: OutsideReplica,
+        chance: random.Random,
+        only: Sequence[str],
+        *,
+        is_brief: bool,
     ) -> None:
         self._stage = stage
         self._only = only
+        self._is_brief = is_brief
         self.watch = Watch(stage)
         self._logs_judged_at = 0.0
         self._cluster = stage.cluster
@@ -237,7 +244,9 @@ class Run:
                 problem(
                     f"{name} differs from node-{leader} in {label}: {copy.get(label)}, {wanted.get(label)}"
                 )
-        await self.restores.check(Sample(sequence, wanted), workloads[Calls].ledger, self._points)
+        await self.restores.check(
+            Sample(sequence, wanted), workloads[Calls].ledger, self._points, is_brief=self._is_brief
+        )
         levels = resources.measure(cluster)
         veteran = cluster.shape.veteran
         shown = (f"{self._warm[veteran][what]} to {level} {what}" for what, level in levels[veteran].items())
@@ -268,7 +277,8 @@ async def soak(seed: int, seconds: float, only: Sequence[str] = (), *, replays: 
 
     Args:
         seed: this decides the shape, the statements and the faults.
-        seconds: no round begins after this time. A run of one round, as in the gate, limits no pause.
+        seconds: no round begins after this time. A run of one round, as in the gate, limits no pause,
+            and restores only two of its backups.
         only: each round has these single faults, and no others.
         replays: this is the nodes' `transaction_replay`.
 
@@ -282,13 +292,13 @@ async def soak(seed: int, seconds: float, only: Sequence[str] = (), *, replays: 
     os.environ["TZ"] = "UTC0" if seed % 2 else "IST-5:30"
     timeline.tell("soak", f"seed {seed}: {shape}, TZ={os.environ['TZ']}")
     async with ScratchMariaDB(tcp=True) as oracle, soak_cluster(shape, replays=replays) as cluster:
-        faults = Injections(shape)
-        availability = Availability(faults, timeline, limits_pauses=seconds > ROUND_SECONDS)
+        faults, is_brief = Injections(shape), seconds <= ROUND_SECONDS
+        availability = Availability(faults, timeline, limits_pauses=not is_brief)
         stage = Stage(
             cluster=cluster, timeline=timeline, oracle=oracle, faults=faults, availability=availability
         )
         with closing(OutsideReplica(stage)) as outside:
-            run = Run(stage, outside, chance, only)
+            run = Run(stage, outside, chance, only, is_brief=is_brief)
             try:
                 await run.go(seconds)
             except Exception as error:

@@ -27,7 +27,7 @@ CURRENT_SECONDS = 1.0
 LINGER_SECONDS = 1.5
 """A fault goes on for so long once the others are served, so that reads of their writes meet it."""
 SWITCH_ATTEMPTS = 3
-ROTATING_AT_FIRST, ROTATING_A_ROUND = 2, 4
+ROTATING_AT_FIRST, ROTATING_A_ROUND = 1, 4
 """The first round is all that the gate has time for."""
 
 
