@@ -27,20 +27,22 @@ pytestmark = pytest.mark.cluster
 
 OWN_CLUSTER = True
 SETTINGS = {
-    "proxy": {"workers": 1},
+    "proxy": {"workers": 1, "read_wait_ms": 5000},
     "cluster": {"verify_percent": 0, "heartbeat_interval_ms": 1000, "election_timeout_ms": 5000},
 }
 PROCESSES = ("follower's worker", "leader's worker", "leader's node", "follower's node")
 LIMITS = {
     # Commits come first, since nodes renew their read leases for some seconds after a read.
-    "commit": (3_500, 600, 13_000, 8_500),
+    "commit": (3_500, 600, 10_500, 4_000),
+    "commit beside a reader": (6_300, 600, 10_800, 5_900),
+    "commit, then a read of its row": (8_100, 600, 15_500, 14_000),
     "writing transaction": (21_500, 4_300, None, None),
     "reading transaction": (23_500, 1_500, None, None),
     "point select": (1_400, None, None, None),
     "prepared point select": (1_480, None, None, None),
     "point select on the leader": (None, 1_380, None, None),
 }
-"""Each row has the limits of `PROCESSES`, about 15 % above a worker's count and 40 % above a node's.
+"""Each row has the limits of `PROCESSES`, about 15 % above a worker's count and 20 % above a node's.
 
 In a transaction the leader's worker has more room, since responses to deferred commands may arrive apart.
 """
@@ -64,6 +66,8 @@ WORK = {
     # After a first read, the time since the table's last change would decide whether it is split.
     "writing transaction": Work(statements=("BEGIN", WRITE, BUSY_READ, BUSY_READ, WRITE, WRITE, "COMMIT")),
     "commit": Work(statements=(WRITE,)),
+    "commit beside a reader": Work(statements=(WRITE, READ)),
+    "commit, then a read of its row": Work(statements=(WRITE, BUSY_READ)),
 }
 
 

@@ -24,7 +24,7 @@ from wolfscale.proxy.cluster.progress import Progress
 from wolfscale.proxy.cluster.read_lease import ReadLease
 from wolfscale.proxy.cluster.shared_numbers import SharedNumbers
 from wolfscale.proxy.cluster.table_changes import TableChanges
-from wolfscale.proxy.execution import exchange, statement_meter
+from wolfscale.proxy.execution import exchange, freshness, statement_meter
 from wolfscale.proxy.execution.connections import Phase
 from wolfscale.proxy.relay import fast_path, response_path
 from wolfscale.proxy.relay.response_path import DONE, SEND, STEP
@@ -247,7 +247,7 @@ class Run:
 
 def play(seed: int, place: str, level: Level, monkeypatch: pytest.MonkeyPatch) -> Run:
     with closing(Run(seed, place, level)) as run:
-        for module in (fast_path, response_path, exchange, plain_names):
+        for module in (freshness, fast_path, response_path, exchange, plain_names):
             monkeypatch.setattr(module, "monotonic", lambda: run.now)
         monkeypatch.setattr(statement_meter, "time", lambda: run.now)
         for _ in range(STEPS):

@@ -12,7 +12,10 @@ from pathlib import Path
 from types import FrameType
 
 from wolfscale.net.reactor import Poller
+from wolfscale.proxy.execution import freshness
 from wolfscale.raft import lease_grants
+from wolfscale.replication.feed import feed
+from wolfscale.replication.lifecycle import announced_commits
 
 _BYTES = 8
 
@@ -29,6 +32,9 @@ def count_bytecodes(directory: Path) -> None:
     """Make this process and its forks count their bytecodes."""
     # A follower that counts is too slow for a read lease, without which its reads take another path.
     lease_grants.GRACE_SECONDS = 60.0
+    freshness.RELAYED_WAIT_SECONDS = 60.0
+    # Counted commits are slow enough to get a batch each.
+    announced_commits.PAUSE_SECONDS = feed.READERS_SECONDS = 1.0
     serve = Poller.before_io_wait
 
     def counting(poller: Poller, timeout: float) -> None:
