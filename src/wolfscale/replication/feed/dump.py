@@ -261,10 +261,7 @@ class FeedDump:
             is_behind = self._reader.has_more
             if groups:
                 await self._send_admitted(groups)
-                if self._statistics.bytes >= self._milestone_bytes:
-                    await self._with_heartbeats(partial(self._gate.wait_applied, self._milestone))
-                    self._milestone = groups[-1].gtid
-                    self._milestone_bytes = self._statistics.bytes + AHEAD_BYTES
+                await self._limit_backlog()
             elif is_behind:
                 await trio.lowlevel.checkpoint()
             elif self._non_blocking:
@@ -272,6 +269,16 @@ class FeedDump:
                 return
             if not (is_behind or self._non_blocking):
                 await self._wait()
+                await self._limit_backlog()
+
+    @property
+    def _is_at_milestone(self) -> bool:
+        return self._statistics.bytes >= self._milestone_bytes and self._last_sent != self._milestone
+
+    async def _limit_backlog(self) -> None:
+        if self._is_at_milestone:
+            await self._with_heartbeats(partial(self._gate.wait_applied, self._milestone))
+            self._milestone, self._milestone_bytes = self._last_sent, self._statistics.bytes + AHEAD_BYTES
 
     def send_at_once(self) -> bool:
         """Send the next groups if nothing must be awaited for them; return False if work is left for `run`.
@@ -290,12 +297,12 @@ class FeedDump:
             self._last_plain = groups[-1].gtid
             self._statistics.groups += len(groups)
             self._on_served(groups[-1].gtid)
-        return not (self._out or self._reader.has_more)
+        return not (self._out or self._reader.has_more or self._is_at_milestone)
 
     def _may_wait_for(self, groups: list[LoggedGroup]) -> bool:
         """Return whether the replica or any of these groups needs more than a small transaction does."""
         tables = self._gate.preparation
-        if self._statistics.bytes >= self._milestone_bytes or (tables and not tables.has_global_zone):
+        if tables is not None and not tables.has_global_zone:
             return True
         return not all(
             group.plain and group.first_index == group.index and group.format == self._format
