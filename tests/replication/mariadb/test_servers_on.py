@@ -17,14 +17,14 @@ Start = Callable[..., subprocess.Popen[bytes]]
 
 @pytest.fixture
 def start(tmp_path: Path) -> Iterator[Start]:
-    """Starts a program with a server's name, which does nothing; waits until it has changed its directory."""
+    """Starts a program with a server's name, which does nothing; waits until it runs."""
     program = tmp_path / "mariadbd"
     shutil.copy("/bin/sh", program)
     started: list[subprocess.Popen[bytes]] = []
 
     def work(directory: Path, *before: str) -> subprocess.Popen[bytes]:
-        script = f'{"".join(before)} cd "{directory}"; echo; '
-        script += f'exec "{program}" -c "read line" --datadir="{directory}"'
+        script = f'{"".join(before)} cd "{directory}"; '
+        script += f'exec "{program}" -c "echo; read line" --datadir="{directory}"'
         process = subprocess.Popen(
             [*(("unshare", "--mount") if before else ()), "sh", "-c", script],
             stdin=subprocess.PIPE,
@@ -33,9 +33,6 @@ def start(tmp_path: Path) -> Iterator[Start]:
         started.append(process)
         assert process.stdout is not None
         process.stdout.readline()
-        # The shell has changed its directory, and becomes the program without leaving it.
-        while Path(f"/proc/{process.pid}/comm").read_text().strip() != "mariadbd":
-            assert process.poll() is None
         return process
 
     yield work
