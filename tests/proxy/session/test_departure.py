@@ -29,7 +29,9 @@ _numbers = itertools.count()
 
 
 async def _until_running(server: Connection, table: str, *, count: int, ms: int = 100) -> None:
-    running = f"INFO LIKE '%{table}%' AND USER = 'app' AND TIME_MS >= {ms}"
+    # The list may lack the text of a statement that another session is listing at the same moment.
+    unknown = "" if count else " OR (INFO IS NULL AND COMMAND IN ('Query', 'Busy'))"
+    running = f"(INFO LIKE '%{table}%'{unknown}) AND USER = 'app' AND TIME_MS >= {ms}"
     sql = f"SELECT 1 FROM information_schema.PROCESSLIST WHERE {running}"
 
     async def so_many_run() -> bool:
