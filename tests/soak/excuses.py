@@ -87,6 +87,9 @@ def _by_faults(error: Sequence, attempt: Attempt, risks: Risks, faults: Injectio
         "not replayed or looked up, by the manual": on_leader
         and number in risks.failover
         and not is_looked_up,
+        "the proxy of 0.5.0 replays and looks up less": on_leader
+        and faults.shape.has_0_5_0
+        and node == faults.shape.released,
         "not replayed beside a write to Aria": number == 1213
         and on_leader
         and any(map(attempt.overlaps, faults.aria_writes)),
