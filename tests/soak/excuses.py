@@ -56,6 +56,8 @@ def excuse_for(error: Sequence, attempt: Attempt, risks: Risks, faults: Injectio
     """Return the name of the first excuse that holds for an error."""
     if excuse := _by_faults(error, attempt, risks, faults):
         return excuse
+    if error[0] in {1180, 1213} and faults.on_leader_of_last_resort(attempt):
+        return "the log does not vouch for the term of a last resort"
     is_timeout = error[0] in TIMEOUTS or "timed out" in str(error) or not attempt.sql
     # A node that is late may be taken for cut off. That must not hide what a change of leader has cost.
     is_cut_off = error[0] in {1180, 1213, 1927} and not faults.on_leader(attempt)

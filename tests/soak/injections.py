@@ -1,6 +1,7 @@
 """The record of the injected faults says which nodes they have hit, how, and when (pure)."""
 
 import math
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from enum import Flag, auto
 
@@ -73,6 +74,7 @@ class Injections:
         leader: This member was the last that was seen to take writes.
         stalls: In these periods the machine has held some node up.
         aria_writes: In these periods a client has changed an Aria or MyISAM table.
+        last_resorts: This function returns the times of the last resorts.
     """
 
     def __init__(self, shape: Shape) -> None:
@@ -80,6 +82,7 @@ class Injections:
         self.leader = 1
         self.stalls: list[Period] = []
         self.aria_writes: list[Period] = []
+        self.last_resorts: Callable[[], list[float]] = list
         self.all: list[Injection] = []
 
     def add(self, kind: str, harm: Harm, *nodes: int, at: float) -> Injection:
@@ -103,6 +106,15 @@ class Injections:
     def on_leader(self, period: Period) -> list[Injection]:
         """Return the faults that may have changed the leader."""
         return [each for each in self.during(period) if each.deposes]
+
+    def on_leader_of_last_resort(self, period: Period) -> list[Injection]:
+        """Return the faults that were the first to hit a leader after a last resort."""
+        return [
+            fault
+            for fault in self.on_leader(period)
+            for at in self.last_resorts()
+            if fault is next((each for each in self.all if each.deposes and each.began > at), None)
+        ]
 
     def upheaval(self, period: Period) -> list[Injection]:
         """Return the faults that leave no majority, or that meet a change of leader by another one."""

@@ -293,6 +293,7 @@ async def soak(seed: int, seconds: float, only: Sequence[str] = (), *, replays: 
     timeline.tell("soak", f"seed {seed}: {shape}, TZ={os.environ['TZ']}")
     async with ScratchMariaDB(tcp=True) as oracle, soak_cluster(shape, replays=replays) as cluster:
         faults, is_brief = Injections(shape), seconds <= ROUND_SECONDS
+        faults.last_resorts = cluster.last_resorts
         availability = Availability(faults, timeline, limits_pauses=not is_brief)
         stage = Stage(
             cluster=cluster, timeline=timeline, oracle=oracle, faults=faults, availability=availability

@@ -32,6 +32,13 @@ def test_fault_of_another_follower_excuses_nothing(harm):
     assert not excused(faults_of((harm, OTHER)), failover=ERRORS, lost_reader=ERRORS)
 
 
+def test_last_resort_excuses_unknown_outcomes_at_the_next_loss_of_the_leader_only():
+    faults = faults_of((Harm.ENDED, LEADER))
+    faults.add("a kill", Harm.ENDED, LEADER, at=40)
+    faults.last_resorts = lambda: [5]
+    assert [excused(faults, at=at, sql="COMMIT") for at in (7, 15, 45)] == [set(), {1180, 1213}, set()]
+
+
 def test_loss_of_the_leader_excuses_only_the_workloads_risks_and_no_unknown_commit():
     faults = faults_of((Harm.ENDED, LEADER))
     assert not excused(faults)
