@@ -1,12 +1,15 @@
 """A repair that is interrupted begins again, and one that cannot succeed ends in a clone."""
 
 import os
+import random
 
 import pytest
 import trio
 
+from tests.faults.fault_comparing import repair, unlogged
 from tests.faults.fault_rig import running_rig
 from wolfscale.mysql.errors import ServerError
+from wolfscale.replication.comparison.remote import RemoteReader
 from wolfscale.replication.errors import BeyondRepair
 from wolfscale.replication.mariadb.replica import replica_errors
 from wolfscale.replication.repair import doubtful_apply
@@ -91,6 +94,49 @@ async def test_table_that_only_its_engine_knows_is_repaired(engine):
         await rig.on_leader("INSERT INTO demo.t VALUES (2, 2)")
         await rig.sound()
         assert await rig.differences() == []
+        assert follower.lifecycle.statistics.clones == 0
+
+
+@pytest.mark.parametrize(
+    ("engine", "damage"),
+    [("InnoDB", "ALTER TABLE t MODIFY a BIGINT"), ("InnoDB", "DROP TABLE t"), ("Aria", "DROP TABLE t")],
+)
+async def test_table_that_takes_no_write_is_repaired_beside_more_writes_than_can_be_skipped(
+    monkeypatch, engine, damage
+):
+    chance, newest, batches, compared, add = random.Random(damage), RemoteReader.newest, [], set(), Patch.add
+
+    def transaction(partner):
+        tables = chance.choice([["t"], ["t", partner], [partner], ["other"]])
+        inserts = [f"INSERT INTO demo.{table} (a) VALUES ({chance.randrange(999)})" for table in tables]
+        return ["BEGIN", *inserts, "COMMIT"]
+
+    async def newest_after_writes(reader):
+        if len(batches) < 2:  # later the leader may have locked the table
+            old, new = f"partner{len(batches)}", f"partner{len(batches) + 1}"
+            before, after = ([sql for _ in range(100) for sql in transaction(name)] for name in (old, new))
+            batches.append([*before, f"RENAME TABLE demo.{old} TO demo.{new}", *after])
+            await rig.on_leader(*batches[-1])
+        return await newest(reader)
+
+    async def noting_add(patch, name, *rest):
+        compared.add(name.name)
+        await add(patch, name, *rest)
+
+    async with running_rig(members=2) as rig:
+        follower, columns = rig.members[2], "(id INT AUTO_INCREMENT PRIMARY KEY, a INT)"
+        await rig.on_leader(
+            f"CREATE TABLE demo.t {columns} ENGINE={engine}",
+            *(f"CREATE TABLE demo.{name} {columns}" for name in ("partner0", "other")),
+        )
+        await rig.level()
+        await unlogged(follower, damage)
+        monkeypatch.setattr(doubtful_apply, "MAX_SKIPPED", 50)
+        monkeypatch.setattr(RemoteReader, "newest", newest_after_writes)
+        monkeypatch.setattr(Patch, "add", noting_add)
+        assert (await repair(rig, follower, "t")).error == ""
+        assert await rig.differences() == []
+        assert compared & {"t", "other"} == {"t"}
         assert follower.lifecycle.statistics.clones == 0
 
 

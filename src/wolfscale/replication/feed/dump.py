@@ -87,6 +87,7 @@ class Gate:
         holds: the holds that keep groups of any kind back.
         alters: commits the ALTER that the replica has begun beside the leader.
         resumption: names the groups that a replica in doubt has already, or may have.
+        left_out: the GTID sequence numbers of the groups that a repair does without; they become dummies.
     """
 
     def __init__(self, before: NotPlainHook | None, after: NotPlainHook | None) -> None:
@@ -98,6 +99,7 @@ class Gate:
         self.holds = Holds()
         self.alters: BegunAlters | None = None
         self.resumption: Resumption | None = None
+        self.left_out: set[int] = set()
         self._before = before
         self._after = after
         self._entering = False
@@ -310,9 +312,11 @@ class FeedDump:
         )
 
     def _joined(self, groups: list[LoggedGroup]) -> list[LoggedGroup]:
-        """Return the groups as the replica gets them: small ones joined, dummies for those that it has."""
+        """Return the groups as the replica gets them: small ones joined, dummies for those not to run."""
         if (resumption := self._gate.resumption) is not None:
             groups = [_dummy(each) if resumption.has_run(each.gtid.sequence) else each for each in groups]
+        if left_out := self._gate.left_out:
+            groups = [_dummy(each) if each.gtid.sequence in left_out else each for each in groups]
         max_bytes = self._joined_bytes() if len(groups) > 1 else 0
         return list(joined(groups, max_bytes)) if max_bytes else groups
 

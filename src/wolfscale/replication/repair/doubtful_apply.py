@@ -4,14 +4,20 @@ Failed row changes are applied again in idempotent mode, which keeps all of them
 hides errors, so it is used only for groups whose tables have been put in doubt. After many failures, each
 covers twice as many groups as the one before, or the replica might never catch up.
 
+A group that fails even so is skipped. If that keeps happening to the same tables, as when one has another
+definition, the feed leaves out the further groups that change all of them.
+
 A failure that the doubt does not explain shows nothing against this server, and is left to `Conflicts`.
 """
 
 import math
+from collections import Counter
 from collections.abc import Awaitable, Callable
 from contextlib import AsyncExitStack, ExitStack
+from functools import partial
 
 from wolfscale import logs
+from wolfscale.mysql.changed_tables import TableName
 from wolfscale.replication.comparison.reader import quoted
 from wolfscale.replication.errors import BeyondRepair
 from wolfscale.replication.log.group_tables import GroupTables, visit_groups
@@ -27,8 +33,12 @@ log = logs.logger("wolfscale.replication.repair")
 
 SINGLE_FAILURES = 100
 """This many failures put only the tables of their own group in doubt."""
+SINGLE_SKIPS = 2
+"""This many groups with the same tables are skipped alone, since only their rows may be the reason."""
+AHEAD_GROUPS = 50_000
+"""The groups to leave out with a skipped one are looked for among this many."""
 MAX_SKIPPED = 1000
-"""A replica that cannot apply more groups than this is cloned; each one costs a sync of the disk."""
+"""A replica that stops for more skips than this is cloned; each one costs a sync of the disk."""
 _CRASHED = frozenset({126, 127, 134, 144, 145, 1034, 1194, 1195})
 """A MyISAM or Aria table that a crash has torn gives one of these errors until REPAIR TABLE."""
 
@@ -44,7 +54,7 @@ class DoubtfulApply:
         self._retries = context.retries
         self._conflicts = Conflicts(context.for_conflicts())
         self._failures = 0
-        self._skipped = 0
+        self._skipped: Counter[frozenset[TableName] | None] = Counter()
 
     async def position(self) -> int:
         """Return the GTID sequence number that the replica has applied."""
@@ -71,13 +81,12 @@ class DoubtfulApply:
             elif not (stop.is_own_fault or self._doubt.explains(group)):
                 await self._conflicts.get_past(stop)
             elif group.is_statement:
-                await self._skip(stop, position, group)
+                await self._skip(target, stop, position, group)
             else:
-                self._failures += 1
-                span = 1 << min(max(self._failures - SINGLE_FAILURES, 0), 32)
-                await self._apply_leniently(position, min(position + span, target), stop)
+                await self._apply_leniently(target, stop, position)
 
         with ExitStack() as stack:
+            stack.callback(self._context.feed.gate.left_out.clear)
             await self._apply(target, get_past, seconds)
         position = await self.position()
         await self._doubt.follow(position)
@@ -102,7 +111,10 @@ class DoubtfulApply:
 
         await self._applier.apply_until(target, on_error, seconds=seconds, demand=self._context.feed.demand)
 
-    async def _apply_leniently(self, position: int, end: int, stop: ReplicaBroken) -> None:
+    async def _apply_leniently(self, target: int, stop: ReplicaBroken, position: int) -> None:
+        self._failures += 1
+        span = 1 << min(max(self._failures - SINGLE_FAILURES, 0), 32)
+        end = min(position + span, target)
         if self._failures == 1:
             log.info("a transaction does not fit the rows here", after=position, errno=stop.errno)
         async with AsyncExitStack() as stack:
@@ -114,16 +126,43 @@ class DoubtfulApply:
                         await query_locally(self._database, table, f"REPAIR TABLE {quoted(table)}")
                 stack.enter_context(self._context.feed.gate.holds.hold()).move(end)
                 await stack.enter_async_context(self._applier.lenient())
-            await self._apply(end, self._skip)
+            await self._apply(end, partial(self._skip, target))
 
-    async def _skip(self, stop: ReplicaBroken, _position: int, group: GroupTables) -> None:
-        self._skipped += 1
-        if self._skipped > MAX_SKIPPED:
+    async def _skip(self, target: int, stop: ReplicaBroken, _position: int, group: GroupTables) -> None:
+        self._skipped[group.tables] += 1
+        if self._skipped.total() > MAX_SKIPPED:
             raise BeyondRepair(f"more than {MAX_SKIPPED} transactions cannot be applied")
         log.info("a transaction is left out, and its tables are compared", gtid=group.gtid, errno=stop.errno)
         async with self._applier.stopped():
             await self._doubt.add_failed([group], difference=str(stop))
+            if group.tables and not group.is_statement and self._skipped[group.tables] > SINGLE_SKIPS:
+                await self._leave_out(group.tables, group.gtid.sequence, target, stop)
             await move(self._database, self._context.records, group.gtid)
+
+    async def _leave_out(
+        self, tables: frozenset[TableName], after: int, target: int, stop: ReplicaBroken
+    ) -> None:
+        """Have the feed leave out the groups that change all of some tables.
+
+        None lies beyond the target, where the tables may be repaired, or beyond DDL, which may rename them.
+        """
+        sequences: list[int] = []
+        kinds: dict[frozenset[TableName], GroupTables] = {}
+        follows_ddl = False
+
+        def visit(group: GroupTables) -> None:
+            nonlocal follows_ddl
+            follows_ddl |= group.is_statement
+            if not (follows_ddl or group.is_xa) and group.tables and group.tables >= tables:
+                sequences.append(group.gtid.sequence)
+                kinds[group.tables] = group
+
+        until = min(after + AHEAD_GROUPS, target)
+        await visit_groups(self._context.cluster.log, after, until, visit, plain=True)
+        if sequences:
+            log.info("further transactions on these tables are left out", count=len(sequences))
+            await self._doubt.add_failed(kinds.values(), difference=str(stop))
+            self._context.feed.gate.left_out.update(sequences)
 
     async def _groups(self, after: int, until: int) -> list[GroupTables]:
         """Return the groups between two positions; those that repeat an earlier one's tables are left out."""
