@@ -20,6 +20,7 @@ from wolfscale.mysql.client import DEFAULT_CAPABILITIES
 from wolfscale.mysql.commands import ChangeUser
 from wolfscale.mysql.constants import MAX_PACKET_PAYLOAD, Capability, Command, Status
 from wolfscale.mysql.errors import ConnectionLost, LocalProtocolError, ServerError
+from wolfscale.mysql.framing import packet
 from wolfscale.mysql.handshake import parse_auth_switch
 from wolfscale.mysql.literals import identifier, literal
 from wolfscale.mysql.proxy_protocol import build_local, build_v1, build_v2
@@ -201,12 +202,14 @@ async def test_change_of_user_with_a_new_challenge(server: ScratchMariaDB, witho
             tracker.begin(Command.CHANGE_USER)
             await packets.command(command.build())
             payload = await packets.read()
-            assert not tracker.packet(payload)
+            tracker.feed(packet(payload, 0))
+            assert not tracker.done
             assert tracker.awaiting_client
             switch = parse_auth_switch(payload)
             assert switch.plugin == "mysql_native_password"
             await packets.write(scramble(sha1_of_password(password), switch.salt))
-            assert tracker.packet(await packets.read())
+            tracker.feed(packet(await packets.read(), 0))
+            assert tracker.done
             assert (tracker.error is None) is accepted
             if accepted:
                 assert await connection.value("SELECT CURRENT_USER()") == "other@%"

@@ -12,7 +12,7 @@ from tests.mysql import response_scenarios as rs
 from wolfscale.mysql import response_status
 from wolfscale.mysql.constants import MAX_PACKET_PAYLOAD, Capability, Command, Status
 from wolfscale.mysql.errors import LocalProtocolError, RemoteProtocolError
-from wolfscale.mysql.framing import PacketReader, packet, pieces
+from wolfscale.mysql.framing import packet, pieces
 from wolfscale.mysql.mimic import build_text_result
 from wolfscale.mysql.prepared_commands import opens_cursor
 from wolfscale.mysql.result_rows import ResultHead
@@ -90,23 +90,6 @@ def test_recorded_response_cut_at_random_ends_where_it_does(scenario: rs.Scenari
         for _ in range(5):
             count = min(chosen.randint(1, 9), len(received) - 1)
             follow(name, scenario, received, sorted(chosen.sample(range(1, len(received)), count)))
-
-
-@EACH_SCENARIO
-def test_recorded_response_fed_by_packet_starts_says_the_same(scenario: rs.Scenario) -> None:
-    for name in scenario.only:
-        reader = PacketReader()
-        reader.feed(recorded(name, scenario))
-        tracker = ResponseTracker(rs.CAPABILITIES[name])
-        for command, says in rs.steps_with_ping(scenario):
-            tracker.begin(command[0], opens_cursor=opens_cursor(command))
-            while not tracker.done:
-                payload = reader.next()
-                assert payload is not None
-                whole = payload[0] in (0x00, 0xFE, 0xFF)
-                tracker.packet(payload if whole else payload[:16], len(payload))
-            rs.check(tracker, says, tracks=name != "plain")
-        assert reader.next() is None
 
 
 @pytest.mark.mariadb
@@ -285,13 +268,6 @@ def test_command_without_response_is_done_at_once(command: Command) -> None:
     tracker = ResponseTracker(0)
     tracker.begin(command)
     assert tracker.done
-
-
-def test_decisive_packet_given_by_its_start_alone_is_our_mistake() -> None:
-    tracker = ResponseTracker(0)
-    tracker.begin(Command.PING)
-    with pytest.raises(LocalProtocolError):
-        tracker.packet(build_ok(Ok(), 0)[:3], 7)
 
 
 @given(

@@ -7,11 +7,9 @@ import trio
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.constants import Capability, Command
 from wolfscale.mysql.errors import ConnectionLost, RemoteProtocolError
-from wolfscale.mysql.framing import PacketReader, header
-from wolfscale.mysql.results import EOF_HEADER, ERROR_HEADER, parse_error, parse_text_row
+from wolfscale.mysql.framing import PacketReader, packet
+from wolfscale.mysql.results import EOF_HEADER, ERROR_HEADER, Rows, parse_error, parse_text_row
 from wolfscale.net.streams import NonblockingStream
-
-Rows = list[tuple[bytes | None, ...]]
 
 _QUERY = bytes((Command.QUERY,))
 _MAX_PAYLOAD_BYTES = 1 << 16
@@ -36,7 +34,7 @@ class Poll:
     def ask(self, sql: bytes) -> None:
         """Send a query. The socket's buffer is empty, so it takes all of it unless the connection broke."""
         self.is_asking = True
-        self._packets.send_now(header(1 + len(sql), 0) + _QUERY + sql)
+        self._packets.send_now(packet(_QUERY + sql, 0))
 
     async def run(self) -> None:
         """Read the responses until cancelled, and re-raise any exception of `on_rows`.

@@ -31,6 +31,8 @@ ERROR_HEADER = 0xFF
 PROGRESS_ERRNO = 0xFFFF
 """An error packet with this number is MariaDB's progress report, not an error."""
 
+Rows = list[tuple[bytes | None, ...]]
+
 
 class Ok(msgspec.Struct, frozen=True, kw_only=True):
     """An OK packet reports success, and also ends a result set if the client has CLIENT_DEPRECATE_EOF.
@@ -262,7 +264,7 @@ def parse_text_row(payload: bytes, columns: int) -> tuple[bytes | None, ...]:
 
 def text_rows(
     response: bytes | bytearray, capabilities: int, definitions: list[Column] | None = None
-) -> list[tuple[bytes | None, ...]]:
+) -> Rows:
     """Parse the rows of all result sets in a successful response to COM_QUERY, which may be cut short.
 
     Args:

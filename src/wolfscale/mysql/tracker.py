@@ -147,27 +147,6 @@ class ResponseTracker(ResponseStatus):
         self.rows = 0
         self.awaiting_client = self.asked_for_file = False
 
-    def packet(self, payload: bytes | bytearray | memoryview, length: int | None = None) -> bool:
-        """Feed one packet, and return whether the response is complete.
-
-        Args:
-            payload: the packet's payload without its header; except for OK, ERR and EOF packets, the first 16
-                bytes suffice.
-            length: the payload's whole length in bytes, if only its start is given.
-
-        Raises:
-            RemoteProtocolError: the packet is not valid at this point of the response.
-        """
-        total = len(payload) if length is None else length
-        data = total.to_bytes(4, "little") + payload
-        self.feed(data)
-        if self._pending:
-            self._pending = b""
-            raise LocalProtocolError("this packet decides where the response goes on and is needed whole")
-        self._skip = 0
-        self.done = self._state == _DONE and not self._continued
-        return self.done
-
     def feed(self, data: bytes | bytearray, start: int = 0) -> int:
         """Feed bytes received from the server, which may be cut anywhere.
 

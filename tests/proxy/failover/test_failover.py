@@ -16,6 +16,7 @@ from tests.support.proxy.raw_client import MODERN_CLIENT, OLD_CLIENT, raw_client
 from tests.support.waiting import until
 from wolfscale.mysql.buffer import lenenc_bytes
 from wolfscale.mysql.error_numbers import Errno
+from wolfscale.mysql.framing import packet
 from wolfscale.mysql.results import parse_error, parse_ok
 from wolfscale.net import dead_peers
 from wolfscale.net.streams import NonblockingStream
@@ -864,7 +865,7 @@ async def test_no_ok_before_the_log_has_committed_the_gtid(
         proxy.hold_commits = False
         with trio.fail_after(60):
             while not client.tracker.done:
-                client.tracker.packet(await client.packets.read())
+                client.tracker.feed(packet(await client.packets.read(), 0))
         await client.query("DELETE FROM t WHERE id > 3")
 
 

@@ -134,7 +134,7 @@ async def test_no_ok_of_a_carried_write_leaves_before_the_log_has_it(
         proxy.hold_commits = False
         with trio.fail_after(60):
             while not client.tracker.done:
-                client.tracker.packet(await client.packets.read())
+                client.tracker.feed(packet(await client.packets.read(), 0))
         assert client.tracker.error is None
         assert statistics.relayed_statements == relayed + 1, "the session's task was needed"
         await client.query("DELETE FROM t WHERE id > 3")

@@ -8,6 +8,7 @@ from tests.support.proxy.pair import PASSWORD, Cluster
 from wolfscale.mysql.buffer import PacketBuffer, lenenc_bytes
 from wolfscale.mysql.client import DEFAULT_CAPABILITIES, Connection
 from wolfscale.mysql.constants import Capability, ColumnType, Command
+from wolfscale.mysql.framing import packet
 from wolfscale.mysql.prepared_commands import opens_cursor
 from wolfscale.mysql.results import parse_error
 from wolfscale.mysql.tracker import ResponseTracker
@@ -34,7 +35,7 @@ class RawClient:
         packets = []
         while not self.tracker.done:
             payload = await self.packets.read()
-            self.tracker.packet(payload)
+            self.tracker.feed(packet(payload, 0))
             packets.append(payload)
         return packets
 

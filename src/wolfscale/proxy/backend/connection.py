@@ -12,7 +12,7 @@ from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ConnectionLost, RemoteProtocolError, ServerError
 from wolfscale.mysql.framing import packet
 from wolfscale.mysql.own_queries import NO_ROWS, select
-from wolfscale.mysql.results import Column, text_rows
+from wolfscale.mysql.results import Column, Rows, text_rows
 from wolfscale.mysql.session_reset import identity_check
 from wolfscale.mysql.tracker import ResponseTracker
 from wolfscale.mysql.transport import PacketStream
@@ -29,7 +29,6 @@ from wolfscale.proxy.cluster.confirmed_socket import heads_of
 from wolfscale.proxy.rules.refusals import WATCHED_VARIABLES
 from wolfscale.proxy.rules.sync_wait import REPORTED_SYNC_WAIT
 
-Rows = list[tuple[bytes | None, ...]]
 MAX_ROWS = 4096
 """The proxy keeps this many rows of the result of its own query; further rows are read and dropped."""
 _QUERY = bytes((Command.QUERY,))

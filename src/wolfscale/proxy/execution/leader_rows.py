@@ -21,8 +21,8 @@ from dataclasses import dataclass
 from wolfscale.mysql.constants import Command
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ConnectionLost, RemoteProtocolError, ServerError
-from wolfscale.mysql.results import ERROR_HEADER
-from wolfscale.proxy.backend.connection import MAX_ROWS, BackendConnection, Rows
+from wolfscale.mysql.results import ERROR_HEADER, Rows
+from wolfscale.proxy.backend.connection import MAX_ROWS, BackendConnection
 from wolfscale.proxy.backend.requests import Request, TextRequest
 from wolfscale.proxy.consequences import Decline
 from wolfscale.proxy.errors import ProxyError

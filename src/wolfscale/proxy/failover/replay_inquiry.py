@@ -9,7 +9,8 @@ from typing import NamedTuple
 
 from wolfscale.mysql.constants import Command
 from wolfscale.mysql.own_queries import select
-from wolfscale.proxy.backend.connection import MAX_ROWS, BackendConnection, Rows
+from wolfscale.mysql.results import Rows
+from wolfscale.proxy.backend.connection import MAX_ROWS, BackendConnection
 from wolfscale.proxy.sql.variable_names import name_of
 
 _QUERY = bytes((Command.QUERY,))

@@ -32,9 +32,8 @@ CHUNK_BYTES = 1 << 15
 """One receive reads this much: at least a TLS record, so no decrypted bytes stay hidden from epoll."""
 MAX_COMMAND_BYTES = 1 << 16
 """The relay leaves a longer command to the session's task, which can stream it."""
-
-
 POLL_SECONDS = 0.01
+"""A held session looks this often whether its wait has timed out."""
 
 
 class Arrival(Enum):

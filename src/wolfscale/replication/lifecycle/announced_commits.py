@@ -15,7 +15,8 @@ import trio
 from wolfscale.changes import Changes
 from wolfscale.mysql.client import Row
 from wolfscale.mysql.errors import ConnectionLost, ServerError
-from wolfscale.mysql.polling import Poll, Rows
+from wolfscale.mysql.polling import Poll
+from wolfscale.mysql.results import Rows
 from wolfscale.replication.capture.capture import Capture
 from wolfscale.replication.capture.groups import CapturedGroup
 from wolfscale.replication.log.pace import Pace

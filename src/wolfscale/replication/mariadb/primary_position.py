@@ -13,7 +13,7 @@ import trio
 from wolfscale.mysql.client import Row
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ServerError
-from wolfscale.mysql.polling import Rows
+from wolfscale.mysql.results import Rows
 from wolfscale.replication.log.file_names import file_number
 from wolfscale.replication.log.file_positions import FilePosition, GroupEnds
 from wolfscale.replication.log.gtid_position import parse_position

@@ -12,7 +12,8 @@ from wolfscale.changes import Changes
 from wolfscale.mysql.binlog.gtid import Gtid
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.errors import ConnectionLost, ServerError
-from wolfscale.mysql.polling import Poll, Rows
+from wolfscale.mysql.polling import Poll
+from wolfscale.mysql.results import Rows
 from wolfscale.replication.capture.capture import Connect
 from wolfscale.replication.log.gtid_position import parse_position
 from wolfscale.replication.log.interface import ReplicatedLog
