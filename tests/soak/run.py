@@ -189,6 +189,7 @@ class Run:
                 workload.stopping.set()
         self._timeline.tell("soak", ", ".join(workload.summary() for workload in workloads.values()))
         if not self._timeline.problems:
+            await skipped.renew_unreported(self._stage, since=waves.began)
             await self._judge(workloads, migration)
         self._judge_logs()
 
