@@ -266,14 +266,20 @@ async def test_login_passes_over_servers_that_are_gone(servers: Pair) -> None:
         assert proxy.listener.statistics.leader_statements == 0
 
 
-async def test_login_at_the_last_server_that_closes_is_the_leaders_affair(servers: Pair) -> None:
+async def test_login_at_the_last_server_that_refuses_is_the_leaders_affair(servers: Pair) -> None:
     async with reading_elsewhere(servers) as (proxy, several, _):
         several.failures, several.others = ["refused"], 0
         with await proxy.run(proxy.connect) as connection:
             assert await proxy.run(rows, connection, "SELECT COUNT(*) FROM t FOR UPDATE") == [(3,)]
-        several.failures = ["closed"]
-        with pytest.raises(pymysql.err.OperationalError):
-            await proxy.run(proxy.connect)
+
+
+@pytest.mark.parametrize("is_leader", [False, True])
+async def test_login_waits_for_a_server_that_sends_its_greeting(servers: Pair, is_leader) -> None:
+    async with reading_elsewhere(servers) as (proxy, several, _):
+        several.failures = ["closed"] * 5
+        proxy.change(is_leader=is_leader)
+        with await proxy.run(proxy.connect):
+            assert several.failures == []
 
 
 async def test_client_is_told_the_server_that_it_reads_at(servers: Pair) -> None:

@@ -102,7 +102,7 @@ PROXY: Final = (
     ),
     Row(
         BackendUnavailable(""),
-        "A login found no MariaDB that responds within 10 s, or could not read the "
+        "A login found no MariaDB that responds within 10 s, lost its MariaDB, or could not read the "
         "accounts for 5 s. Logins also wait while a `CREATE USER` or `GRANT` waits for a majority.",
         "Try again. If the error stays, look for a node that lags or is down in `wolfscale status`.",
     ),

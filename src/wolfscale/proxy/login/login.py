@@ -19,6 +19,7 @@ import contextlib
 from collections.abc import Awaitable, Callable, Sequence
 
 import msgspec
+import trio
 from msgspec.structs import replace
 
 from wolfscale.mysql.auth import new_salt
@@ -44,8 +45,9 @@ from wolfscale.proxy.backend.server_tls import begin_tls
 from wolfscale.proxy.cluster.accounts import Account, Authenticated, AuthResponse
 from wolfscale.proxy.cluster.backends import Backends, IsLocal
 from wolfscale.proxy.cluster.view import View
-from wolfscale.proxy.errors import ProxyError
+from wolfscale.proxy.errors import BackendUnavailable, ProxyError
 from wolfscale.proxy.login.authentication import (
+    SERVER_SECONDS,
     KeptChallenge,
     LeaderWanted,
     LoginRefused,
@@ -89,7 +91,10 @@ NOT_RELAYED = int(
 Clients are still offered TLS and compression, which end at the proxy.
 """
 _RETRIES = 2
-"""A login begins again so often if its server is lost."""
+"""A login begins again so often if its server is lost after the greeting."""
+_RETRY_SECONDS = 0.1
+"""A server that has closed the connection before its greeting is tried again after this long."""
+_SERVER_LOST = "MariaDB has closed the connection during this login. See `wolfscale status`, then try again"
 
 
 class LoggedIn(msgspec.Struct, frozen=True, kw_only=True):
@@ -276,6 +281,8 @@ async def relay_login(
                 logged_in = await log_in_at(server)
             except ConnectionLost:
                 if not retries or client.next_sequence != sequence:
+                    # If the client is the one that is gone, this fails in the same way or goes unread.
+                    await client.write(build_error(Errno.SERVER_SHUTDOWN, "08S01", _SERVER_LOST))
                     raise
                 server, retries = None, retries - 1
                 await on_failure.aclose()
@@ -288,7 +295,7 @@ async def _connect(
     client: PacketStream, backends: Backends, proxy_header: bytes, is_local: IsLocal
 ) -> LoginServer:
     """Connect to a server and read its greeting. If it sends an error instead, forward that to the client."""
-    retries = _RETRIES
+    deadline = trio.current_time() + SERVER_SECONDS
     while True:
         packets, leader, term = await open_server(backends, proxy_header, is_local)
         try:
@@ -298,9 +305,13 @@ async def _connect(
             if isinstance(error, ServerError):
                 await client.write(build_error(error.errno, error.sqlstate, error.message))
                 raise LoginRefused from error
-            if not isinstance(error, ConnectionLost) or not (retries if leader else backends.reject_reader()):
+            if not isinstance(error, ConnectionLost):
                 raise
-            retries -= leader
+        if trio.current_time() >= deadline:
+            raise BackendUnavailable(_SERVER_LOST)
+        if leader or not backends.reject_reader():
+            # The view names a server that has ended until its node has noticed, or another one leads.
+            await trio.sleep(_RETRY_SECONDS)
 
 
 async def _shake_hands(
