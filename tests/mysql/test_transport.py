@@ -184,3 +184,22 @@ async def test_packets_pass_under_tls(tmp_path: Path) -> None:
         await client.write(b"hello", sequence=2)
         assert await client.read() == b"hello!"
         assert client.next_sequence == 4
+
+
+async def test_stream_may_be_closed_by_force_while_it_ends_its_tls(tmp_path: Path) -> None:
+    server, client = make_contexts(tmp_path)
+    ours, theirs = trio.testing.memory_stream_pair()
+    near = trio.SSLStream(ours, client, server_hostname="localhost")
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(near.do_handshake)
+        nursery.start_soon(trio.SSLStream(theirs, server, server_side=True).do_handshake)
+    packets, send_all = PacketStream(near), ours.send_stream.send_all
+
+    async def send_after_forced_close(data):
+        await packets.aclose_forcefully()
+        await send_all(data)
+
+    ours.send_stream.send_all = send_after_forced_close
+    await packets.aclose()
+    with pytest.raises(ConnectionLost):
+        await packets.read()

@@ -1,6 +1,7 @@
 """This module sends and receives packets on a trio stream; the package's network I/O goes through it."""
 
 import ssl
+from contextlib import suppress
 
 import trio
 
@@ -253,7 +254,9 @@ class PacketStream:
     async def aclose(self) -> None:
         """Close the stream and drop the queued packets. The call is a trio checkpoint."""
         self._out.clear()
-        await self.stream.aclose()
+        # Another task may close the stream while TLS sends its close_notify.
+        with suppress(trio.ClosedResourceError):
+            await self.stream.aclose()
 
     async def aclose_forcefully(self) -> None:
         """Close the stream at once, even if the task is cancelled."""
