@@ -6,6 +6,7 @@ from collections.abc import Iterable, Iterator
 from tests.soak import damage
 from tests.soak.injections import Harm, Injections, Period
 from tests.soak.timeline import Event
+from wolfscale import side_tasks
 
 _NEEDS = (
     "no data",
@@ -24,6 +25,7 @@ _WRONG = {
 _LOGGED_WITHIN_SECONDS = 2.0
 _EMPTY = 'data must be cloned reason="no data'
 _CLONED = "replication.cloning: cloned "
+_NO_ROOM = re.compile(rf'{side_tasks.FAILED} .* error="OSError: \[Errno 28\]')
 _REPLAY_BEGINS = "nobody's data is beyond doubt: replaying here"
 _REPLAY_ENDS = re.compile(r"the cluster goes on with this member's data|: (started|cloned|repaired) ")
 _NO_GRANT = re.compile(r"a change is left out .*\berrno=114[17] .*no such grant defined")
@@ -42,6 +44,7 @@ def complaints(lines: Iterable[Event], empty_starts: int) -> Iterator[str]:
     """Yield what is wrong in the whole log of a node that has begun so often with an empty disk."""
     lines = list(lines)
     is_empty, excused = False, set(repeated_revokes(lines))
+    excused.update(line for line in lines if _NO_ROOM.search(line.text))  # `recoveries` judges these
     for line in lines:
         for what, pattern in _WRONG.items():
             if re.search(pattern, line.text) and line not in excused:
@@ -54,7 +57,7 @@ def complaints(lines: Iterable[Event], empty_starts: int) -> Iterator[str]:
 
 
 def recoveries(lines: Iterable[Event], node: int, faults: Injections) -> Iterator[tuple[bool, str, Event]]:
-    """Yield whether a fault explains it, its name and its line, for each clone, repair and last resort."""
+    """Yield whether a fault explains it, its name and its line, for each recovery from a failure."""
     shape = faults.shape
     for line in lines:
         then = Period(began=line.at - _LOGGED_WITHIN_SECONDS, ended=line.at)
@@ -63,6 +66,8 @@ def recoveries(lines: Iterable[Event], node: int, faults: Injections) -> Iterato
             yield bool(is_outrun or faults.on_data_of(node, then)), "a clone", line
         elif ": repaired " in line.text:
             yield bool(faults.on_data_of(node, then)), "a repair", line
+        elif _NO_ROOM.search(line.text):
+            yield bool(faults.on(node, then, Harm.FULL)), "a side task that met a full disk", line
         elif _REPLAY_BEGINS in line.text:
             voters = (number for number in shape.servers if number != shape.learner)
             yield all(faults.on_data_of(number, then) for number in voters), "a last resort", line

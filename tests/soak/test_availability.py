@@ -9,6 +9,7 @@ from tests.soak.injections import Harm, Period
 from tests.soak.made_up import FOLLOWER, LEADER, OTHER, faults_of
 from tests.soak.slow_members import SlowMembers
 from tests.soak.timeline import Event, Timeline
+from wolfscale import side_tasks
 
 ERRORS = NOT_RUN | IN_DOUBT
 
@@ -82,6 +83,21 @@ def test_recovery_needs_a_fault_whatever_reason_the_log_gives(nodes, explained):
     found = list(node_logs.recoveries([Event(25, "", text) for text in texts], FOLLOWER, faults))
     assert len(found) == len(texts)
     assert [what for has_cause, what, _ in found if has_cause] == explained
+
+
+@pytest.mark.parametrize(
+    ("errno", "hit", "is_excused"),
+    [
+        (28, (Harm.FULL, FOLLOWER), True),
+        (28, (Harm.FULL, OTHER), False),
+        (28, (Harm.ENDED, FOLLOWER), False),
+        (5, (Harm.FULL, FOLLOWER), False),
+    ],
+)
+def test_side_task_may_fail_only_for_the_full_disk_of_its_node(errno, hit, is_excused):
+    lines = [Event(15, "", f'{side_tasks.FAILED} task=a error="OSError: [Errno {errno}] b" traceback=c')]
+    causes = [has_cause for has_cause, _, _ in node_logs.recoveries(lines, FOLLOWER, faults_of(hit))]
+    assert (all(causes) and not list(node_logs.complaints(lines, 0))) == is_excused
 
 
 @pytest.mark.parametrize(
