@@ -17,6 +17,8 @@ TIMEOUTS = {1043, 1053, 1105, 1205, 1290}
 STALLED_SECONDS = 1.0
 WRITE_WAIT_SECONDS = 15.0
 LOGIN_WAIT_SECONDS = 5.0
+UNMARKED_COMMIT = "COMMIT /* of a stored program's changes alone */"
+"""Before MariaDB 11.5 the log cannot show the outcome of such a commit; see docs/connecting.md."""
 
 
 @dataclass(slots=True, kw_only=True)

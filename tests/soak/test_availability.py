@@ -4,7 +4,7 @@ import pytest
 
 from tests.soak import node_logs
 from tests.soak.availability import Availability
-from tests.soak.excuses import IN_DOUBT, NOT_RUN, Attempt, Risks, excuse_for
+from tests.soak.excuses import IN_DOUBT, NOT_RUN, UNMARKED_COMMIT, Attempt, Risks, excuse_for
 from tests.soak.injections import Harm, Period
 from tests.soak.made_up import FOLLOWER, LEADER, OTHER, faults_of
 from tests.soak.slow_members import SlowMembers
@@ -45,6 +45,7 @@ def test_loss_of_the_leader_excuses_only_the_workloads_risks_and_no_unknown_comm
     assert not excused(faults)
     assert excused(faults, failover={1180}) == {1180}
     assert not excused(faults, sql="COMMIT", failover={1180})
+    assert excused(faults, sql=UNMARKED_COMMIT, failover={1180}) == {1180}
 
 
 def test_stall_beside_a_failover_excuses_only_timeouts():

@@ -3,7 +3,7 @@
 import itertools
 import random
 
-from tests.soak.excuses import Risks
+from tests.soak.excuses import UNMARKED_COMMIT, Risks
 from tests.soak.workloads.base import Stage, Workload
 from tests.soak.workloads.fresh_reads import execute, prepare
 from tests.support.cluster.clients import Client
@@ -57,7 +57,8 @@ class OwnWrites(Workload):
         # The node learns here which tables the read depends on.
         rows(client, read)
         statement_id = prepare(client, read) if chance.random() < 0.5 else None
-        statements = chance.choice(([write], [write], ["BEGIN", write, "COMMIT"], [write, "BEGIN"]))
+        commit = "COMMIT" if write.startswith("UPDATE") else UNMARKED_COMMIT
+        statements = chance.choice(([write], [write], ["BEGIN", write, commit], [write, "BEGIN"]))
         for sql in statements:
             rows(client, sql)
         found = execute(client, statement_id) if statement_id else rows(client, read)
