@@ -189,6 +189,9 @@ async def test_rolling_restart_fails_no_request(cluster: ClusterUnderTest, tmp_p
         assert not errors
 
     with haproxy(cluster, tmp_path) as balancer, ExitStack() as stack:
+        # A node knows a load balancer from its second check, and a server that is down needs two to be up.
+        for number in cluster.followers(leader):
+            await run(balancer.command, f"set server preferred/db{number} health down")
         await balancer.wait_up(*cluster.followers(leader))
         requests = 2 * [connecting, pooled("AUTOCOMMIT"), pooled("REPEATABLE READ")]
         async with trio.open_nursery() as nursery:
