@@ -36,6 +36,7 @@ COMMANDS: Final = {
     "backup": "Back up all of the cluster's data, or verify a backup.",
     "archive": "Keep the committed log as files, for a restore up to any moment.",
     "restore": "Make a new cluster's first node from a backup.",
+    "restore-tables": "Bring tables as they were into a new database.",
     "import": "Move databases in from a running MariaDB, Galera or MySQL.",
     "account": "Create an account for clients, or change its password.",
     "time-zones": "Load time zones into MariaDB.",

@@ -3,8 +3,8 @@
 import logging
 import os
 import pwd
-from collections.abc import Sequence
-from contextlib import ExitStack, suppress
+from collections.abc import Iterator, Sequence
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -24,8 +24,9 @@ from wolfscale.backup.restore import UNFINISHED, Log, Plan, Restored, restore
 from wolfscale.backup.selection import Until, files_after
 from wolfscale.backup.service import restore_into_service
 from wolfscale.backup.store.catalog import size_of
-from wolfscale.backup.store.choice import choose
+from wolfscale.backup.store.choice import Choice, choose
 from wolfscale.backup.store.rclone import Remote
+from wolfscale.backup.store.stored_cluster import StoredCluster
 from wolfscale.cli.common.configuration import ConfigOption, locate, read
 from wolfscale.cli.common.exits import CommandError, Exit
 from wolfscale.cli.common.store import BackupNameOption, is_store, only_cluster, open_store, read_time
@@ -42,6 +43,20 @@ from wolfscale.replication.recovery.node_record import RECORD_FILE, DataState, R
 _HARMLESS: Final = frozenset({"lock", "lost+found", "server", SPOOL, UNFINISHED})
 """A data directory with only these entries, from a mount point or an earlier attempt, counts as empty."""
 
+ArchiveOption = Annotated[
+    Path | None,
+    typer.Option("--archive", metavar="DIR", help="Apply this archive's log after the backup."),
+]
+UntilOption = Annotated[
+    str | None,
+    typer.Option(
+        "--until",
+        metavar="TIME|GTID",
+        help='Stop before a time such as "2026-12-21 14:03" or "2026-12-21 14:03+01:00", or before a '
+        "transaction: 0-3-4711.",
+    ),
+]
+
 
 def command(
     backup: Annotated[
@@ -52,19 +67,8 @@ def command(
             "standard input.",
         ),
     ],
-    archive: Annotated[
-        Path | None,
-        typer.Option("--archive", metavar="DIR", help="Apply this archive's log after the backup."),
-    ] = None,
-    until: Annotated[
-        str | None,
-        typer.Option(
-            "--until",
-            metavar="TIME|GTID",
-            help='Stop before a time such as "2026-12-21 14:03" or "2026-12-21 14:03+01:00", or before a '
-            "transaction: 0-3-4711.",
-        ),
-    ] = None,
+    archive: ArchiveOption = None,
+    until: UntilOption = None,
     name: BackupNameOption = None,
     disables_events: Annotated[
         bool,
@@ -86,8 +90,8 @@ def command(
     data is in place, but ends at a gap or damage in the log, or is suspect.
     """
     from_store = is_store(backup, backup_name=name)
-    _check_options(from_store=from_store, has_archive=archive is not None, has_until=until is not None)
-    stop = _stop(until)
+    check_options(from_store=from_store, has_archive=archive is not None, has_until=until is not None)
+    stop = parse_until(until)
     path = locate(config)
     settings = read(path)
     if settings.database_mode is DatabaseMode.NONE:
@@ -102,18 +106,9 @@ def command(
         flaws = _restore_from(store, name, settings, stop, disables_events=disables_events)
     else:
         # Open the backup and the archive before switching to a user who may not be able to read them.
-        with places.existing(backup) as file, ExitStack() as stack:
-            files = stack.enter_context(open_archive(archive)) if archive else []
-            plan = Plan(
-                reader=BackupReader(file, places.shown(backup)),
-                size=os.fstat(file.fileno()).st_size,
-                log_after=partial(_log_in, files) if files else None,
-                until=stop,
-                apply_threads=settings.database.apply_threads,
-                disables_events=disables_events,
-            )
+        with plan_of_files(backup, archive, stop, settings) as plan:
             _claim(settings, path)
-            flaws = _restore(plan, settings).flaws
+            flaws = _restore(replace(plan, disables_events=disables_events), settings).flaws
     typer.echo(f"next: make the new cluster with `wolfscale start --bootstrap --config {path}`")
     typer.echo("      or, as a service, with `wolfscale-setup node --bootstrap`")
     if flaws:
@@ -121,6 +116,20 @@ def command(
             headed("the data is in place, but may not be what the cluster had:", flaws),
             exit_code=Exit.INEXACT,
             next_step="start the node and check that, or empty its directory and restore to another time",
+        )
+
+
+@contextmanager
+def plan_of_files(backup: str, archive: Path | None, until: Until, settings: Config) -> Iterator[Plan]:
+    """Open a backup that was made by hand, and its archive if there is one."""
+    with places.existing(backup) as file, ExitStack() as stack:
+        files = stack.enter_context(open_archive(archive)) if archive else []
+        yield Plan(
+            reader=BackupReader(file, places.shown(backup)),
+            size=os.fstat(file.fileno()).st_size,
+            log_after=partial(_log_in, files) if files else None,
+            until=until,
+            apply_threads=settings.database.apply_threads,
         )
 
 
@@ -157,7 +166,8 @@ def _check_empty(settings: Config, config: Path) -> None:
         )
 
 
-def _check_options(*, from_store: bool, has_archive: bool, has_until: bool) -> None:
+def check_options(*, from_store: bool, has_archive: bool, has_until: bool) -> None:
+    """Raise `CommandError` if `--archive` or `--until` does not fit the kind of backup."""
     if from_store and has_archive:
         raise CommandError(
             "a target of automatic backups has its own archive",
@@ -172,7 +182,7 @@ def _check_options(*, from_store: bool, has_archive: bool, has_until: bool) -> N
         )
 
 
-def _stop(until: str | None) -> Until:
+def parse_until(until: str | None) -> Until:
     """Parse `--until` into the time or GTID at which a restore stops.
 
     Raises:
@@ -230,6 +240,16 @@ def _restore_from(
 ) -> list[str]:
     """Restore from a target, and return the flaws of the data."""
     cluster = only_cluster(store)
+    chosen = announced_choice(cluster, until, name)
+    with (
+        emptied(settings.data_dir / SPOOL) as spool,
+        cluster.plan(chosen, spool, apply_threads=settings.database.apply_threads) as plan,
+    ):
+        return cluster.flaws(chosen, _restore(replace(plan, disables_events=disables_events), settings))
+
+
+def announced_choice(cluster: StoredCluster, until: Until, name: str | None) -> Choice:
+    """Choose a backup and the log after it, and name them and their known flaws on standard error."""
     chosen = choose(cluster.catalog, until, name)
     typer.echo(
         f"{cluster}\nrestoring {chosen.backup.name}, and {shown_size(size_of(chosen.files))} of log", err=True
@@ -238,11 +258,7 @@ def _restore_from(
         typer.echo(f"{chosen.instead_of.name} is newer but suspect; --backup takes it all the same", err=True)
     for flaw in cluster.flaws(chosen, Restored(last=chosen.last, stopped=until != Until())):
         typer.echo(f"warning: {printable(flaw)}", err=True)
-    with (
-        emptied(settings.data_dir / SPOOL) as spool,
-        cluster.plan(chosen, spool, apply_threads=settings.database.apply_threads) as plan,
-    ):
-        return cluster.flaws(chosen, _restore(replace(plan, disables_events=disables_events), settings))
+    return chosen
 
 
 def _log_in(archive: Sequence[BinaryIO], after: Gtid) -> Log:

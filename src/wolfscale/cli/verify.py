@@ -1,6 +1,5 @@
 """`wolfscale verify` compares the data of all members, and repairs the differences on request."""
 
-import re
 from collections.abc import Callable
 from typing import Annotated
 
@@ -21,10 +20,8 @@ from wolfscale.cli.common.endpoint import (
     target,
 )
 from wolfscale.cli.common.exits import CommandError, Exit
+from wolfscale.cli.common.table_names import not_a_name, parse_name
 from wolfscale.cli.common.transfer import printable
-
-_PART = r"(`(?:[^`]|``)+`|[^.`]+)"
-_NAME = re.compile(rf"{_PART}(?:\.{_PART})?")
 
 
 def command(
@@ -93,19 +90,11 @@ def command(
 def _request(what: str | None, percent: int) -> VerifyRequest:
     if what is None:
         return VerifyRequest(percent=percent)
-    if found := _NAME.fullmatch(what):
-        database, table = (
-            part[1:-1].replace("``", "`") if "`" in part else part for part in found.groups("")
-        )
-        try:
-            return VerifyRequest(database=database, table=table, percent=percent)
-        except ValidationError:
-            pass
-    raise CommandError(
-        f"{what!r} is not the name of a database or table",
-        exit_code=Exit.USAGE,
-        next_step="write shop or shop.orders, and put a name with a dot in backticks",
-    )
+    database, table = parse_name(what)
+    try:
+        return VerifyRequest(database=database, table=table, percent=percent)
+    except ValidationError as error:
+        raise not_a_name(what) from error
 
 
 async def _compare(client: VerifyClient, request: VerifyRequest) -> VerifyReport:

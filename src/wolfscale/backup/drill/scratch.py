@@ -1,4 +1,4 @@
-"""A drill works in a directory of its own, and never fills the disk, which a member may share."""
+"""A restored copy has a directory of its own, and never fills the disk, which a member may share."""
 
 import errno
 import fcntl
@@ -53,7 +53,9 @@ def require_room(scratch: Path, size: int = 0) -> None:
     disk = shutil.disk_usage(scratch)
     if (missing := size + min(RESERVE_BYTES, disk.total // 10) - disk.free) > 0:
         amount = f"{(missing >> 20) + 1} MiB more" if size else "more room"
-        raise OSError(errno.ENOSPC, f"the drill needs {amount}, or another --directory", str(scratch.parent))
+        raise OSError(
+            errno.ENOSPC, f"the restored copy needs {amount}, or another --directory", str(scratch.parent)
+        )
 
 
 async def watch_room(scratch: Path) -> None:

@@ -14,6 +14,7 @@ from wolfscale.mysql.generated_columns import depending_on_zone, staging
 from wolfscale.mysql.literals import identifier
 
 _STAGE = "wolfscale.import_stage"
+_PERIOD = ("ROW START", "ROW END")
 _NUMBERED = ("enum", "set", "bit", "year", "year(2)")
 """These types travel as numbers; the text of an ENUM's invalid value, for one, may equal that of a member."""
 _READ_AS = {
@@ -35,12 +36,21 @@ class Transfer:
 
     select: str
     insert: str
-    before: str = ""
+    before: tuple[str, ...] = ()
     after: str = ""
 
 
-async def transfer_of(connection: Connection, table: Name) -> Transfer:
-    """Return the statements that copy a table. Generated columns are computed again."""
+async def transfer_of(
+    connection: Connection, table: Name, *, into: Name | None = None, has_history: bool = False
+) -> Transfer:
+    """Return the statements that copy a table. Generated columns are computed again.
+
+    Args:
+        connection: a session on the source.
+        table: the table.
+        into: its name on the cluster, if that is another. The statements then use no other database.
+        has_history: whether the table is system-versioned; all versions of its rows are copied.
+    """
     [columns] = (await Catalog(connection.query).columns([table.table])).values()
     names, read, bound = [], [], []
     # A row needs a parameter, and the value for a generated column is ignored.
@@ -54,11 +64,24 @@ async def transfer_of(connection: Connection, table: Name) -> Transfer:
         # With a string in place of the 0, MySQL would shorten a DOUBLE.
         read.append(f"'', ISNULL({name}), '', IFNULL({value}, 0)" if column.is_nullable else f"'', {value}")
         bound.append(f"IF(?, NULL, {parameter})" if column.is_nullable else parameter)
+    if has_history:
+        period = [identifier(each.name) for each in columns if each.expression in _PERIOD]
+        for name in period or ["row_start", "row_end"]:
+            names.append(name)
+            read.append(f"'', CAST({name} AS BINARY)")
+            bound.append("?")
+    rows = f"{table.quoted} FOR SYSTEM_TIME ALL" if has_history else table.quoted
     # An index on a virtual column could hide rows from a session in another time zone.
-    select = f"SELECT /*!40001 SQL_NO_CACHE */ {', '.join(read)} FROM {table.quoted} USE INDEX ()"
-    listed = ", ".join(names)
+    select = f"SELECT /*!40001 SQL_NO_CACHE */ {', '.join(read)} FROM {rows} USE INDEX ()"
+    listed, target = ", ".join(names), (into or table).quoted
     values = f"({listed}) VALUES ({', '.join(bound)})"
-    if not depending_on_zone(columns):
-        return Transfer(select=select, insert=f"INSERT INTO {table.quoted} {values}")
-    create, copy = staging(table.quoted, _STAGE, listed)
-    return Transfer(select=select, before=create, insert=f"INSERT INTO {_STAGE} {values}", after=copy)
+    before = ("SET SESSION system_versioning_insert_history=1",) if has_history else ()
+    if not depending_on_zone(
+        [each._replace(expression="") if each.expression in _PERIOD else each for each in columns]
+    ):
+        return Transfer(select=select, before=before, insert=f"INSERT INTO {target} {values}")
+    stage = f"{identifier(into.database)}.import_stage" if into else _STAGE
+    create, copy = staging(target, stage, listed)
+    return Transfer(
+        select=select, before=(*before, create), insert=f"INSERT INTO {stage} {values}", after=copy
+    )

@@ -48,9 +48,13 @@ class Definer:
     Args:
         target: the cluster.
         is_mysql: whether the definitions are MySQL's.
+        advice: what the operator can do about a definition that the cluster refuses.
     """
 
-    def __init__(self, target: Target, *, is_mysql: bool) -> None:
+    def __init__(
+        self, target: Target, *, is_mysql: bool, advice: str = "change or drop it on the source"
+    ) -> None:
+        self._advice = advice
         self._target = target
         self._is_mysql = is_mysql
         self._databases: dict[str, Definition] = {}
@@ -132,9 +136,9 @@ class Definer:
             await on_leader(self._target, attempt)
         except ServerError as error:
             kind = _LacksTable if error.errno == Errno.NO_SUCH_TABLE else ImportFailed
-            raise kind(_refusal(name, f"{error.message} ({error.errno})")) from error
+            raise kind(self._refusal(name, f"{error.message} ({error.errno})")) from error
         except ImportFailed as error:
-            raise ImportFailed(_refusal(name, str(error))) from error
+            raise ImportFailed(self._refusal(name, str(error))) from error
 
     async def _create(self, definition: Definition) -> None:
         name = definition.name
@@ -172,7 +176,7 @@ class Definer:
         try:
             return translated(definition.statement, LexerMode.of(definition.sql_mode or ""))
         except ImportFailed as error:
-            raise ImportFailed(_refusal(definition.name, str(error))) from error
+            raise ImportFailed(self._refusal(definition.name, str(error))) from error
 
     def _settings(self, definition: Definition) -> str:
         if (mode := definition.sql_mode) is None:
@@ -188,6 +192,5 @@ class Definer:
     def _collation(self, name: str) -> str:
         return literal(COLLATIONS.get(name, name) if self._is_mysql else name)
 
-
-def _refusal(name: Name, reason: str) -> str:
-    return f"{name} cannot be created on the cluster: {reason}; change or drop it on the source"
+    def _refusal(self, name: Name, reason: str) -> str:
+        return f"{name} cannot be created on the cluster: {reason}; {self._advice}"

@@ -55,8 +55,8 @@ class Insert:
                 f"a row of {self.table} takes {len(self.rows)} bytes, which is more than the cluster's "
                 "max_allowed_packet: shorten it on the source"
             )
-        if self.transfer.before:
-            await connection.query(self.transfer.before)
+        for statement in self.transfer.before:
+            await connection.query(statement)
 
     async def run(self, connection: Connection) -> None:
         """Insert the rows."""
@@ -66,26 +66,30 @@ class Insert:
 
 
 @asynccontextmanager
-async def open_loaders(target: Target, jobs: int) -> AsyncIterator[trio.abc.SendChannel[Insert]]:
+async def open_loaders(
+    target: Target, jobs: int, records: str = TABLE
+) -> AsyncIterator[trio.abc.SendChannel[Insert]]:
     """Yield the channel of this many loaders, and in the end wait for their last commits.
+
+    The loaders keep their rows in the table `records`, which no other copy may use meanwhile.
 
     Raises:
         ImportFailed: the cluster refuses a statement.
     """
-    await _forget(target)
+    await _forget(target, records)
     inserts, waiting = trio.open_memory_channel[Insert](0)
     async with trio.open_nursery() as nursery, inserts:
         for index in range(jobs):
-            nursery.start_soon(_load, target, index, waiting)
+            nursery.start_soon(_load, target, records, index, waiting)
         yield inserts
-    await _forget(target)
+    await _forget(target, records)
 
 
-async def _forget(target: Target) -> None:
-    await on_leader(target, lambda leader: leader.query(f"DELETE FROM {TABLE} WHERE name LIKE 'loader-%'"))
+async def _forget(target: Target, records: str) -> None:
+    await on_leader(target, lambda leader: leader.query(f"DELETE FROM {records} WHERE name LIKE 'loader-%'"))
 
 
-async def _load(target: Target, index: int, inserts: trio.abc.ReceiveChannel[Insert]) -> None:
+async def _load(target: Target, records: str, index: int, inserts: trio.abc.ReceiveChannel[Insert]) -> None:
     number = 0
     current: Insert | None = None
 
@@ -97,7 +101,7 @@ async def _load(target: Target, index: int, inserts: trio.abc.ReceiveChannel[Ins
             await connection.query("BEGIN")
             # This waits for an earlier attempt that is still committing.
             marked = await connection.query(
-                f"INSERT INTO {TABLE} VALUES ('loader-{index}', '{number}') "
+                f"INSERT INTO {records} VALUES ('loader-{index}', '{number}') "
                 "ON DUPLICATE KEY UPDATE value = VALUES(value)"
             )
             if marked.affected_rows:

@@ -6,7 +6,7 @@ import trio
 
 from wolfscale.changes import Changes
 from wolfscale.importing.copy.catalog import Kind, Name
-from wolfscale.importing.copy.columns import transfer_of
+from wolfscale.importing.copy.columns import Transfer, transfer_of
 from wolfscale.importing.copy.loaders import Insert
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.client import Connection
@@ -35,9 +35,19 @@ async def copy_rows(
         ProtocolError, ServerError: the source cannot be read.
     """
     name = Name(kind=Kind.TABLE, database=table.schema, name=table.name)
-    if await session.value(f"SELECT 1 FROM {name.quoted} LIMIT 1") is None:
-        return
-    transfer, changes, uncommitted = await transfer_of(session, name), Changes(), 0
+    if await session.value(f"SELECT 1 FROM {name.quoted} LIMIT 1") is not None:
+        await run_transfer(session, name, await transfer_of(session, name), loaders.send, count)
+
+
+async def run_transfer(
+    session: Connection,
+    name: Name,
+    transfer: Transfer,
+    send: Callable[[Insert], Awaitable[None]],
+    count: Callable[[int, int], None],
+) -> None:
+    """Copy rows as `copy_rows` does, by a given transfer; `send` passes each statement to a loader."""
+    changes, uncommitted = Changes(), 0
 
     def loaded(insert: Insert) -> None:
         nonlocal uncommitted
@@ -48,9 +58,7 @@ async def copy_rows(
     async def take(rows: list[bytes]) -> None:
         nonlocal uncommitted
         uncommitted += 1
-        await loaders.send(
-            Insert(table=name, transfer=transfer, rows=b"".join(rows), count=len(rows), loaded=loaded)
-        )
+        await send(Insert(table=name, transfer=transfer, rows=b"".join(rows), count=len(rows), loaded=loaded))
 
     await _read(session, transfer.select, take)
     await changes.wait_until(lambda: not uncommitted)

@@ -1,0 +1,1 @@
+"""Tables of a restored copy are loaded into a new database of the cluster; see ../DESIGN.md."""

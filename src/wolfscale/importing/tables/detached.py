@@ -1,0 +1,88 @@
+"""This module takes out of a table's definition all that could reach another table or its files (pure)."""
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+
+from wolfscale.mysql.lexer import LexerMode, Token, tokenize
+
+_SEQUENCE_FUNCTIONS = frozenset({"NEXTVAL", "LASTVAL", "SETVAL"})
+_DEPTHS = {"(": 1, ")": -1}
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Detached:
+    """A detached definition makes an InnoDB table that stands alone.
+
+    Attributes:
+        body: what follows the name in CREATE TABLE.
+        removed: the clause of ALTER TABLE that puts each removed part back, or "", by the part's description.
+    """
+
+    body: str
+    removed: dict[str, str]
+
+
+def detached(statement: str) -> Detached:
+    """Detach what SHOW CREATE TABLE has returned in the empty `sql_mode`, with quoted names."""
+    tokens = tokenize(statement, LexerMode()).tokens[3:]
+    end = _closing(tokens, 0)
+    removed: dict[str, str] = {}
+    edits: list[tuple[int, int, str]] = []
+
+    def text(part: Sequence[Token]) -> str:
+        return statement[part[0].start : part[-1].end]
+
+    items = list(_items(tokens[: end + 1]))
+    for comma, *item in items:
+        words = [token.word for token in item]
+        if words[:3] == ["CONSTRAINT", "", "FOREIGN"]:
+            removed[f"the foreign key {text(item[1:2])}"] = f"ADD {text(item)}"
+            edits.append((comma.start, item[-1].end, ""))
+        elif "DEFAULT" in words and not _SEQUENCE_FUNCTIONS.isdisjoint(words):
+            first, column = words.index("DEFAULT"), text(item[:1])
+            default = item[first : _closing(item, first) + 1]
+            removed[f"the default of {column}"] = f"ALTER COLUMN {column} SET {text(default)}"
+            edits.append((default[0].start, default[-1].end, ""))
+        elif "AUTO_INCREMENT" in words and not any(_is_key_on(each[1:], item[0]) for each in items):
+            # MyISAM and Aria allow the column in second place, and InnoDB does not.
+            edits.append((tokens[end].start, tokens[end].start, f", KEY ({text(item[:1])})"))
+    # Each partition repeats these options.
+    for at in range(end + 1, len(tokens) - 2):
+        before, option, _, value = tokens[at - 1 : at + 3]
+        if option.word == "ENGINE" and value.word != "INNODB":
+            removed[f"the engine {value.value}"] = f"ENGINE={value.value}"
+            edits.append((value.start, value.end, "InnoDB"))
+        elif option.word == "DIRECTORY":
+            removed[f"the {before.word} DIRECTORY"] = ""
+            edits.append((before.start, value.end, ""))
+        elif option.word in {"TRANSACTIONAL", "PAGE_CHECKSUM"}:
+            edits.append((option.start, value.end, ""))
+    body = statement
+    for start, stop, instead in sorted(edits, reverse=True):
+        body = body[:start] + instead + body[stop:]
+    return Detached(body=body[tokens[0].start :], removed=removed)
+
+
+def _closing(tokens: Sequence[Token], start: int) -> int:
+    """Return the place at which the first parenthesis from `start` on is closed."""
+    depth = 0
+    for at in range(start, len(tokens)):
+        depth += _DEPTHS.get(tokens[at].word, 0)
+        if tokens[at].word == ")" and not depth:
+            return at
+    raise AssertionError("MariaDB has shown a parenthesis that is not closed")
+
+
+def _items(listed: Sequence[Token]) -> Iterator[Sequence[Token]]:
+    """Yield the items of a list in parentheses, each with the comma or parenthesis before it."""
+    depth = start = 0
+    for at, token in enumerate(listed):
+        depth += _DEPTHS.get(token.word, 0)
+        if not depth or (depth == 1 and token.word == ","):
+            yield listed[start:at]
+            start = at
+
+
+def _is_key_on(item: Sequence[Token], column: Token) -> bool:
+    words = [token.word for token in item]
+    return "KEY" in words[:2] and item[words.index("(") + 1].value == column.value
