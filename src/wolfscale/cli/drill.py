@@ -4,7 +4,7 @@ import logging
 import signal
 from contextlib import AbstractAsyncContextManager, nullcontext
 from pathlib import Path
-from typing import Annotated, Final, NoReturn
+from typing import Annotated, Final
 
 import trio
 import typer
@@ -13,13 +13,14 @@ from wolfscale import logs
 from wolfscale.app.commands.as_owner import known_addresses
 from wolfscale.app.commands.drill import reaching_leader
 from wolfscale.app.node.identity import peer_dialer
-from wolfscale.backup.drill.drill import DrillRun, Result, record
-from wolfscale.backup.drill.leader_comparison import NoCluster, OpenLeader
+from wolfscale.backup.drill.drill import CUT_SHORT, DrillRun, Result, record
+from wolfscale.backup.drill.leader_comparison import OpenLeader
 from wolfscale.backup.drill.scratch import scratch_in
 from wolfscale.backup.errors import StoreFailed
 from wolfscale.backup.selection import Until
 from wolfscale.backup.service import options_of_data
 from wolfscale.backup.store.choice import choose
+from wolfscale.backup.store.names import Manifest
 from wolfscale.cli.common.configuration import ConfigOption
 from wolfscale.cli.common.exits import CommandError
 from wolfscale.cli.common.store import (
@@ -33,7 +34,7 @@ from wolfscale.cli.common.transfer import Steps, headed, printable, shown_durati
 from wolfscale.cli.restore import become_owner
 from wolfscale.cli.validate import server_variables
 from wolfscale.config import Config, ConfigError, find_secret
-from wolfscale.config.models import DatabaseConfig
+from wolfscale.config.models import BackupConfig, DatabaseConfig
 from wolfscale.host.resources import own_resources
 from wolfscale.replication.mariadb.server.managed import ManagedServer
 from wolfscale.replication.mariadb.server.process import Account
@@ -56,13 +57,18 @@ def command(
             "--buffer-pool-mb", min=16, help="The copy's buffer pool. Default: a 16th of the memory."
         ),
     ] = None,
+    no_compare: Annotated[
+        bool,
+        typer.Option("--no-compare", help="Do not ask the leader, as when the backup's cluster is gone."),
+    ] = False,
     name: BackupNameOption = None,
     config: ConfigOption = None,
 ) -> None:
     """Restore the newest state into a scratch directory, check and compare its tables, and remove it.
 
-    No scheduled event runs. With a node's configuration, the copy is compared with the leader's data. The
-    outcome is left in the target, and `wolfscale status` shows it. Exits with 1 when the drill has failed.
+    No scheduled event runs. With a node's configuration, the store must have what the leader has committed,
+    and the copy must equal the leader's data. The outcome is left in the target, and `wolfscale status` shows
+    it. Exits with 1 when the drill has failed.
     """
     settings, store = read_if_any(config), open_target(target, config)
     database = settings.database if settings is not None else DatabaseConfig()
@@ -74,7 +80,7 @@ def command(
         "--skip-symbolic-links",
     )
     pool_mb = buffer_pool_mb or max(_LEAST_POOL_MB, own_resources().memory_mb // _MEMORY_SHARE)
-    leader, cluster = _leader(settings), only_cluster(store)
+    leader, cluster = _leader(settings, no_compare=no_compare), only_cluster(store)
     # The keeper must be able to read the report, and the server the keys of encrypted tables.
     if store.is_directory or settings is not None:
         become_owner(
@@ -95,6 +101,7 @@ def command(
                 server=server,
                 apply_threads=database.apply_threads,
                 open_leader=open_leader,
+                archive_seconds=(settings.backup if settings else BackupConfig()).archive_every_seconds,
                 observer=steps,
             )
             return await drill.run()
@@ -107,35 +114,53 @@ def command(
         result = trio.run(run, server, steps)
     for line in result.facts:
         typer.echo(printable(line))
+    is_recorded = True
     try:
         record(cluster, result)
     except StoreFailed as error:
+        is_recorded = False
         typer.echo(
             f"warning: status will not show this drill, since the target cannot be written: {error}", err=True
         )
     if result.failures:
-        advice = (
-            "the cluster takes a new backup; run `wolfscale verify`, and then"
-            if result.suspicions
-            else "mend that, and run"
-        )
         raise CommandError(
-            headed("the drill has failed:", result.failures), next_step=f"{advice} the drill again"
+            headed("the drill has failed:", result.failures),
+            next_step=_advice(result, choice.backup, is_recorded=is_recorded),
         )
-    typer.echo(f"the drill has passed: a restore takes {shown_duration(result.seconds)} here")
+    limit = "" if result.is_compared else "; not all data was compared"
+    typer.echo(f"the drill has passed: a restore takes {shown_duration(result.seconds)} here{limit}")
 
 
-def _leader(settings: Config | None) -> AbstractAsyncContextManager[OpenLeader]:
-    reason = "this machine has no configuration of the cluster"
+def _advice(result: Result, backup: Manifest, *, is_recorded: bool) -> str:
+    if result.suspicions and not is_recorded:
+        return (
+            "neither the cluster nor a restore knows of this: run `wolfscale verify`, and then the drill "
+            "with the right to write to the target"
+        )
+    if result.wrong and len(backup.members) == 1:
+        return (
+            "a single node has no other member to ask, and backs up what it has now. Check these tables: the "
+            f"right rows may be those of the backup {backup.name}"
+        )
+    if any(each.request for each in result.suspicions):
+        return (
+            "the cluster compares its members, and a sound one takes a new backup; do what "
+            "`wolfscale status` then says, and run the drill again"
+        )
+    if result.suspicions:
+        return "the cluster takes a new backup; run `wolfscale verify`, and then the drill again"
+    if any(each.startswith(CUT_SHORT) for each in result.failures):
+        return "run the drill again; add --no-compare if the backup's cluster is gone, or is not this one"
+    return "mend that, and run the drill again; `wolfscale status` shows whether uploads fail"
 
-    async def refuse(_kind: str, _header: bytes) -> NoReturn:
-        raise NoCluster(reason)
 
-    if settings is not None:
-        try:
-            return reaching_leader(
-                peer_dialer(settings, find_secret(settings), NAME), known_addresses(settings)
-            )
-        except ConfigError as error:
-            reason = str(error)
-    return nullcontext(refuse)
+def _leader(settings: Config | None, *, no_compare: bool) -> AbstractAsyncContextManager[OpenLeader | str]:
+    """Yield the way to the leader, or the reason why the copy is not compared."""
+    if no_compare:
+        return nullcontext("--no-compare was given")
+    if settings is None:
+        return nullcontext("this machine has no configuration of the cluster")
+    try:
+        return reaching_leader(peer_dialer(settings, find_secret(settings), NAME), known_addresses(settings))
+    except ConfigError as error:
+        return nullcontext(str(error))

@@ -1,5 +1,6 @@
 """A restore gives what the cluster had, or says why it may not; a drill proves that."""
 
+import shutil
 from pathlib import Path
 
 import msgspec
@@ -9,17 +10,19 @@ import trio
 
 from tests.support.cluster.backups import backing_up, planned, wait_backup, wait_uploaded
 from tests.support.cluster.commands import config_of, run, wolfscale
-from tests.support.cluster.damage import damage, verify
+from tests.support.cluster.damage import damage, verify, wait_graded, wait_sound
 from tests.support.cluster.scraping import scrape
 from tests.support.cluster.writing import writers_running
 from tests.support.held_alters import PROCESSES
 from tests.support.mariadb import ScratchMariaDB, scratch_directory
-from tests.support.waiting import until
+from tests.support.waiting import PATIENCE, until
 from wolfscale.app.commands.as_owner import known_addresses
 from wolfscale.app.commands.drill import reaching_leader
 from wolfscale.app.node.identity import peer_dialer
+from wolfscale.backup.drill.drill import CUT_SHORT
 from wolfscale.backup.store.clusters import cluster_directories, read_catalog
 from wolfscale.backup.store.rclone import Remote
+from wolfscale.backup.store.suspects import against
 from wolfscale.cli.common.exits import Exit
 from wolfscale.config import find_secret, load
 from wolfscale.mysql.changed_tables import TableName
@@ -32,6 +35,7 @@ ORDERS = (
     "CREATE TABLE orders (id INT PRIMARY KEY, n INT)",
     "INSERT INTO orders SELECT seq, 0 FROM seq_1_to_1000",
 )
+LOSS = "DELETE FROM orders WHERE id > 900"
 COUNT = "SELECT COUNT(*) FROM orders"
 PRECISION = "--div-precision-increment=7"
 MIGRATIONS = (
@@ -56,30 +60,66 @@ def catalog_of(store):
     return Path(directory.path), read_catalog(directory)
 
 
-async def test_backup_of_wrong_data_is_found_by_a_drill_and_replaced_after_the_repair(tmp_path):
+async def fail_at_orders(drill):
+    code, _, words = await wolfscale(*drill)
+    assert (code, "demo.orders differs from the leader's" in words) == (Exit.FAILED, True), words
+    return words
+
+
+async def wait_trusted(store):
+    """Wait until nothing is held against the newest backup, and return it."""
+
+    def trusted():
+        _, catalog = catalog_of(store)
+        return not against(catalog, catalog.backups[-1]) and catalog.backups[-1]
+
+    return await until(lambda: trio.to_thread.run_sync(trusted), seconds=3 * PATIENCE, every=1)
+
+
+async def wait_replaced_and_repair(cluster, store, damaged):
+    """Check that the cluster finds the damaged member by itself, and backs another one up."""
+    assert (await wait_trusted(store)).member != f"node-{damaged}"
+    await wait_graded(cluster, dict.fromkeys(cluster.numbers, "sound") | {damaged: "damaged"})
+    await cluster.wait_level()
+    code, _, words = await verify(cluster, "demo.orders", "--repair")
+    assert code == Exit.OK, words
+    await wait_sound(cluster)
+    await wait_trusted(store)
+    seen = await wait_backup(cluster, damaged, lambda seen: seen.failed_drill and seen.suspect)
+    assert {each.tables for each in seen.suspect} == {("demo.orders",)}
+
+
+async def test_backup_of_wrong_data_is_found_by_a_drill_and_replaced_by_a_sound_member(tmp_path):
     store, scratch = tmp_path / "store", scratch_directory()
     async with planned(3, {"cluster": {"verify_percent": 0}, **backing_up(str(store))}) as cluster:
         await cluster.start()
         leader = await cluster.wait_writable()
         drill = ("backup", "drill", "--directory", str(scratch), *config_of(cluster, leader))
         await run(cluster, leader, [*ORDERS, "CREATE TABLE cache (n INT) ENGINE=MEMORY SELECT 1 AS n"])
+        # It is not known yet which follower will take the first backup.
         for follower in cluster.followers(leader):
-            await damage(cluster, follower, "DELETE FROM orders WHERE id > 900")
+            await damage(cluster, follower, LOSS)
         store.mkdir()
-        first = await wait_uploaded(cluster, leader)
+        await wait_uploaded(cluster, leader)
+        [wrong] = catalog_of(store)[1].backups
+        damaged = int(wrong.member.removeprefix("node-"))
+        [other] = set(cluster.followers(leader)) - {damaged}
+        await damage(cluster, other, "INSERT INTO orders SELECT seq, 0 FROM seq_901_to_1000")
 
-        code, _, words = await wolfscale(*drill)
-        assert (code, "demo.orders differs from the leader's" in words) == (Exit.FAILED, True), words
-        second = await wait_backup(cluster, leader, lambda seen: seen.backup_at > first.backup_at)
-        assert second.failed_drill is not None
-        code, _, words = await verify(cluster, "demo.orders", "--repair", "--from", f"node-{leader}")
-        assert code == Exit.OK, words
-        third = await wait_backup(
-            cluster,
-            leader,
-            lambda seen: seen.suspect and second.backup_at < seen.suspect[-1].last < seen.restorable_to,
-        )
-        assert {each.tables for each in third.suspect} == {("demo.orders",)}
+        await fail_at_orders(drill)
+        await cluster.terminate(leader)
+        cluster.launch(leader)
+        await wait_replaced_and_repair(cluster, store, damaged)
+
+        leader = await cluster.wait_writable()
+        if catalog_of(store)[1].backups[-1].member == f"node-{leader}":
+            await cluster.terminate(leader)
+            successor = await cluster.wait_successor(leader)
+            cluster.launch(leader)
+            leader = successor
+        await damage(cluster, leader, LOSS)
+        await fail_at_orders(drill)
+        await wait_replaced_and_repair(cluster, store, leader)
 
         async with writers_running(cluster):
             code, told, words = await wolfscale(*drill)
@@ -93,7 +133,7 @@ async def test_backup_of_wrong_data_is_found_by_a_drill_and_replaced_after_the_r
     scratch.rmdir()
 
     async with planned(1, {}) as restored:
-        name = catalog_of(store)[1].backups[1].name
+        name = wrong.name
         code, _, words = await wolfscale("restore", str(store), "--backup", name, *config_of(restored, 1))
         assert (code, "demo.orders may differ: the data of node-" in words) == (Exit.INEXACT, True), words
     async with planned(1, {}) as restored:
@@ -101,6 +141,39 @@ async def test_backup_of_wrong_data_is_found_by_a_drill_and_replaced_after_the_r
         assert code == Exit.OK, words
         await restored.start()
         assert await run(restored, 1, [COUNT]) == [((1000,),)]
+
+
+async def test_drill_of_a_single_node_fails_at_a_stale_store_an_unread_table_and_a_difference(tmp_path):
+    store, stale = tmp_path / "store", tmp_path / "stale"
+    async with planned(1, backing_up(str(store))) as cluster:
+        await cluster.start()
+        await run(cluster, 1, [*ORDERS, "CREATE TABLE held (n INT) ENGINE=MyISAM"])
+        store.mkdir()
+        await wait_uploaded(cluster, 1)
+        await cluster.terminate(1)
+        shutil.copytree(store, stale)
+        drill = ("backup", "drill", "--directory", str(cluster.plan.directory), *config_of(cluster, 1))
+        code, told, words = await wolfscale(*drill, "--no-compare")
+        assert (code, b"not all data was compared" in told) == (Exit.OK, True), words
+        cluster.launch(1)
+        await cluster.wait_writable()
+
+        async def fail(target, failure):
+            code, _, words = await wolfscale(*drill, str(target))
+            assert (code, f"has failed:\n  {failure}" in words) == (Exit.FAILED, True), words
+            assert not catalog_of(target)[1].suspicions
+
+        with cluster.clients.connect(1) as holder:
+            holder.query("LOCK TABLES held WRITE")
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(fail, stale, "the store lacks the log after")
+                await fail(store, f"{CUT_SHORT}: demo.held: other sessions keep it locked")
+                holder.query("UNLOCK TABLES")
+
+        before = await wait_trusted(store)
+        await damage(cluster, 1, LOSS)
+        assert f"the right rows may be those of the backup {before.name}" in await fail_at_orders(drill)
+        assert await wait_trusted(store) != before
 
 
 async def test_ddl_of_the_log_runs_with_the_settings_that_the_cluster_had(tmp_path, monkeypatch):

@@ -56,7 +56,7 @@ def suspect_times(seen: Seen) -> Iterator[Finding]:
         if backup.reaches_the_end(each):
             yield warning(
                 f"a restore to any time since {shown_time(each.first)} {what}",
-                "wait for the next backup, which a sound member takes at once",
+                "wait for the next backup by a sound member; after a drill, the members are compared first",
             )
         else:
             yield info(

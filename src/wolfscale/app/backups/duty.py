@@ -15,6 +15,7 @@ from wolfscale.app.node.announcement import Announcement
 from wolfscale.app.node.cluster import NodeCluster
 from wolfscale.app.node.identity import certificate_files
 from wolfscale.backup.keeper.appointment import best_keeper, may_back_up
+from wolfscale.backup.keeper.comparisons import RequestedComparisons
 from wolfscale.backup.keeper.orders import DAY_SECONDS, Orders, Schedule, Source
 from wolfscale.backup.keeper.spool import SPOOL
 from wolfscale.backup.store.names import TermMark
@@ -23,7 +24,7 @@ from wolfscale.net.timers import sleep_aligned
 from wolfscale.node.node import Node
 from wolfscale.replication.lifecycle.lifecycle import Lifecycle
 from wolfscale.replication.mariadb.database import Database
-from wolfscale.replication.members.backups import BackupNotice, KeeperReport
+from wolfscale.replication.members.backups import BackupNotice, ComparisonRequest, KeeperReport
 from wolfscale.replication.members.candidates import newest_lineage
 from wolfscale.replication.members.cluster import Peer
 from wolfscale.replication.members.steps import DatabaseState
@@ -68,6 +69,7 @@ class BackupDuty:
         self._history_at = 0.0
         self._leader_ahead = 0.0
         self._failing_since: float | None = None
+        self._requests: dict[str, ComparisonRequest] = {}
         self._ends = logs.Repetition()
         target = config.backup.target if server is not None else None
         announcement.backups = BackupNotice(
@@ -128,7 +130,9 @@ class BackupDuty:
             self._note(gave_up_at=time.time())
         if report.restorable is not None and not report.problem:
             self._note(gave_up_at=0.0)
-        self._note(report=replace(report, restorable=report.restorable or self._own.report.restorable))
+        self._requests = report.requests  # no peer needs them, and a notice has little room
+        restorable = report.restorable or self._own.report.restorable
+        self._note(report=replace(report, restorable=restorable, requests={}))
 
     async def _keep_while_appointed(self) -> None:
         while self._own.target:
@@ -169,10 +173,14 @@ class BackupDuty:
             await sleep_aligned(TICK_SECONDS)
 
     async def _send_orders(self, stream: trio.abc.SendStream) -> None:
+        assert self._server is not None
+        _, lifecycle = self._server
+        comparisons = RequestedComparisons(lifecycle.concerns)
         with suppress(trio.BrokenResourceError):
             await send_line(stream, self._options())
             while True:
-                await send_line(stream, self._orders())
+                compared_for = await comparisons.follow(self._requests, serving=lifecycle.serving)
+                await send_line(stream, self._orders(compared_for))
                 await sleep_aligned(TICK_SECONDS)
 
     async def _read_reports(self, stream: trio.abc.ReceiveStream) -> None:
@@ -211,7 +219,7 @@ class BackupDuty:
         ahead = {id_: host.clock_offset(time.time() - ages[id_]) for id_, host in hosts.items()}
         return {id_: seconds if abs(seconds) > CLOCK_SECONDS else 0.0 for id_, seconds in ahead.items()}
 
-    def _orders(self) -> Orders:
+    def _orders(self, compared_for: tuple[str, ...]) -> Orders:
         assert self._server is not None
         database, lifecycle = self._server
         own, peers = self._cluster.own, self._cluster.peers()
@@ -241,6 +249,7 @@ class BackupDuty:
             source=source,
             newest_lineage=newest_lineage([own, *peers]),
             wrong=lifecycle.findings.current.wrong,
+            compared_for=compared_for,
             leader_ahead=self._leader_ahead,
             others_ahead=min(ahead.values(), default=None),
         )

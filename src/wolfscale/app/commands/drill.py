@@ -7,7 +7,7 @@ import trio
 
 from wolfscale.app.commands.leader_sessions import NoLeader, leader_address
 from wolfscale.app.standalone_proxy.followed_cluster import FollowedCluster
-from wolfscale.backup.drill.leader_comparison import NoCluster, OpenLeader
+from wolfscale.backup.drill.leader_comparison import OpenLeader
 from wolfscale.node.peers.dialer import Dialer
 
 LEADER_SECONDS = 10.0
@@ -22,7 +22,7 @@ async def reaching_leader(dialer: Dialer, addresses: tuple[str, ...]) -> AsyncIt
         try:
             address = await leader_address(cluster, LEADER_SECONDS)
         except NoLeader as error:
-            raise NoCluster(f"no leader responds at {', '.join(addresses)}") from error
+            raise NoLeader(f"no leader responds at {', '.join(addresses)}") from error
         return await dialer.open_nonblocking_stream(address, kind, header)
 
     async with trio.open_nursery() as nursery:

@@ -23,12 +23,13 @@ from wolfscale.replication.comparison.comparison import Bookmarks, Comparison, M
 from wolfscale.replication.comparison.reader import LocalReader, Reader, rows_of
 from wolfscale.replication.comparison.remote import COMPARE_STREAM, Opening, RemoteReader
 from wolfscale.replication.comparison.report import Report
+from wolfscale.replication.mariadb.database import Database
 from wolfscale.replication.mariadb.schema import MARKER_TABLE, SCHEMA
 from wolfscale.replication.recovery.backup_programs import beside
 from wolfscale.replication.repair.lost_rows import MEMORY_TABLES
 
 OpenLeader = Callable[[str, bytes], Awaitable[trio.abc.Stream]]
-"""The function opens a stream of some kind, with a header, to the leader; or it raises `NoCluster`."""
+"""The function opens a stream of some kind, with a header, to the leader; or it raises `WolfScaleError`."""
 
 SHARE: Final = 0.5
 """The leader is read for this share of the time, as by `wolfscale verify`."""
@@ -38,10 +39,13 @@ RETRY_SECONDS: Final = 1.0
 SILENCE_SECONDS: Final = 20.0
 """The leader counts as gone when its log, which has a heartbeat each second, is silent for so long."""
 _HEARTBEAT: Final = TableName(SCHEMA, MARKER_TABLE)
+_AS_GUEST: Final = msgspec.msgpack.encode(
+    Opening(member="", term=0, primary=True, yields=True, copies_files=True)
+)
 
 
 class NoCluster(WolfScaleError):
-    """The cluster of a backup cannot be reached, or no longer has the log that follows the store's."""
+    """The leader is another cluster's, or no longer has the log that follows the store's."""
 
 
 @dataclass(slots=True, kw_only=True)
@@ -53,8 +57,33 @@ class _Progress:
     bookmarks: Bookmarks = field(default_factory=dict)
 
 
+async def committed_sequence(open_leader: OpenLeader) -> int:
+    """Return the sequence number of the leader's newest committed transaction.
+
+    Raises:
+        WolfScaleError, OSError: no leader has responded, for longer than a failover takes.
+    """
+
+    async def ask() -> int:
+        with trio.move_on_after(SILENCE_SECONDS):
+            async with await open_leader(COMPARE_STREAM, _AS_GUEST) as stream:
+                return await RemoteReader(stream, trio.CancelScope).newest()
+        raise ConnectionError("the leader does not respond")
+
+    for _ in range(ATTEMPTS - 1):
+        try:
+            return await ask()
+        except InvariantError:
+            raise
+        except (WolfScaleError, OSError):
+            await trio.sleep(RETRY_SECONDS)
+    return await ask()
+
+
 async def compare_with_leader(copy: RestoredServer, position: Gtid, open_leader: OpenLeader) -> Report:
-    """Compare all objects, each at one position of the log; `error` says why the comparison ended early.
+    """Compare all objects, each at one position of the log; `error` says why it was cut short.
+
+    `left_out` has only what the servers' versions keep from being compared.
 
     Raises:
         WolfScaleError, OSError: the copy's server has failed; raised in an exception group.
@@ -68,7 +97,7 @@ async def compare_with_leader(copy: RestoredServer, position: Gtid, open_leader:
             rows = report.rows
             try:
                 async with beside(partial(_follow, open_leader, selection, replay)):
-                    await _compare(copy, replay, open_leader, progress)
+                    unread = await _compare(copy, replay, open_leader, progress)
             except (WolfScaleError, OSError, ExceptionGroup) as raised:
                 error = first_error(raised)
                 if isinstance(error, InvariantError) or not isinstance(error, WolfScaleError | OSError):
@@ -78,7 +107,7 @@ async def compare_with_leader(copy: RestoredServer, position: Gtid, open_leader:
                     break
                 await trio.sleep(RETRY_SECONDS)
             else:
-                report.error = ""
+                report.error = "; ".join(unread)
                 break
     if _HEARTBEAT not in progress.done:  # nothing shows that the log was this cluster's
         copy.misfits = misfits
@@ -109,11 +138,11 @@ async def _follow(open_leader: OpenLeader, selection: Selection, replay: Replay)
 
 async def _compare(
     copy: RestoredServer, replay: Replay, open_leader: OpenLeader, progress: _Progress
-) -> None:
+) -> list[str]:
+    """Compare what is not done yet, and return each object that could not be read, with the reason."""
     database, report = copy.database, progress.report
-    opening = Opening(member="", term=0, primary=True, yields=True, copies_files=True)
     async with (
-        await open_leader(COMPARE_STREAM, msgspec.msgpack.encode(opening)) as stream,
+        await open_leader(COMPARE_STREAM, _AS_GUEST) as stream,
         LocalReader.open(database, replay.log, replay.feed) as local,
     ):
         leader = RemoteReader(stream, trio.CancelScope)
@@ -125,13 +154,26 @@ async def _compare(
         if _HEARTBEAT not in progress.done:
             await _check_cluster(comparison, report)
             progress.done.add(_HEARTBEAT)
+        names = await comparison.objects(None)
+        await _compare_each(comparison, names, database, progress)
+        # A lock or a migration that was in the way may be over by now.
+        return await _compare_each(comparison, names, database, progress)
+
+
+async def _compare_each(
+    comparison: Comparison, names: list[TableName], database: Database, progress: _Progress
+) -> list[str]:
+    report, unread = progress.report, []
+    for name in names:
         # A backup has no rows of MEMORY tables, as a server has none after its start.
-        for name in await comparison.objects(None):
-            if name not in progress.done and not await database.tables(
-                f"{is_table(name)} AND {MEMORY_TABLES}"
-            ):
-                await comparison.compare(name)
-            progress.done.add(name)
+        if name not in progress.done and not await database.tables(f"{is_table(name)} AND {MEMORY_TABLES}"):
+            is_read = await comparison.compare(name)
+            if not is_read and report.left_out[-1].startswith(f"{name}: "):
+                unread.append(report.left_out.pop())
+                report.objects -= 1
+                continue
+        progress.done.add(name)
+    return unread
 
 
 async def _member(name: str, reader: Reader) -> Member:

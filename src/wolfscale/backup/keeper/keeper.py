@@ -25,7 +25,6 @@ from wolfscale.backup.store.catalog import Catalog, size_of
 from wolfscale.backup.store.expiry import expired
 from wolfscale.backup.store.names import VERSION, Manifest, Suspicion, backup_name
 from wolfscale.backup.store.rclone import Remote
-from wolfscale.backup.store.suspects import against
 from wolfscale.backup.take import settings_of, take
 from wolfscale.backup.writer import BackupWriter
 from wolfscale.changes import Changes
@@ -102,6 +101,7 @@ class Keeper:
             copied_bytes=self._copied_bytes,
             problem=problem,
             undeleted=self._undeleted,
+            requests=suspicions.requests(self._directory.catalog, self._node, self._orders),
         )
 
     async def run(self) -> None:
@@ -209,7 +209,7 @@ class Keeper:
         self._needs_backup = (
             newest is None
             or newest.settings is None
-            or bool(against(catalog, newest))
+            or suspicions.call_for_backup(catalog, self._node, self._orders)
             or spans[-1].last in self._lost
             or size_of(catalog.log_after(newest.last)) > max(LARGE_LOG_BYTES, newest.stored_bytes)
         )
@@ -320,6 +320,7 @@ class Keeper:
                     server, upload.pipe, node=self._node, clock=self._now, on_progress=on_progress
                 )
                 copied_at = time.time()
+                compared_for = suspicions.compared_for(self._directory.catalog, self._node, self._orders)
             # The node may learn only now that the data was in doubt, and then cancels this.
             await self._changes.wait_until(lambda: self._orders.at > copied_at)
             ended_at = copied_at + max(orders.leader_ahead, self._orders.leader_ahead)
@@ -336,6 +337,7 @@ class Keeper:
                 checksum=taken.checksum,
                 data_bytes=taken.data_bytes,
                 settings=taken.settings,
+                compared_for=compared_for,
             )
             await self._complete(directory, manifest, orders)
         finally:

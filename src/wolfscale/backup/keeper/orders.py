@@ -56,6 +56,7 @@ class Orders(msgspec.Struct, frozen=True, kw_only=True):
         source: the node's server; None while no backup may be taken from it.
         newest_lineage: the greatest `lineage` of any live member.
         wrong: the cases of wrong data that the cluster remembers.
+        compared_for: the ids of the keeper's requests whose comparison has found this member right.
         leader_ahead: the seconds by which the leader's clock, which dates the transactions, is ahead.
         others_ahead: the same for the slowest clock of the other live members; None if there are none.
     """
@@ -70,5 +71,6 @@ class Orders(msgspec.Struct, frozen=True, kw_only=True):
     source: Source | None
     newest_lineage: int = 0
     wrong: tuple[WrongData, ...] = ()
+    compared_for: tuple[str, ...] = ()
     leader_ahead: float = 0.0
     others_ahead: float | None = None

@@ -6,7 +6,8 @@ from wolfscale.backup.keeper.orders import Orders
 from wolfscale.backup.server_settings import differences
 from wolfscale.backup.store.catalog import Catalog
 from wolfscale.backup.store.names import Suspicion
-from wolfscale.backup.store.suspects import of_last_resort
+from wolfscale.backup.store.suspects import against, of_last_resort
+from wolfscale.replication.members.backups import ComparisonRequest
 
 
 def of_orders(catalog: Catalog, orders: Orders) -> list[Suspicion]:
@@ -41,3 +42,25 @@ def of_settings(catalog: Catalog, settings: Settings, after: int) -> list[Suspic
     reason = f"MariaDB's settings have changed since the backup: {', '.join(changes[newest])}"
     backups = tuple(name for name, changed in changes.items() if changed)
     return [Suspicion(id=f"settings-{newest}", reason=reason, backups=backups, after=after)]
+
+
+def compared_for(catalog: Catalog, member: str, orders: Orders) -> tuple[str, ...]:
+    """Return the ids of the suspicions whose comparison has found a member right, now or before a backup."""
+    earlier = (each.compared_for for each in catalog.backups if each.member == member)
+    done = set(orders.compared_for).union(*earlier)
+    return tuple(each.id for each in catalog.suspicions if each.id in done)
+
+
+def requests(catalog: Catalog, member: str, orders: Orders) -> dict[str, ComparisonRequest]:
+    """Return the comparisons without which a member's next backup would be suspect, by their suspicion."""
+    done = compared_for(catalog, member, orders)
+    return {each.id: each.request for each in catalog.suspicions if each.request and each.id not in done}
+
+
+def call_for_backup(catalog: Catalog, member: str, orders: Orders) -> bool:
+    """Return whether the newest backup is suspect, and one that a member took now would be better."""
+    found = against(catalog, catalog.backups[-1])
+    if requests(catalog, member, orders):
+        # A backup with suspect tables is still better than one that cannot be read, or used at all.
+        return any(not (each.tables or each.request) for each in found)
+    return bool(found)

@@ -58,6 +58,7 @@ def _small_files(
 ) -> list[str]:
     marks = [mark.name for mark in term_marks(catalog.sizes)]
     drills, newest = catalog.drills(), catalog.newest_drills()
+    backups = [each for each in catalog.backups if each.name in kept]
     return [
         *marks[:-1],
         *(name for name in catalog.sizes if name != upload_of(name) and term_marks([upload_of(name)])),
@@ -65,6 +66,6 @@ def _small_files(
         *(
             each.name
             for each in catalog.suspicions
-            if each.id not in wanted and not any(backup in kept for backup in each.backups)
+            if each.id not in wanted and not any(map(each.covers, backups))
         ),
     ]

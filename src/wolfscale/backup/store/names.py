@@ -11,7 +11,7 @@ import msgspec
 
 from wolfscale.backup.format import Settings
 from wolfscale.mysql.binlog.gtid import Gtid
-from wolfscale.replication.members.backups import Drill
+from wolfscale.replication.members.backups import ComparisonRequest, Drill
 
 CLUSTER_PREFIX: Final = "cluster-"
 MANIFESTS: Final = "manifests"
@@ -97,6 +97,7 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True):
         checksum: the SHA-256 of the backup file.
         data_bytes: the uncompressed size of the data; 0 until release 0.4.0.
         settings: the settings that the backup records; None until release 0.4.0.
+        compared_for: the ids of the suspicions whose comparison had found the backup's member right.
     """
 
     format: int
@@ -111,6 +112,7 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True):
     checksum: str
     data_bytes: int = 0
     settings: Settings | None = None
+    compared_for: tuple[str, ...] = ()
 
     @property
     def member(self) -> str:
@@ -132,6 +134,8 @@ class Suspicion(msgspec.Struct, frozen=True, kw_only=True):
         backups: the names of the backups.
         after: the sequence number of the last transaction to which they restore rightly; 0 for none.
         tables: the tables that may differ; none if any may.
+        request: the comparison without which any later backup is suspect too; None if none is needed.
+        spared: the names of the other backups that existed when that comparison was requested.
     """
 
     id: str
@@ -139,6 +143,14 @@ class Suspicion(msgspec.Struct, frozen=True, kw_only=True):
     backups: tuple[str, ...]
     after: int = 0
     tables: tuple[str, ...] = ()
+    request: ComparisonRequest | None = None
+    spared: tuple[str, ...] = ()
+
+    def covers(self, backup: Manifest) -> bool:
+        """Return whether the suspicion applies to a backup."""
+        if backup.name in self.backups:
+            return True
+        return self.request is not None and not (backup.name in self.spared or self.id in backup.compared_for)
 
     @property
     def name(self) -> str:

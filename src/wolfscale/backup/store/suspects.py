@@ -22,7 +22,7 @@ def of_last_resort(catalog: Catalog, lineage: int) -> Suspicion:
 
 def against(catalog: Catalog, backup: Manifest) -> list[Suspicion]:
     """Return the suspicions against a backup: those in the store, and those that later manifests imply."""
-    found = {each.id: each for each in catalog.suspicions if backup.name in each.backups}
+    found = {each.id: each for each in catalog.suspicions if each.covers(backup)}
     later = catalog.backups[catalog.backups.index(backup) :]
     for lineage in sorted({each.lineage for each in later if each.lineage > backup.lineage}):
         implied = of_last_resort(catalog, lineage)

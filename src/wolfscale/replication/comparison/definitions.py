@@ -106,6 +106,11 @@ def as_far_as(definition: Definition | None, other: Definition | None) -> Defini
     return as_shown(definition) if other is not None and other.files is None else definition
 
 
+def is_shared(name: TableName) -> bool:
+    """Return whether a stored table must be equal on all members, unlike one that each server fills."""
+    return name.schema != "sys" and not (name.schema == SYSTEM_SCHEMA and _OWN_TABLES.fullmatch(name.name))
+
+
 async def list_objects(reader: Reader, only: TableName | None = None) -> set[TableName]:
     """Return the schemas and their tables, views and sequences: all, those of one schema, or one table."""
     listed = await rows_of(
@@ -114,9 +119,7 @@ async def list_objects(reader: Reader, only: TableName | None = None) -> set[Tab
     schemas = {row[0] or "" for row in listed}
     where = "TRUE" if only is None else f"table_schema = {literal(only.schema)}"
     found = {TableName(schema, "") for schema in schemas} | {
-        each
-        for each in await catalog_of(reader).names(where)
-        if each.schema in schemas and not (each.schema == SYSTEM_SCHEMA and _OWN_TABLES.fullmatch(each.name))
+        each for each in await catalog_of(reader).names(where) if each.schema in schemas and is_shared(each)
     }
     return {name for name in found if only in (None, name, TableName(name.schema, ""))}
 

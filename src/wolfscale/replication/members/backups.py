@@ -4,6 +4,8 @@ from enum import StrEnum
 
 import msgspec
 
+from wolfscale.mysql.changed_tables import TableName
+
 
 class WrongData(msgspec.Struct, frozen=True, kw_only=True):
     """The cluster remembers that a member's tables were in question, since its backups outlast the repair.
@@ -21,6 +23,18 @@ class WrongData(msgspec.Struct, frozen=True, kw_only=True):
     tables: tuple[str, ...]
     since: float
     until: float
+
+
+class ComparisonRequest(msgspec.Struct, frozen=True, kw_only=True):
+    """A drill asks the members to compare what it has found different or corrupt in a backup.
+
+    Attributes:
+        objects: the objects; None for all data.
+        sequence: the GTID sequence number after which DDL may have given them other names.
+    """
+
+    objects: tuple[TableName, ...] | None
+    sequence: int
 
 
 class SuspectRange(msgspec.Struct, frozen=True, kw_only=True):
@@ -95,12 +109,14 @@ class KeeperReport(msgspec.Struct, frozen=True, kw_only=True):
         copied_bytes: the data that the running backup has copied; None if none runs.
         problem: why the last upload of the log, or else the last backup, has failed; empty if it has not.
         undeleted: why the expired files have not been deleted; empty if they have.
+        requests: the comparisons that the member's next backup needs, by the id of their suspicion.
     """
 
     restorable: Restorable | None = None
     copied_bytes: int | None = None
     problem: str = ""
     undeleted: str = ""
+    requests: dict[str, ComparisonRequest] = {}
 
 
 class BackupNotice(msgspec.Struct, frozen=True, kw_only=True):

@@ -217,6 +217,8 @@ class Cause(StrEnum):
     """A statement has failed on the primary that MariaDB may have logged incompletely."""
     SKIPPED = "skipped"
     """A last resort has left a change out, or cannot show that it was made exactly once."""
+    DRILL = "drill"
+    """A drill has found the table different or corrupt in a backup, and this member takes the next one."""
     COPY = "copy"
     """A clone or a repair took the table from another member, so the two are not independent."""
 
