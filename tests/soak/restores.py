@@ -32,6 +32,12 @@ from wolfscale.replication.mariadb.incident import LAST_RESORT
 AT_ONCE = 2
 SAMPLE_SECONDS = 12.0
 _PRICES = f"demo.{damage.TABLE}"
+_EARLIER = "earlier"
+_BROUGHT = {
+    **{name: f"`own`.`{name}`" for name in ("top", "middle", "nulled")},
+    **{f"jobs__{name}": f"`jobs`.`{name}`" for name in ("done", "batches", "items")},
+    "own_far__leaf": "`own_far`.`leaf`",
+}
 _ANY_DIFFERENCE = r".* (may differ:|differs from the leader's)|the log does not fit"
 
 
@@ -106,7 +112,8 @@ class Restores:
     async def check(self, end: Sample, calls: Ledger, chance: random.Random, *, is_brief: bool) -> None:
         """Restore, once the store has the transaction after which no client has written.
 
-        A brief run restores only the oldest and the newest backup, beside the claimed ranges.
+        A brief run restores only the oldest and the newest backup, beside the claimed ranges, and no
+        single tables.
         """
 
         def spans_that_reach_it() -> list[Span]:
@@ -135,6 +142,10 @@ class Restores:
                 # A range of a single second may be that of a backup alone, which `--until` does not reach.
                 if max(first, self._began) < last:
                     nursery.start_soon(self._to_second, chance.randint(max(first, self._began), last), calls)
+            if due and not is_brief:
+                nursery.start_soon(
+                    self._tables, chance.choice(self._cluster.shape.servers), *chance.choice(due)
+                )
 
     def _catalog(self) -> Catalog:
         places = list(self._cluster.store.iterdir())
@@ -165,6 +176,37 @@ class Restores:
                 self._timeline.problem(
                     f"a restore with {' '.join(options)} differs in {', '.join(differing)}"
                 )
+
+    async def _tables(self, number: int, backup: Manifest, sample: Sample) -> None:
+        """Bring tables into the cluster, where they meet the next round's faults, backups and clones."""
+        cluster, node = self._cluster, self._cluster.node(number)
+        # The outside replica may have been amid the round's preparations.
+        if any(f"checksum of {each}" not in sample.contents for each in _BROUGHT.values()):
+            return
+        await cluster.on_writable([f"DROP DATABASE IF EXISTS {_EARLIER}"])
+        async with self._turns:
+            code, told, words = await run_command(
+                *("restore-tables", "own.top", "jobs", "--into", _EARLIER, "--buffer-pool-mb", "32"),
+                *("--backup", backup.name, "--until", f"0-1-{sample.sequence + 1}"),
+                *("--directory", str(cluster.plan.directory), *config_of(cluster, number)),
+                network=Path(cluster.network_namespace(node)),
+            )
+        flaws = _flaws(words, "may not be what you asked for:")
+        has_passed = any(LAST_RESORT in each for each in flaws) and bool(cluster.last_resorts())
+        is_excused = partial(self._is_excused, past_last_resort=has_passed)
+        if code not in (Exit.OK, Exit.INEXACT) or not all(map(is_excused, flaws)):
+            self._timeline.problem(f"a restore of tables has failed: {words}")
+            return
+        self._timeline.tell("restore", " ".join(told.decode().split()))
+        await cluster.wait_at_rest()
+        for member in () if has_passed else cluster.shape.servers:
+            found = await contents(partial(cluster.run_on, member))
+            for name, original in _BROUGHT.items():
+                if (
+                    found.get(f"checksum of `{_EARLIER}`.`{name}`")
+                    != sample.contents[f"checksum of {original}"]
+                ):
+                    self._timeline.problem(f"{original} as of {sample.sequence} differs on node-{member}")
 
     async def _to_second(self, second: int, calls: Ledger) -> None:
         async with self._restored(("--until", shown_time(second))) as (restored, _):
