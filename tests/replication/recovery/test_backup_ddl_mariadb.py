@@ -2,6 +2,7 @@
 
 import shutil
 from contextlib import suppress
+from itertools import product
 
 import pytest
 import trio
@@ -37,6 +38,22 @@ HARMLESS = {
     "converted": ["CREATE TABLE converted.t (a INT) ENGINE=MyISAM", "ALTER TABLE converted.t ENGINE=InnoDB"],
     "gone": ["CREATE OR REPLACE DATABASE gone", "DROP DATABASE gone"],
 }
+STAGES = ("started", "opening_table", "locking")
+ARIA_TABLES = {
+    "keyless": "(a INT) ENGINE=Aria",
+    "indexed": "(a INT, KEY (a)) ENGINE=Aria",
+    "encoded": "(a INT, KEY (a)) ENGINE=Aria",
+    "unsafe": "(a INT, KEY (a)) ENGINE=Aria TRANSACTIONAL=0",
+    "parts": "(a INT, KEY (a)) ENGINE=Aria PARTITION BY HASH (a) PARTITIONS 2",
+}
+ROW, BULK = "INSERT INTO {} VALUES (7)", "INSERT INTO {} SELECT seq FROM mysql.seq_1_to_500"
+REFILLS = {
+    "emptied": ([], ["TRUNCATE {}"]),
+    "row": ([], [ROW, "TRUNCATE {}", ROW]),
+    "bulk": (["TRUNCATE {}"], [BULK]),
+    "twice": ([], ["TRUNCATE {}", BULK, ROW] * 2),
+}
+"""These statements run on an Aria table before the backup, and during it."""
 
 
 def statement(chance, database, pattern):
@@ -65,32 +82,40 @@ async def rows_of(node, database):
     return found
 
 
-@pytest.mark.parametrize("seed", range(2))
-async def test_every_loss_of_a_copy_during_generated_ddl_is_foreseen(seed, monkeypatch):
+@pytest.mark.parametrize(("seed", "databases"), [(0, 120), (1, 120), (0, 0)])
+async def test_every_loss_of_a_copy_during_generated_ddl_is_foreseen(seed, databases, monkeypatch):
     chance = chance_from(seed)
-    histories = {name: history(chance, name) for name in (f"d{number}" for number in range(120))}
-    histories |= {name: ([], during) for name, during in HARMLESS.items()}
-    made = "CREATE TABLE {0}.t (a INT) ENGINE=Aria SELECT 1 AS a"
-    histories |= {name: ([made.format(name)], [f"TRUNCATE {name}.t"]) for name in ("early", "late")}
-    bulk = "INSERT INTO {0}.t SELECT seq FROM {0}.seq_1_to_500"
-    for name in ("early_bulk", "late_bulk"):
-        histories[name] = [made.format(name), f"TRUNCATE {name}.t"], [bulk.format(name)]
+    histories = {name: history(chance, name) for name in (f"d{number}" for number in range(databases))}
+    # A database that is gone again ends mariadb-backup's pass over ddl.log, so one case has no other DDL.
+    histories |= {name: ([], during) for name, during in HARMLESS.items() if databases}
     scripts = [during for _, during in histories.values()]
-    due = {"started": scripts[::2], "locking": scripts[1::2]}
+    due = {stage: scripts[number :: len(STAGES)] for number, stage in enumerate(STAGES)}
+    due["blocking_commits"] = []
+    for stage, (kind, options), (way, statements) in product(due, ARIA_TABLES.items(), REFILLS.items()):
+        if stage == "blocking_commits" and (way != "bulk" or kind == "unsafe"):
+            continue  # BLOCK_DDL holds these back
+        name = f"{stage}_{kind}_{way}"
+        table = f"{name}.{'`v w`' if kind == 'encoded' else 't'}"
+        made = f"CREATE TABLE {table} {options} SELECT 1 AS a"
+        before, during = ([sql.format(table) for sql in part] for part in statements)
+        histories[name] = [made, *before], during
+        due[stage].append(during)
     token, foreseen = trio.lowlevel.current_trio_token(), set()
 
     async def run(scripts):
         async with await primary.client() as client:
+            await client.query("SET lock_wait_timeout = 0")
             for script in scripts:
                 for sql in script:
-                    with suppress(ServerError):  # the table exists, or does not
+                    with suppress(ServerError):  # the table exists, does not, or is locked
                         await client.query(sql)
 
     def after_ddl(stage):
         method = getattr(backup_programs._Stages, stage)
 
         def reached(stages):
-            trio.from_thread.run(run, due.pop(stage, []), trio_token=token)
+            if stage in due:
+                trio.from_thread.run(run, due.pop(stage), trio_token=token)
             method(stages)
 
         return reached
@@ -114,6 +139,12 @@ async def test_every_loss_of_a_copy_during_generated_ddl_is_foreseen(seed, monke
             lost = {
                 name for name in histories if await rows_of(recipient, name) != await rows_of(donor, name)
             }
+            for name in histories.keys() - foreseen:
+                if name.startswith(STAGES):
+                    table = "`v w`" if "encoded" in name else "t"
+                    checked = await recipient.database.query(f"CHECK TABLE {name}.{table} EXTENDED")
+                    assert checked.rows[-1][3] == "OK", checked.rows
     assert len(foreseen) < 0.75 * len(histories)
     assert {name: histories[name] for name in lost - foreseen} == {}
     assert not foreseen & set(HARMLESS)
+    assert not [name for name in foreseen if name.startswith(("started", "opening_table"))]

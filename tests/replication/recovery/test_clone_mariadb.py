@@ -26,6 +26,7 @@ from wolfscale.node import Credentials
 from wolfscale.node.peers.tls import HOSTNAME
 from wolfscale.replication.recovery import boot as recovery
 from wolfscale.replication.recovery import clone as clone_module
+from wolfscale.replication.recovery import clone_donor
 from wolfscale.replication.recovery.backup_programs import RunningServer, send_files
 from wolfscale.replication.recovery.boot import begin_tenure, create_data
 from wolfscale.replication.recovery.clone import CloneState, Phase, receive_clone
@@ -195,6 +196,31 @@ async def test_copy_that_would_lose_a_table_fails_and_the_next_is_whole(statemen
             await clone(donor, recipient, lambda: 5)
             await recipient.boot()
             assert await application_of(recipient) == await application_of(donor)
+
+
+async def test_aria_table_may_be_truncated_while_innodb_s_files_are_copied(monkeypatch) -> None:
+    pending = ["TRUNCATE app.keyless", "INSERT INTO app.keyless VALUES (7)"]
+
+    async def send_and_truncate(server, send):
+        async def change(piece: bytes) -> None:
+            while pending and b"app/t.ibd" in piece:
+                await primary.execute(pending.pop(0))
+            await send(piece)
+
+        return await send_files(server, change)
+
+    monkeypatch.setattr(clone_donor, "send_files", send_and_truncate)
+    async with fresh_node() as donor, scratch_node(donor.log) as recipient:
+        await donor.boot()
+        async with donor.primary(5) as primary:
+            await set_up(primary)
+            await primary.execute(
+                "INSERT INTO app.keyless VALUES (1)",
+                "INSERT INTO app.t SELECT seq, REPEAT('x', 4000) FROM app.seq_1_to_1000",
+            )
+            await clone(donor, recipient, lambda: 5, checkpoint=True)
+            await recipient.boot()
+            assert await recipient.database.value("SELECT GROUP_CONCAT(id) FROM app.keyless") == "7"
 
 
 async def test_clone_of_encrypted_tables_can_be_read() -> None:

@@ -5,7 +5,7 @@ files are copied, mariadb-backup repeats the drops and renames on the copy. It g
 removes what has got that name since. InnoDB's files are told apart by their ids, unless their database goes.
 
 The copy of an Aria table also misses a TRUNCATE, which is not logged there, and a bulk insert into an empty
-table. Both show in the table's header.
+table. Both show in the table's header, and do no harm before the table is opened, after InnoDB's files.
 """
 
 import os
@@ -16,8 +16,11 @@ from wolfscale.replication.server_errors import CloneFailed
 
 _DATA_FILES = {"Aria": "MAD", "MyISAM": "MYD", "MRG_MyISAM": "MRG", "ARCHIVE": "ARZ", "CSV": "CSV"}
 """mariadb-backup repeats DDL on the tables of these engines, whose data files have these extensions."""
-_CREATED_AT = slice(28, 35)
-"""An Aria index file has its `create_rename_lsn` here (storage/maria/ma_open.c, `_ma_state_info_write`)."""
+_CREATE_RENAME_LSN, _SKIP_REDO_LSN = slice(28, 35), slice(42, 49)
+"""An Aria index file has these LSNs here (storage/maria/ma_open.c, `_ma_state_info_write`).
+
+A bulk insert that rebuilds an index changes only the second, as does the TRUNCATE of a partition.
+"""
 
 
 class DdlLog:
@@ -36,20 +39,12 @@ class DdlLog:
         """These are the files that mariadb-backup would remove or miss, each with its database or table."""
         self._existing: set[str] = set()
         self._unreadable = ""
-        self._aria_tables: dict[tuple[str, str], bytes] = {}
-        """These Aria tables, by database and file name, were created at these LSNs when the backup began."""
+        self._aria_files: dict[Path, bytes] = {}
+        """These index files of Aria's tables and partitions had these LSNs before their copy."""
 
     def begin(self) -> None:
         """Note the Aria tables, before the first is copied."""
-        names = [(path.parent.name, path.stem) for path in self._directory.glob("*/*.MAI")]
-        self._aria_tables = {name: self._created_at(*name) for name in names if "#" not in name[1]}
-
-    def _created_at(self, database: str, table: str) -> bytes:
-        try:
-            with (self._directory / database / f"{table}.MAI").open("rb") as file:
-                return file.read(_CREATED_AT.stop)[_CREATED_AT]
-        except OSError:
-            return b""
+        self._aria_files = {path: _lsns(path) for path in self._directory.glob("*/[!#]*.MAI")}
 
     def read(self) -> None:
         """Read the lines that have been added."""
@@ -72,6 +67,8 @@ class DdlLog:
         _, action, engine, partitioned, database, table, _, *result = *line.split("\t"), *[""] * 11
         new_engine, now_partitioned, new_database, new_table = result[:4]
         name = f"{database}.{table}"
+        if engine == "Aria" and action in ("TRUNCATE", "BULK_INSERT"):
+            return  # the table's header tells whether that was before its copy
         if engine == "DATABASE" and action == "DROP":
             self._at_risk[database] = database
         elif engine == "Aria" and action == "RENAME":
@@ -84,9 +81,7 @@ class DdlLog:
         # The result is copied anew, but partitions twice, which mbstream refuses, and Aria's files not
         # always: never if their name has an encoded character.
         engine, database, table = new_engine or engine, new_database or database, new_table or table
-        if (engine in _DATA_FILES and "1" in (partitioned, now_partitioned)) or (
-            engine == "Aria" and (action != "BULK_INSERT" or "@" in name)
-        ):
+        if (engine in _DATA_FILES and "1" in (partitioned, now_partitioned)) or engine == "Aria":
             self._at_risk[f"{database}/{table}.frm"] = f"{database}.{table}"
 
     def find_files_at_risk(self) -> None:
@@ -96,10 +91,13 @@ class DdlLog:
             self._existing = {
                 name for file, name in self._at_risk.items() if os.path.exists(self._directory / file)
             }
-            for (database, table), created_at in self._aria_tables.items():
-                if self._created_at(database, table) not in (created_at, b""):
-                    name = f"{database}.{table}"
-                    self.losses.setdefault(name, f"the Aria table {name} was truncated or filled anew")
+
+    def find_refilled_tables(self) -> None:
+        """Count the Aria tables with new LSNs as losses; the result is final once commits are blocked."""
+        for path, lsns in self._aria_files.items():
+            if _lsns(path) not in (lsns, b""):
+                name = f"{path.parent.name}.{path.stem.partition('#')[0]}"
+                self.losses.setdefault(name, f"the Aria table {name} was truncated or filled anew")
 
     def finish(self) -> None:
         """Count the files at risk as losses; a scratch table that was dropped again in time is none."""
@@ -120,3 +118,12 @@ class DdlLog:
                 f"{reasons[0]} while it was copied, and mariadb-backup loses rows then: try again while no "
                 "such statement runs"
             )
+
+
+def _lsns(index_file: Path) -> bytes:
+    try:
+        with index_file.open("rb") as file:
+            header = file.read(_SKIP_REDO_LSN.stop)
+    except OSError:
+        return b""
+    return header[_CREATE_RENAME_LSN] + header[_SKIP_REDO_LSN]

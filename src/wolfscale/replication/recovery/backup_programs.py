@@ -95,12 +95,18 @@ class _Stages:
         self._ddl = ddl
         self._flow = flow
         self._token = trio.lowlevel.current_trio_token()
-        self._is_own_log = False
+        self._is_own_log = self._has_opened_table = False
 
     def started(self) -> None:
         """Note that `ddl.log` is no longer that of an earlier backup."""
         self._ddl.begin()
         self._is_own_log = True
+
+    def opening_table(self) -> None:
+        """Note the Aria tables anew before the first is read, since InnoDB's files may have taken hours."""
+        if not self._has_opened_table:
+            self._has_opened_table = True
+            self._ddl.begin()
 
     def locking(self) -> None:
         """Hurry the flow, and read `ddl.log`; before the last stage it is complete, since DDL is blocked."""
@@ -113,8 +119,9 @@ class _Stages:
         self._before.wait()
 
     def commits_blocked(self) -> None:
-        """Wait for Aria's last commits."""
+        """Wait for Aria's last commits, and check its tables."""
         self._after.wait()
+        self._ddl.find_refilled_tables()
 
     async def _watch(self) -> None:
         """Read and check the log until cancelled."""

@@ -42,6 +42,9 @@ class Stages(Protocol):
     def started(self) -> None:
         """Note that the server has responded to BACKUP STAGE START."""
 
+    def opening_table(self) -> None:
+        """Note that a table of another engine than InnoDB is about to be locked and opened."""
+
     def locking(self) -> None:
         """Note that a stage that blocks writes is about to be sent to the server."""
 
@@ -114,8 +117,8 @@ def _relay(program: socket.socket, server: str, stages: Stages) -> None:
                 data = key.fileobj.recv(CHUNK_BYTES)  # type: ignore[union-attr]
                 if not data:
                     return
-                if key.fileobj is program and _LOCKING.search(data):
-                    stages.locking()
+                if key.fileobj is program:
+                    _announce(data, stages)
                 if key.fileobj is database:
                     if command == _START:
                         stages.started()
@@ -131,6 +134,13 @@ def _relay(program: socket.socket, server: str, stages: Stages) -> None:
                 else:
                     command = data.upper()
                     database.sendall(_quoted(data))
+
+
+def _announce(command: bytes, stages: Stages) -> None:
+    if _TABLE_LOCK.fullmatch(command, 4):
+        stages.opening_table()
+    elif _LOCKING.search(command):
+        stages.locking()
 
 
 def _block_commits(database: socket.socket, stages: Stages, joined: bytes) -> bytes:
