@@ -303,7 +303,9 @@ class Member:
 
 async def _give_clone(giver: Member, stream: trio.abc.Stream, request: Request) -> None:
     with contextlib.suppress(WolfScaleError, OSError, trio.BrokenResourceError):
-        await Donor(giver.database, tenure=lambda: giver.lifecycle.tenure).serve(stream, request)
+        await Donor(giver.database, giver.records.path, tenure=lambda: giver.lifecycle.tenure).serve(
+            stream, request
+        )
 
 
 class Rig:

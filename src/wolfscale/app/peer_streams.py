@@ -33,6 +33,7 @@ class PeerStreams:
         self._node = node
         self._donor = Donor(
             database,
+            lifecycle.record_file,
             tenure=lambda: lifecycle.tenure,
             bytes_per_second=clone_bytes_per_second,
             on_corrupt=lambda table: lifecycle.corruption.suspect(str(table)),

@@ -95,6 +95,7 @@ def find_server(settings: Config, config: Path | None, *, leader: bool) -> Sourc
         data_directory=response.data_directory,
         owner=data_owner(response.data_directory),
         program=settings.database.mariadbd,
+        record=settings.data_dir / RECORD_FILE,
     )
     return Source(server=server, knows_position=not is_left)
 

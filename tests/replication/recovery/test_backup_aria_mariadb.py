@@ -1,4 +1,4 @@
-"""A copy has each account statement and each write to an Aria table once, whenever it blocks commits."""
+"""A copy has each account statement, XA transaction and write to Aria once, whenever it blocks commits."""
 
 import itertools
 from contextlib import asynccontextmanager
@@ -13,7 +13,9 @@ from tests.support.single_server import fresh_node, scratch_node
 from tests.support.waiting import until
 from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.replication.lifecycle.obstacles import ending_obstacles
-from wolfscale.replication.recovery import backup_aria
+from wolfscale.replication.mariadb.lock_waits import named_lock_holders
+from wolfscale.replication.recovery import backup_aria, backup_programs, backup_replica
+from wolfscale.replication.recovery.backup_replica import ReplicaHold
 from wolfscale.replication.server_errors import CloneFailed
 
 pytestmark = pytest.mark.mariadb
@@ -27,6 +29,7 @@ SCHEMA = (
     "CREATE SEQUENCE app.numbers ENGINE=Aria",
     "CREATE TABLE app.unsafe (n INT) ENGINE=Aria TRANSACTIONAL=0 WITH SYSTEM VERSIONING",
     "CREATE TABLE app.old (n INT) ENGINE=MyISAM",
+    "CREATE TABLE app.safe (n INT PRIMARY KEY) ENGINE=InnoDB",
     "CREATE TRIGGER app.watch AFTER INSERT ON app.watched FOR EACH ROW INSERT INTO app.old VALUES (NEW.n)",
 )
 WRITES = {
@@ -41,6 +44,13 @@ WRITES = {
     "system tables": (
         "INSERT INTO mysql.time_zone_name VALUES ('z{n}', 1)",
         "ANALYZE TABLE app.con PERSISTENT FOR ALL",
+    ),
+    "xa": (
+        "XA START 'x{n}'",
+        "INSERT INTO app.safe VALUES ({n})",
+        "XA END 'x{n}'",
+        "XA PREPARE 'x{n}'",
+        "XA COMMIT 'x{n}'",
     ),
     "two engines": ("INSERT INTO app.watched VALUES ({n})",),
 }
@@ -96,41 +106,109 @@ async def test_fact_15_copy_has_each_write_to_aria_once(kind, role):
                     assert await data_of(recipient) == await data_of(leader)
 
 
-async def test_copy_fails_while_a_replica_has_rows_without_their_gtid(monkeypatch):
+@asynccontextmanager
+async def holding(node):
+    """Yield a hold that is not acquired yet, and that ends only with its session."""
+    async with await node.database.connect() as connection:
+        yield ReplicaHold(connection, node.database.account, node.store.path)
+
+
+async def test_fact_15_position_of_a_held_replica_is_exact_beside_xa():
+    async with (
+        servers("replica") as (leader, primary, donor),
+        await donor.database.connect() as backup,
+        holding(donor) as hold,
+        trio.open_nursery() as nursery,
+    ):
+        first, stop, database = leader.log.newest().sequence, trio.Event(), donor.database
+        nursery.start_soon(write, primary, WRITES["xa"], itertools.count(), stop)
+        for _ in range(20 * CLONES):
+            await backup.query("BACKUP STAGE START")
+            await hold.acquire()
+            await backup.query("BACKUP STAGE BLOCK_COMMIT")
+            await hold.wait_committed()
+            applied = await database.replica.applied_sequence()
+            committed = int(await database.value("SELECT COUNT(*) FROM app.safe"))
+            assert 2 * committed + len((await database.query("XA RECOVER")).rows) == applied - first
+            await backup.query("BACKUP STAGE END")
+            await hold.release()
+            await database.replica.wait_applied(applied + 1)
+        stop.set()
+
+
+async def test_copy_of_rows_without_their_gtid_waits_and_fails_if_it_has_not(monkeypatch):
     async with servers("replica") as (leader, primary, donor), scratch_node(leader.log) as recipient:
-        monkeypatch.setattr(backup_aria, "LOCK_SECONDS", 1)
-        async with await donor.database.connect() as holder:
+        async with await donor.database.connect() as holder, trio.open_nursery() as nursery:
             await holder.query("LOCK TABLES mysql.gtid_slave_pos READ")
             await primary.execute("INSERT INTO app.con VALUES (1)")
             await until(partial(donor.database.value, "SELECT n FROM app.con"))
-            with pytest.RaisesGroup(pytest.RaisesExc(CloneFailed, match="Aria table has not ended")):
-                await clone(donor, recipient, lambda: None)
-        await donor.catch_up()
-        await clone(donor, recipient, lambda: None)
+            with monkeypatch.context() as patch:
+                # A node of an older release does not heed the lock.
+                patch.setattr(ReplicaHold, "acquire", staticmethod(trio.lowlevel.checkpoint))
+                with pytest.RaisesGroup(pytest.RaisesExc(CloneFailed, match="no exact position")):
+                    await clone(donor, recipient, lambda: None)
+            nursery.start_soon(clone, donor, recipient, lambda: None)
+            await until(partial(named_lock_holders, donor.database.query))
+            await holder.query("UNLOCK TABLES")
         assert (await recipient.boot()).gtid == leader.log.newest()
         assert await data_of(recipient) == await data_of(leader)
 
 
-async def test_promotion_ends_the_lock_of_a_stalled_backup_and_so_the_backup():
-    async with servers("replica") as (_, primary, donor), await donor.database.connect() as connection:
-        lock = backup_aria.AriaLock(connection, donor.database.data_directory)
-        await lock.acquire()
+async def test_hold_fails_on_a_stopped_replica_and_lets_a_restarted_one_finish(monkeypatch):
+    async with servers("replica") as (leader, primary, donor), holding(donor) as hold:
+        await donor.database.query("STOP SLAVE SQL_THREAD")
         await primary.execute("INSERT INTO app.con VALUES (1)")
-        async with ending_obstacles(donor.database, has_caught_up=lambda: False):
+        await until(lambda: donor.store.current.unsettled)
+        with monkeypatch.context() as patch:
+            patch.setattr(backup_replica, "STOPPED_SECONDS", 0)
+            with pytest.raises(CloneFailed, match="replica has stopped"):
+                await hold.acquire()
+        await donor.database.applier.restart()
+        await hold.acquire()
+        assert await donor.database.position() == leader.log.newest()
+
+
+async def test_hold_lets_transactions_pass_and_ends_with_its_session_or_by_a_promotion():
+    async with servers("replica") as (_, primary, donor):
+        async with holding(donor) as hold:
+            await hold.acquire()
+            await primary.execute("INSERT INTO app.safe VALUES (1)")
             await donor.catch_up()
-        with pytest.raises((ConnectionLost, ServerError)):
-            await lock.release()
+            await primary.execute("INSERT INTO app.con VALUES (1)")
+            await until(donor.database.feed_lock.awaited_holders)
+            assert await donor.database.value("SELECT COUNT(*) FROM app.con") == "0"
+        await donor.catch_up()
+        async with holding(donor) as hold:
+            await hold.acquire()
+            await primary.execute("INSERT INTO app.con VALUES (2)")
+            async with ending_obstacles(donor.database, has_caught_up=lambda: False):
+                await donor.catch_up()
+            with pytest.raises((ConnectionLost, ServerError)):
+                await hold.release()
+
+
+async def test_copy_of_a_primary_fails_if_a_statement_does_not_finish_its_commit(monkeypatch):
+    # No statement can be made to stall in its commit, so one that sleeps stands for it.
+    monkeypatch.setattr(backup_aria, "_ENDING", ("User sleep",))
+    monkeypatch.setattr(backup_aria, "ENDING_SECONDS", 0)
+    async with (
+        servers("primary") as (leader, _, _),
+        scratch_node(leader.log) as recipient,
+        backup_programs.beside(partial(leader.database.query, "DO SLEEP(1000)")),
+    ):
+        with pytest.RaisesGroup(pytest.RaisesExc(CloneFailed, match="not finished its commit")):
+            await clone(leader, recipient, lambda: TERM)
 
 
 async def test_lock_neither_waits_for_readers_nor_blocks_them():
     async with (
-        servers("replica") as (_, _, donor),
+        servers("primary") as (_, _, donor),
         await donor.database.connect() as reader,
         await donor.database.connect() as connection,
     ):
         await reader.query("LOCK TABLES app.con READ, mysql.db READ")
         await backup_aria.AriaLock(connection, donor.database.data_directory).acquire()
-        assert await donor.database.value("SELECT COUNT(*) FROM app.con") == "0"
+        assert await donor.database.value("SELECT COUNT(*) FROM mysql.db WHERE Db = 'app'") == "0"
 
 
 async def test_fact_15_table_with_a_backtick_in_its_name_is_copied():

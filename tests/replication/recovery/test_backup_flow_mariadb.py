@@ -37,6 +37,7 @@ def running(node, program=None):
         data_directory=database.data_directory,
         owner=None if program else database.server.owner,
         program=program,
+        record=node.store.path,
     )
 
 

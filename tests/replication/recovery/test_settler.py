@@ -3,7 +3,9 @@
 import errno
 import os
 from collections.abc import Callable
+from contextlib import nullcontext
 from pathlib import Path
+from types import SimpleNamespace
 from typing import cast
 
 import pytest
@@ -27,6 +29,7 @@ class FakeDatabase:
         self.data_directory = Path("/nowhere")
         self.calls: list[str] = []
         self.applied = 0
+        self.feed_lock = SimpleNamespace(held=lambda **_: nullcontext())
         self.engine = BinlogPosition(file="binlog-000001.000001", offset=0)
         self.on_sync: Callable[[], None] = lambda: None
 

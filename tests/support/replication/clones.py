@@ -41,7 +41,7 @@ async def serve_clone(
 ) -> None:
     # Its errors reach the recipient, which is what is tested.
     with suppress(CloneFailed, trio.BrokenResourceError, trio.ClosedResourceError):
-        await Donor(donor.database, tenure=tenure).serve(
+        await Donor(donor.database, donor.store.path, tenure=tenure).serve(
             stream, Request(recipient="peer", checkpoint=checkpoint)
         )
 
@@ -128,7 +128,9 @@ class Source:
         self.streams: list[Counted] = []
         self.limit = 1 << 40
         self.corrupt: list[tuple[str, str]] = []
-        self._donor = Donor(node.database, tenure=lambda: TERM, on_corrupt=self.corrupt.append)
+        self._donor = Donor(
+            node.database, node.store.path, tenure=lambda: TERM, on_corrupt=self.corrupt.append
+        )
         self._report, self.outcomes = trio.open_memory_channel[int | str](10)
 
     def open(self, *, resumable: bool = True, **request) -> trio.abc.Stream:

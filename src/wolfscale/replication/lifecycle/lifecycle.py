@@ -155,6 +155,8 @@ class Lifecycle:
         """The callback counts the long commands that proxies are forwarding; a drain lets them finish."""
         self.before_writable: Callable[[], Awaitable[None]] = trio.lowlevel.checkpoint
         """A new primary awaits this callback when it has all data, and before it announces itself."""
+        self.record_file = records.path
+        """A clone reads the node record from this file."""
         self.feed = feed
         """The node tells the feed how soon its readers need each commit."""
         self.findings = findings = Findings(cluster, records.directory)

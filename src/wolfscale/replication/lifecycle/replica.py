@@ -175,7 +175,8 @@ class ReplicaRole:
                 holders = None
                 if self.tracker.applied_sequence == applied < self._committed.value:
                     applier = await self._database.replica.applier_connection_id()
-                    holders = await lock_holders(self._database.query, applier)
+                    backups = await self._database.feed_lock.awaited_holders()
+                    holders = backups or await lock_holders(self._database.query, applier)
                 if holders is None:
                     self._held_up.end()
                 else:

@@ -33,6 +33,7 @@ from wolfscale.replication.log.gtid_position import parse_position
 from wolfscale.replication.mariadb.binlog_files import BinlogPosition
 from wolfscale.replication.mariadb.client_sessions import ClientSessions, make_room
 from wolfscale.replication.mariadb.directory_sync import make_synchronous
+from wolfscale.replication.mariadb.feed_lock import FeedLock
 from wolfscale.replication.mariadb.replica.applier import Applier
 from wolfscale.replication.mariadb.replica.replica_threads import ReplicaThreads, Source
 from wolfscale.replication.mariadb.scheduled_events import ScheduledEvents
@@ -100,6 +101,8 @@ class Database:
         """The replica threads replicate from the node's binlog server, the feed."""
         self.applier = Applier(self.replica)
         """Only the applier starts, stops and configures the replica threads."""
+        self.feed_lock = FeedLock(self._connection, server.account)
+        """A backup holds back the replica's non-transactional groups with this lock."""
         self.events = ScheduledEvents(self.query, self.connect)
         """The node controls the server's event scheduler through this object."""
         self.marker_connection_id = 0

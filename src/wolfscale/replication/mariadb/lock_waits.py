@@ -36,7 +36,7 @@ _BLOCKING_BACKUP = (
 )
 """The condition finds backups past BACKUP STAGE START, in which InnoDB's files are copied; they block DDL.
 
-It also finds the second session of a backup, which locks the accounts and other Aria tables.
+It also finds the second session of a primary's backup, which locks the accounts.
 """
 _ACCOUNTS = (
     "l.lock_mode = 'MDL_SHARED_WRITE' AND l.table_schema = 'mysql' AND l.table_name IN "

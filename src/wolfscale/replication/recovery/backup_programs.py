@@ -24,9 +24,11 @@ from wolfscale.replication.recovery.backup_aria import AriaLock
 from wolfscale.replication.recovery.backup_ddl import DdlLog
 from wolfscale.replication.recovery.backup_flow import PIPE_BYTES, Flow, log_interval_seconds
 from wolfscale.replication.recovery.backup_messages import Messages
+from wolfscale.replication.recovery.backup_replica import ReplicaHold, is_replica
 from wolfscale.replication.recovery.backup_spool import Spool
 from wolfscale.replication.recovery.backup_stages import joined_stages
 from wolfscale.replication.recovery.clone_files import BACKUP_OPTIONS, private_options_file
+from wolfscale.replication.recovery.node_record import RECORD_FILE
 from wolfscale.replication.server_errors import CloneFailed
 from wolfscale.threads import in_thread
 
@@ -49,6 +51,7 @@ class RunningServer:
         owner: the system user that may read the files; None for this process's own user.
         program: the server's mariadbd, beside which the backup program is looked for; with None, only the
             usual program directories are searched.
+        record: the file of the node record; with None, it lies beside the data directory.
     """
 
     socket_path: str
@@ -56,6 +59,7 @@ class RunningServer:
     data_directory: Path
     owner: Owner | None
     program: Path | None = None
+    record: Path | None = None
 
 
 class _Pause:
@@ -83,15 +87,16 @@ class _Pause:
 
 
 class _Stages:
-    """This class acts on the stages of a backup: it hurries the flow, follows DDL, and locks Aria's tables.
+    """This class acts on the stages of a backup: it hurries the flow, follows DDL, and holds back writes.
 
     Attributes:
         tasks: the coroutines that must run while the backup does.
     """
 
-    def __init__(self, ddl: DdlLog, flow: Flow, aria: AriaLock) -> None:
-        self._before, self._after = _Pause(aria.acquire), _Pause(aria.wait_committed)
+    def __init__(self, ddl: DdlLog, flow: Flow, hold: AriaLock | ReplicaHold) -> None:
+        self._before, self._after = _Pause(hold.acquire), _Pause(hold.wait_committed)
         self.tasks = (self._watch, self._before.serve, self._after.serve)
+        self._is_replica = isinstance(hold, ReplicaHold)
         self._ddl = ddl
         self._flow = flow
         self._token = trio.lowlevel.current_trio_token()
@@ -110,16 +115,18 @@ class _Stages:
 
     def locking(self) -> None:
         """Hurry the flow, and read `ddl.log`; before the last stage it is complete, since DDL is blocked."""
+        if self._is_replica:
+            self._before.wait()  # a group that has begun may need what the stage blocks
         with contextlib.suppress(trio.RunFinishedError):
             self._token.run_sync_soon(self._flow.hurry)
         self._ddl.find_files_at_risk()
 
     def blocking_commits(self) -> None:
-        """Wait for the lock on Aria's tables."""
+        """Wait until the writes are held back that commit apart from the position."""
         self._before.wait()
 
     def commits_blocked(self) -> None:
-        """Wait for Aria's last commits, and check its tables."""
+        """Wait for the last commits, and check Aria's tables."""
         self._after.wait()
         self._ddl.find_refilled_tables()
 
@@ -167,9 +174,14 @@ async def send_files(server: RunningServer, send: Callable[[bytes], Awaitable[No
                 _session(server) as connection,
                 _session(server) as locker,
             ):
-                aria = AriaLock(locker, server.data_directory)
-                position = await _run(program, server, connection, flow, aria)
-                await aria.release()
+                record = server.record or server.data_directory.with_name(RECORD_FILE)
+                hold = (
+                    ReplicaHold(locker, server.account, record)
+                    if await is_replica(locker)
+                    else AriaLock(locker, server.data_directory)
+                )
+                position = await _run(program, server, connection, flow, hold)
+                await hold.release()
             flow.complete()
 
         async with beside(back_up, flow.watch_disk):
@@ -227,13 +239,13 @@ async def _session(server: RunningServer) -> AsyncIterator[Connection]:
 
 
 async def _run(
-    program: Path, server: RunningServer, connection: Connection, flow: Flow, aria: AriaLock
+    program: Path, server: RunningServer, connection: Connection, flow: Flow, hold: AriaLock | ReplicaHold
 ) -> str:
     """Run mariadb-backup to its end, with its output going into a flow; return the backup's GTID."""
     [(size,)] = (await connection.query("SELECT @@innodb_log_file_size")).rows
     log_bytes = int(size or 0)
     ddl = DdlLog(server.data_directory)
-    stages = _Stages(ddl, flow, aria)
+    stages = _Stages(ddl, flow, hold)
     async with (
         in_thread(lambda: private_options_file(server.account.user, server.owner)) as (options, socket),
         in_thread(lambda: joined_stages(server.socket_path, socket, server.owner, stages)),

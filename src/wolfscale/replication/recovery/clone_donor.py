@@ -36,6 +36,7 @@ class Donor:
 
     Args:
         database: the server to clone.
+        record: the file of its node record.
         tenure: returns the term in which the server is primary, or None for a replica. If the value changes
             during the backup, the clone has no known position and fails.
         bytes_per_second: the limit on the rate of each uncompressed archive; 0 for no limit.
@@ -45,12 +46,14 @@ class Donor:
     def __init__(
         self,
         database: Database,
+        record: Path,
         *,
         tenure: Callable[[], int | None],
         bytes_per_second: int = 0,
         on_corrupt: Callable[[TableName], None] = lambda _: None,
     ) -> None:
         self._database = database
+        self._record = record
         self._tenure = tenure
         self._bytes_per_second = bytes_per_second
         self._on_corrupt = on_corrupt
@@ -85,7 +88,14 @@ class Donor:
                 # MariaDB runs one backup at a time, so the new one would wait for the abandoned one.
                 earlier.outbox.fail("the recipient has requested a new clone")
             rate = min(filter(None, (self._bytes_per_second, request.bytes_per_second)), default=0)
-            clone = _Clone(self._database, self._tenure, Outbox(resumable=resumable), rate, self._on_corrupt)
+            clone = _Clone(
+                self._database,
+                self._record,
+                self._tenure,
+                Outbox(resumable=resumable),
+                rate,
+                self._on_corrupt,
+            )
             if resumable:
                 self._clones[request.recipient] = clone
             try:
@@ -102,6 +112,7 @@ class _Clone:
     def __init__(
         self,
         database: Database,
+        record: Path,
         tenure: Callable[[], int | None],
         outbox: Outbox,
         bytes_per_second: int,
@@ -110,6 +121,7 @@ class _Clone:
         self.id = secrets.token_hex(16) if outbox.resumable else ""
         self.outbox = outbox
         self._database = database
+        self._record = record
         self._tenure = tenure
         self._bytes_per_second = bytes_per_second
         self._on_corrupt = on_corrupt
@@ -181,6 +193,7 @@ class _Clone:
             data_directory=database.data_directory,
             owner=await trio.to_thread.run_sync(lambda: database.server.owner),
             program=database.server.program,
+            record=self._record,
         )
         try:
             await send_files(server, self._add)

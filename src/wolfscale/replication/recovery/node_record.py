@@ -105,6 +105,11 @@ class Unsettled(msgspec.Struct, frozen=True, kw_only=True):
     fingerprint: str = ""
     may_be_torn: bool = False
 
+    @property
+    def sequence(self) -> int:
+        """Return the sequence number of the group's GTID."""
+        return int(self.gtid.rpartition("-")[2])
+
 
 class InterruptedDdl(msgspec.Struct, frozen=True, kw_only=True):
     """MariaDB's DDL log named this statement after a crash.
@@ -318,6 +323,11 @@ class RecordStore:
             return cls(path, decode_record(data))
         except ValueError as error:
             raise RecordDamaged(path, str(error)) from error
+
+    @property
+    def path(self) -> Path:
+        """Return the file that holds the node record."""
+        return self._path
 
     @property
     def directory(self) -> Path:

@@ -107,6 +107,8 @@ class Settler:
     async def before_not_plain(self, gtid: Gtid, index: int) -> None:
         """Record durably that this replica is about to be sent non-transactional groups up to this GTID.
 
+        The call waits while a backup of the server ends.
+
         Raises:
             ServerError, ConnectionLost: the server refused or is gone.
             OSError: the mark cannot be written.
@@ -118,7 +120,13 @@ class Settler:
             fingerprint=await fingerprint(database, statement) if statement else "",
             may_be_torn=bool(statement and database.unsynced_file_system),
         )
-        await self._store.update(unsettled=mark)
+        async with database.feed_lock.held(unless=self._is_mark_open):
+            await self._store.update(unsettled=mark)
+
+    async def _is_mark_open(self) -> bool:
+        """Return whether an earlier connection has left marked groups, for which a backup would wait."""
+        mark = self._store.current.unsettled
+        return mark is not None and mark.sequence > await self._database.replica.applied_sequence()
 
     async def after_not_plain(self, gtid: Gtid, index: int) -> None:
         """Wait until a non-transactional group is applied, then settle it and clear the replica's mark.
