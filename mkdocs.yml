@@ -28,6 +28,7 @@ nav:
       - import.md
       - import-check.md
       - import-finish.md
+      - import-dump.md
       - import-mending.md
       - containers.md
       - kubernetes.md

@@ -1,4 +1,4 @@
-"""`wolfscale import` moves databases in from a running server; it runs on any node's machine."""
+"""`wolfscale import` moves databases in from a running server or a dump; it runs on any node's machine."""
 
 import sys
 from collections.abc import Awaitable, Callable, Sequence
@@ -13,7 +13,9 @@ from wolfscale.cli.common.as_owner import read_with_secret, run_as_owner
 from wolfscale.cli.common.configuration import ConfigOption
 from wolfscale.cli.common.exits import CommandError, Exit, expected_errors
 from wolfscale.cli.common.passwords import PasswordOption, read_password
+from wolfscale.cli.common.scratch import DIRECTORY, BufferPoolOption, DirectoryOption
 from wolfscale.cli.common.transfer import Progress
+from wolfscale.cli.import_dump import loaded, mend, opened, until_checked
 from wolfscale.cli.import_source import (
     AtFinishOption,
     AuthorityOption,
@@ -29,13 +31,15 @@ from wolfscale.cli.import_source import (
 from wolfscale.cli.import_status import show_losses, show_status
 from wolfscale.config import Config
 from wolfscale.errors import WolfScaleError
+from wolfscale.importing.check.dump import choices_for, databases_of
 from wolfscale.importing.commands import controls
 from wolfscale.importing.commands.cluster import Cluster
 from wolfscale.importing.commands.copying import copy
 from wolfscale.importing.commands.finish import finish
 from wolfscale.importing.commands.start import findings, start
 from wolfscale.importing.commands.without_source import finish_without_source
-from wolfscale.importing.records import Choices, Copying, Phase, Plan
+from wolfscale.importing.errors import DUMP_AGAIN, ImportFailed
+from wolfscale.importing.records import NO_CHOICES, Choices, Copying, Phase, Plan
 from wolfscale.importing.source import Source
 
 JOBS = 4
@@ -46,7 +50,7 @@ JobsOption = Annotated[
 ]
 
 command = typer.Typer(
-    help="Move databases in from a running MariaDB, Galera or MySQL; run it on any node's machine.",
+    help="Move databases in from a running MariaDB, Galera or MySQL, or a dump; run it on a node's machine.",
     no_args_is_help=True,
     add_completion=False,
     rich_markup_mode=None,
@@ -97,6 +101,52 @@ def start_command(
         await _copy(cluster, await start(cluster, server, names, choices), jobs)
 
     _run(settings, work)
+
+
+@command.command("dump")
+def dump_command(
+    file: Annotated[
+        Path, typer.Argument(metavar="FILE", help="The dump, which may be compressed; - for standard input.")
+    ],
+    databases: Annotated[
+        list[str] | None, typer.Argument(metavar="[DATABASE]...", help="What to import. Default: all.")
+    ] = None,
+    directory: DirectoryOption = DIRECTORY,
+    buffer_pool_mb: BufferPoolOption = None,
+    execute: Annotated[
+        list[str] | None,
+        typer.Option("--execute", metavar="SQL", help="Run this on the loaded dump first; repeatable."),
+    ] = None,
+    jobs: JobsOption = JOBS,
+    config: ConfigOption = None,
+) -> None:
+    """Import the databases and accounts in a file of `mariadb-dump --all-databases`."""
+    settings = read_with_secret(config)
+
+    async def work(cluster: Cluster) -> None:
+        async with loaded(cluster, dump, like) as (source, session):
+
+            async def chosen() -> list[str]:
+                if names := distinct(databases or await databases_of(session)):
+                    return names
+                raise ImportFailed(f"{dump.name} has only system schemas, so there is nothing to import")
+
+            async def check() -> None:
+                await _check(cluster, source, await chosen(), NO_CHOICES)
+
+            for statement in execute or ():
+                await mend(session, statement)
+            await until_checked(session, check)
+            # A transaction or a lock of the operator's would hide changes from the copy, or hold it up.
+            await session.query("COMMIT")
+            await session.query("UNLOCK TABLES")
+            names = await chosen()
+            await _copy(cluster, await start(cluster, source, names, await choices_for(session, names)), jobs)
+            await finish(cluster, ignore_comparison=True, say=typer.echo)
+        await show_status(cluster, settings)
+
+    with opened(file, directory, settings, buffer_pool_mb) as (dump, like):
+        _run(settings, work)
 
 
 @command.command("status")
@@ -233,12 +283,15 @@ async def _copy(cluster: Cluster, plan: Plan, jobs: int) -> None:
             raise
         raise CommandError(
             f"the copy has stopped: {expected[0]}",
-            next_step="see `wolfscale import status`; `wolfscale import resume` keeps the copied tables",
+            next_step=DUMP_AGAIN
+            if plan.is_dump
+            else "see `wolfscale import status`; `wolfscale import resume` keeps the copied tables",
         ) from error
     finally:
         progress.end()
-    typer.echo("copied; the cluster now follows the source, and compares the rows")
-    typer.echo("  next: `wolfscale import status`, until it says that the import is ready")
+    if not plan.is_dump:
+        typer.echo("copied; the cluster now follows the source, and compares the rows")
+        typer.echo("  next: `wolfscale import status`, until it says that the import is ready")
 
 
 async def _check(cluster: Cluster, source: Source, databases: Sequence[str], choices: Choices) -> None:

@@ -4,6 +4,7 @@ import time
 from collections.abc import Iterable
 
 import typer
+from msgspec.structs import replace
 
 from wolfscale.api.findings.imports import RESUME_COPY, import_lines
 from wolfscale.api.findings.wording import duration, printable
@@ -14,7 +15,7 @@ from wolfscale.importing.commands import way_back
 from wolfscale.importing.commands.cluster import Cluster
 from wolfscale.importing.commands.finish import IF_LAGGING, IF_LOST, finishable
 from wolfscale.importing.commands.without_source import possible_losses
-from wolfscale.importing.errors import SourceUnavailable
+from wolfscale.importing.errors import DUMP_AGAIN, SourceUnavailable
 from wolfscale.importing.events import event_notes
 from wolfscale.importing.keys import unsealed
 from wolfscale.importing.records import Phase, Plan, State
@@ -80,7 +81,9 @@ def _show_open(state: State) -> None:
     """Print an unfinished import, and raise `CommandError` unless the cluster's side of it is ready."""
     status = import_status(state, time.time())
     _show(import_lines(status))
-    if state.trouble is not None and state.trouble.statement:
+    if state.plan.is_dump:
+        next_step = f"if its command has ended, {DUMP_AGAIN}"
+    elif state.trouble is not None and state.trouble.statement:
         typer.echo(f"  at {state.trouble.position}:")
         _show(state.trouble.statement.splitlines(), "    ")
         next_step = "`wolfscale import resume` to try again, with --skip or --instead SQL if that cannot work"
@@ -107,7 +110,11 @@ async def _show_finished(cluster: Cluster, state: State, settings: Config) -> No
     if plan.sealed:
         next_step = f"run `wolfscale import finish` again; {IF_LOST}"
         raise CommandError("its events are not enabled yet", next_step=next_step)
-    _show(await on_leader(cluster.owner, lambda session: event_notes(session, plan.databases, state.events)))
+    # A dump does not say whether its server's scheduler was off.
+    events = replace(state.events, is_scheduler_on=True) if plan.is_dump and state.events else state.events
+    _show(await on_leader(cluster.owner, lambda session: event_notes(session, plan.databases, events)))
+    if plan.is_dump:
+        return
     if plan.is_mysql or not plan.way_back:
         why = "MySQL cannot replicate from MariaDB" if plan.is_mysql else "it was finished without the source"
         typer.echo(f"there is no way back: {why}")

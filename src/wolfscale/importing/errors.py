@@ -2,6 +2,9 @@
 
 from wolfscale.errors import WolfScaleError
 
+DUMP_AGAIN = "run `wolfscale import cancel`, and then `wolfscale import dump` again"
+"""The import of a dump cannot be resumed, since its source ends with its command."""
+
 
 class ImportFailed(WolfScaleError):
     """Trying again would not help; the message says what the operator must do."""

@@ -31,7 +31,7 @@ async def log_in(
     tls: ssl.SSLContext | None,
     collation: int = UTF8MB4_GENERAL_CI,
 ) -> Connection:
-    """Connect to a MariaDB or MySQL server, and log in.
+    """Connect to a MariaDB or MySQL server, and log in; a host that begins with a slash is a unix socket.
 
     Raises:
         OSError, ConnectionLost: the server cannot be reached, or TLS has failed.
@@ -39,6 +39,10 @@ async def log_in(
         LocalProtocolError: the server lacks TLS, or the account's plugin cannot be used.
         RemoteProtocolError: another kind of server listens there.
     """
+    if host.startswith("/"):
+        return await Connection.connect(
+            user=user, password=password, socket_path=host, capabilities=CAPABILITIES, collation=collation
+        )
     stream = await trio.open_tcp_stream(host, port)
     stream.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
     for option, value in _KEEPALIVE.items():

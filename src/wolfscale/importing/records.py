@@ -73,11 +73,12 @@ class Plan(Choices, frozen=True, kw_only=True):
 
     Attributes:
         id: tells this import from earlier ones; a new one ends the commands that work under the old one.
-        address: the source's host and port.
+        address: the source's host and port, or the name of a dump.
         sealed: the `Source`, encrypted with a key from the cluster's secret; empty once it is not needed.
         accounts: the user and host of each account that the import has created; a role has no host.
         way_back: the cluster's GTID position at which its data equalled the source's; empty if unknown.
         is_mysql: whether the source is MySQL.
+        is_dump: whether the source is a dump, whose copy ends in the phase FINISHED.
     """
 
     id: str
@@ -88,6 +89,7 @@ class Plan(Choices, frozen=True, kw_only=True):
     accounts: tuple[tuple[str, str], ...] = ()
     way_back: str = ""
     is_mysql: bool = False
+    is_dump: bool = False
 
 
 class Copying(msgspec.Struct, frozen=True, kw_only=True):

@@ -74,6 +74,7 @@ class Source(msgspec.Struct, frozen=True, kw_only=True):
     Attributes:
         authority: the certificates of the CA, as PEM; empty for those of the operating system.
         identity: what `identity_of` must return, since positions hold for one server; empty for any.
+        dump: the name of the dump that a temporary server has loaded; `host` is then the path of its socket.
     """
 
     host: str
@@ -83,8 +84,11 @@ class Source(msgspec.Struct, frozen=True, kw_only=True):
     tls: Tls = Tls.OFF
     authority: str = ""
     identity: str = ""
+    dump: str = ""
 
     def __repr__(self) -> str:
+        if self.dump:
+            return self.dump
         return f"[{self.host}]:{self.port}" if ":" in self.host else f"{self.host}:{self.port}"
 
     async def connect(self) -> Connection:

@@ -29,7 +29,7 @@ from wolfscale.mysql.privileges import SHIELDED
 
 LOCK_WAIT_SECONDS = 10
 
-_SYSTEM = frozenset({*SHIELDED, "information_schema", "performance_schema"})
+SYSTEM = frozenset({*SHIELDED, "information_schema", "performance_schema"})
 
 
 async def check(
@@ -44,7 +44,7 @@ async def check(
     async with await source.connect() as connection:
         try:
             server = await read_server(connection)
-            present = [name for name in databases if name in server.databases and name not in _SYSTEM]
+            present = [name for name in databases if name in server.databases and name not in SYSTEM]
             findings, definitions = await _on_source(connection, server, databases, present)
             findings += await generated_findings(connection, present, target)
             catalog = Catalog(connection.query)
@@ -62,10 +62,10 @@ async def check(
 
 
 def _of_names(source: Server, databases: Sequence[str]) -> Iterator[Finding]:
-    if reserved := [name for name in databases if name in _SYSTEM]:
+    if reserved := [name for name in databases if name in SYSTEM]:
         remedy = "leave them out; accounts are imported with the databases that they may use"
         yield Finding("these databases belong to the server or to the cluster", remedy).about(reserved)
-    if missing := [name for name in databases if name not in source.databases | _SYSTEM]:
+    if missing := [name for name in databases if name not in source.databases | SYSTEM]:
         remedy = "write the names as SHOW DATABASES shows them there"
         yield Finding("the source's account sees no such databases", remedy).about(missing)
 
@@ -103,5 +103,5 @@ async def _on_cluster(
     if used := [name for name in databases if await objects_in(connection, name)]:
         remedy = "drop them on the cluster, or leave them out"
         findings.append(Finding("these databases are on the cluster and are not empty", remedy).about(used))
-    unchosen = source.databases - _SYSTEM - set(databases)
+    unchosen = source.databases - SYSTEM - set(databases)
     return findings + await definition_findings(definitions, source, unchosen, target, connection)

@@ -49,12 +49,24 @@ async def copy_at_finish(cluster: Cluster, plan: Plan, say: Callable[[str], None
         ImportFailed, SourceUnavailable: a table is not copied; the source is still followed.
     """
     own = replace(plan, id=secrets.token_hex(8))
-    lock = literal(derived_key(cluster.secret, "import finish lock")[:16].hex())
 
     def take_over(state: State | None) -> list[str]:
         if state is not None and state.plan.id == own.id:
             return []
         return [storing(replace(following(same(state, plan)).plan, id=own.id))]
+
+    await cluster.change(take_over)
+    await copy_unfollowed(cluster, own, say)
+    return own
+
+
+async def copy_unfollowed(cluster: Cluster, plan: Plan, say: Callable[[str], None]) -> None:
+    """Copy the tables that are not followed, for as long as the import has this plan and its phase.
+
+    Raises:
+        ImportFailed, SourceUnavailable: a table is not copied.
+    """
+    lock = literal(derived_key(cluster.secret, "import finish lock")[:16].hex())
 
     async def attempt(leader: Connection) -> None:
         # The last INSERT of an earlier attempt or command may still be running.
@@ -64,24 +76,23 @@ async def copy_at_finish(cluster: Cluster, plan: Plan, say: Callable[[str], None
             await catalog.prepare(source)
             await leader.query(loaders.SESSION)
             for table in sorted(plan.unfollowed):
-                following(same(await read_state(leader), own))
+                if (state := same(await read_state(leader), plan)).plan.phase is not plan.phase:
+                    following(state)
                 if has_rows := table in plan.at_finish:
                     say(f"copying {table}")
                 try:
                     await _TableCopy(source, leader, cluster.target, table).run(has_rows=has_rows)
                 except (WolfScaleError, ExceptionGroup) as error:
-                    raise _failure(table, first_leaf(error)) from None
+                    raise _failure(plan, table, first_leaf(error)) from None
 
-    await cluster.change(take_over)
     await on_leader(cluster.target, attempt)
-    return own
 
 
-def _failure(table: TableName, error: BaseException) -> BaseException:
+def _failure(plan: Plan, table: TableName, error: BaseException) -> BaseException:
     if is_passing(error) or not isinstance(error, WolfScaleError):
         return error
     advice = "The source is still followed: mend the cause, and run `wolfscale import finish` again"
-    return ImportFailed(f"{table} was not copied: {error}. {advice}")
+    return ImportFailed(f"{table} was not copied: {error}" + ("" if plan.is_dump else f". {advice}"))
 
 
 class _TableCopy:

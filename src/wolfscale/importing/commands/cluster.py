@@ -6,7 +6,7 @@ from dataclasses import dataclass, replace
 
 import trio
 
-from wolfscale.importing.errors import ImportFailed
+from wolfscale.importing.errors import DUMP_AGAIN, ImportFailed
 from wolfscale.importing.generated import RESTORE_ZONE
 from wolfscale.importing.keys import USER, import_account
 from wolfscale.importing.records import (
@@ -167,12 +167,21 @@ def same(state: State | None, plan: Plan) -> State:
     return state
 
 
+def check_not_of_dump(state: State | None) -> None:
+    """Raise `ImportFailed` during the copy of a dump, which no other command can continue."""
+    if state is not None and state.plan.is_dump and state.plan.phase.is_closed:
+        raise ImportFailed(
+            f"an import from {state.plan.address} is under way: if its command has ended, {DUMP_AGAIN}"
+        )
+
+
 def following(state: State | None) -> State:
     """Return the state of an import that follows its source.
 
     Raises:
         ImportFailed: the import is in another phase, or there is none.
     """
+    check_not_of_dump(state)
     if state is None or state.plan.phase is Phase.FINISHED:
         raise ImportFailed("no import is under way: begin one with `wolfscale import start`")
     if state.plan.phase is Phase.COPYING:

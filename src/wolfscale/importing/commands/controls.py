@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from wolfscale.importing.accounts import drop_accounts
 from wolfscale.importing.commands.account_history import read_history
-from wolfscale.importing.commands.cluster import Cluster, drop_databases, following, same
+from wolfscale.importing.commands.cluster import Cluster, check_not_of_dump, drop_databases, following, same
 from wolfscale.importing.commands.start import refresh_accounts
 from wolfscale.importing.errors import ImportFailed
 from wolfscale.importing.keys import sealed, unsealed
@@ -44,6 +44,7 @@ async def resume(cluster: Cluster, *, instead: str | None, password: str | None,
         SourceUnavailable: the source cannot be reached.
     """
     state = await cluster.state()
+    check_not_of_dump(state)
     if state is None or state.plan.phase is not Phase.COPYING:
         state = following(state)
     plan, stop = state.plan, state.trouble

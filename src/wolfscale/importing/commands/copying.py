@@ -1,6 +1,7 @@
 """The copy creates the definitions, loads the rows in rounds, and ends with the triggers and the events.
 
-It begins wherever the records say that it stands, so `start` and `resume` run the same code.
+It begins wherever the records say that it stands, so `start` and `resume` run the same code. A dump
+is never followed, so its copy also takes the other engines' tables, and opens the databases.
 """
 
 import time
@@ -11,6 +12,7 @@ import trio
 from msgspec.structs import replace
 
 from wolfscale.errors import first_leaf
+from wolfscale.importing.commands.at_finish import copy_unfollowed
 from wolfscale.importing.commands.cluster import Cluster, define, drop_databases, same
 from wolfscale.importing.commands.start import refresh_accounts
 from wolfscale.importing.copy import catalog
@@ -89,7 +91,7 @@ class _Copy:
         failures = 0
         while True:
             try:
-                await self._attempt(is_stuck=failures > 1)
+                await self._attempt(say, is_stuck=failures > 1)
                 return
             except* INTERRUPTIONS as group:
                 reason = str(first_leaf(group))
@@ -116,7 +118,7 @@ class _Copy:
             lambda state: statements if same(state, self._plan).plan.phase is Phase.COPYING else ()
         )
 
-    async def _attempt(self, *, is_stuck: bool) -> None:
+    async def _attempt(self, say: Callable[[str], None], *, is_stuck: bool) -> None:
         databases = self._plan.databases
         # Views and stored programs need their definers.
         await self._refresh_accounts()
@@ -128,6 +130,8 @@ class _Copy:
         # DDL on one table may end each piece that has it before any other table is complete.
         while await rounds.run(self._jobs, shares_pieces=not is_stuck or rounds.copied > 0):
             pass
+        if self._plan.is_dump:
+            await copy_unfollowed(self._cluster, self._plan, say)
         position, definitions = await self._definitions({Kind.DATABASE, Kind.TRIGGER})
         await advance(position)
         await self._refresh_accounts()
@@ -135,7 +139,10 @@ class _Copy:
         async with await self._source.connect() as theirs:
             await advance_sequences(theirs, self._target, databases)
             await copy_events(theirs, self._target, databases, enable=False)
-        await self.change(deleting(Pending), storing(replace(self._plan, phase=Phase.FOLLOWING)))
+        if self._plan.is_dump:
+            await self.change(deleting(Pending, Applied), storing(replace(self._plan, phase=Phase.FINISHED)))
+        else:
+            await self.change(deleting(Pending), storing(replace(self._plan, phase=Phase.FOLLOWING)))
 
     async def _define(self) -> Pending:
         """Create all objects but the triggers, which would fire while rows are loaded."""

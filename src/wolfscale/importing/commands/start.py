@@ -9,9 +9,10 @@ from msgspec.structs import replace
 
 from wolfscale.importing.accounts import History, account_findings, copy_accounts, new_accounts
 from wolfscale.importing.check.check import check
+from wolfscale.importing.check.dump import check_dump
 from wolfscale.importing.check.finding import Finding
 from wolfscale.importing.commands.account_history import read_history, storing_history
-from wolfscale.importing.commands.cluster import Cluster, same
+from wolfscale.importing.commands.cluster import Cluster, check_not_of_dump, same
 from wolfscale.importing.copy.catalog import objects_in
 from wolfscale.importing.errors import ImportFailed
 from wolfscale.importing.events import event_findings
@@ -37,11 +38,14 @@ async def findings(
     cluster: Cluster, source: Source, databases: Sequence[str], choices: Choices = NO_CHOICES
 ) -> list[Finding]:
     """Return what is in the way of an import, and what its operator should know; nothing is changed."""
-    _check_none_is_open(await cluster.state())
+    check_none_is_open(await cluster.state())
     await cluster.check_closable(databases)
     if choices.unfollowed:
         await cluster.check_choices()
-    found = await check(source, databases, cluster.owner, choices)
+    if source.dump:
+        found = await check_dump(source, databases, cluster.owner)
+    else:
+        found = await check(source, databases, cluster.owner, choices)
     async with await source.connect() as theirs:
 
         async def of_objects(ours: Connection) -> list[tuple[str, str, bool]]:
@@ -72,13 +76,14 @@ async def start(
             databases=tuple(databases),
             sealed=sealed(source, cluster.secret),
             is_mysql=is_mysql(theirs),
+            is_dump=bool(source.dump),
             without_rows=choices.without_rows,
             at_finish=choices.at_finish,
         )
 
         def begin(state: State | None) -> list[str]:
             if state is None or state.plan.id != plan.id:
-                _check_none_is_open(state)
+                check_none_is_open(state)
             return [f"DELETE FROM {TABLE}", storing(plan), storing(Copying(at=time.time()))]
 
         await cluster.prepare()
@@ -118,7 +123,9 @@ async def refresh_accounts(cluster: Cluster, plan: Plan, theirs: Connection) -> 
     return plan
 
 
-def _check_none_is_open(state: State | None) -> None:
+def check_none_is_open(state: State | None) -> None:
+    """Raise `ImportFailed` if an import is under way."""
+    check_not_of_dump(state)
     if state is not None and (state.plan.phase.is_closed or state.plan.sealed):
         verb = "resume" if state.plan.phase is Phase.COPYING else "finish"
         raise ImportFailed(

@@ -16,10 +16,14 @@ from wolfscale.proxy.sql.table_references import keywords
 mentions_own_tables = re.compile(rb"\b(?:mysql|wolfscale)\b", re.IGNORECASE).search
 """This function finds the names without which SQL cannot reach these tables from another schema."""
 
-_OWN_SCHEMA = Refusal("the nodes keep the schema wolfscale and mysql.gtid_slave_pos; leave them out of dumps")
+_OWN_SCHEMA = Refusal(
+    "the nodes keep the schema wolfscale and mysql.gtid_slave_pos; load a dump that has them with "
+    "`wolfscale import dump FILE`"
+)
 _SYSTEM_TABLE = Refusal(
-    "the nodes need MariaDB's system tables; dump with --ignore-database=mysql --ignore-database=wolfscale, "
-    "and accounts with --system=users"
+    "the nodes need MariaDB's system tables. If this is a dump of --all-databases, what it has loaded so far "
+    "is incomplete, views included: drop those databases, and run `wolfscale import dump FILE` on a node's "
+    "machine, which also brings the accounts"
 )
 _ALL_ACCOUNTS = Refusal("it would change the node's own account too; use ALTER USER or DROP USER")
 
