@@ -19,6 +19,7 @@ from tests.soak.copies import differences_from
 from tests.soak.cut_migration import CutMigration
 from tests.soak.faults import PAUSED_TABLE, Faults
 from tests.soak.injections import Harm, Injections, Period
+from tests.soak.mistake import Mistake
 from tests.soak.move import Move
 from tests.soak.outside import OutsideReplica, Sample
 from tests.soak.restores import Restores
@@ -154,6 +155,8 @@ class Run:
         migration = CutMigration(self._stage, cut_chance)
         await migration.prepare()
         await workloads[Bystanders].check_beside_heavy_work()
+        mistake = Mistake(self._stage, random.Random(repr(chance.getstate())))
+        await mistake.prepare()
         await self._cluster.wait_at_rest()
         async with AsyncExitStack() as running:
             for workload in workloads.values():
@@ -166,6 +169,7 @@ class Run:
             await self._stay_calm(workloads)
             self._warm = self._warm or resources.measure(self._cluster)
             await running.enter_async_context(self.restores.watching(self._points))
+            await running.enter_async_context(mistake.running(is_brief=self._is_brief))
             await self._strike_singly(self._only or singles_of(number), workloads, chance)
             waves, end = Period(began=time.time()), max(end, trio.current_time() + waves_seconds)
             # In turns, the waves meet the recovery from a power cut, or it follows them.
@@ -190,7 +194,7 @@ class Run:
         self._timeline.tell("soak", ", ".join(workload.summary() for workload in workloads.values()))
         if not self._timeline.problems:
             await skipped.renew_unreported(self._stage, since=waves.began)
-            await self._judge(workloads, migration)
+            await self._judge(workloads, migration, mistake)
         self._judge_logs()
 
     async def _stay_calm(self, workloads: dict[type, Workload]) -> None:
@@ -227,7 +231,9 @@ class Run:
                 nursery.start_soon(workload.wait_served)
         self._timeline.tell("soak", "all clients are served")
 
-    async def _judge(self, workloads: dict[type, Workload], migration: CutMigration) -> None:
+    async def _judge(
+        self, workloads: dict[type, Workload], migration: CutMigration, mistake: Mistake
+    ) -> None:
         """Check the histories against the leader, and every other copy against that."""
         cluster, problem = self._cluster, self._timeline.problem
         found = await cluster.wait_at_rest()
@@ -236,6 +242,7 @@ class Run:
         for workload in workloads.values():
             await workload.check(leader)
         await migration.check(leader)
+        await mistake.check(leader)
         await self._faults.damage.check_indexes()
         wanted = await contents(partial(cluster.run_on, leader))
         copies = {f"node-{n}": await contents(partial(cluster.run_on, n)) for n in cluster.shape.servers}

@@ -2,8 +2,7 @@
 
 import itertools
 import signal
-from collections import Counter
-from collections.abc import Callable, Generator, Iterator
+from collections.abc import Callable, Generator
 from contextlib import closing, suppress
 from pathlib import Path
 from typing import Annotated, BinaryIO, Final
@@ -17,36 +16,24 @@ from wolfscale.app.node.identity import peer_dialer
 from wolfscale.app.proxies.leader_session import open_log
 from wolfscale.backup.archive import SERVER_ID, ArchiveWriter, events_of, open_archive, reading
 from wolfscale.backup.errors import ArchiveUnusable
-from wolfscale.backup.times import shown_time
 from wolfscale.cli.common.configuration import ConfigOption, read
 from wolfscale.cli.common.default_command import DefaultCommandGroup
-from wolfscale.cli.common.exits import CommandError, Exit
-from wolfscale.cli.common.store import is_store, only_cluster, open_store, read_time
-from wolfscale.cli.common.transfer import printable
+from wolfscale.cli.common.exits import CommandError
+from wolfscale.cli.common.searching import FoundLines, unix_time
+from wolfscale.cli.common.store import is_store, only_cluster, open_store
 from wolfscale.config import Config, ConfigError, find_secret
-from wolfscale.mysql.binlog.commit_marker import is_marker
 from wolfscale.mysql.binlog.dump import DumpDecoder
 from wolfscale.mysql.binlog.errors import BinlogError
-from wolfscale.mysql.binlog.events import parse_gtid_event, parse_query
-from wolfscale.mysql.binlog.header import CHECKSUM_BYTES, EventType, parse_header
 from wolfscale.mysql.binlog.log_request import LogRequest
-from wolfscale.mysql.binlog.rows import TABLE_ID, changed_rows
 from wolfscale.mysql.errors import ServerError
 from wolfscale.node.peers.dialer import Dialer
-from wolfscale.replication.mariadb.schema import SCHEMA
+from wolfscale.undo.search import Search
 
 log = logs.logger("wolfscale.cli.archive")
 
 NAME: Final = "archive"
 SYNC_SECONDS: Final = 1.0
 RETRY_SECONDS: Final = 1.0
-_SHOWN_CHARACTERS: Final = 200
-_STATEMENTS: Final = frozenset({EventType.QUERY, EventType.QUERY_COMPRESSED})
-_VERBS: Final[dict[int, str]] = {
-    EventType.WRITE_ROWS: "INSERT INTO",
-    EventType.UPDATE_ROWS: "UPDATE",
-    EventType.DELETE_ROWS: "DELETE FROM",
-}
 
 
 class _ArchiveGroup(DefaultCommandGroup):
@@ -182,24 +169,18 @@ def find(
 
     `wolfscale restore --until` takes the printed time or GTID. Exits with 1 when nothing matches.
     """
-    wanted, found, first = text.lower(), False, _first_time(since)
+    first, lines = unix_time(since) if since is not None else 0.0, FoundLines()
+    search = Search(
+        lambda found: lines.show(found) if text.lower() in found.text.lower() else None, since=first
+    )
     with closing(_files(place, first, config)) as files:
-        for began, gtid, statement in itertools.chain.from_iterable(map(_statements, files)):
-            if began >= first and wanted in statement.lower():
-                found = True
-                typer.echo(f"{shown_time(began)}  {gtid:<16} {printable(statement[:_SHOWN_CHARACTERS])}")
-    if not found:
+        for file in files:
+            with reading(file) as events:
+                for event in events_of(events):
+                    search.visit(event)
+            search.end()
+    if not lines.count:
         raise CommandError(f"no transaction in {place} has {text!r} in it")
-
-
-def _first_time(since: str | None) -> float:
-    if since is None:
-        return 0.0
-    if (moment := read_time(since)) is None:
-        raise CommandError(
-            f"{since!r} is no time", exit_code=Exit.USAGE, next_step='write "2026-12-21 14:03"'
-        )
-    return moment.timestamp()
 
 
 def _files(place: str, first_time: float, config: Path | None) -> Generator[BinaryIO, None, None]:
@@ -211,44 +192,3 @@ def _files(place: str, first_time: float, config: Path | None) -> Generator[Bina
     stored = (file for span in cluster.catalog.spans() for file in span.files)
     with cluster.log([file for file in stored if file.time >= first_time], None) as found:
         yield from found.files
-
-
-def _statements(file: BinaryIO) -> Iterator[tuple[int, str, str]]:
-    """Yield the time, GTID and SQL of each archived statement; summarize row events by table and count."""
-    began, gtid = 0, ""
-    table_maps: dict[bytes, bytes] = {}
-    counts: Counter[str] = Counter()
-    with reading(file) as events:
-        for event in events_of(events):
-            header = parse_header(event)
-            # A group ends with one of several events, but the next always begins with its GTID.
-            if header.type == EventType.GTID:
-                yield from ((began, gtid, text) for text in _changes(counts))
-                began, gtid = header.timestamp, str(parse_gtid_event(event, header.server_id).gtid)
-                table_maps, counts = {}, Counter()
-            elif header.type in _STATEMENTS:
-                compressed = header.type == EventType.QUERY_COMPRESSED
-                text = parse_query(event, end=len(event) - CHECKSUM_BYTES, compressed=compressed).sql
-                if text not in ("BEGIN", "COMMIT") and not is_marker(event):
-                    yield began, gtid, " ".join(text.split())
-            elif header.type == EventType.TABLE_MAP:
-                table_maps[event[TABLE_ID]] = event
-            elif table_map := table_maps.get(event[TABLE_ID]) if header.type in _VERBS else None:
-                _count(table_map + event, counts)
-    yield from ((began, gtid, text) for text in _changes(counts))
-
-
-def _count(events: bytes, counts: Counter[str]) -> None:
-    try:
-        for change in changed_rows(events):
-            if change.table.schema != SCHEMA:
-                counts[f"{_VERBS[change.type]} {change.table.schema}.{change.table.name}"] += change.count
-    except BinlogError:
-        counts[""] += 1
-
-
-def _changes(counts: Counter[str]) -> list[str]:
-    """Summarize a transaction's row events as one line per table and operation."""
-    if "" in counts:
-        return ["changes of rows"]
-    return [f"{what}: {count} row{'s' if count > 1 else ''}" for what, count in counts.items()]

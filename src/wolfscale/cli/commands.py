@@ -33,6 +33,7 @@ COMMANDS: Final = {
     "take-over": "Make the survivors a cluster, after a majority is lost.",
     "remove": "Remove a member from the cluster.",
     "leave": "Remove this machine's node from its cluster.",
+    "undo": "Find a wrong transaction, and take it back.",
     "backup": "Back up all of the cluster's data, or verify a backup.",
     "archive": "Keep the committed log as files, for a restore up to any moment.",
     "restore": "Make a new cluster's first node from a backup.",

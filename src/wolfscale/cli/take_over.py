@@ -1,6 +1,5 @@
 """`wolfscale take-over` makes the survivors a cluster in place, after a majority is lost for good."""
 
-import sys
 from functools import partial
 from typing import Annotated
 
@@ -15,7 +14,7 @@ from wolfscale.app.sites.takeover_plan import Plan, plan_takeover
 from wolfscale.backup.times import shown_time
 from wolfscale.cli.common.as_owner import read_with_secret
 from wolfscale.cli.common.configuration import ConfigOption
-from wolfscale.cli.common.exits import CommandError, Exit
+from wolfscale.cli.common.confirmation import confirm
 from wolfscale.cli.common.members import on_members
 from wolfscale.cli.common.tables import wide_console
 
@@ -33,12 +32,7 @@ def command(
     plan = plan_takeover(survey)
     _show(plan, survey)
     if not yes:
-        if not sys.stdin.isatty():
-            raise CommandError(
-                "nothing was changed", exit_code=Exit.USAGE, next_step="confirm on a terminal, or add --yes"
-            )
-        if not typer.confirm("Are the others gone for good, and shall the survivors take over?"):
-            raise CommandError("nothing was changed")
+        confirm("Are the others gone for good, and shall the survivors take over?")
     leader = on_members(settings, partial(take_over, plan, say))
     names = sorted(one.name for one in plan.survivors)
     typer.echo(f"{leader.name} leads and takes writes (term {leader.term}); members: {', '.join(names)}")

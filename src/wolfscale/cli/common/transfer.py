@@ -54,11 +54,14 @@ class Progress:
 
     def tell(self, count: int, more: str = "") -> None:
         """Report that `count` bytes are done, unless the progress line was updated too recently."""
+        self.show(f"{self._what} {shown_size(count)} in {time.monotonic() - self._began:.0f} s{more}")
+
+    def show(self, line: str) -> None:
+        """Make any text the progress line, unless that was updated too recently."""
         now = time.monotonic()
         if now - self._reported_at < self._pause:
             return
         self._reported_at = now
-        line = f"{self._what} {shown_size(count)} in {now - self._began:.0f} s{more}"
         if self._on_terminal:
             print(f"\r{line:<70}", end="", file=sys.stderr, flush=True)
             self._open = True

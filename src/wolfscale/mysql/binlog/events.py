@@ -16,6 +16,7 @@ from wolfscale.mysql.binlog.errors import BinlogError
 from wolfscale.mysql.binlog.gtid import Gtid
 from wolfscale.mysql.binlog.header import (
     CHECKSUM_BYTES,
+    HEADER,
     HEADER_BYTES,
     EventFlag,
     EventType,
@@ -106,6 +107,11 @@ def parse_gtid_event(event: bytes | bytearray | memoryview, server_id: int) -> G
         raise BinlogError(f"a Gtid event of {len(event)} bytes is too short")
     sequence, domain, flags2 = _GTID.unpack_from(event, HEADER_BYTES)
     return GtidEvent(gtid=Gtid(domain=domain, server_id=server_id, sequence=sequence), flags2=flags2)
+
+
+def gtid_of(event: bytes) -> Gtid:
+    """Return the GTID of a Gtid event; see `parse_gtid_event`."""
+    return parse_gtid_event(event, HEADER.unpack_from(event)[2]).gtid
 
 
 def read_gtid_flags(body: PacketBuffer) -> tuple[int, int]:

@@ -45,7 +45,7 @@ _XID = int(EventType.XID)
 _STANDALONE = int(GroupFlag.STANDALONE)
 _TRANSACTIONAL = int(GroupFlag.TRANSACTIONAL)
 _CLASSIFYING_FLAGS = int(GroupFlag.TRANSACTIONAL | NOT_PLAIN_FLAGS)
-_CONTROL = frozenset(
+CONTROL_EVENTS = frozenset(
     {
         EventType.STOP,
         EventType.ROTATE,
@@ -57,6 +57,7 @@ _CONTROL = frozenset(
         EventType.START_ENCRYPTION,
     }
 )
+"""These events belong to a file or a dump, and not to a group."""
 _ENDS_GROUP = frozenset({EventType.XID, EventType.XA_PREPARE})
 _ENDS_STANDALONE = frozenset({EventType.QUERY, EventType.QUERY_COMPRESSED, EventType.EXECUTE_LOAD_QUERY})
 _ENDING_STATEMENTS = (b"COMMIT", b"ROLLBACK")
@@ -218,7 +219,7 @@ class GroupAssembler:
                 raise BinlogError(f"an event of {len(data)} bytes claims to be {length} bytes long")
             if self._checksums or event_type == EventType.FORMAT_DESCRIPTION:
                 check_checksum(data)
-            if event_type in _CONTROL:
+            if event_type in CONTROL_EVENTS:
                 self._control(event_type, data)
                 return []
             if event_type == _GTID:
@@ -231,7 +232,7 @@ class GroupAssembler:
             if len(data) < HEADER_BYTES:
                 raise BinlogError(f"the first {len(data)} bytes of an event have no header")
             _, event_type, _, length, end_position, _ = HEADER.unpack_from(data)
-            if event_type in _CONTROL or event_type == _GTID:
+            if event_type in CONTROL_EVENTS or event_type == _GTID:
                 raise BinlogError(f"an event of type {event_type} is {length} bytes long")
             self._event = _Event(data, event_type, length, end_position)
         event = self._event

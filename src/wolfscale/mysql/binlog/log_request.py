@@ -39,6 +39,7 @@ class LogRequest(msgspec.Struct, frozen=True, kw_only=True):
         dummy_events: whether other events replace the statements that only the cluster's members need.
         until: where the dump begins and ends, if the replica has an UNTIL position.
         periodic: whether the reader comes back every few seconds, so that its visit is not worth logging.
+        since: with `oldest`, a Unix time before which the node may leave groups out.
     """
 
     server_id: int
@@ -55,3 +56,4 @@ class LogRequest(msgspec.Struct, frozen=True, kw_only=True):
     dummy_events: bool = False
     until: Until | None = None
     periodic: bool = False
+    since: float = 0.0

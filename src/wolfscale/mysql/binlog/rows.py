@@ -5,9 +5,10 @@ for certain stops the parsing, since a wrong length would give wrong numbers. So
 and sql/field.cc of 10.11.
 """
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from functools import lru_cache
+from typing import NamedTuple
 
 import msgspec
 
@@ -34,10 +35,18 @@ _METADATA_BYTES = {
     **dict.fromkeys((4, 5, *_FRACTIONAL_BYTES, *_BLOBS), 1),
     **dict.fromkeys((_VARCHAR, _COMPRESSED_VARCHAR, _BIT, _DECIMAL, _ENUM, _SET, _STRING), 2),
 }
-_DIGITS_BYTES = (0, 1, 1, 2, 2, 3, 3, 4, 4, 4)
+DIGITS_BYTES = (0, 1, 1, 2, 2, 3, 3, 4, 4, 4)
+"""A DECIMAL stores up to nine digits in this many bytes."""
 
-Length = Callable[[PacketBuffer], int]
-"""A length function returns the size of the value at the buffer's position, consuming any length prefix."""
+Image = tuple[bytes | None, ...]
+"""An image has each column's value without its length prefix; None for NULL and for unlogged columns."""
+
+
+class Length(NamedTuple):
+    """A column's values have a prefix with their length, or a fixed size, or else an unknown one."""
+
+    prefix_bytes: int = 0
+    fixed_bytes: int = 0
 
 
 class WrittenGroup(msgspec.Struct, frozen=True, kw_only=True):
@@ -61,12 +70,14 @@ class Table(msgspec.Struct, frozen=True, kw_only=True, gc=False):
         schema: the name of the table's schema.
         name: the table's name.
         types: the type number of each column.
-        lengths: the length function of each column.
+        metadata: the parameters of each column's type.
+        lengths: the length of each column's values.
     """
 
     schema: str
     name: str
     types: bytes
+    metadata: tuple[bytes, ...]
     lengths: tuple[Length, ...]
 
 
@@ -77,13 +88,13 @@ class ChangedRows(msgspec.Struct, frozen=True, kw_only=True):
         table: the table that the rows belong to.
         type: the event type: `WRITE_ROWS`, `UPDATE_ROWS` or `DELETE_ROWS`.
         count: the number of rows.
-        first: the first row's values, or its old values in an update; None for NULL and for unlogged columns.
+        first: the first row's values, or its old values in an update.
     """
 
     table: Table
     type: int
     count: int
-    first: tuple[bytes | None, ...]
+    first: Image
 
     def integer(self, column: int, *, signed: bool = True) -> int | None:
         """Return the first row's integer in a column (from 0), or None if it is missing or not an integer."""
@@ -175,6 +186,49 @@ def row_images(table_map: bytes, event: bytes) -> tuple[bytes, list[bytes], list
     return data[: starts[0]], [data[start : start + size] for start in starts], rows
 
 
+def table_of(table_map: bytes) -> Table:
+    """Return the table that a Table_map event describes.
+
+    Raises:
+        BinlogError: the event is truncated.
+    """
+    try:
+        return _table(table_map[BODY_AT:-CHECKSUM_BYTES])
+    except RemoteProtocolError as error:
+        raise BinlogError(f"a Table_map event cannot be read: {error}") from error
+
+
+def row_values(table: Table, event: bytes) -> tuple[frozenset[int], list[tuple[Image | None, Image | None]]]:
+    """Return the columns that all images of a rows event have, and each row before and after its change.
+
+    Raises:
+        BinlogError: the event cannot be parsed with certainty.
+    """
+    kind, body, rows = event[4], PacketBuffer(event[BODY_AT:-CHECKSUM_BYTES]), []
+    has_before, has_after = kind != EventType.WRITE_ROWS, kind != EventType.DELETE_ROWS
+    try:
+        images = _bitmaps(kind, table, body)
+        while body.remaining:
+            before = _row(table, images[0], body) if has_before else None
+            rows.append((before, _row(table, images[-1], body) if has_after else None))
+    except RemoteProtocolError as error:
+        raise BinlogError(f"a row event cannot be read: {error}") from error
+    return frozenset(images[0]).intersection(images[-1]), rows
+
+
+def build_image(table: Table, present: Sequence[int], image: Image) -> bytes:
+    """Return some columns of an image as a rows event holds them."""
+    nulls, values = 0, []
+    for number, column in enumerate(present):
+        if (value := image[column]) is None:
+            nulls |= 1 << number
+        elif prefix := table.lengths[column].prefix_bytes:
+            values.append(len(value).to_bytes(prefix, "little") + value)
+        else:
+            values.append(value)
+    return nulls.to_bytes((len(present) + 7) // 8, "little") + b"".join(values)
+
+
 _OTHER_ROWS = frozenset({20, 21, 22, 30, 31, 32, 166, 167, 168, 169, 170, 171, 172})
 """These row event types are not parsed: old formats, other servers' formats, compressed and partial rows."""
 
@@ -209,42 +263,32 @@ def _table(table_map: bytes) -> Table:
     body = PacketBuffer(table_map)
     schema, name = _name(body)
     types, metadata = body.lenenc_bytes(), PacketBuffer(body.lenenc_bytes())
-    lengths = tuple(_length(kind, metadata.take(_METADATA_BYTES.get(kind, 0))) for kind in types)
-    return Table(schema=schema, name=name, types=types, lengths=lengths)
+    parameters = tuple(metadata.take(_METADATA_BYTES.get(kind, 0)) for kind in types)
+    lengths = tuple(map(_length, types, parameters))
+    return Table(schema=schema, name=name, types=types, metadata=parameters, lengths=lengths)
 
 
 def _length(kind: int, metadata: bytes) -> Length:
-    """Return the function that gives the length of a column's values."""
-    fixed = _FIXED_BYTES.get(kind)
+    fixed = _FIXED_BYTES.get(kind, 0)
     if kind in _FRACTIONAL_BYTES:
         fixed = _FRACTIONAL_BYTES[kind] + (metadata[0] + 1) // 2
     elif kind == _BIT:
         fixed = metadata[1] + (metadata[0] > 0)
     elif kind == _DECIMAL:
         precision, scale = metadata
-        fixed = sum(count // 9 * 4 + _DIGITS_BYTES[count % 9] for count in (precision - scale, scale))
+        fixed = sum(count // 9 * 4 + DIGITS_BYTES[count % 9] for count in (precision - scale, scale))
     elif kind in _BLOBS:
-        return _after(metadata[0])
+        return Length(prefix_bytes=metadata[0])
     elif kind in (_VARCHAR, _COMPRESSED_VARCHAR):
-        return _after(1 if int.from_bytes(metadata, "little") < 256 else 2)
+        return Length(prefix_bytes=1 if int.from_bytes(metadata, "little") < 256 else 2)
     elif kind in (_ENUM, _SET, _STRING):
         # The upper bits of a long CHAR's length are hidden, inverted, in its type.
         if metadata[0] in (_ENUM, _SET):
             fixed = metadata[1]
         else:
             longest = metadata[1] | (((metadata[0] & 0x30) ^ 0x30) << 4)
-            return _after(1 if longest < 256 else 2)
-    if fixed is None:
-        return _unknown
-    return lambda _: fixed
-
-
-def _after(length_bytes: int) -> Length:
-    return lambda buffer: int.from_bytes(buffer.take(length_bytes), "little")
-
-
-def _unknown(_: PacketBuffer) -> int:
-    raise BinlogError("a column has a type whose length is not known")
+            return Length(prefix_bytes=1 if longest < 256 else 2)
+    return Length(fixed_bytes=fixed)
 
 
 def _bitmaps(kind: int, table: Table, body: PacketBuffer) -> list[list[int]]:
@@ -257,10 +301,13 @@ def _bitmaps(kind: int, table: Table, body: PacketBuffer) -> list[list[int]]:
     return images
 
 
-def _row(table: Table, present: Sequence[int], body: PacketBuffer) -> tuple[bytes | None, ...]:
+def _row(table: Table, present: Sequence[int], body: PacketBuffer) -> Image:
     nulls = int.from_bytes(body.take((len(present) + 7) // 8), "little")
     values: list[bytes | None] = [None] * len(table.types)
     for number, column in enumerate(present):
         if not nulls >> number & 1:
-            values[column] = body.take(table.lengths[column](body))
+            prefix, fixed = table.lengths[column]
+            if not (prefix or fixed):
+                raise BinlogError("a column has a type whose length is not known")
+            values[column] = body.take(fixed or int.from_bytes(body.take(prefix), "little"))
     return tuple(values)

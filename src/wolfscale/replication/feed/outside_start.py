@@ -25,7 +25,7 @@ from wolfscale.replication.log.file_positions import (
 from wolfscale.replication.log.group_reader import GroupReader
 from wolfscale.replication.log.interface import ReplicatedLog
 from wolfscale.replication.log.positions import CommittedSequence
-from wolfscale.replication.log.start_position import POSITION_ERRNO, find_start, oldest_start
+from wolfscale.replication.log.start_position import POSITION_ERRNO, find_start, oldest_start, start_before
 
 ADVICE = "copy the data again, and start at the copy's position"
 CHECKPOINT_SECONDS = 5.0
@@ -70,7 +70,7 @@ async def find_outside_start(log: ReplicatedLog, request: LogRequest) -> Start:
     if request.file_position is not None:
         return await _at_file_position(log, *request.file_position)
     if request.oldest:
-        gtids, index = oldest_start(log)
+        gtids, index = await start_before(log, request.since) if request.since else oldest_start(log)
     else:
         gtids = _newest_gtid(parse_gtid_position(request.until.start if request.until else request.position))
         index = await find_start(log, gtids, advice=ADVICE)

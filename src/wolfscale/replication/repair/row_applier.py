@@ -22,13 +22,14 @@ from wolfscale.replication.members.notice import Cause
 from wolfscale.replication.repair.displaced_rows import DisplacedRows
 
 _DUPLICATES = frozenset({Errno.DUP_KEY, Errno.DUP_ENTRY, Errno.DUP_ENTRY_WITH_KEY_NAME})
-_CONFLICTS = _DUPLICATES | {
+CONFLICTS = _DUPLICATES | {
     Errno.KEY_NOT_FOUND,
     Errno.NO_REFERENCED_ROW,
     Errno.ROW_IS_REFERENCED,
     Errno.NO_REFERENCED_ROW_2,
     Errno.ROW_IS_REFERENCED_2,
 }
+"""A row change that does not fit the present rows gets one of these errors."""
 
 Report = Callable[[Cause, Collection[TableName]], Awaitable[None]]
 """This function records a concern about tables, before they are changed."""
@@ -91,7 +92,7 @@ class RowApplier:
         try:
             if again and not ((traits := await self._traits_of(table)).has_key or traits.has_transactions):
                 await self._leave_out(table, is_fault=traits.hides_rows)
-            elif not await self._fits(change, _CONFLICTS):
+            elif not await self._fits(change, CONFLICTS):
                 for row, deletion, insertion in change.each_row():
                     await self._apply_row(row, deletion, insertion)
         except BinlogError:
@@ -108,7 +109,7 @@ class RowApplier:
     async def _apply_row(
         self, row: RowChange, deletion: RowChange | None, insertion: RowChange | None
     ) -> None:
-        if await self._fits(row, _CONFLICTS):
+        if await self._fits(row, CONFLICTS):
             return
         table = row.table
         if deletion is not None and not (traits := await self._traits_of(table)).has_key:

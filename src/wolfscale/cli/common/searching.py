@@ -1,0 +1,36 @@
+"""The commands that search the log take times and print transactions alike."""
+
+from typing import Final
+
+import typer
+
+from wolfscale.backup.times import shown_time
+from wolfscale.cli.common.exits import CommandError, Exit
+from wolfscale.cli.common.store import read_time
+from wolfscale.cli.common.transfer import printable
+from wolfscale.undo.search import Found
+
+_SHOWN_CHARACTERS: Final = 200
+
+
+def unix_time(text: str) -> float:
+    """Return the time that an option names, in seconds since 1970.
+
+    Raises:
+        CommandError: the text is no time.
+    """
+    if (moment := read_time(text)) is None:
+        raise CommandError(f"{text!r} is no time", exit_code=Exit.USAGE, next_step='write "2026-12-21 14:03"')
+    return moment.timestamp()
+
+
+class FoundLines:
+    """This object prints what a search has found, and counts the lines."""
+
+    def __init__(self) -> None:
+        self.count = 0
+
+    def show(self, found: Found) -> None:
+        """Print one line."""
+        self.count += 1
+        typer.echo(f"{shown_time(found.began)}  {found.gtid:<16} {printable(found.text[:_SHOWN_CHARACTERS])}")

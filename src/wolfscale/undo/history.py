@@ -1,0 +1,110 @@
+"""A history takes from the log the transactions that are to be undone, and what has happened since."""
+
+import sqlite3
+from collections.abc import Collection, Iterator
+from typing import Final
+
+from wolfscale.mysql.binlog.events import Statement, is_statement, parse_gtid_event
+from wolfscale.mysql.binlog.header import EventType, parse_header
+from wolfscale.mysql.binlog.rows import ROWS_EVENTS, TABLE_ID, mapped_table, row_values, table_of
+from wolfscale.mysql.binlog.two_phase_alter import is_dummy
+from wolfscale.mysql.changed_tables import TableName
+from wolfscale.replication.log.group_tables import XA_FLAGS, statement_of
+from wolfscale.replication.mariadb.schema import SCHEMA
+from wolfscale.undo import records
+from wolfscale.undo.errors import Inexact
+from wolfscale.undo.records import Record
+from wolfscale.undo.spool import check_room
+
+MAX_ROW_BYTES: Final = 256 << 20
+"""In hexadecimal, a row of this size still fits into a statement."""
+_SHOWN_CHARACTERS: Final = 100
+
+
+class History:
+    """A history gets the log's events from the first of some transactions on.
+
+    Attributes:
+        times: the Unix time of each of the transactions that has been found, by its GTID.
+        table_maps: the Table_map event of each table whose rows they have changed.
+        undone: the records of what has been undone of them, each with the GTID of that piece.
+        new_foreign_keys: the number of later statements that may have made a foreign key.
+    """
+
+    def __init__(self, gtids: Collection[str], spool: sqlite3.Connection) -> None:
+        self.times: dict[str, int] = {}
+        self.table_maps: dict[TableName, bytes] = {}
+        self.undone: dict[Record, str] = {}
+        self.new_foreign_keys = 0
+        self._wanted = frozenset(gtids)
+        self._spool = spool
+        self._gtid, self._flags = "", 0
+        self._maps: dict[bytes, bytes] = {}
+        self._involved: set[str] = set()
+        """These tables include those that cascades could reach at the time (MARIADB.md, 42.1)."""
+        spool.execute("CREATE TABLE events (gtid, schema_name, table_name, event)")
+
+    def events(self) -> Iterator[tuple[str, TableName, bytes]]:
+        """Yield the rows events of the transactions in order, each after its GTID and its table."""
+        for gtid, schema, name, event in self._spool.execute("SELECT * FROM events ORDER BY rowid"):
+            yield gtid, TableName(schema, name), event
+
+    def visit(self, event: bytes) -> None:
+        """Take the next event.
+
+        Raises:
+            Inexact: the event shows that the transactions cannot be undone.
+        """
+        kind, is_wanted = event[4], self._gtid in self._wanted
+        if kind == EventType.GTID:
+            self._begin(event)
+        elif kind == EventType.TABLE_MAP:
+            self._maps[event[TABLE_ID]] = event
+            if is_wanted:
+                self._involved.add(str(mapped_table(event)).lower())
+        elif kind in ROWS_EVENTS:
+            self._take_rows(self._maps[event[TABLE_ID]], event)
+        elif kind in (EventType.QUERY, EventType.QUERY_COMPRESSED):
+            if is_wanted and not (own := statement_of(event)).sql.startswith(("SAVEPOINT ", "COMMIT")):
+                raise Inexact(f"{self._gtid} has a statement, and not only rows: {_shown(own)}")
+            if is_statement(self._flags):
+                self._take_ddl(statement_of(event))
+        elif is_wanted and kind not in (EventType.XID, EventType.ANNOTATE_ROWS):
+            raise Inexact(f"{self._gtid} has an event of type {kind}, which an undo cannot read")
+
+    def _begin(self, event: bytes) -> None:
+        header = parse_header(event)
+        begin = parse_gtid_event(event, header.server_id)
+        self._gtid, self._flags, self._maps = str(begin.gtid), begin.flags2, {}
+        if self._gtid in self._wanted:
+            self.times[self._gtid] = header.timestamp
+            if self._flags & XA_FLAGS:
+                raise Inexact(f"{self._gtid} is a part of an XA transaction")
+
+    def _take_rows(self, table_map: bytes, event: bytes) -> None:
+        table = mapped_table(table_map)
+        if table == records.TABLE:
+            for before, after in row_values(table_of(table_map), event)[1]:
+                if before is not None:
+                    self.undone.pop(Record.in_image(before), None)
+                if after is not None and (record := Record.in_image(after)).gtid in self._wanted:
+                    self.undone[record] = self._gtid
+        # The nodes' other rows stay: without its idempotency key, a repeated request would run again.
+        if self._gtid in self._wanted and (table.schema != SCHEMA or table == records.TABLE):
+            if len(event) > MAX_ROW_BYTES:
+                raise Inexact(f"a row of {table} takes more than {MAX_ROW_BYTES >> 20} MiB in the log")
+            check_room()
+            self.table_maps.setdefault(table, table_map)
+            self._spool.execute("INSERT INTO events VALUES (?, ?, ?, ?)", (self._gtid, *table, event))
+
+    def _take_ddl(self, statement: Statement) -> None:
+        if not self._involved or is_dummy(statement.sql.encode()):
+            return
+        named = statement.changed_tables
+        if named is None or any(str(table).lower() in self._involved for table in named):
+            raise Inexact(f"later DDL may have changed its tables, in {self._gtid}: {_shown(statement)}")
+        self.new_foreign_keys += bool(named) and "REFERENCES" in statement.sql.upper()
+
+
+def _shown(statement: Statement) -> str:
+    return " ".join(statement.sql.split())[:_SHOWN_CHARACTERS]

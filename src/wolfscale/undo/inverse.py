@@ -1,0 +1,85 @@
+"""Steps are taken as rows events, which restore the logged bytes and fire no trigger."""
+
+import time
+from collections.abc import Iterable, Iterator, Sequence
+from itertools import groupby
+from operator import attrgetter
+from typing import NamedTuple
+
+from wolfscale.mysql.binlog.header import EventType, build_event
+from wolfscale.mysql.binlog.row_changes import binlog_statement
+from wolfscale.mysql.binlog.rows import STATEMENT_END, TABLE_ID, build_image
+from wolfscale.mysql.buffer import lenenc_int
+from wolfscale.mysql.client import Connection
+from wolfscale.mysql.errors import ServerError
+from wolfscale.replication.repair.row_applier import CONFLICTS
+from wolfscale.undo.later_changes import later_changes
+from wolfscale.undo.plan import Conflict, Step
+from wolfscale.undo.tables import Table
+
+
+class _Shape(NamedTuple):
+    """The rows of one event have the same table, type of change, and columns in each image."""
+
+    table: int
+    type: EventType
+    columns: tuple[Sequence[int], ...]
+
+
+class _Write(NamedTuple):
+    step: Step
+    shape: _Shape
+    images: bytes
+
+
+async def take_steps(session: Connection, tables: Sequence[Table], steps: Sequence[Step]) -> list[Conflict]:
+    """Lock, compare and change the rows in the open transaction, which must not commit after conflicts."""
+    newest = {step.row: step for step in reversed(steps)}
+    conflicts, updated = await later_changes(session, tables, newest.values(), locks=True)
+    if not conflicts:
+        await session.query("SET time_zone=DEFAULT")  # for generated columns (MARIADB.md, 40.3)
+        conflicts = await _apply(session, tables, list(_writes(tables, steps, updated)))
+        await session.query("SET time_zone='+00:00', timestamp=DEFAULT")
+    return conflicts
+
+
+def _writes(tables: Sequence[Table], steps: Iterable[Step], updated: set[int]) -> Iterator[_Write]:
+    for step in steps:
+        table, before, after = tables[step.table], step.before, step.after
+        restored = logged = [n for n in range(len(table.layout.types)) if n not in step.unlogged]
+        if before is not None and after is not None:
+            # An automatic timestamp is not guarded, and stays if it dates a later update.
+            wanted = step.guarded if step.row in updated else step.guarded | step.changed
+            restored = [n for n in logged if n in wanted and before[n] != after[n]]
+        if step.follows_other:
+            updated.add(step.row)
+        sides = [(columns, image) for columns, image in ((logged, after), (restored, before)) if image]
+        shape = _Shape(step.table, step.inverse, tuple(columns for columns, _ in sides))
+        yield _Write(step, shape, b"".join([build_image(table.layout, *side) for side in sides]))
+
+
+async def _apply(session: Connection, tables: Sequence[Table], writes: Sequence[_Write]) -> list[Conflict]:
+    """Make the writes that keys and foreign keys allow, and find the others by halving."""
+    await session.query("SAVEPOINT wolfscale_undo")
+    runs = groupby(writes, attrgetter("shape"))
+    events = (
+        _events(tables[shape.table], shape, b"".join([each.images for each in run])) for shape, run in runs
+    )
+    try:
+        await session.query(binlog_statement(b"".join(events)))
+    except ServerError as error:
+        if error.errno not in CONFLICTS:
+            raise
+        await session.query("ROLLBACK TO SAVEPOINT wolfscale_undo")
+        if not (half := len(writes) // 2):
+            return [(writes[0].step, f"gets error {error.errno}: {error.message}")]
+        return await _apply(session, tables, writes[:half]) + await _apply(session, tables, writes[half:])
+    return []
+
+
+def _events(table: Table, shape: _Shape, images: bytes) -> bytes:
+    width = len(table.layout.types)
+    bitmaps = (sum(1 << n for n in each).to_bytes((width + 7) // 8, "little") for each in shape.columns)
+    head = table.table_map[TABLE_ID] + STATEMENT_END.to_bytes(2, "little") + lenenc_int(width)
+    body = b"".join([head, *bitmaps, images])
+    return table.table_map + build_event(shape.type, body, server_id=0, timestamp=int(time.time()))

@@ -1,0 +1,180 @@
+"""A log reader passes each committed event on once, whichever members and stored files it has to read."""
+
+from collections.abc import Callable, Sequence
+from contextlib import closing
+from itertools import islice
+from typing import Final
+
+import msgspec
+import trio
+from msgspec.structs import replace
+
+from wolfscale.backup.archive import SERVER_ID
+from wolfscale.backup.errors import BackupError
+from wolfscale.backup.keeper.log_copy import SILENCE_SECONDS, OpenLog
+from wolfscale.backup.store.names import LogFile
+from wolfscale.backup.store.rclone import Remote
+from wolfscale.mysql.binlog.dump import DumpDecoder
+from wolfscale.mysql.binlog.events import gtid_of
+from wolfscale.mysql.binlog.groups import CONTROL_EVENTS
+from wolfscale.mysql.binlog.gtid import Gtid
+from wolfscale.mysql.binlog.header import EventType, check_checksum, parse_header
+from wolfscale.mysql.binlog.log_request import LogRequest
+from wolfscale.mysql.errors import ConnectionLost, ServerError
+from wolfscale.undo.errors import NotInLog
+from wolfscale.undo.stored_log import stored_events
+
+Visit = Callable[[bytes], None]
+
+_REQUEST: Final = LogRequest(
+    server_id=SERVER_ID, position="", heartbeat_seconds=None, non_blocking=True, periodic=True
+)
+_STORED_EVENTS: Final = 256
+"""A thread reads this many events of the store at a time."""
+
+
+class _EnoughRead(Exception):
+    """A visitor raises this to end the reading of a member's log."""
+
+
+class LogReader:
+    """A reader goes through the log once.
+
+    Args:
+        open_log: opens a member's log.
+        members: returns the members' peer addresses, beginning with this machine's.
+        leader: returns the leader's, if it is known.
+        store: the store of the automatic backups, if there is one.
+    """
+
+    def __init__(
+        self,
+        open_log: OpenLog,
+        *,
+        members: Callable[[], Sequence[str]],
+        leader: Callable[[], str | None],
+        store: Remote | None,
+    ) -> None:
+        self._open_log = open_log
+        self._members = members
+        self._leader = leader
+        self._store = store
+        self._reached: Gtid | None = None
+        self._place = self._visited = (0, 0)
+        """A place is a group's GTID sequence number, and the number of an event in it."""
+
+    async def read(self, first: Gtid, last: Gtid, visit: Visit) -> None:
+        """Visit the events from one transaction to at least another, without those of earlier calls.
+
+        Raises:
+            NotInLog: neither a member nor the store has the first transaction.
+            ConnectionLost: no member responds, or the last transaction was lost with its leader.
+        """
+        if self._reached == last:
+            return
+        # Each term begins with a write of the leader, so a client's transaction follows one of its term.
+        after = self._reached or replace(first, sequence=first.sequence - 1)
+        request = replace(_REQUEST, position=str(after), leader_position=str(last))
+        try:
+            newest = await self._from_members(request, self._once(visit))
+        except NotInLog:
+            stored = await self._from_store(lambda file: file.last.sequence > after.sequence, visit)
+            if stored is None:
+                raise
+            after = stored
+            newest = await self._from_members(replace(request, position=str(after)), self._once(visit))
+        self._reached = reached = newest or after
+        if reached.server_id > last.server_id or reached.sequence < last.sequence:
+            raise ConnectionLost("the leader has changed")
+
+    async def read_since(self, moment: float, visit: Visit) -> None:
+        """Visit the events from a Unix time, or a little before it, as far as the log or the store has them.
+
+        Raises:
+            ConnectionLost: no member responds.
+            BackupError: the store cannot be read; the member's log has been visited all the same.
+        """
+        request = replace(_REQUEST, oldest=True, since=moment)
+        try:
+            if self._store is not None and parse_header(await self._oldest()).timestamp >= moment:
+                await self._from_store(lambda file: file.time >= moment, visit)
+        except BackupError:
+            await self._from_members(request, self._once(visit))
+            raise
+        await self._from_members(request, self._once(visit))
+
+    def _once(self, visit: Visit) -> Visit:
+        def visit_if_new(event: bytes) -> None:
+            sequence, number = self._place
+            begins = event[4] == EventType.GTID
+            self._place = (gtid_of(event).sequence, 0) if begins else (sequence, number + 1)
+            if self._place > self._visited:
+                check_checksum(event)
+                visit(event)
+                self._visited = self._place
+
+        return visit_if_new
+
+    async def _oldest(self) -> bytes:
+        """Return the first Gtid event of a member's log."""
+        found = []
+
+        def keep(event: bytes) -> None:
+            found.append(event)
+            raise _EnoughRead
+
+        await self._from_members(replace(_REQUEST, oldest=True), keep)
+        if not found:
+            raise ConnectionLost("the log has no transaction yet")
+        return found[0]
+
+    async def _from_store(self, is_wanted: Callable[[LogFile], bool], visit: Visit) -> Gtid | None:
+        """Visit stored events until they overlap a member's log, and return their last GTID, if any."""
+        if self._store is None:
+            return None
+        newest, visit = None, self._once(visit)
+        with closing(stored_events(self._store, await self._oldest(), is_wanted)) as events:
+            while batch := await trio.to_thread.run_sync(lambda: list(islice(events, _STORED_EVENTS))):
+                newest = _visit_all(batch, visit) or newest
+        return newest
+
+    async def _from_members(self, request: LogRequest, visit: Visit) -> Gtid | None:
+        """Visit the events of the first member that has them, and return the last GTID, if any."""
+        problem: Exception = ConnectionLost("no member sends its log: look with `wolfscale status`")
+        # The leader is spared the long first read. Later ones hold locks, and cannot wait for a follower.
+        preferred = self._leader() if self._reached else None
+        for address in filter(None, dict.fromkeys([preferred, *self._members()])):
+            try:
+                return await self._from_member(address, request, visit)
+            except _EnoughRead:
+                return None
+            except ServerError:
+                problem = NotInLog("no member's log has this transaction, and no store of backups")
+            except (OSError, trio.BrokenResourceError, trio.TooSlowError):
+                continue
+        raise problem
+
+    async def _from_member(self, address: str, request: LogRequest, visit: Visit) -> Gtid | None:
+        decoder, event, newest = DumpDecoder(semi_sync=False), bytearray(), None
+        with trio.fail_after(SILENCE_SECONDS):
+            stream = await self._open_log(address, msgspec.msgpack.encode(request))
+        async with stream:
+            while not decoder.ended:
+                with trio.fail_after(SILENCE_SECONDS):
+                    if not (data := await stream.receive_some()):
+                        raise ConnectionError(f"the node at {address} has ended the stream of its log")
+                events = []
+                for part in decoder.feed(data):
+                    event += part.data
+                    if part.last:
+                        events.append(bytes(event))
+                        event.clear()
+                newest = _visit_all(events, visit) or newest
+        return newest
+
+
+def _visit_all(events: Sequence[bytes], visit: Visit) -> Gtid | None:
+    for event in events:
+        if event[4] not in CONTROL_EVENTS:
+            visit(event)
+    return next((gtid_of(event) for event in reversed(events) if event[4] == EventType.GTID), None)

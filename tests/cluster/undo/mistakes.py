@@ -1,0 +1,36 @@
+"""Tests make mistakes on a cluster, and undo them in their own process."""
+
+from contextlib import asynccontextmanager
+
+from tests.support.cluster.commands import run
+from wolfscale.app.undo import open_cluster
+from wolfscale.cli.common.configuration import read
+from wolfscale.mysql.binlog.gtid import parse_gtid
+from wolfscale.undo.spool import open_spool
+from wolfscale.undo.undo import Undo
+
+LENIENT = "SET sql_mode = 'ALLOW_INVALID_DATES,NO_AUTO_VALUE_ON_ZERO'"
+
+
+async def commit(cluster, *statements):
+    """Run a transaction as a client, and return its GTID, or "" if it has changed nothing."""
+    *_, ((gtid,),) = await run(cluster, 1, [LENIENT, "BEGIN", *statements, "COMMIT", "SELECT @@last_gtid"])
+    return gtid
+
+
+@asynccontextmanager
+async def undoing(cluster, *gtids, progress=lambda _line: None):
+    """Yield an undo of some transactions, before its preview."""
+    with open_spool() as spool:
+        async with open_cluster(read(cluster.node(2).config_path)) as reached:
+            yield Undo(reached, [parse_gtid(gtid) for gtid in gtids], spool, progress)
+
+
+async def undo_all(cluster, *gtids):
+    """Undo what is not in conflict; return the pieces, and the conflicts after the preview and in the end."""
+    async with undoing(cluster, *gtids) as undo:
+        await undo.preview()
+        foreseen = undo.conflicts
+        await undo.run(leaves_conflicts=True)
+        await undo.list_conflicts(print, 10)
+        return undo.pieces, foreseen, undo.conflicts

@@ -1,0 +1,121 @@
+"""An operator finds a mistake, sees what its undo would do, and confirms it."""
+
+import time
+
+import pytest
+
+from tests.cluster.undo.mistakes import commit
+from tests.support.cluster.backups import backing_up, planned, wait_backup, wait_uploaded
+from tests.support.cluster.bulk import insert_bulk
+from tests.support.cluster.commands import config_of, run, wolfscale
+from tests.support.cluster.comparing import assert_identical
+from tests.support.waiting import until
+from wolfscale.backup.times import shown_time
+from wolfscale.cli.common.exits import Exit
+
+pytestmark = pytest.mark.cluster
+
+ORDERS = (
+    "CREATE OR REPLACE TABLE orders (id INT AUTO_INCREMENT PRIMARY KEY, state ENUM('open', 'paid', 'void'), "
+    "note TEXT)",
+    "INSERT INTO orders SELECT seq, 'open', CONCAT('n\x1b', seq) FROM seq_1_to_100",
+)
+
+
+async def undo(cluster, *arguments):
+    code, told, words = await wolfscale("undo", *arguments, *config_of(cluster, 1))
+    assert "Traceback" not in words, words
+    return code, told.decode() + words
+
+
+async def test_wrong_transaction_is_found_shown_and_undone_without_the_later_changes(cluster):
+    await run(cluster, 1, ORDERS)
+    gtid = await commit(cluster, "DELETE FROM orders WHERE id > 50", "UPDATE orders SET state = 'void'")
+    later = await commit(
+        cluster,
+        "UPDATE orders SET state = 'paid' WHERE id = 7",
+        "UPDATE orders SET note = 'later' WHERE id = 8",
+        "INSERT INTO orders (state) VALUES ('paid')",
+    )
+    await cluster.wait_level()
+    code, said = await undo(cluster, "find", "--table", "demo.orders", "--min-rows", "10")
+    assert f"{gtid} DELETE FROM demo.orders: 50 rows" in " ".join(said.split())
+    assert (code, later in said.split()) == (Exit.OK, False)
+
+    before = await run(cluster, 1, ["CHECKSUM TABLE orders"])
+    code, said = await undo(cluster, gtid, "--yes")
+    assert code == Exit.FAILED
+    assert "demo.orders: 50 rows to insert\n  id=51, state='open', note='n\\x1b51'\n" in said
+    assert (conflict := "demo.orders (id=7, state='void' -> 'open') was changed later, in state") in said
+    assert (await undo(cluster, gtid, "--leave-conflicts"))[0] == Exit.USAGE
+    assert await run(cluster, 1, ["CHECKSUM TABLE orders"]) == before
+
+    code, said = await undo(cluster, gtid, "--leave-conflicts", "--yes")
+    assert (code, f"Left as they are: 1 row\n  {conflict}" in said) == (Exit.OK, True), said
+    states = "SELECT state, COUNT(*), SUM(note = 'later') FROM orders GROUP BY state"
+    assert await run(cluster, 2, [states]) == [(("open", 99, 1), ("paid", 2, 0))]
+    await assert_identical(cluster)
+
+
+async def test_second_run_takes_the_corrected_rows_and_brings_none_back_twice(cluster):
+    await run(cluster, 1, ORDERS)
+    gtid = await commit(cluster, "DELETE FROM orders")
+    await commit(cluster, "INSERT INTO orders (id) VALUES (5)")
+    _, said = await undo(cluster, gtid, "--leave-conflicts", "--yes")
+    assert "would duplicate another in the key PRIMARY" in said
+    await commit(cluster, "DELETE FROM orders")
+    assert (await undo(cluster, gtid, "--yes"))[0] == Exit.OK
+    assert await run(cluster, 1, ["SELECT id, state FROM orders"]) == [((5, "open"),)]
+    code, said = await undo(cluster, gtid, "--yes")
+    assert (code, "All of it is undone already" in said) == (Exit.OK, True)
+
+
+async def test_wrong_arguments_get_their_cause(cluster):
+    await run(cluster, 1, ORDERS)
+    gtid = await commit(cluster, "DELETE FROM orders")
+    domain, term, sequence = gtid.split("-")
+    for arguments, exit_code, words in (
+        (["orders"], Exit.USAGE, "is no GTID"),
+        ([""], Exit.USAGE, "is no GTID"),
+        (["0-1-0"], Exit.FAILED, "check the GTID"),
+        ([f"{domain}-{term}9-{sequence}"], Exit.FAILED, "check the GTID"),
+        (
+            [gtid, f"{gtid}000", "--yes"],
+            Exit.FAILED,
+            f"nothing was changed: the log has no transaction {gtid}000",
+        ),
+        (["find", "--since", "noon"], Exit.USAGE, "is no time"),
+        (["find", "--since", shown_time(time.time() + 600)], Exit.FAILED, "no transaction"),
+        (["find", "--until", "2020-01-01"], Exit.FAILED, "the log begins at"),
+    ):
+        code, said = await undo(cluster, *arguments)
+        assert (code, words in said) == (exit_code, True), said
+
+
+async def test_store_supplies_a_transaction_that_the_log_has_dropped(tmp_path):
+    store = tmp_path / "store"
+    store.mkdir()
+    settings = {**backing_up(str(store)), "wal": {"segment_size_mb": 1, "max_size_mb": 6}}
+    async with planned(1, settings) as cluster:
+        await cluster.start()
+        await wait_backup(cluster, 1, lambda seen: seen.backup_at)
+        await run(cluster, 1, ORDERS)
+        gtid = await commit(cluster, "DELETE FROM orders")
+        for _ in range(3):
+            await run(cluster, 1, ["CREATE OR REPLACE TABLE bulk (id INT PRIMARY KEY, v LONGBLOB)"])
+            insert_bulk(cluster, 1, 4)
+            await wait_uploaded(cluster, 1)
+        config = cluster.node(1).config_path
+        with_store = config.read_text()
+        config.write_text(with_store.replace(str(store), str(tmp_path)))
+
+        async def is_dropped():
+            return "no member's log has this transaction" in (await undo(cluster, gtid))[1]
+
+        await until(is_dropped, "the log to drop the mistake", every=1)
+        config.write_text(with_store)
+        _, said = await undo(cluster, "find")
+        assert (said.split().count(gtid), said.count("CREATE OR REPLACE TABLE bulk")) == (1, 3), said
+        code, said = await undo(cluster, gtid, "--yes")
+        assert code == Exit.OK, said
+        assert await run(cluster, 1, ["SELECT COUNT(*) FROM orders"]) == [((100,),)]

@@ -1,0 +1,165 @@
+"""An undo refuses what it cannot do exactly, also if that arises while it runs."""
+
+import pytest
+import trio
+
+from tests.cluster.undo.mistakes import commit, undo_all, undoing
+from tests.support.cluster.commands import run
+from tests.support.cluster.comparing import assert_identical
+from tests.support.cluster.moving import replace_leader
+from wolfscale.mysql.client import Connection
+from wolfscale.mysql.errors import ConnectionLost
+from wolfscale.undo import plan
+from wolfscale.undo.errors import Conflicts, Inexact
+
+pytestmark = pytest.mark.cluster
+
+CHILD = "CREATE TABLE c (id INT PRIMARY KEY, CONSTRAINT up FOREIGN KEY (id) REFERENCES t (id) ON {} CASCADE)"
+DELETE, ROWS = "DELETE FROM t WHERE id > 5", "SELECT * FROM t"
+
+
+async def begin(cluster, *statements):
+    table = "CREATE TABLE t (id INT PRIMARY KEY, a INT, b INT) SELECT seq id, seq a, 50 b FROM seq_1_to_40"
+    await run(cluster, 1, ["CREATE OR REPLACE DATABASE demo", "USE demo", table, *statements])
+
+
+@pytest.mark.parametrize(
+    ("before", "mistake", "after", "reason"),
+    [
+        (CHILD.format("DELETE"), DELETE, "DO 0", "cascade to demo.c"),
+        (CHILD.format("DELETE"), "INSERT INTO t (id) VALUES (0)", "INSERT INTO c VALUES (0)", "cascade to"),
+        (CHILD.format("UPDATE"), "UPDATE t SET id = -id", "DO 0", "cascade to demo.c"),
+        (CHILD.format("DELETE"), DELETE, "ALTER TABLE c DROP FOREIGN KEY up", "later DDL"),
+        (CHILD.format("DELETE"), DELETE, "DROP TABLE c", "later DDL"),
+        ("DO 0", DELETE, "ALTER TABLE t MODIFY a INT AFTER b", "later DDL"),
+        ("DO 0", DELETE, "TRUNCATE t", "later DDL"),
+        ("DO 0", DELETE, "CREATE OR REPLACE DATABASE demo", "no longer exists"),
+        ("DO 0", "TRUNCATE t", "DO 0", "has a statement"),
+        ("DO 0", "CREATE TABLE c SELECT * FROM t", "DO 0", "has a statement"),
+        ("ALTER TABLE t DROP PRIMARY KEY", DELETE, "DO 0", "no primary key"),
+        ("ALTER TABLE t ADD SYSTEM VERSIONING", DELETE, "DO 0", "system versioned"),
+        ("ALTER TABLE t ENGINE=Aria", DELETE, "DO 0", "engine Aria"),
+    ],
+)
+async def test_undo_that_would_not_be_exact_is_refused(cluster, before, mistake, after, reason):
+    await begin(cluster, before)
+    gtid = await commit(cluster, mistake)
+    await run(cluster, 1, [after])
+    async with undoing(cluster, gtid) as undo:
+        with pytest.raises(Inexact, match=reason):
+            await undo.preview()
+
+
+async def test_both_parts_of_an_xa_transaction_are_refused(cluster):
+    await begin(cluster)
+    xa, last = "XA {} 'x'".format, "SELECT @@last_gtid"
+    results = await run(cluster, 1, [xa("START"), DELETE, xa("END"), xa("PREPARE"), last, xa("COMMIT"), last])
+    for ((gtid,),) in (results[4], results[6]):
+        async with undoing(cluster, gtid) as undo:
+            with pytest.raises(Inexact, match="XA transaction"):
+                await undo.preview()
+
+
+@pytest.mark.parametrize(
+    ("before", "mistake", "after"),
+    [
+        (CHILD.format("UPDATE CASCADE ON DELETE"), "UPDATE t SET a = 0", "DO 0"),
+        ("DO 0", DELETE, "CREATE TABLE saved SELECT * FROM t"),
+        ("CREATE SEQUENCE s NOCACHE", "UPDATE t SET a = -NEXTVAL(s)", "DO 0"),
+        ("ALTER TABLE t DROP PRIMARY KEY, ADD UNIQUE (id)", "UPDATE t SET a = 0", "DO 0"),
+        ("ALTER TABLE t ADD v LONGTEXT DEFAULT (IF(id = 9, REPEAT('x', 17 << 20), ''))", DELETE, "DO 0"),
+    ],
+)
+async def test_harmless_neighbour_of_a_refusal_is_undone(cluster, before, mistake, after):
+    await begin(cluster, before)
+    wanted = await run(cluster, 1, ["CHECKSUM TABLE t"])
+    gtid = await commit(cluster, mistake)
+    await run(cluster, 1, [after])
+    await undo_all(cluster, gtid)
+    assert await run(cluster, 1, ["CHECKSUM TABLE t"]) == wanted
+
+
+@pytest.mark.parametrize(
+    ("definition", "mistakes", "later"),
+    [
+        ("CHECK (a < b)", ["UPDATE t SET a = 0"], "UPDATE t SET b = 1"),
+        ("product INT AS (a * b) STORED", ["UPDATE t SET a = 0"], "UPDATE t SET b = 1"),
+        ("UNIQUE (a) USING HASH", ["UPDATE t SET a = -a"], "INSERT INTO t SELECT -id, -a, b FROM t"),
+        (
+            "UNIQUE (a) USING HASH",
+            ["DELETE FROM t"],
+            "INSERT INTO t SELECT 99 + seq, seq, 0 FROM seq_1_to_40",
+        ),
+        ("KEY (a)", ["UPDATE t SET a = -1", "UPDATE t SET a = -2"], "UPDATE t SET a = -1"),
+        ("KEY (a)", ["DELETE FROM t", "INSERT INTO t (id) SELECT seq FROM seq_1_to_40"], "DELETE FROM t"),
+    ],
+)
+async def test_rows_that_cannot_go_back_stay_as_they_are(cluster, monkeypatch, definition, mistakes, later):
+    monkeypatch.setattr(plan, "PIECE_STEPS", 30)
+    await begin(cluster, f"ALTER TABLE t ADD {definition}")
+    gtid = await commit(cluster, *mistakes)
+    _, wanted = await run(cluster, 1, [later, ROWS])
+    pieces, _, left = await undo_all(cluster, gtid)
+    assert (pieces, left, await run(cluster, 1, [ROWS])) == ([], 40, [wanted])
+
+
+async def test_change_between_two_mistakes_is_not_overwritten(cluster):
+    await begin(cluster)
+    first, _, second = [await commit(cluster, f"UPDATE t SET a = {value}") for value in (-1, -2, -3)]
+    assert await undo_all(cluster, first, second) == ([], 40, 40)
+
+
+@pytest.mark.parametrize(
+    ("meanwhile", "error"),
+    [
+        ("UPDATE t SET a = 0", Conflicts),
+        ("CREATE TABLE c (id INT KEY, FOREIGN KEY (id) REFERENCES t (id)) SELECT -1 id", Conflicts),
+        ("ALTER TABLE t MODIFY a INT AFTER b", Inexact),
+        (CHILD.format("DELETE"), Inexact),
+    ],
+)
+async def test_change_between_two_pieces_stops_the_undo(cluster, monkeypatch, meanwhile, error):
+    def interfere(line):
+        if line.startswith("undone 30 of"):
+            with cluster.clients.connect(1) as client:
+                client.query(meanwhile)
+
+    monkeypatch.setattr(plan, "PIECE_STEPS", 30)
+    await begin(cluster)
+    gtid = await commit(cluster, "INSERT INTO t SELECT -id, a, b FROM t")
+    async with undoing(cluster, gtid, progress=interfere) as undo:
+        with pytest.raises(error):
+            await undo.run(leaves_conflicts=False)
+    assert await run(cluster, 1, ["SELECT COUNT(*) FROM t WHERE id < 0"]) == [((10,),)]
+
+
+async def test_each_piece_counts_once_through_lost_responses_a_failover_and_a_second_undo(
+    cluster, monkeypatch
+):
+    query, commits = Connection.query, []
+
+    async def disturbed(session, sql):
+        if sql == "COMMIT":
+            commits.append(sql)
+            if len(commits) == 4:
+                await replace_leader(cluster)
+        result = await query(session, sql)
+        if sql == "COMMIT" and len(commits) in (2, 6):
+            raise ConnectionLost("the response is lost")
+        return result
+
+    async def run_undo():
+        async with undoing(cluster, gtid) as undo:
+            await undo.run(leaves_conflicts=False)
+            assert len(undo.pieces) == 8
+
+    await begin(cluster)
+    wanted = await run(cluster, 1, [ROWS])
+    gtid = await commit(cluster, "UPDATE t SET a = -a", "DELETE FROM t")
+    monkeypatch.setattr(plan, "PIECE_STEPS", 10)
+    monkeypatch.setattr(Connection, "query", disturbed)
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(run_undo)
+        nursery.start_soon(run_undo)
+    await assert_identical(cluster)
+    assert await run(cluster, 1, [ROWS]) == wanted

@@ -1,0 +1,89 @@
+"""An operator undoes a mistake, then the undo, and so on, while the faults strike and kill the command."""
+
+import itertools
+import random
+import time
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from pathlib import Path
+
+import trio
+
+from tests.soak.injections import Period
+from tests.soak.workloads.base import Stage, run_on_plain
+from tests.support.cluster.commands import config_of
+from tests.support.forked_nodes import run_command
+from tests.support.waiting import PATIENCE
+
+TABLE = "{0}.mistaken"
+SCHEMA = (
+    f"CREATE OR REPLACE TABLE {TABLE} (id INT PRIMARY KEY, total INT, note INT)",
+    f"INSERT INTO {TABLE} SELECT seq, seq, 0 FROM {{0}}.seq_1_to_4000",
+)
+MISTAKE = ("BEGIN", f"UPDATE {TABLE} SET total = 0", f"DELETE FROM {TABLE} WHERE id % 2", "COMMIT")
+LATER = f"UPDATE {TABLE} SET note = id WHERE id % 10 = 0"
+CHECKSUM = f"CHECKSUM TABLE {TABLE}"
+PAUSE_SECONDS = 20
+ATTEMPTS = 20
+
+
+class Mistake:
+    """In the end the table must be that of the plain MariaDB, which has not run the mistake."""
+
+    def __init__(self, stage: Stage, chance: random.Random) -> None:
+        self._stage = stage
+        self._cluster = stage.cluster
+        self._chance = chance
+        self._gtids: list[str] = []
+
+    async def prepare(self) -> None:
+        """Make the mistake and a later change; no fault is under way."""
+        statements = (*SCHEMA, *MISTAKE, "SELECT @@last_gtid", LATER)
+        *_, ((gtid,),), _ = await self._cluster.on_writable([each.format("demo") for each in statements])
+        self._gtids = [gtid]
+
+    @asynccontextmanager
+    async def running(self, *, is_brief: bool) -> AsyncIterator[None]:
+        """Undo during the block, an odd number of times."""
+        async with trio.open_nursery() as operator:
+            operator.start_soon(self._go_back_and_forth, over := trio.Event(), is_brief)
+            yield
+            over.set()
+
+    async def check(self, leader: int) -> None:
+        """Compare the table with the oracle's."""
+        statements = ("CREATE DATABASE {0}", *SCHEMA, LATER, CHECKSUM, "DROP DATABASE {0}")
+        *_, ((_, wanted),), _ = await run_on_plain(
+            self._stage.oracle, [each.format("sound") for each in statements]
+        )
+        [(_, found)] = await self._cluster.query(leader, CHECKSUM.format("demo"))
+        assert found == wanted, "the undo has not given the rows of a server without the mistake"
+
+    async def _go_back_and_forth(self, over: trio.Event, is_brief: bool) -> None:
+        for count in itertools.count(1):
+            with trio.move_on_after(self._chance.uniform(0, 2 * PAUSE_SECONDS)):
+                await over.wait()
+            await self._undo()
+            if count % 2 and (is_brief or over.is_set()):
+                return
+
+    async def _undo(self) -> None:
+        cluster, timeline = self._cluster, self._stage.timeline
+        host = cluster.shape.veteran
+        network = Path(cluster.network_namespace(cluster.node(host)))
+        for attempt in range(ATTEMPTS):
+            since = Period(began=time.time())
+            with trio.move_on_after(3 * PATIENCE if attempt else self._chance.uniform(1, 8)):
+                arguments = ("undo", *self._gtids, "--yes", *config_of(cluster, host))
+                code, output, errors = await run_command(*arguments, network=network)
+                timeline.tell(
+                    "undo", f"attempt {attempt + 1} exited with {code}: {' '.join(errors.split())[-300:]}"
+                )
+                if code == 0:
+                    self._gtids = output.decode().rpartition("wolfscale undo")[2].split()
+                    return
+                assert "Traceback" not in errors, errors
+                assert "conflict" not in errors, output
+                self._stage.availability.demand(self._stage.faults.during(since), "a failed undo", errors)
+                await trio.sleep(5)
+        raise AssertionError("the undo does not get to its end")
