@@ -184,6 +184,7 @@ async def test_copy_that_would_lose_a_table_fails_and_the_next_is_whole(statemen
                 account=database.account,
                 data_directory=database.data_directory,
                 owner=database.server.owner,
+                record=donor.store.path,
             )
             pending = list(statements)
 

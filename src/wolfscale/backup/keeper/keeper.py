@@ -36,6 +36,7 @@ from wolfscale.replication.mariadb.server.children import data_owner
 from wolfscale.replication.mariadb.server.process import Account
 from wolfscale.replication.members.backups import KeeperReport, Restorable, WrongData
 from wolfscale.replication.recovery.backup_programs import RunningServer
+from wolfscale.replication.recovery.node_record import RECORD_FILE
 
 log = logs.logger("wolfscale.backup.keeper")
 
@@ -57,7 +58,7 @@ class Keeper:
         node: the member's name.
         target: the store.
         schedule: the times of uploads and expiry.
-        spool: an empty directory for the files that wait for their upload.
+        spool: an empty directory in the node's own, for the files that wait for their upload.
         orders: the node's first orders.
         open_log: opens a stream of a member's log.
     """
@@ -254,7 +255,7 @@ class Keeper:
 
     async def _check_settings(self, source: Source) -> None:
         end = _end_of(self._directory.catalog)
-        settings = await settings_of(_server(source))
+        settings = await settings_of(_server(source, self._spool.parent))
         if self._settings is None or differences(settings, self._settings[0]):
             self._settings = settings, self._settings_known_at or 0
             self._review()
@@ -315,7 +316,7 @@ class Keeper:
         self._copied_bytes = 0
         try:
             async with uploading(directory, name, self._spool, patience_seconds=patience) as upload:
-                server = _server(source)
+                server = _server(source, self._spool.parent)
                 taken = await take(
                     server, upload.pipe, node=self._node, clock=self._now, on_progress=on_progress
                 )
@@ -361,7 +362,7 @@ def _end_of(catalog: Catalog) -> int:
     return catalog.spans()[-1].last.sequence if catalog.backups else 0
 
 
-def _server(source: Source) -> RunningServer:
+def _server(source: Source, node_directory: Path) -> RunningServer:
     directory = Path(source.data_directory)
     return RunningServer(
         socket_path=source.socket_path,
@@ -369,4 +370,5 @@ def _server(source: Source) -> RunningServer:
         data_directory=directory,
         owner=data_owner(directory),
         program=Path(source.program) if source.program else None,
+        record=node_directory / RECORD_FILE,
     )

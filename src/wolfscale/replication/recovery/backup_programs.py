@@ -28,7 +28,6 @@ from wolfscale.replication.recovery.backup_replica import ReplicaHold, is_replic
 from wolfscale.replication.recovery.backup_spool import Spool
 from wolfscale.replication.recovery.backup_stages import joined_stages
 from wolfscale.replication.recovery.clone_files import BACKUP_OPTIONS, private_options_file
-from wolfscale.replication.recovery.node_record import RECORD_FILE
 from wolfscale.replication.server_errors import CloneFailed
 from wolfscale.threads import in_thread
 
@@ -51,7 +50,7 @@ class RunningServer:
         owner: the system user that may read the files; None for this process's own user.
         program: the server's mariadbd, beside which the backup program is looked for; with None, only the
             usual program directories are searched.
-        record: the file of the node record; with None, it lies beside the data directory.
+        record: the file of the node record.
     """
 
     socket_path: str
@@ -59,7 +58,7 @@ class RunningServer:
     data_directory: Path
     owner: Owner | None
     program: Path | None = None
-    record: Path | None = None
+    record: Path
 
 
 class _Pause:
@@ -174,9 +173,8 @@ async def send_files(server: RunningServer, send: Callable[[bytes], Awaitable[No
                 _session(server) as connection,
                 _session(server) as locker,
             ):
-                record = server.record or server.data_directory.with_name(RECORD_FILE)
                 hold = (
-                    ReplicaHold(locker, server.account, record)
+                    ReplicaHold(locker, server.account, server.record)
                     if await is_replica(locker)
                     else AriaLock(locker, server.data_directory)
                 )
