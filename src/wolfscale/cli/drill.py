@@ -1,7 +1,6 @@
 """`wolfscale backup drill` proves that the automatic backups can be restored."""
 
 import logging
-import signal
 from contextlib import AbstractAsyncContextManager, nullcontext
 from pathlib import Path
 from typing import Annotated, Final
@@ -18,11 +17,17 @@ from wolfscale.backup.drill.leader_comparison import OpenLeader
 from wolfscale.backup.drill.scratch import scratch_in
 from wolfscale.backup.errors import StoreFailed
 from wolfscale.backup.selection import Until
-from wolfscale.backup.service import options_of_data
 from wolfscale.backup.store.choice import choose
 from wolfscale.backup.store.names import Manifest
 from wolfscale.cli.common.configuration import ConfigOption
 from wolfscale.cli.common.exits import CommandError
+from wolfscale.cli.common.scratch import (
+    DIRECTORY,
+    BufferPoolOption,
+    DirectoryOption,
+    interrupt_on_signals,
+    scratch_options,
+)
 from wolfscale.cli.common.store import (
     BackupNameOption,
     TargetArgument,
@@ -32,31 +37,18 @@ from wolfscale.cli.common.store import (
 )
 from wolfscale.cli.common.transfer import Steps, headed, printable, shown_duration
 from wolfscale.cli.restore import become_owner
-from wolfscale.cli.validate import server_variables
 from wolfscale.config import Config, ConfigError, find_secret
 from wolfscale.config.models import BackupConfig, DatabaseConfig
-from wolfscale.host.resources import own_resources
 from wolfscale.replication.mariadb.server.managed import ManagedServer
 from wolfscale.replication.mariadb.server.process import Account
-from wolfscale.replication.mariadb.settings import ServerOptions, variable_of
 
 NAME: Final = "drill"
-_MEMORY_SHARE: Final = 16
-"""A node leaves about a quarter of the memory free, of which a drill beside it takes a quarter."""
-_LEAST_POOL_MB: Final = 128
 
 
 def command(
     target: TargetArgument = None,
-    directory: Annotated[
-        Path, typer.Option("--directory", metavar="DIR", help="Where there is room for a copy of the data.")
-    ] = Path("/var/tmp"),
-    buffer_pool_mb: Annotated[
-        int | None,
-        typer.Option(
-            "--buffer-pool-mb", min=16, help="The copy's buffer pool. Default: a 16th of the memory."
-        ),
-    ] = None,
+    directory: DirectoryOption = DIRECTORY,
+    buffer_pool_mb: BufferPoolOption = None,
     no_compare: Annotated[
         bool,
         typer.Option("--no-compare", help="Do not ask the leader, as when the backup's cluster is gone."),
@@ -72,14 +64,7 @@ def command(
     """
     settings, store = read_if_any(config), open_target(target, config)
     database = settings.database if settings is not None else DatabaseConfig()
-    # Other options may name files of the node's own server, and DATA DIRECTORY may name its tables' place.
-    plugins = [option for option in database.options if variable_of(option).startswith("plugin_load")]
-    extra = (
-        *plugins,
-        *options_of_data(server_variables(settings) if settings else {}),
-        "--skip-symbolic-links",
-    )
-    pool_mb = buffer_pool_mb or max(_LEAST_POOL_MB, own_resources().memory_mb // _MEMORY_SHARE)
+    options = scratch_options(settings, buffer_pool_mb)
     leader, cluster = _leader(settings, no_compare=no_compare), only_cluster(store)
     # The keeper must be able to read the report, and the server the keys of encrypted tables.
     if store.is_directory or settings is not None:
@@ -89,9 +74,7 @@ def command(
     choice = choose(cluster.catalog, Until(), name)
     typer.echo(str(cluster), err=True)
     logs.configure(level=logging.WARNING)
-    # The copy must be removed, also where a shell has made SIGINT ignored.
-    signal.signal(signal.SIGINT, signal.default_int_handler)
-    signal.signal(signal.SIGTERM, lambda *_: signal.raise_signal(signal.SIGINT))
+    interrupt_on_signals()
 
     async def run(server: ManagedServer, steps: Steps) -> Result:
         async with leader as open_leader:
@@ -107,7 +90,6 @@ def command(
             return await drill.run()
 
     with scratch_in(directory) as scratch, Steps() as steps:
-        options = ServerOptions(buffer_pool_mb=pool_mb, extra=extra)
         server = ManagedServer(
             scratch, account=Account(password=""), options=options, program=database.mariadbd
         )
