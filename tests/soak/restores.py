@@ -16,6 +16,7 @@ from tests.soak import damage
 from tests.soak.cluster import DATABASE
 from tests.soak.copies import differences_from
 from tests.soak.faults import MISTYPED
+from tests.soak.injections import Period
 from tests.soak.outside import OutsideReplica, Sample
 from tests.soak.workloads.base import Ledger, Stage
 from tests.support.cluster.commands import config_of, wolfscale
@@ -23,6 +24,7 @@ from tests.support.cluster.under_test import ClusterUnderTest
 from tests.support.contents import contents
 from tests.support.forked_nodes import run_command
 from tests.support.waiting import PATIENCE, until
+from wolfscale.backup.drill.drill import CUT_SHORT
 from wolfscale.backup.store.catalog import Catalog, Span
 from wolfscale.backup.store.names import MANIFESTS, Manifest
 from wolfscale.backup.times import shown_time
@@ -52,6 +54,7 @@ class Restores:
         self._cluster = stage.cluster
         self._timeline = stage.timeline
         self._count = stage.availability.count
+        self._injected = stage.faults
         self._outside = outside
         self._damage = damaged
         self._turns = trio.Semaphore(AT_ONCE)
@@ -101,9 +104,11 @@ class Restores:
         taken_at = datetime.fromisoformat(backup[1]).timestamp() if backup else math.inf
         has_passed = any(at >= taken_at for at in self._cluster.last_resorts())
         self._drill_met_last_resort |= has_passed and bool(failures)
+        faults = self._injected.during(Period(began=began))
         for each in failures:
             # The drill's server gets the member's options, among which a fault may have put a wrong one.
             is_outage = (was_down and str(self._cluster.store) in each) or f"option '{MISTYPED}'" in each
+            is_outage |= bool(was_down or faults) and each.startswith((CUT_SHORT, "the store lacks the log"))
             if not is_outage and not self._is_excused(each, past_last_resort=has_passed):
                 self._timeline.problem(f"a drill has failed: {words}")
             else:
