@@ -56,6 +56,7 @@ nav:
       - upgrades.md
       - security.md
       - sizing.md
+      - undo.md
       - failover.md
       - slow-members.md
       - monitoring.md

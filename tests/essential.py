@@ -87,6 +87,9 @@ PROMISES = {
         "replication/recovery/test_clone_mariadb.py::test_fact_15"
     ],
     "A backup becomes a new cluster": ["cluster/backups/test_backup.py::test_backup_under_writers"],
+    "A mistake is undone, and later changes stay": [
+        "cluster/undo/test_undo_command.py::test_wrong_transaction"
+    ],
     "HTTP reads and writes": [
         "api/test_writing_mariadb.py",
         "cluster/test_http_writes.py::test_every_type",
