@@ -6,7 +6,7 @@ from typing import Final
 
 from wolfscale.mysql.binlog.events import Statement, is_statement, parse_gtid_event
 from wolfscale.mysql.binlog.header import EventType, parse_header
-from wolfscale.mysql.binlog.rows import ROWS_EVENTS, TABLE_ID, mapped_table, row_values, table_of
+from wolfscale.mysql.binlog.rows import ROWS_EVENTS, TABLE_ID, Image, mapped_table, row_values, table_of
 from wolfscale.mysql.binlog.two_phase_alter import is_dummy
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.replication.log.group_tables import XA_FLAGS, statement_of
@@ -40,6 +40,8 @@ class History:
         self._spool = spool
         self._gtid, self._flags = "", 0
         self._maps: dict[bytes, bytes] = {}
+        self._uncommitted: list[tuple[Image | None, Image | None]] = []
+        """The current group has changed these records, but may end in ROLLBACK (MARIADB.md, 42.3)."""
         self._involved: set[str] = set()
         """These tables include those that cascades could reach at the time (MARIADB.md, 42.1)."""
         spool.execute("CREATE TABLE events (gtid, schema_name, table_name, event)")
@@ -69,13 +71,16 @@ class History:
                 raise Inexact(f"{self._gtid} has a statement, and not only rows: {_shown(own)}")
             if is_statement(self._flags):
                 self._take_ddl(statement_of(event))
-        elif is_wanted and kind not in (EventType.XID, EventType.ANNOTATE_ROWS):
+        elif kind == EventType.XID:
+            self._commit()
+        elif is_wanted and kind != EventType.ANNOTATE_ROWS:
             raise Inexact(f"{self._gtid} has an event of type {kind}, which an undo cannot read")
 
     def _begin(self, event: bytes) -> None:
         header = parse_header(event)
         begin = parse_gtid_event(event, header.server_id)
         self._gtid, self._flags, self._maps = str(begin.gtid), begin.flags2, {}
+        self._uncommitted.clear()
         if self._gtid in self._wanted:
             self.times[self._gtid] = header.timestamp
             if self._flags & XA_FLAGS:
@@ -84,11 +89,7 @@ class History:
     def _take_rows(self, table_map: bytes, event: bytes) -> None:
         table = mapped_table(table_map)
         if table == records.TABLE:
-            for before, after in row_values(table_of(table_map), event)[1]:
-                if before is not None:
-                    self.undone.pop(Record.in_image(before), None)
-                if after is not None and (record := Record.in_image(after)).gtid in self._wanted:
-                    self.undone[record] = self._gtid
+            self._uncommitted += row_values(table_of(table_map), event)[1]
         # The nodes' other rows stay: without its idempotency key, a repeated request would run again.
         if self._gtid in self._wanted and (table.schema != SCHEMA or table == records.TABLE):
             if len(event) > MAX_ROW_BYTES:
@@ -96,6 +97,13 @@ class History:
             check_room()
             self.table_maps.setdefault(table, table_map)
             self._spool.execute("INSERT INTO events VALUES (?, ?, ?, ?)", (self._gtid, *table, event))
+
+    def _commit(self) -> None:
+        for before, after in self._uncommitted:
+            if before is not None:
+                self.undone.pop(Record.in_image(before), None)
+            if after is not None and (record := Record.in_image(after)).gtid in self._wanted:
+                self.undone[record] = self._gtid
 
     def _take_ddl(self, statement: Statement) -> None:
         if not self._involved or is_dummy(statement.sql.encode()):

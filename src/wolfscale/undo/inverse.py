@@ -13,7 +13,6 @@ from wolfscale.mysql.buffer import lenenc_int
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.errors import ServerError
 from wolfscale.replication.repair.row_applier import CONFLICTS
-from wolfscale.undo.later_changes import later_changes
 from wolfscale.undo.plan import Conflict, Step
 from wolfscale.undo.tables import Table
 
@@ -32,14 +31,16 @@ class _Write(NamedTuple):
     images: bytes
 
 
-async def take_steps(session: Connection, tables: Sequence[Table], steps: Sequence[Step]) -> list[Conflict]:
-    """Lock, compare and change the rows in the open transaction, which must not commit after conflicts."""
-    newest = {step.row: step for step in reversed(steps)}
-    conflicts, updated = await later_changes(session, tables, newest.values(), locks=True)
-    if not conflicts:
-        await session.query("SET time_zone=DEFAULT")  # for generated columns (MARIADB.md, 40.3)
-        conflicts = await _apply(session, tables, list(_writes(tables, steps, updated)))
-        await session.query("SET time_zone='+00:00', timestamp=DEFAULT")
+async def take_steps(
+    session: Connection, tables: Sequence[Table], steps: Sequence[Step], updated: set[int]
+) -> list[Conflict]:
+    """Change rows that the open transaction has locked and compared; after conflicts it must not commit.
+
+    `updated` has the rows with a later change in other columns.
+    """
+    await session.query("SET time_zone=DEFAULT")  # for generated columns (MARIADB.md, 40.3)
+    conflicts = await _apply(session, tables, list(_writes(tables, steps, set(updated))))
+    await session.query("SET time_zone='+00:00', timestamp=DEFAULT")
     return conflicts
 
 

@@ -10,31 +10,41 @@ from wolfscale.undo.scratch import AFTER, NUMBERED, Scratch, by_table
 from wolfscale.undo.tables import Table
 
 
-async def later_changes(
-    session: Connection, tables: Sequence[Table], steps: Iterable[Step], *, locks: bool
-) -> tuple[list[Conflict], set[int]]:
-    """Return the steps that would overwrite a later change, and the rows with one that they would not."""
-    conflicts, updated = [], set()
-    for table, own in by_table(tables, (step for step in steps if step.after is not None)):
-        # Whether an automatic timestamp goes back depends on all columns.
-        wanted = table.ordinary if table.automatic else frozenset().union(*{step.guarded for step in own})
-        scratch = Scratch(session, "after", table, sorted(wanted & table.ordinary | {*table.primary}))
-        await scratch.create()
-        await scratch.add(own, AFTER)
-        numbered = {str(step.number): step for step in own}
-        for number, exists, flags in (await session.query(_differing(scratch) + " FOR UPDATE" * locks)).rows:
-            step = numbered[number or ""]
-            differing = {
-                column for column, flag in zip(scratch.columns, flags or "", strict=True) if flag == "0"
-            }
-            if exists == "0":
-                conflicts.append((step, "was deleted later, or has another key"))
-            elif overwritten := sorted(differing & step.guarded.union(table.primary)):
-                names = ", ".join(table.columns[column].name for column in overwritten)
-                conflicts.append((step, f"was changed later, in {names}"))
-            else:
-                updated.add(step.row)
-    return conflicts, updated
+class LaterChanges:
+    """This object compares the rows of some steps, in one session."""
+
+    def __init__(self, session: Connection, tables: Sequence[Table], steps: Iterable[Step]) -> None:
+        self._session = session
+        self._parts: list[tuple[Scratch, list[Step]]] = []
+        for table, own in by_table(tables, (step for step in steps if step.after is not None)):
+            # Whether an automatic timestamp goes back depends on all columns.
+            wanted = table.ordinary if table.automatic else frozenset().union(*{step.guarded for step in own})
+            columns = sorted(wanted & table.ordinary | {*table.primary})
+            self._parts.append((Scratch(session, f"after_{len(self._parts)}", table, columns), own))
+
+    async def prepare(self) -> None:
+        """Fill the scratch tables, which must not happen in a transaction (MARIADB.md, 42.3)."""
+        for scratch, steps in self._parts:
+            await scratch.create()
+            await scratch.add(steps, AFTER)
+
+    async def find(self, *, locks: bool) -> tuple[list[Conflict], set[int]]:
+        """Return the steps that would overwrite a later change, and the rows with one that they would not."""
+        conflicts, updated = [], set()
+        for scratch, steps in self._parts:
+            table, numbered = scratch.table, {str(step.number): step for step in steps}
+            result = await self._session.query(_differing(scratch) + " FOR UPDATE" * locks)
+            for number, exists, flags in result.rows:
+                step = numbered[number or ""]
+                differing = {n for n, flag in zip(scratch.columns, flags or "", strict=True) if flag == "0"}
+                if exists == "0":
+                    conflicts.append((step, "was deleted later, or has another key"))
+                elif overwritten := sorted(differing & step.guarded.union(table.primary)):
+                    names = ", ".join(table.columns[column].name for column in overwritten)
+                    conflicts.append((step, f"was changed later, in {names}"))
+                else:
+                    updated.add(step.row)
+        return conflicts, updated
 
 
 def _differing(scratch: Scratch) -> str:

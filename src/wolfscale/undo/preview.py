@@ -10,7 +10,7 @@ from typing import Final
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.literals import identifier
 from wolfscale.replication.comparison.reader import quoted
-from wolfscale.undo.later_changes import later_changes
+from wolfscale.undo.later_changes import LaterChanges
 from wolfscale.undo.plan import Conflict, Plan, Step
 from wolfscale.undo.scratch import AFTER, BEFORE, Scratch, by_table
 from wolfscale.undo.tables import Key, Table
@@ -25,8 +25,9 @@ async def find_conflicts(session: Connection, plan: Plan, progress: Callable[[st
     await keys.create()
     below = plan.size
     while steps := plan.piece(below):
-        newest = (step for step in steps if step.is_newest)
-        conflicts, _updated = await later_changes(session, plan.tables, newest, locks=False)
+        later = LaterChanges(session, plan.tables, (step for step in steps if step.is_newest))
+        await later.prepare()
+        conflicts, _updated = await later.find(locks=False)
         await keys.add(steps)
         for _ in range(_ROUNDS):
             plan.leave(conflicts)

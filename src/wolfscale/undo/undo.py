@@ -23,6 +23,7 @@ from wolfscale.undo.display import shown_rows
 from wolfscale.undo.errors import Conflicts, NotInLog, UndoFailed
 from wolfscale.undo.history import History
 from wolfscale.undo.inverse import take_steps
+from wolfscale.undo.later_changes import LaterChanges
 from wolfscale.undo.log import LogReader
 from wolfscale.undo.plan import Plan, Step
 from wolfscale.undo.preview import find_conflicts
@@ -169,12 +170,16 @@ class Undo:
     async def _write(self, session: Connection, steps: Sequence[Step]) -> None:
         """Commit a piece, or else add its conflicts to the plan."""
         tables = self._plan.tables
+        newest = {step.row: step for step in reversed(steps)}
+        later = LaterChanges(session, tables, newest.values())
+        await later.prepare()
         await session.query("BEGIN")
         # From here on the metadata locks keep DDL away, and the log shows all earlier DDL.
         for place in {step.table for step in steps}:
             await session.query(f"SELECT 1 FROM {quoted(tables[place].name)} LIMIT 0 FOR UPDATE")
         await self._check_basis(session)
-        if conflicts := await take_steps(session, tables, steps):
+        conflicts, updated = await later.find(locks=True)
+        if conflicts := conflicts or await take_steps(session, tables, steps, updated):
             await session.query("ROLLBACK")
             self._plan.leave(conflicts)
             return

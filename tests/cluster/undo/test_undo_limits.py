@@ -163,3 +163,35 @@ async def test_each_piece_counts_once_through_lost_responses_a_failover_and_a_se
         nursery.start_soon(run_undo)
     await assert_identical(cluster)
     assert await run(cluster, 1, [ROWS]) == wanted
+
+
+async def test_piece_that_ends_before_its_commit_is_not_logged_and_is_repeated(cluster, monkeypatch):
+    query, commits = Connection.query, []
+
+    async def disturbed(session, sql):
+        if sql == "COMMIT":
+            commits.append(sql)
+            if len(commits) == 1:
+                raise ConnectionLost("the command is killed")
+        return await query(session, sql)
+
+    await begin(cluster)
+    wanted = await run(cluster, 1, [ROWS])
+    gtid = await commit(cluster, "UPDATE t SET a = -a")
+    leader = await cluster.wait_writable()
+    [(file, position, *_)] = await cluster.query(leader, "SHOW MASTER STATUS")
+    monkeypatch.setattr(Connection, "query", disturbed)
+    await undo_all(cluster, gtid)
+    assert await run(cluster, 1, [ROWS]) == wanted
+    events = await cluster.query(leader, f"SHOW BINLOG EVENTS IN '{file}' FROM {position}")
+    assert [event for event in events if event[-1] == "ROLLBACK"] == []
+
+
+async def test_record_that_is_logged_but_rolled_back_counts_for_nothing(cluster):
+    await begin(cluster)
+    gtid = await commit(cluster, DELETE)
+    await undo_all(cluster, gtid)
+    forget = ["BEGIN", "DELETE FROM wolfscale.undone", "CREATE TEMPORARY TABLE demo.x (i INT)", "ROLLBACK"]
+    await cluster.on_writable(forget)
+    async with undoing(cluster, gtid) as undo:
+        assert await undo.preview() == []
