@@ -28,14 +28,18 @@ class History:
         times: the Unix time of each of the transactions that has been found, by its GTID.
         table_maps: the Table_map event of each table whose rows they have changed.
         undone: the records of what has been undone of them, each with the GTID of that piece.
-        new_foreign_keys: the number of later statements that may have made a foreign key.
+        of_undos: those of the transactions that are themselves pieces of an undo.
+        relatives: the owner names here the tables that foreign keys connect with theirs, in lower case.
+        redefinitions: the number of later statements that may have made a foreign key, or changed a relative.
     """
 
     def __init__(self, gtids: Collection[str], spool: sqlite3.Connection) -> None:
         self.times: dict[str, int] = {}
         self.table_maps: dict[TableName, bytes] = {}
         self.undone: dict[Record, str] = {}
-        self.new_foreign_keys = 0
+        self.of_undos: set[str] = set()
+        self.relatives: set[str] = set()
+        self.redefinitions = 0
         self._wanted = frozenset(gtids)
         self._spool = spool
         self._gtid, self._flags = "", 0
@@ -96,6 +100,8 @@ class History:
                 raise Inexact(f"a row of {table} takes more than {MAX_ROW_BYTES >> 20} MiB in the log")
             check_room()
             self.table_maps.setdefault(table, table_map)
+            if table == records.TABLE and event[4] == EventType.WRITE_ROWS:
+                self.of_undos.add(self._gtid)
             self._spool.execute("INSERT INTO events VALUES (?, ?, ?, ?)", (self._gtid, *table, event))
 
     def _commit(self) -> None:
@@ -111,7 +117,8 @@ class History:
         named = statement.changed_tables
         if named is None or any(str(table).lower() in self._involved for table in named):
             raise Inexact(f"later DDL may have changed its tables, in {self._gtid}: {_shown(statement)}")
-        self.new_foreign_keys += bool(named) and "REFERENCES" in statement.sql.upper()
+        may_refer = bool(named) and "REFERENCES" in statement.sql.upper()
+        self.redefinitions += may_refer or any(str(table).lower() in self.relatives for table in named)
 
 
 def _shown(statement: Statement) -> str:

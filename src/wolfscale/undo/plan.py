@@ -126,7 +126,7 @@ class Plan:
                         after=after,
                         unlogged=unlogged,
                     )
-                    self._add(table, step)
+                    self._add(table, step, is_of_undo=gtid in history.of_undos)
             changes[gtid] += len(rows)
             progress(f"read {self.size} changes")
 
@@ -163,16 +163,19 @@ class Plan:
                 if (size := size + len(encoded)) >= PIECE_BYTES:
                     return
 
-    def _add(self, table: Table, step: Step) -> None:
+    def _add(self, table: Table, step: Step, *, is_of_undo: bool) -> None:
         before, after, execute = step.before, step.after, self._spool.execute
         if before is not None and after is not None:
             step.changed = table.differing(before, after)
             if not step.changed:
                 return
+            table.check_update(step.changed)
             step.guarded = table.guarded_by(step.changed)
         elif after is not None:
+            table.check_insertion(step.unlogged)
             step.guarded = table.ordinary
-        table.check_cascades(step.changed or None)
+        elif not is_of_undo:  # an undo deletes only rows that have no children
+            table.check_deletion()
         keys = [_encode([step.table, *(each[n] for n in table.primary)]) for each in (before, after) if each]
         if found := execute(
             "SELECT step FROM newest JOIN steps USING (number) WHERE key = ?", keys[:1]

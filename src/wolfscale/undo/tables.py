@@ -1,13 +1,13 @@
 """This module reads the definitions that an undo needs, and refuses the tables on which none is exact."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property
 from typing import Final, NamedTuple
 
 from wolfscale.mysql.binlog import rows
 from wolfscale.mysql.binlog.values import Format, literal_format
-from wolfscale.mysql.catalog import Catalog, TableColumn, is_table
+from wolfscale.mysql.catalog import Catalog, IndexPart, TableColumn, is_table
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.literals import identifier, literal
 from wolfscale.undo.errors import Inexact
@@ -19,10 +19,11 @@ _CASCADING: Final = ("CASCADE", "SET NULL")
 
 
 class Key(NamedTuple):
-    """An index of a table begins with these columns."""
+    """An index of a table begins with these columns; `prefixes` has their lengths if it cuts any short."""
 
     table: TableName
     columns: tuple[str, ...]
+    prefixes: tuple[int, ...] = ()
 
 
 class ForeignKey(NamedTuple):
@@ -42,7 +43,7 @@ class Table:
         name: the table's name.
         table_map: its Table_map event.
         columns: its columns; an image may have more, which hold the hashes of long unique keys.
-        unique_keys: those that can find a whole value, by name.
+        unique_keys: those by which the server can find a value, by name.
         foreign_keys: those in which it is the parent or the child.
         expressions: its CHECK constraints.
     """
@@ -80,6 +81,11 @@ class Table:
         return frozenset(number for number, each in enumerate(self.columns) if "on update" in each.extra)
 
     @cached_property
+    def children(self) -> list[ForeignKey]:
+        """Return the foreign keys in which the table is the parent."""
+        return [each for each in self.foreign_keys if each.parent.table == self.name]
+
+    @cached_property
     def keys(self) -> dict[Key, list[int]]:
         """Return the table's unique keys and its ends of foreign keys, each with its columns."""
         numbers = {column.name.lower(): number for number, column in enumerate(self.columns)}
@@ -96,7 +102,9 @@ class Table:
             [number for number, name in enumerate(names) if name in text.lower()]
             for text in (*self.expressions, *generated)
         )
-        return [frozenset(group) for group in (*self.keys.values(), *used) if len(group) > 1]
+        return [
+            frozenset(group) for group in (*self.keys.values(), *(each for each in used if len(each) > 1))
+        ]
 
     def differing(self, one: rows.Image, other: rows.Image) -> Columns:
         """Return the ordinary columns in which two images differ."""
@@ -113,18 +121,31 @@ class Table:
             guarded = guarded.union(*more)
         return guarded
 
-    def check_cascades(self, changed: Columns | None) -> None:
-        """Raise `Inexact` if an update of these columns may cascade, or with None the deletion of a row."""
-        for key in self.foreign_keys:
-            if key.parent.table == self.name and (
-                key.cascades_deletes
-                if changed is None
-                else key.cascades_updates and changed.intersection(self.keys[key.parent])
-            ):
+    def check_update(self, changed: Columns) -> None:
+        """Raise `Inexact` if an update of these columns may have cascaded."""
+        for key in self.children:
+            if key.cascades_updates and changed.intersection(self.keys[key.parent]):
+                raise self._cascading(key)
+
+    def check_deletion(self) -> None:
+        """Raise `Inexact` if the deletion of a row may have cascaded."""
+        for key in self.children:
+            if key.cascades_deletes:
+                raise self._cascading(key)
+
+    def check_insertion(self, unlogged: Collection[int]) -> None:
+        """Raise `Inexact` if an inserted row lacks the values by which a cascade would find its children."""
+        for key in self.children:
+            if key.cascades_deletes and any(each in unlogged for each in self.keys[key.parent]):
                 raise Inexact(
-                    f"such changes of {self.name} cascade to {key.child.table}, and the log does not have "
-                    "the rows that a cascade changes"
+                    f"the log lacks the generated column of {self.name} to which {key.child.table} refers"
                 )
+
+    def _cascading(self, key: ForeignKey) -> Inexact:
+        return Inexact(
+            f"such changes of {self.name} cascade to {key.child.table}, and the log does not have the rows "
+            "that a cascade changes"
+        )
 
 
 async def describe(catalog: Catalog, table_maps: Mapping[TableName, bytes]) -> list[Table]:
@@ -145,12 +166,6 @@ async def describe(catalog: Catalog, table_maps: Mapping[TableName, bytes]) -> l
             raise Inexact(f"{name} is a {status.type.lower()} table")
         if not any(column.is_primary for column in columns[name]):
             raise Inexact(f"{name} has no primary key")
-        parts = indexes[name]
-        unusable = {part.key for part in parts if part.prefix or part.type == "HASH" or part.is_ignored}
-        unique = {
-            key: Key(name, tuple(part.column for part in parts if part.key == key))
-            for key in (part.key for part in parts if part.is_unique and part.key not in unusable)
-        }
         checks = await _rows(
             catalog, "check_clause", "check_constraints", is_table(name, "constraint_schema")
         )
@@ -158,12 +173,21 @@ async def describe(catalog: Catalog, table_maps: Mapping[TableName, bytes]) -> l
             name=name,
             table_map=table_maps[name],
             columns=columns[name],
-            unique_keys=unique,
+            unique_keys=dict(_unique_keys(name, indexes[name])),
             foreign_keys=[each for each in foreign_keys if name in (each.parent.table, each.child.table)],
             expressions=[clause for (clause,) in checks],
         )
         tables.append(table)
     return tables
+
+
+def _unique_keys(name: TableName, parts: Sequence[IndexPart]) -> Iterator[tuple[str, Key]]:
+    usable = [part for part in parts if part.is_unique and part.type != "HASH" and not part.is_ignored]
+    for key in dict.fromkeys(part.key for part in usable):
+        columns, prefixes = zip(
+            *((each.column, each.prefix) for each in usable if each.key == key), strict=True
+        )
+        yield key, Key(name, columns, prefixes if any(prefixes) else ())
 
 
 async def _foreign_keys(catalog: Catalog, names: Sequence[TableName]) -> list[ForeignKey]:

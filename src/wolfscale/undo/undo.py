@@ -23,6 +23,7 @@ from wolfscale.undo.display import shown_rows
 from wolfscale.undo.errors import Conflicts, NotInLog, UndoFailed
 from wolfscale.undo.history import History
 from wolfscale.undo.inverse import take_steps
+from wolfscale.undo.keys import Keys, cascade_rules
 from wolfscale.undo.later_changes import LaterChanges
 from wolfscale.undo.log import LogReader
 from wolfscale.undo.plan import Plan, Step
@@ -96,7 +97,7 @@ class Undo:
         self._below = 0
         """The plan's steps from this number on are taken or left."""
         self._basis: tuple[set[Record], int] | None = None
-        """The plan is right while the history has these records, and this number of new foreign keys."""
+        """The plan is right while the history has these records, and this number of redefinitions."""
 
     @property
     def conflicts(self) -> int:
@@ -173,12 +174,16 @@ class Undo:
         newest = {step.row: step for step in reversed(steps)}
         later = LaterChanges(session, tables, newest.values())
         await later.prepare()
+        children = Keys(session, tables, cascade_rules(tables, steps))
+        await children.create()
+        await children.add(steps)
         await session.query("BEGIN")
         # From here on the metadata locks keep DDL away, and the log shows all earlier DDL.
         for place in {step.table for step in steps}:
             await session.query(f"SELECT 1 FROM {quoted(tables[place].name)} LIMIT 0 FOR UPDATE")
         await self._check_basis(session)
         conflicts, updated = await later.find(locks=True)
+        conflicts = conflicts or await children.violations(steps, locks=True)
         if conflicts := conflicts or await take_steps(session, tables, steps, updated):
             await session.query("ROLLBACK")
             self._plan.leave(conflicts)
@@ -202,9 +207,13 @@ class Undo:
             raise NotInLog(f"the log has no transaction {', '.join(missing)}")
         if closed := {table.schema for table in history.table_maps}.intersection(self._cluster.closed()):
             raise UndoFailed(f"an import is writing to {min(closed)}: correct the mistake on its source")
-        if self._basis != (basis := (set(history.undone), history.new_foreign_keys)):
+        if self._basis != (basis := (set(history.undone), history.redefinitions)):
             self._basis = None
             self._plan = plan = Plan(self._spool, await describe(Catalog(session.query), history.table_maps))
+            ends = (
+                end for table in plan.tables for key in table.foreign_keys for end in (key.parent, key.child)
+            )
+            history.relatives = {str(end.table).lower() for end in ends}
             await plan.fill(history, self._progress)
             await find_conflicts(session, plan, self._progress)
             self._basis, self._below = basis, plan.size
@@ -213,7 +222,7 @@ class Undo:
     async def _check_basis(self, session: Connection) -> set[Record]:
         """Read the log to its end, and return the plan's records if it still holds."""
         await self._read_log(session)
-        if self._basis is None or self._basis != (set(self.history.undone), self.history.new_foreign_keys):
+        if self._basis is None or self._basis != (set(self.history.undone), self.history.redefinitions):
             raise ConnectionLost("the plan is outdated")  # a new session begins with a new one
         return self._basis[0]
 

@@ -33,8 +33,11 @@ class Twins:
     async def begin(self, *statements):
         await self.run("CREATE OR REPLACE DATABASE demo COLLATE utf8mb4_general_ci", "USE demo", *statements)
 
-    async def run(self, *statements):
+    def run_on_oracle(self, *statements):
         self._oracle.execute(LENIENT, "CREATE DATABASE IF NOT EXISTS demo", "USE demo", *statements)
+
+    async def run(self, *statements):
+        self.run_on_oracle(*statements)
         await run(self._cluster, 1, [LENIENT, *statements])
 
     async def checksums(self):
@@ -210,3 +213,40 @@ async def test_preview_names_the_rows_that_the_servers_keys_would_refuse(cluster
     monkeypatch.setattr("wolfscale.undo.undo.find_conflicts", AsyncMock())
     await undo_all(cluster, gtid)
     assert await twins.checksums() == before
+
+
+@pytest.mark.parametrize("seed", range(4))
+async def test_inserted_parents_go_unless_a_cascade_would_take_a_later_row(cluster, twins, monkeypatch, seed):
+    chance, action = chance_from(seed), ("CASCADE", "SET NULL")[seed % 2]
+    monkeypatch.setattr(plan, "PIECE_STEPS", (5, 5000)[seed // 2])
+    columns = f"id INT PRIMARY KEY, up INT, FOREIGN KEY (up) REFERENCES parent (id) ON DELETE {action}"
+    await twins.begin(
+        *(f"CREATE TABLE {table} ({columns})" for table in ("parent", "child")),
+        "INSERT INTO parent VALUES (0, NULL)",
+        "INSERT INTO child VALUES (0, 0)",
+    )
+    ups = {key: chance.randrange(key) for key in range(1, 40)}
+    parents = {key: f"INSERT INTO parent VALUES ({key}, {up})" for key, up in ups.items()}
+    mistake = []
+    for key, parent in parents.items():
+        mistake += [parent, f"INSERT INTO child VALUES ({key}, {chance.randint(0, key)})"]
+        mistake += [f"UPDATE child SET up = {key} WHERE id = {chance.randrange(key)}"] * chance.randrange(2)
+    gtid = await commit(cluster, *mistake)
+    with_mistake = await twins.checksums()
+    pieces, *conflicts = await undo_all(cluster, gtid)
+    assert conflicts == [0, 0]
+    await twins.assert_equal()
+    await undo_all(cluster, *pieces)
+    assert await twins.checksums() == with_mistake
+
+    adopting, needed = chance.sample(sorted(ups), 3), set()
+    for key in adopting:
+        while key:
+            needed.add(key)
+            key = ups[key]
+    twins.run_on_oracle(*(parents[key] for key in sorted(needed)))
+    await twins.run(*(f"INSERT INTO child VALUES ({-key}, {key})" for key in adopting))
+    if seed in (0, 3):  # the pieces themselves must find what arises after a preview
+        monkeypatch.setattr("wolfscale.undo.undo.find_conflicts", AsyncMock())
+    assert (await undo_all(cluster, gtid))[2] == len(needed)
+    await twins.assert_equal()

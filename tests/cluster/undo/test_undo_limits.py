@@ -1,5 +1,6 @@
 """An undo refuses what it cannot do exactly, also if that arises while it runs."""
 
+import pymysql
 import pytest
 import trio
 
@@ -11,6 +12,7 @@ from wolfscale.mysql.client import Connection
 from wolfscale.mysql.errors import ConnectionLost
 from wolfscale.undo import plan
 from wolfscale.undo.errors import Conflicts, Inexact
+from wolfscale.undo.inverse import take_steps
 
 pytestmark = pytest.mark.cluster
 
@@ -27,12 +29,13 @@ async def begin(cluster, *statements):
     ("before", "mistake", "after", "reason"),
     [
         (CHILD.format("DELETE"), DELETE, "DO 0", "cascade to demo.c"),
-        (CHILD.format("DELETE"), "INSERT INTO t (id) VALUES (0)", "INSERT INTO c VALUES (0)", "cascade to"),
         (CHILD.format("UPDATE"), "UPDATE t SET id = -id", "DO 0", "cascade to demo.c"),
         (CHILD.format("DELETE"), DELETE, "ALTER TABLE c DROP FOREIGN KEY up", "later DDL"),
         (CHILD.format("DELETE"), DELETE, "DROP TABLE c", "later DDL"),
         ("DO 0", DELETE, "ALTER TABLE t MODIFY a INT AFTER b", "later DDL"),
+        (CHILD.format("DELETE"), "REPLACE INTO t (id) VALUES (1)", "DO 0", "cascade to demo.c"),
         ("DO 0", DELETE, "TRUNCATE t", "later DDL"),
+        ("DO 0", DELETE, "CREATE OR REPLACE TABLE t (id INT KEY, a INT, b INT) SELECT 1 id", "later DDL"),
         ("DO 0", DELETE, "CREATE OR REPLACE DATABASE demo", "no longer exists"),
         ("DO 0", "TRUNCATE t", "DO 0", "has a statement"),
         ("DO 0", "CREATE TABLE c SELECT * FROM t", "DO 0", "has a statement"),
@@ -64,6 +67,7 @@ async def test_both_parts_of_an_xa_transaction_are_refused(cluster):
     ("before", "mistake", "after"),
     [
         (CHILD.format("UPDATE CASCADE ON DELETE"), "UPDATE t SET a = 0", "DO 0"),
+        (CHILD.format("DELETE"), "INSERT INTO t SELECT -id, a, b FROM t", "DO 0"),
         ("DO 0", DELETE, "CREATE TABLE saved SELECT * FROM t"),
         ("CREATE SEQUENCE s NOCACHE", "UPDATE t SET a = -NEXTVAL(s)", "DO 0"),
         ("ALTER TABLE t DROP PRIMARY KEY, ADD UNIQUE (id)", "UPDATE t SET a = 0", "DO 0"),
@@ -115,7 +119,7 @@ async def test_change_between_two_mistakes_is_not_overwritten(cluster):
         ("UPDATE t SET a = 0", Conflicts),
         ("CREATE TABLE c (id INT KEY, FOREIGN KEY (id) REFERENCES t (id)) SELECT -1 id", Conflicts),
         ("ALTER TABLE t MODIFY a INT AFTER b", Inexact),
-        (CHILD.format("DELETE"), Inexact),
+        (CHILD.format("DELETE") + " SELECT -1 id", Conflicts),
     ],
 )
 async def test_change_between_two_pieces_stops_the_undo(cluster, monkeypatch, meanwhile, error):
@@ -131,6 +135,46 @@ async def test_change_between_two_pieces_stops_the_undo(cluster, monkeypatch, me
         with pytest.raises(error):
             await undo.run(leaves_conflicts=False)
     assert await run(cluster, 1, ["SELECT COUNT(*) FROM t WHERE id < 0"]) == [((10,),)]
+
+
+@pytest.mark.parametrize(
+    "meanwhile",
+    [
+        ["INSERT INTO c VALUES (-1)"],
+        ["RENAME TABLE c TO d", "CREATE TABLE c LIKE d", "INSERT INTO d VALUES (-1)"],
+    ],
+)
+async def test_child_that_comes_after_the_preview_is_not_cascaded_away(cluster, meanwhile):
+    await begin(cluster, CHILD.format("DELETE"))
+    gtid = await commit(cluster, "INSERT INTO t SELECT -id, a, b FROM t")
+    async with undoing(cluster, gtid) as undo:
+        await undo.preview()
+        await run(cluster, 1, meanwhile)
+        await undo.run(leaves_conflicts=True)
+        assert undo.conflicts == 1
+    assert await run(cluster, 1, ["SELECT id FROM t WHERE id < 0"]) == [((-1,),)]
+
+
+async def test_no_child_gets_between_the_count_of_children_and_the_deletion(cluster, monkeypatch):
+    async def beside_a_client(*arguments):
+        with pytest.raises(pymysql.OperationalError, match="Lock wait timeout"):
+            client.query("SET STATEMENT innodb_lock_wait_timeout = 1 FOR INSERT INTO c VALUES (-1)")
+        return await take_steps(*arguments)
+
+    # The child's insert locks only the parent's index on `a`, which the lock on the row does not cover.
+    await begin(cluster, "ALTER TABLE t ADD UNIQUE (a)", CHILD.format("DELETE").replace("t (id)", "t (a)"))
+    gtid = await commit(cluster, "INSERT INTO t SELECT -id, -a, b FROM t")
+    monkeypatch.setattr("wolfscale.undo.undo.take_steps", beside_a_client)
+    with cluster.clients.connect(1) as client:
+        await undo_all(cluster, gtid)
+    assert await run(cluster, 1, ["SELECT COUNT(*) FROM t"]) == [((40,),)]
+
+
+async def test_duplicate_in_a_key_on_a_prefix_is_foreseen(cluster):
+    await begin(cluster, "ALTER TABLE t ADD mail TEXT DEFAULT (CONCAT(id, '@x')), ADD UNIQUE (b, mail(191))")
+    gtid = await commit(cluster, DELETE)
+    await run(cluster, 1, ["INSERT INTO t VALUES (99, 0, 50, '7@X')"])
+    assert (await undo_all(cluster, gtid))[1:] == (1, 1)
 
 
 async def test_each_piece_counts_once_through_lost_responses_a_failover_and_a_second_undo(
