@@ -50,3 +50,21 @@ def test_each_keeper_is_compared_until_one_of_its_own_backups_says_so() -> None:
 def test_suspicion_outlasts_the_backups_that_it_names_while_it_covers_a_later_one() -> None:
     assert FOUND.name not in expired(store_with(backup(3)), now=START + 1000, keep=1)
     assert FOUND.name in expired(store_with(backup(3), COMPARED), now=START + 1000, keep=1)
+
+
+def test_only_an_operator_ends_the_suspicion_of_a_member_that_is_alone() -> None:
+    alone = replace(ORDERS, is_alone=True, compared_for=(FOUND.id,))
+    assert call_for_backup(store_with(), MEMBER, alone)
+    catalog = store_with(backup(3))
+    assert not call_for_backup(catalog, MEMBER, alone)
+    catalog.sizes[FOUND.acceptance] = 1
+    assert call_for_backup(catalog, MEMBER, alone)
+    assert requests(catalog, MEMBER, alone) == {}
+    assert requests(catalog, MEMBER, ORDERS) == {FOUND.id: FOUND.request}
+
+
+def test_acceptance_expires_with_its_suspicion() -> None:
+    for later, is_expired in (([backup(3)], False), ([backup(3), COMPARED], True)):
+        catalog = store_with(*later)
+        catalog.sizes[FOUND.acceptance] = 1
+        assert (FOUND.acceptance in expired(catalog, now=START + 1000, keep=1)) == is_expired

@@ -28,6 +28,7 @@ COMMANDS: Final = {
     "top": "Show the statements that load the cluster.",
     "verify": "Compare the members' data, and repair it.",
     "accept-skipped": "Clear the error about what a last resort has skipped.",
+    "accept-data": "Accept a single node's data after a failed drill.",
     "switch-over": "Hand leadership to another member.",
     "move-votes": "Make other members the voters.",
     "take-over": "Make the survivors a cluster, after a majority is lost.",

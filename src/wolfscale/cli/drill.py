@@ -19,6 +19,8 @@ from wolfscale.backup.errors import StoreFailed
 from wolfscale.backup.selection import Until
 from wolfscale.backup.store.choice import choose
 from wolfscale.backup.store.names import Manifest
+from wolfscale.backup.store.stored_cluster import StoredCluster
+from wolfscale.backup.store.suspects import undecided
 from wolfscale.cli.common.configuration import ConfigOption
 from wolfscale.cli.common.exits import CommandError
 from wolfscale.cli.common.scratch import (
@@ -107,24 +109,26 @@ def command(
     if result.failures:
         raise CommandError(
             headed("the drill has failed:", result.failures),
-            next_step=_advice(result, choice.backup, is_recorded=is_recorded),
+            next_step=_advice(result, cluster, choice.backup, is_recorded=is_recorded),
         )
     limit = "" if result.is_compared else "; not all data was compared"
     typer.echo(f"the drill has passed: a restore takes {shown_duration(result.seconds)} here{limit}")
 
 
-def _advice(result: Result, backup: Manifest, *, is_recorded: bool) -> str:
+def _advice(result: Result, cluster: StoredCluster, backup: Manifest, *, is_recorded: bool) -> str:
     if result.suspicions and not is_recorded:
         return (
             "neither the cluster nor a restore knows of this: run `wolfscale verify`, and then the drill "
             "with the right to write to the target"
         )
-    if result.wrong and len(backup.members) == 1:
+    contested = [each for each in (*undecided(cluster.catalog), *result.suspicions) if each.request]
+    if contested and len(backup.members) == 1:
         return (
-            "a single node has no other member to ask, and backs up what it has now. Check these tables: the "
-            f"right rows may be those of the backup {backup.name}"
+            "a single node has no other member to ask, so check these tables: the right rows may be those of "
+            f"the backup {max(contested[0].backups, default=backup.name)}. New backups are suspect until you "
+            "run `wolfscale accept-data`"
         )
-    if any(each.request for each in result.suspicions):
+    if contested:
         return (
             "the cluster compares its members, and a sound one takes a new backup; do what "
             "`wolfscale status` then says, and run the drill again"

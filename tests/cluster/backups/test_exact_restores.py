@@ -173,7 +173,16 @@ async def test_drill_of_a_single_node_fails_at_a_stale_store_an_unread_table_and
         before = await wait_trusted(store)
         await damage(cluster, 1, LOSS)
         assert f"the right rows may be those of the backup {before.name}" in await fail_at_orders(drill)
-        assert await wait_trusted(store) != before
+        await until(lambda: catalog_of(store)[1].backups[-1] != before, "a new backup", every=1)
+        async with planned(1, {}) as restored:
+            code, _, words = await wolfscale("restore", str(store), *config_of(restored, 1))
+        assert (code, "demo.orders may differ: a drill found" in words) == (Exit.INEXACT, True), words
+        assert len(catalog_of(store)[1].backups) == 2
+
+        for said in (b"accepted: demo.orders", b"nothing to accept"):
+            code, told, words = await wolfscale("accept-data", *config_of(cluster, 1))
+            assert (code, said in told) == (Exit.OK, True), words
+            assert await wait_trusted(store) != before
 
 
 async def test_ddl_of_the_log_runs_with_the_settings_that_the_cluster_had(tmp_path, monkeypatch):

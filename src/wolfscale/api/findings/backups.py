@@ -51,12 +51,18 @@ def suspect_times(seen: Seen) -> Iterator[Finding]:
     """Report the times to which a restore may give other data than the cluster had."""
     if (backup := seen.status.backup) is None:
         return
+    is_alone = sum(member.suffrage != "witness" for member in seen.status.members) == 1
+    after_drill = (
+        "check these tables, and run `wolfscale accept-data`"
+        if is_alone
+        else "the members are compared first"
+    )
     for each in backup.suspect:
         what = f"may differ in {', '.join(each.tables) or 'any table'}: {each.reason}"
         if backup.reaches_the_end(each):
             yield warning(
                 f"a restore to any time since {shown_time(each.first)} {what}",
-                "wait for the next backup by a sound member; after a drill, the members are compared first",
+                f"wait for the next backup by a sound member; after a drill, {after_drill}",
             )
         else:
             yield info(

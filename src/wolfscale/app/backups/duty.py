@@ -179,7 +179,8 @@ class BackupDuty:
         with suppress(trio.BrokenResourceError):
             await send_line(stream, self._options())
             while True:
-                compared_for = await comparisons.follow(self._requests, serving=lifecycle.serving)
+                can_compare = lifecycle.serving and not self._is_alone
+                compared_for = await comparisons.follow(self._requests, can_compare=can_compare)
                 await send_line(stream, self._orders(compared_for))
                 await sleep_aligned(TICK_SECONDS)
 
@@ -219,6 +220,10 @@ class BackupDuty:
         ahead = {id_: host.clock_offset(time.time() - ages[id_]) for id_, host in hosts.items()}
         return {id_: seconds if abs(seconds) > CLOCK_SECONDS else 0.0 for id_, seconds in ahead.items()}
 
+    @property
+    def _is_alone(self) -> bool:
+        return len(self._cluster.names_with_data()) == 1
+
     def _orders(self, compared_for: tuple[str, ...]) -> Orders:
         assert self._server is not None
         database, lifecycle = self._server
@@ -250,6 +255,7 @@ class BackupDuty:
             newest_lineage=newest_lineage([own, *peers]),
             wrong=lifecycle.findings.current.wrong,
             compared_for=compared_for,
+            is_alone=self._is_alone,
             leader_ahead=self._leader_ahead,
             others_ahead=min(ahead.values(), default=None),
         )

@@ -18,10 +18,12 @@ class RequestedComparisons:
         self._concerns = concerns
         self._begun: set[str] = set()
 
-    async def follow(self, requests: Mapping[str, ComparisonRequest], *, serving: bool) -> tuple[str, ...]:
+    async def follow(
+        self, requests: Mapping[str, ComparisonRequest], *, can_compare: bool
+    ) -> tuple[str, ...]:
         """Take up new requests, and return the ids of those whose comparison has found the member right."""
         concerns = self._concerns
-        if not serving:  # a clone ends the concerns without any comparison
+        if not can_compare:  # a clone, or the lack of a second copy, ends concerns without a comparison
             self._begun.clear()
             return ()
         for id_, request in requests.items():

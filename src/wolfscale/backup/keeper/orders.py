@@ -57,6 +57,7 @@ class Orders(msgspec.Struct, frozen=True, kw_only=True):
         newest_lineage: the greatest `lineage` of any live member.
         wrong: the cases of wrong data that the cluster remembers.
         compared_for: the ids of the keeper's requests whose comparison has found this member right.
+        is_alone: whether no other member has data, so that only an operator can find this one right.
         leader_ahead: the seconds by which the leader's clock, which dates the transactions, is ahead.
         others_ahead: the same for the slowest clock of the other live members; None if there are none.
     """
@@ -72,5 +73,6 @@ class Orders(msgspec.Struct, frozen=True, kw_only=True):
     newest_lineage: int = 0
     wrong: tuple[WrongData, ...] = ()
     compared_for: tuple[str, ...] = ()
+    is_alone: bool = False
     leader_ahead: float = 0.0
     others_ahead: float | None = None

@@ -45,9 +45,10 @@ def of_settings(catalog: Catalog, settings: Settings, after: int) -> list[Suspic
 
 
 def compared_for(catalog: Catalog, member: str, orders: Orders) -> tuple[str, ...]:
-    """Return the ids of the suspicions whose comparison has found a member right, now or before a backup."""
+    """Return the ids of the suspicions about which a member was found right, now or before a backup."""
     earlier = (each.compared_for for each in catalog.backups if each.member == member)
-    done = set(orders.compared_for).union(*earlier)
+    accepted = (each.id for each in catalog.suspicions if each.acceptance in catalog.sizes)
+    done = set(accepted if orders.is_alone else orders.compared_for).union(*earlier)
     return tuple(each.id for each in catalog.suspicions if each.id in done)
 
 
@@ -59,8 +60,11 @@ def requests(catalog: Catalog, member: str, orders: Orders) -> dict[str, Compari
 
 def call_for_backup(catalog: Catalog, member: str, orders: Orders) -> bool:
     """Return whether the newest backup is suspect, and one that a member took now would be better."""
-    found = against(catalog, catalog.backups[-1])
+    found = against(catalog, newest := catalog.backups[-1])
     if requests(catalog, member, orders):
+        # No comparison will come. The fault may be the backup's alone, so the store gets one other.
+        if orders.is_alone and any(newest.name in each.backups for each in found):
+            return True
         # A backup with suspect tables is still better than one that cannot be read, or used at all.
         return any(not (each.tables or each.request) for each in found)
     return bool(found)

@@ -64,8 +64,10 @@ def _small_files(
         *(name for name in catalog.sizes if name != upload_of(name) and term_marks([upload_of(name)])),
         *(name for name, drill in drills.items() if drill.at < before and drill not in newest),
         *(
-            each.name
+            name
             for each in catalog.suspicions
             if each.id not in wanted and not any(map(each.covers, backups))
+            for name in (each.name, each.acceptance)
+            if name == each.name or name in catalog.sizes
         ),
     ]

@@ -157,6 +157,11 @@ class Suspicion(msgspec.Struct, frozen=True, kw_only=True):
         """Return the path of its file within its cluster's directory."""
         return f"{SUSPICIONS}/{self.id}.json"
 
+    @property
+    def acceptance(self) -> str:
+        """Return the path of the file by which an operator accepts a single node's data in spite of it."""
+        return f"{DRILLS}/accepted-{self.id}"  # the keeper looks there often
+
 
 def as_line(record: Manifest | Suspicion) -> bytes:
     """Return a record's file, whose line stays a line of its own when it follows a truncated one."""

@@ -30,6 +30,11 @@ def against(catalog: Catalog, backup: Manifest) -> list[Suspicion]:
     return list(found.values())
 
 
+def undecided(catalog: Catalog) -> list[Suspicion]:
+    """Return the suspicions against the newest backup that only a comparison or an operator can end."""
+    return [each for each in against(catalog, catalog.backups[-1]) if each.request]
+
+
 def of_restore(catalog: Catalog, backup: Manifest, sequence: int) -> list[Suspicion]:
     """Return the suspicions against a restore of a backup and the log up to a GTID sequence number."""
     return [each for each in against(catalog, backup) if sequence > each.after]
