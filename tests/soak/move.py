@@ -63,7 +63,7 @@ class Move(ScratchMariaDB):
                     yield
                 over.set()
             await until(self._is_ready, "the import to be ready", seconds=4 * PATIENCE, every=2)
-            code, said = await self._import("finish")
+            code, said = await run_import(self._stage, "finish")
             assert code == 0, said
             leader = await self._cluster.wait_writable()
             ours = await contents(partial(self._cluster.run_on, leader))
@@ -91,9 +91,9 @@ class Move(ScratchMariaDB):
             since = Period(began=time.time())
             killed_after = attempt * self._chance.uniform(5, 15)
             with trio.move_on_after(killed_after if attempt <= KILLED_ATTEMPTS else 3 * PATIENCE):
-                code, said = await self._import("start", *source)
+                code, said = await run_import(self._stage, "start", *source)
                 if "under way: run `wolfscale import resume`" in said:
-                    code, said = await self._import("resume")
+                    code, said = await run_import(self._stage, "resume")
                 if code == 0 or "under way: run `wolfscale import finish`" in said:
                     return
                 cause = self._stage.faults.during(since) or self._restart.overlaps(since)
@@ -102,19 +102,22 @@ class Move(ScratchMariaDB):
         self._timeline.problem("the import's copy does not get to its end")
 
     async def _is_ready(self) -> bool:
-        code, said = await self._import("status")
+        code, said = await run_import(self._stage, "status")
         if "stopped:" in said:
             causes = self._stage.faults.during(Period(began=self._resumed_at), Harm.FULL)
             self._stage.availability.demand(causes, "a stopped import", said)
             self._resumed_at = time.time()
-            await self._import("resume")
+            await run_import(self._stage, "resume")
         return code == 0
 
-    async def _import(self, *arguments: str) -> tuple[int, str]:
-        config = config_of(self._cluster, self._host)
-        self._timeline.note("import", arguments[0])
-        code, output, errors = await run_command("import", *arguments, *config, network=self._network)
-        said = output.decode() + errors
-        self._timeline.tell("import", f"{arguments[0]} exited with {code}: {' '.join(said.split())[-300:]}")
-        assert "Traceback" not in said, said
-        return code, said
+
+async def run_import(stage: Stage, *arguments: str) -> tuple[int, str]:
+    """Run `wolfscale import` beside the veteran, and return its exit code and all that it has said."""
+    host = stage.cluster.shape.veteran
+    config, network = config_of(stage.cluster, host), stage.cluster.network.namespace(host)
+    stage.timeline.note("import", arguments[0])
+    code, output, errors = await run_command("import", *arguments, *config, network=network)
+    said = output.decode() + errors
+    stage.timeline.tell("import", f"{arguments[0]} exited with {code}: {' '.join(said.split())[-300:]}")
+    assert "Traceback" not in said, said
+    return code, said

@@ -75,6 +75,16 @@ class Restores:
             yield
             nursery.cancel_scope.cancel()
 
+    async def wait_new_backup(self) -> None:
+        """Wait until the store has a backup that has begun since this call."""
+        since = time.time()
+        await until(
+            lambda: any(each.began_at > since for each in self._catalog().backups),
+            "a backup beside odd writes",
+            seconds=4 * PATIENCE,
+            every=1,
+        )
+
     async def _watch(self, chance: random.Random) -> None:
         while True:
             await trio.sleep(2 * SAMPLE_SECONDS * chance.random())

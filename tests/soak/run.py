@@ -17,6 +17,7 @@ from tests.soak.availability import Availability
 from tests.soak.cluster import soak_cluster
 from tests.soak.copies import differences_from
 from tests.soak.cut_migration import CutMigration
+from tests.soak.dump import Dump
 from tests.soak.faults import PAUSED_TABLE, Faults
 from tests.soak.injections import Harm, Injections, Period
 from tests.soak.mistake import Mistake
@@ -32,6 +33,7 @@ from tests.soak.workloads.bystanders import Bystanders
 from tests.soak.workloads.fresh_reads import FreshReads
 from tests.soak.workloads.histories import Orm, Transfers, Writers
 from tests.soak.workloads.multi_statements import MultiStatements
+from tests.soak.workloads.odd_writes import OddWrites
 from tests.soak.workloads.own_writes import OwnWrites
 from tests.soak.workloads.pollers import Pollers
 from tests.soak.workloads.probes import Probes
@@ -157,6 +159,9 @@ class Run:
         await workloads[Bystanders].check_beside_heavy_work()
         mistake = Mistake(self._stage, random.Random(repr(chance.getstate())))
         await mistake.prepare()
+        dump = Dump(self._stage, random.Random(repr(chance.getstate())))
+        if has_extras := number % 2 == 1 and not (self._is_brief or self._only):
+            await dump.prepare()
         await self._cluster.wait_at_rest()
         async with AsyncExitStack() as running:
             for workload in workloads.values():
@@ -167,11 +172,16 @@ class Run:
                 await running.enter_async_context(move.running())
             self.watch.probes = workloads[Probes]
             await self._stay_calm(workloads)
+            # A backup by 0.5.0 may have a wrong position beside XA.
+            if has_extras and not self._cluster.shape.has_0_5_0:
+                await self._back_up_beside(OddWrites(self._stage, random.Random(repr(chance.getstate()))))
             self._warm = self._warm or resources.measure(self._cluster)
             await running.enter_async_context(self.restores.watching(self._points))
             await running.enter_async_context(mistake.running(is_brief=self._is_brief))
             await self._strike_singly(self._only or singles_of(number), workloads, chance)
             waves, end = Period(began=time.time()), max(end, trio.current_time() + waves_seconds)
+            if has_extras:
+                await running.enter_async_context(dump.running())
             # In turns, the waves meet the recovery from a power cut, or it follows them.
             if cuts_power and number % 2 == 0:
                 await self._wait_served(workloads)
@@ -204,6 +214,12 @@ class Run:
         calm = Period(began=began, ended=time.time())
         pause = workloads[Probes].longest_pause(self._cluster.shape.entrances, calm)
         self._stage.availability.on_pause("no fault", pause, 0)
+
+    async def _back_up_beside(self, workload: Workload) -> None:
+        await workload.prepare()
+        async with workload.running():
+            await self.restores.wait_new_backup()
+        await workload.check(await self._cluster.wait_writable())
 
     async def _strike_singly(
         self, names: Sequence[str], workloads: dict[type, Workload], chance: random.Random
