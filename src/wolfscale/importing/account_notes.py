@@ -34,7 +34,7 @@ _NO_PASSWORD = (
 )
 _CERTIFICATE = (
     "these accounts cannot log in, since the proxy cannot pass on a client's certificate or cipher",
-    "give them a password and REQUIRE SSL, on the source or after `import finish`",
+    "give them a password and REQUIRE SSL, on the source or after the import",
 )
 _CLOSED = (
     "these accounts are locked or have an expired password, and will stay so",
@@ -54,11 +54,11 @@ _JOINING = (
 )
 _DROPPED = (
     "these grants will not be imported",
-    "if they are needed, run them on the cluster after `import finish`",
+    "if they are needed, run them on the cluster after the import",
 )
 _REWRITTEN = (
     "these grants will be rewritten to hold in no other database, and without administrative privileges",
-    "spell a later GRANT or REVOKE as in the new grant; if more is needed, grant it after `import finish`",
+    "spell a later GRANT or REVOKE as in the new grant; if more is needed, grant it after the import",
 )
 _PATTERNS = (
     "these grants keep their pattern, so they will also hold in matching databases that are created later",

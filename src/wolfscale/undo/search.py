@@ -60,7 +60,8 @@ class Wanted:
             return not is_dummy(found.statement.sql.encode())
         if subject_of(found.text) in ("DATABASE", "SCHEMA"):
             return bool(_DROPS.search(found.text))
-        return any(table.schema != SCHEMA and self.has_table(table) for table in tables)
+        # Words such as the IF of IF NOT EXISTS count as names, in no schema if the session has none.
+        return any(table.schema not in ("", SCHEMA) and self.has_table(table) for table in tables)
 
 
 class Search:

@@ -42,6 +42,8 @@ async def test_wrong_transaction_is_found_shown_and_undone_without_the_later_cha
     assert f"{gtid} DELETE FROM demo.orders: 50 rows" in " ".join(said.split())
     assert (code, later in said.split()) == (Exit.OK, False)
 
+    assert "`wolfscale`." not in (await undo(cluster, "find"))[1]
+
     before = await run(cluster, 1, ["CHECKSUM TABLE orders"])
     code, said = await undo(cluster, gtid, "--yes")
     assert code == Exit.FAILED

@@ -68,6 +68,8 @@ async def test_both_parts_of_an_xa_transaction_are_refused(cluster):
     [
         (CHILD.format("UPDATE CASCADE ON DELETE"), "UPDATE t SET a = 0", "DO 0"),
         (CHILD.format("DELETE"), "INSERT INTO t SELECT -id, a, b FROM t", "DO 0"),
+        ("ALTER TABLE t ADD g POINT DEFAULT (POINT(id, id)), ADD UNIQUE (g)", DELETE, "DO 0"),
+        ("ALTER TABLE t ADD v VARCHAR(9000) DEFAULT (id), ADD UNIQUE (v(5), a)", DELETE, "DO 0"),
         ("DO 0", DELETE, "CREATE TABLE saved SELECT * FROM t"),
         ("CREATE SEQUENCE s NOCACHE", "UPDATE t SET a = -NEXTVAL(s)", "DO 0"),
         ("ALTER TABLE t DROP PRIMARY KEY, ADD UNIQUE (id)", "UPDATE t SET a = 0", "DO 0"),
