@@ -313,6 +313,9 @@ def test_sql_of_examples_runs() -> None:
             "CREATE TABLE shop.logs (at INT)",
             "CREATE TABLE shop.sales (at TIMESTAMP, day DATE AS (DATE(at)), KEY (day))",
             "CREATE TABLE shop.users (id INT)",
+            "CREATE TABLE shop.items (order_id BIGINT)",
+            "CREATE DATABASE earlier",
+            *(f"CREATE TABLE earlier.{name} LIKE shop.{name}" for name in ("orders", "items")),
         )
         with pymysql.connect(unix_socket=server.socket_path, user="root", database="shop") as connection:
             for statement in statements:
