@@ -1,5 +1,6 @@
 """A log reader passes each committed event on once, whichever members and stored files it has to read."""
 
+import math
 from collections.abc import Callable, Sequence
 from contextlib import closing
 from itertools import islice
@@ -21,7 +22,7 @@ from wolfscale.mysql.binlog.gtid import Gtid
 from wolfscale.mysql.binlog.header import EventType, check_checksum, parse_header
 from wolfscale.mysql.binlog.log_request import LogRequest
 from wolfscale.mysql.errors import ConnectionLost, ServerError
-from wolfscale.undo.errors import NotInLog
+from wolfscale.undo.errors import NotInLog, UndoFailed
 from wolfscale.undo.stored_log import stored_events
 
 Visit = Callable[[bytes], None]
@@ -60,31 +61,25 @@ class LogReader:
         self._leader = leader
         self._store = store
         self._reached: Gtid | None = None
+        """All events up to the end of this transaction are visited, and each source must continue here."""
+        self._begun: Gtid | None = None
         self._place = self._visited = (0, 0)
         """A place is a group's GTID sequence number, and the number of an event in it."""
+        self._has_caught_up = False
 
     async def read(self, first: Gtid, last: Gtid, visit: Visit) -> None:
         """Visit the events from one transaction to at least another, without those of earlier calls.
 
         Raises:
-            NotInLog: neither a member nor the store has the first transaction.
+            NotInLog: neither a member nor the store has the first transaction, or one that follows it.
             ConnectionLost: no member responds, or the last transaction was lost with its leader.
         """
         if self._reached == last:
             return
         # Each term begins with a write of the leader, so a client's transaction follows one of its term.
-        after = self._reached or replace(first, sequence=first.sequence - 1)
-        request = replace(_REQUEST, position=str(after), leader_position=str(last))
-        try:
-            newest = await self._from_members(request, self._once(visit))
-        except NotInLog:
-            stored = await self._from_store(lambda file: file.last.sequence > after.sequence, visit)
-            if stored is None:
-                raise
-            after = stored
-            newest = await self._from_members(replace(request, position=str(after)), self._once(visit))
-        self._reached = reached = newest or after
-        if reached.server_id > last.server_id or reached.sequence < last.sequence:
+        self._reached = self._reached or replace(first, sequence=first.sequence - 1)
+        await self._read_on(replace(_REQUEST, leader_position=str(last)), visit)
+        if self._reached.server_id > last.server_id or self._reached.sequence < last.sequence:
             raise ConnectionLost("the leader has changed")
 
     async def read_since(self, moment: float, visit: Visit) -> None:
@@ -92,26 +87,52 @@ class LogReader:
 
         Raises:
             ConnectionLost: no member responds.
+            UndoFailed: the members have meanwhile dropped a part of the log that the store lacks.
             BackupError: the store cannot be read; the member's log has been visited all the same.
         """
         request = replace(_REQUEST, oldest=True, since=moment)
         try:
             if self._store is not None and parse_header(await self._oldest()).timestamp >= moment:
                 await self._from_store(lambda file: file.time >= moment, visit)
+            await self._read_on(request, visit)
         except BackupError:
-            await self._from_members(request, self._once(visit))
+            await self._from_members(lambda: request, self._once(visit))
             raise
-        await self._from_members(request, self._once(visit))
+        except NotInLog as error:
+            raise UndoFailed(
+                f"no member sends the log after {self._reached or 'that time'}, so the search is incomplete: "
+                "run it again"
+            ) from error
+
+    async def _read_on(self, request: LogRequest, visit: Visit) -> None:
+        """Read to the end of the log; the members may drop more of it whenever the store is being read."""
+
+        def resumed() -> LogRequest:
+            if self._reached is None:
+                return request
+            return replace(_REQUEST, position=str(self._reached), leader_position=request.leader_position)
+
+        while True:
+            try:
+                await self._from_members(resumed, self._once(visit))
+            except NotInLog:
+                if not await self._from_store_onwards(visit):
+                    raise
+            else:
+                self._reached, self._has_caught_up = self._begun or self._reached, True
+                return
 
     def _once(self, visit: Visit) -> Visit:
         def visit_if_new(event: bytes) -> None:
             sequence, number = self._place
-            begins = event[4] == EventType.GTID
-            self._place = (gtid_of(event).sequence, 0) if begins else (sequence, number + 1)
+            gtid = gtid_of(event) if event[4] == EventType.GTID else None
+            self._place = (gtid.sequence, 0) if gtid else (sequence, number + 1)
             if self._place > self._visited:
                 check_checksum(event)
                 visit(event)
                 self._visited = self._place
+                if gtid:
+                    self._reached, self._begun = self._begun or self._reached, gtid
 
         return visit_if_new
 
@@ -123,29 +144,38 @@ class LogReader:
             found.append(event)
             raise _EnoughRead
 
-        await self._from_members(replace(_REQUEST, oldest=True), keep)
+        await self._from_members(lambda: replace(_REQUEST, oldest=True), keep)
         if not found:
             raise ConnectionLost("the log has no transaction yet")
         return found[0]
 
-    async def _from_store(self, is_wanted: Callable[[LogFile], bool], visit: Visit) -> Gtid | None:
-        """Visit stored events until they overlap a member's log, and return their last GTID, if any."""
-        if self._store is None:
-            return None
-        newest, visit = None, self._once(visit)
-        with closing(stored_events(self._store, await self._oldest(), is_wanted)) as events:
-            while batch := await trio.to_thread.run_sync(lambda: list(islice(events, _STORED_EVENTS))):
-                newest = _visit_all(batch, visit) or newest
-        return newest
+    async def _from_store_onwards(self, visit: Visit) -> bool:
+        """Visit the stored events after those that are visited, and return whether there were any."""
+        if (after := self._reached) is not None:
+            await self._from_store(lambda file: file.last.sequence > after.sequence, visit, after.sequence)
+        return self._reached != after
 
-    async def _from_members(self, request: LogRequest, visit: Visit) -> Gtid | None:
-        """Visit the events of the first member that has them, and return the last GTID, if any."""
+    async def _from_store(
+        self, is_wanted: Callable[[LogFile], bool], visit: Visit, after: float = math.inf
+    ) -> None:
+        """Visit stored events until they overlap a member's log; see `stored_events` for the arguments."""
+        if self._store is None:
+            return
+        visited, visit = self._visited, self._once(visit)
+        with closing(stored_events(self._store, await self._oldest(), is_wanted, after)) as events:
+            while batch := await trio.to_thread.run_sync(lambda: list(islice(events, _STORED_EVENTS))):
+                _visit_all(batch, visit)
+        if self._visited != visited:
+            self._reached = self._begun
+
+    async def _from_members(self, request: Callable[[], LogRequest], visit: Visit) -> None:
+        """Visit the events of the first member that has them."""
         problem: Exception = ConnectionLost("no member sends its log: look with `wolfscale status`")
         # The leader is spared the long first read. Later ones hold locks, and cannot wait for a follower.
-        preferred = self._leader() if self._reached else None
+        preferred = self._leader() if self._has_caught_up else None
         for address in filter(None, dict.fromkeys([preferred, *self._members()])):
             try:
-                return await self._from_member(address, request, visit)
+                return await self._from_member(address, request(), visit)
             except _EnoughRead:
                 return None
             except ServerError:
@@ -154,8 +184,8 @@ class LogReader:
                 continue
         raise problem
 
-    async def _from_member(self, address: str, request: LogRequest, visit: Visit) -> Gtid | None:
-        decoder, event, newest = DumpDecoder(semi_sync=False), bytearray(), None
+    async def _from_member(self, address: str, request: LogRequest, visit: Visit) -> None:
+        decoder, event = DumpDecoder(semi_sync=False), bytearray()
         with trio.fail_after(SILENCE_SECONDS):
             stream = await self._open_log(address, msgspec.msgpack.encode(request))
         async with stream:
@@ -169,12 +199,10 @@ class LogReader:
                     if part.last:
                         events.append(bytes(event))
                         event.clear()
-                newest = _visit_all(events, visit) or newest
-        return newest
+                _visit_all(events, visit)
 
 
-def _visit_all(events: Sequence[bytes], visit: Visit) -> Gtid | None:
+def _visit_all(events: Sequence[bytes], visit: Visit) -> None:
     for event in events:
         if event[4] not in CONTROL_EVENTS:
             visit(event)
-    return next((gtid_of(event) for event in reversed(events) if event[4] == EventType.GTID), None)

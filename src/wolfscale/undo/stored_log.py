@@ -13,7 +13,7 @@ from wolfscale.mysql.binlog.events import gtid_of
 
 
 def stored_events(
-    store: Remote, oldest: bytes, is_wanted: Callable[[LogFile], bool]
+    store: Remote, oldest: bytes, is_wanted: Callable[[LogFile], bool], after: float
 ) -> Generator[bytes, None, None]:
     """Yield the events from the first wanted file to the one in which a member's log begins, without a gap.
 
@@ -21,6 +21,7 @@ def stored_events(
         store: the store, which may hold other clusters with the same GTIDs.
         oldest: the member's first Gtid event. With its time and position, only this cluster's files have it.
         is_wanted: says whether a file is late enough.
+        after: a GTID sequence number that the first file must continue or include.
 
     Raises:
         StoreFailed, LogBroken: the store or a file cannot be read.
@@ -30,7 +31,7 @@ def stored_events(
         for span in read_catalog(directory).spans():
             files = [file for file in span.files if file.after < sequence]
             files = list(dropwhile(lambda file: not is_wanted(file), files))
-            if files and files[-1].last.sequence >= sequence:
+            if files and files[0].after <= after and files[-1].last.sequence >= sequence:
                 with closing(_events(directory, files[-1:])) as last:
                     is_own = oldest in last
                 if is_own:

@@ -10,8 +10,14 @@ from tests.support.cluster.bulk import insert_bulk
 from tests.support.cluster.commands import config_of, run, wolfscale
 from tests.support.cluster.comparing import assert_identical
 from tests.support.waiting import until
+from wolfscale.app.undo import open_cluster
 from wolfscale.backup.times import shown_time
+from wolfscale.cli.common.configuration import read
 from wolfscale.cli.common.exits import Exit
+from wolfscale.mysql.binlog.events import gtid_of
+from wolfscale.mysql.binlog.gtid import parse_gtid
+from wolfscale.mysql.binlog.header import EventType
+from wolfscale.undo.log import LogReader
 
 pytestmark = pytest.mark.cluster
 
@@ -20,6 +26,7 @@ ORDERS = (
     "note TEXT)",
     "INSERT INTO orders SELECT seq, 'open', CONCAT('n\x1b', seq) FROM seq_1_to_100",
 )
+SHORT_LOG = {"wal": {"segment_size_mb": 1, "max_size_mb": 6}}
 
 
 async def undo(cluster, *arguments):
@@ -97,8 +104,7 @@ async def test_wrong_arguments_get_their_cause(cluster):
 async def test_store_supplies_a_transaction_that_the_log_has_dropped(tmp_path):
     store = tmp_path / "store"
     store.mkdir()
-    settings = {**backing_up(str(store)), "wal": {"segment_size_mb": 1, "max_size_mb": 6}}
-    async with planned(1, settings) as cluster:
+    async with planned(1, {**backing_up(str(store)), **SHORT_LOG}) as cluster:
         await cluster.start()
         await wait_backup(cluster, 1, lambda seen: seen.backup_at)
         await run(cluster, 1, ORDERS)
@@ -121,3 +127,40 @@ async def test_store_supplies_a_transaction_that_the_log_has_dropped(tmp_path):
         code, said = await undo(cluster, gtid, "--yes")
         assert code == Exit.OK, said
         assert await run(cluster, 1, ["SELECT COUNT(*) FROM orders"]) == [((100,),)]
+
+
+async def test_log_that_is_shortened_while_the_store_is_read_leaves_no_gap(tmp_path, monkeypatch):
+    async def drop_the_log_so_far():
+        last = (await cluster.status(1)).log.last_index
+        while (await cluster.status(1)).log.first_index <= last:
+            await run(cluster, 1, ["CREATE OR REPLACE TABLE bulk (id INT PRIMARY KEY, v LONGBLOB)"])
+            insert_bulk(cluster, 1, 4)
+            await wait_uploaded(cluster, 1)
+
+    async def outrun(*arguments, **keywords):
+        monkeypatch.undo()
+        result = await from_store(*arguments, **keywords)
+        await drop_the_log_so_far()
+        return result
+
+    def note(event):
+        if event[4] == EventType.GTID:
+            sequences.append(gtid_of(event).sequence)
+
+    (store := tmp_path / "store").mkdir()
+    from_store, sequences = LogReader._from_store, []
+    async with planned(1, {**backing_up(str(store)), **SHORT_LOG}) as cluster:
+        await cluster.start()
+        await wait_backup(cluster, 1, lambda seen: seen.backup_at)
+        began = time.time() - 1
+        await run(cluster, 1, ORDERS)
+        first = parse_gtid(await commit(cluster, "DELETE FROM orders"))
+        await drop_the_log_so_far()
+        last = parse_gtid(await commit(cluster, "INSERT INTO orders (id) VALUES (1)"))
+        for reading in (lambda log: log.read_since(began, note), lambda log: log.read(first, last, note)):
+            sequences.clear()
+            monkeypatch.setattr(LogReader, "_from_store", outrun)
+            async with open_cluster(read(cluster.node(1).config_path)) as reached:
+                await reading(reached.log)
+            assert sequences == list(range(sequences[0], sequences[-1] + 1))
+            assert sequences[0] <= first.sequence < last.sequence < sequences[-1]
