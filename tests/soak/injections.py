@@ -95,6 +95,12 @@ class Injections:
         )
         return new
 
+    def note_leader(self, leader: int, at: float) -> None:
+        """Record that a member takes writes. A fault that still hits it is now one of the leader."""
+        for each in self.during(Period(began=at), ~Harm(0)):
+            each.leaders.add(leader)
+            each.deposes |= leader in each.nodes and at < each.lifted
+
     def during(self, period: Period, harm: Harm = ~Harm.LOG_FILLED) -> list[Injection]:
         """Return the faults of a period that do any of these harms."""
         return [each for each in self.all if each.overlaps(period) and each.harm & harm]

@@ -33,6 +33,16 @@ def test_fault_of_another_follower_excuses_nothing(harm):
     assert not excused(faults_of((harm, OTHER)), failover=ERRORS, lost_reader=ERRORS)
 
 
+@pytest.mark.parametrize(
+    ("elected", "lifted", "deposes"), [(OTHER, 20, True), (OTHER, 12, False), (FOLLOWER, 20, False)]
+)
+def test_fault_explains_an_election_if_its_member_has_come_to_lead_under_it(elected, lifted, deposes):
+    faults = faults_of()
+    faults.add("damaged rows", Harm.NO_SERVER, OTHER, at=10).lifted = lifted
+    faults.note_leader(elected, at=15)
+    assert bool(faults.on_leader(Period(began=16))) == deposes
+
+
 def test_last_resort_excuses_unknown_outcomes_at_the_next_loss_of_the_leader_only():
     faults = faults_of((Harm.ENDED, LEADER))
     faults.add("a kill", Harm.ENDED, LEADER, at=40)

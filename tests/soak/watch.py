@@ -44,8 +44,8 @@ class Watch:
                 self.slow_members.on_poll(called_slow(found), time.time())
                 if (leader := writable_node(found)) is not None:
                     self._on_leader(leader, found, asked_at)
+                    self._faults.note_leader(leader, asked_at)
                     for each in self._faults.during(Period(began=asked_at), ~Harm(0)):
-                        each.leaders.add(leader)
                         if each.lifted + NOTICE_SECONDS < asked_at and self._is_overcome(each, found):
                             each.ended = time.time()
                             self._stage.timeline.note("judge", f"overcome: {each.kind} {sorted(each.nodes)}")
