@@ -10,10 +10,10 @@ from functools import partial
 import trio
 
 from tests.soak.injections import Period
-from tests.soak.move import run_import
+from tests.soak.move import check_imported, run_import
 from tests.soak.workloads.base import Stage, run_on_plain
 from tests.support.cluster.moving import SHOP
-from tests.support.contents import Contents, contents, differences
+from tests.support.contents import Contents, contents
 from tests.support.mariadb import ScratchMariaDB
 
 ATTEMPTS = 12
@@ -49,10 +49,7 @@ class Dump:
         async with trio.open_nursery() as operator:
             operator.start_soon(self._load)
             yield
-        found = await contents(partial(self._cluster.run_on, await self._cluster.wait_writable()))
-        for label in differences({"cluster": found, "dump": self._wanted}):
-            if "`dumped`." in label:
-                self._stage.timeline.problem(f"the import differs from its dump in the {label}")
+        await check_imported(self._stage, "dumped", self._wanted)
 
     async def _load(self) -> None:
         await trio.sleep(self._chance.uniform(0, LATEST_START_SECONDS))

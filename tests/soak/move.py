@@ -14,7 +14,7 @@ from tests.soak.injections import Harm, Period
 from tests.soak.workloads.base import Stage, in_thread, run_on_plain
 from tests.support.cluster.commands import config_of
 from tests.support.cluster.moving import SHOP
-from tests.support.contents import contents, differences
+from tests.support.contents import Contents, contents, differences
 from tests.support.forked_nodes import run_command
 from tests.support.importing import PASSWORD, SOURCE_ARGUMENTS, USER, as_source
 from tests.support.mariadb import ScratchMariaDB
@@ -65,12 +65,7 @@ class Move(ScratchMariaDB):
             await until(self._is_ready, "the import to be ready", seconds=4 * PATIENCE, every=2)
             code, said = await run_import(self._stage, "finish")
             assert code == 0, said
-            leader = await self._cluster.wait_writable()
-            ours = await contents(partial(self._cluster.run_on, leader))
-            theirs = await contents(partial(run_on_plain, self))
-        for label in differences({"cluster": ours, "source": theirs}):
-            if "`moved`." in label:
-                self._timeline.problem(f"the import differs from its source in the {label}")
+            await check_imported(self._stage, "moved", await contents(partial(run_on_plain, self)))
 
     async def _write(self, over: trio.Event) -> None:
         restart = self._chance.randrange(50, 300)
@@ -109,6 +104,14 @@ class Move(ScratchMariaDB):
             self._resumed_at = time.time()
             await run_import(self._stage, "resume")
         return code == 0
+
+
+async def check_imported(stage: Stage, database: str, source: Contents) -> None:
+    """Compare a database on the leader with the contents of the server that it came from."""
+    found = await contents(partial(stage.cluster.run_on, await stage.cluster.wait_writable()))
+    for label in differences({"cluster": found, "source": source}):
+        if f"`{database}`." in label:
+            stage.timeline.problem(f"the import differs from its source in the {label}")
 
 
 async def run_import(stage: Stage, *arguments: str) -> tuple[int, str]:

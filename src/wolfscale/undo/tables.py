@@ -102,9 +102,9 @@ class Table:
             [number for number, name in enumerate(names) if name in text.lower()]
             for text in (*self.expressions, *generated)
         )
-        return [
-            frozenset(group) for group in (*self.keys.values(), *(each for each in used if len(each) > 1))
-        ]
+        tied = (each for each in used if len(each) > 1)
+        # A key guards even a lone automatic timestamp, since `keys.py` counts on its logged value.
+        return [frozenset(group) for group in (*self.keys.values(), *tied)]
 
     def differing(self, one: rows.Image, other: rows.Image) -> Columns:
         """Return the ordinary columns in which two images differ."""

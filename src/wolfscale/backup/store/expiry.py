@@ -59,15 +59,13 @@ def _small_files(
     marks = [mark.name for mark in term_marks(catalog.sizes)]
     drills, newest = catalog.drills(), catalog.newest_drills()
     backups = [each for each in catalog.backups if each.name in kept]
+    over = [
+        each for each in catalog.suspicions if each.id not in wanted and not any(map(each.covers, backups))
+    ]
     return [
         *marks[:-1],
         *(name for name in catalog.sizes if name != upload_of(name) and term_marks([upload_of(name)])),
         *(name for name, drill in drills.items() if drill.at < before and drill not in newest),
-        *(
-            name
-            for each in catalog.suspicions
-            if each.id not in wanted and not any(map(each.covers, backups))
-            for name in (each.name, each.acceptance)
-            if name == each.name or name in catalog.sizes
-        ),
+        *(each.name for each in over),
+        *(each.acceptance for each in over if each.acceptance in catalog.sizes),
     ]
