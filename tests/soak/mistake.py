@@ -3,17 +3,18 @@
 import itertools
 import random
 import time
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from pathlib import Path
 
 import trio
 
-from tests.soak.injections import Period
+from tests.soak.injections import Harm, Period
 from tests.soak.workloads.base import Stage, run_on_plain
 from tests.support.cluster.commands import config_of
 from tests.support.forked_nodes import run_command
 from tests.support.waiting import PATIENCE
+from wolfscale.mysql.binlog.gtid import parse_gtid
 
 TABLE = "{0}.mistaken"
 SCHEMA = (
@@ -30,11 +31,14 @@ ATTEMPTS = 20
 class Mistake:
     """In the end the table must be that of the plain MariaDB, which has not run the mistake."""
 
-    def __init__(self, stage: Stage, chance: random.Random) -> None:
+    def __init__(self, stage: Stage, chance: random.Random, has_gap_after: Callable[[int], bool]) -> None:
         self._stage = stage
         self._cluster = stage.cluster
         self._chance = chance
+        self._has_gap_after = has_gap_after
+        self._began = time.time()
         self._gtids: list[str] = []
+        """These transactions are undone next; none if a fault has cost the log that this needs."""
 
     async def prepare(self) -> None:
         """Make the mistake and a later change; no fault is under way."""
@@ -52,6 +56,8 @@ class Mistake:
 
     async def check(self, leader: int) -> None:
         """Compare the table with the oracle's."""
+        if not self._gtids:
+            return
         statements = ("CREATE DATABASE {0}", *SCHEMA, LATER, CHECKSUM, "DROP DATABASE {0}")
         *_, ((_, wanted),), _ = await run_on_plain(
             self._stage.oracle, [each.format("sound") for each in statements]
@@ -64,7 +70,7 @@ class Mistake:
             with trio.move_on_after(self._chance.uniform(0, 2 * PAUSE_SECONDS)):
                 await over.wait()
             await self._undo()
-            if count % 2 and (is_brief or over.is_set()):
+            if not self._gtids or (count % 2 and (is_brief or over.is_set())):
                 return
 
     async def _undo(self) -> None:
@@ -81,9 +87,21 @@ class Mistake:
                 )
                 if code == 0:
                     self._gtids = output.decode().rpartition("wolfscale undo")[2].split()
+                    assert self._gtids, output
                     return
                 assert "Traceback" not in errors, errors
                 assert "conflict" not in errors, output
+                if "no member's log has this transaction" in errors and self._has_lost_its_log():
+                    self._stage.availability.count(
+                        "an undo across a gap that a bulk load has left in the log"
+                    )
+                    self._gtids = []
+                    return
                 self._stage.availability.demand(self._stage.faults.during(since), "a failed undo", errors)
                 await trio.sleep(5)
         raise AssertionError("the undo does not get to its end")
+
+    def _has_lost_its_log(self) -> bool:
+        first = min(parse_gtid(each).sequence for each in self._gtids)
+        is_outrun = self._stage.faults.during(Period(began=self._began), Harm.LOG_FILLED)
+        return bool(is_outrun) and self._has_gap_after(first)

@@ -85,6 +85,11 @@ class Restores:
             every=1,
         )
 
+    def has_gap_after(self, sequence: int) -> bool:
+        """Return whether the store lacks a part of the log from some transaction on."""
+        spans = self._catalog().spans()
+        return len(spans) > 1 and spans[-1].backups[0].last.sequence >= sequence
+
     async def _watch(self, chance: random.Random) -> None:
         while True:
             await trio.sleep(2 * SAMPLE_SECONDS * chance.random())

@@ -157,7 +157,7 @@ class Run:
         migration = CutMigration(self._stage, cut_chance)
         await migration.prepare()
         await workloads[Bystanders].check_beside_heavy_work()
-        mistake = Mistake(self._stage, random.Random(repr(chance.getstate())))
+        mistake = Mistake(self._stage, random.Random(repr(chance.getstate())), self.restores.has_gap_after)
         await mistake.prepare()
         dump = Dump(self._stage, random.Random(repr(chance.getstate())))
         if has_extras := number % 2 == 1 and not (self._is_brief or self._only):
