@@ -41,7 +41,7 @@ async def test_statements_of_all_proxies_are_counted_once(cluster):
     hint = f"/* wolfscale_node = node-{lost} */ "
     _, listed = await run(cluster, other, [hint + "SHOW GLOBAL STATUS", "SHOW WOLFSCALE STATEMENTS"])
     places = {row[2]: row[-2:] for row in listed}
-    assert places["SHOW GLOBAL STATUS"] == (f"node-{lost}", "wolfscale_node chooses it")
+    assert places["SHOW GLOBAL STATUS"] == (f"node-{lost}", "wolfscale_node selects that node")
     with pytest.raises(pymysql.NotSupportedError, match="wolfscale_node is set"):
         await run(cluster, other, [hint + "SET GLOBAL long_query_time = 1"])
 

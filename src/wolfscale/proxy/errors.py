@@ -53,8 +53,8 @@ class ClosedDatabase(RefusedStatement):
         super().__init__(
             Errno.OPTION_PREVENTS_STATEMENT,
             "HY000",
-            f"The database `{database}` is being imported, so a statement that may write can neither run in "
-            "it nor name it; write to the import's source until `wolfscale import finish`",
+            f"The database `{database}` is being imported, so statements that may write cannot use it. "
+            "Write to the import's source until `wolfscale import finish` has run",
         )
 
 
@@ -78,8 +78,8 @@ class ResponseLost(ProxyError):
         super().__init__(
             Errno.ERROR_DURING_COMMIT,
             "HY000",
-            "The statement was executed and committed, but its answer was lost with the cluster's leader: "
-            "do not run it again",
+            "The statement was executed and committed, but its response was lost when the cluster's leader "
+            "changed: do not run it again",
         )
 
 
@@ -102,8 +102,8 @@ class DiagnosticsLost(ProxyError):
         super().__init__(
             Errno.LOCK_DEADLOCK,
             "40001",
-            "What this asks about was lost with the server that ran the statement before: try again from "
-            "that statement on",
+            "The statement asks about the previous one, but the connection that ran the previous statement "
+            "was lost: try again from that statement on",
         )
 
 
@@ -117,8 +117,8 @@ class CutInTwo(ProxyError):
         super().__init__(
             Errno.QUERY_INTERRUPTED,
             "HY000",
-            "The cluster's leader changed in the middle of this procedure or text: what it had committed by "
-            "then stays, and the rest was not run",
+            "The cluster's leader changed in the middle of this procedure or multi-statement query. What it "
+            "had committed stays, and the rest was not executed: check the data before you run it again",
         )
 
 
@@ -135,15 +135,15 @@ class NoLeader(ProxyError):
         if leads:
             why = last_failure or "too many connections are being opened to it at once"
             what = f"This node has not reached the cluster's leader for {waited_seconds:.0f} s ({why})"
-            ask = "is the network between them up, or is a machine overloaded?"
+            ask = "check the network between them, and whether a machine is overloaded"
         else:
             why = f" ({last_failure})" if last_failure else ""
             what = f"The cluster has had no writable leader for {waited_seconds:.0f} s{why}"
-            ask = "is a majority of the nodes up?"
+            ask = "check that a majority of the voters is up"
         super().__init__(
             Errno.OPTION_PREVENTS_STATEMENT,
             "HY000",
-            f"{what}, so the statement was not executed; {ask} See `wolfscale status`, then try again",
+            f"{what}, so the statement was not executed. See `wolfscale status` and {ask}, then try again",
         )
 
 
@@ -154,8 +154,8 @@ class DataTooOld(ProxyError):
         super().__init__(
             Errno.OPTION_PREVENTS_STATEMENT,
             "HY000",
-            f"The data here may be more than {max_seconds:g} s old (max_staleness_seconds) and no leader can "
-            "be reached, so the statement was not executed; connect to another node, or see `wolfscale "
+            f"This node's data may be more than {max_seconds:g} s old (max_staleness_seconds) and no leader "
+            "can be reached, so the statement was not executed; connect to another node, or see `wolfscale "
             "status`, then try again",
         )
 
@@ -167,7 +167,7 @@ class LeaderFull(ProxyError):
         super().__init__(
             Errno.CON_COUNT_ERROR,
             "HY014",
-            f"Too many connections: the MariaDB of the cluster's leader has had no room for another one for "
+            "Too many connections: the leader's MariaDB has had no free connection for "
             f"{waited_seconds:.0f} s, so the statement was not executed; raise its max_connections",
         )
 
@@ -179,8 +179,8 @@ class SessionLost(ProxyError):
         super().__init__(
             Errno.CONNECTION_KILLED,
             "70100",
-            "The cluster's leader changed, or MariaDB ended its connection (KILL), and this "
-            f"session's {what} went with it; connect again",
+            "The cluster's leader changed, or MariaDB ended its connection (KILL), and this session has "
+            f"lost its {what}; connect again",
             fatal=True,
         )
 
@@ -192,7 +192,7 @@ class SettingsRefused(ProxyError):
         super().__init__(
             Errno.CONNECTION_KILLED,
             "70100",
-            "The leader's MariaDB does not take what this session has set on another server "
+            "The leader's MariaDB rejects a setting that this session has made on another server "
             f"({error.errno}: {error.message}); connect again",
             fatal=True,
         )
@@ -214,9 +214,9 @@ class DivergingProgram(ProxyError):
         super().__init__(
             Errno.SPECIFIC_ACCESS_DENIED_ERROR,
             "42000",
-            f"A stored program that this session ran has set {names}, which WolfScale allows for nobody, and "
+            f"A stored program that this session ran has set {names}, which WolfScale does not allow, so "
             "the session ends. The program was executed, and what it changed may differ from server to "
-            'server: take the SET out of it, and see "Inside a stored program" in docs/refused.md',
+            'server: remove the SET from it, and see "Inside a stored program" in docs/refused.md',
             fatal=True,
         )
 
@@ -228,8 +228,8 @@ class LoginNotRepeatable(ProxyError):
         super().__init__(
             Errno.CONNECTION_KILLED,
             "70100",
-            "The session needs a new connection to the cluster's leader, and by this account's plugin only "
-            "the client itself can log in: connect again",
+            "The session needs a new connection to the cluster's leader, but the proxy cannot repeat a "
+            "login with this account's authentication plugin: connect again",
             fatal=True,
         )
 
@@ -255,7 +255,8 @@ class ProxyStopping(ProxyError):
         super().__init__(
             Errno.SERVER_SHUTDOWN,
             "08S01",
-            "This proxy is being stopped, and nothing was run: connect again, to another one",
+            "This proxy is being stopped, so the statement was not executed: connect to another node or "
+            "proxy",
             fatal=True,
         )
 

@@ -341,8 +341,8 @@ class Listener:
                 await _turn_away(packets, sequence=None)
                 return None
             message = (
-                f"No login within {seconds:g} s: the client was slow, too many others "
-                "were logging in, or no MariaDB could be reached: is the cluster up? See `wolfscale status`"
+                f"The login did not finish within {seconds:g} s: the client was slow, too many others were "
+                "logging in, or no MariaDB could be reached. See `wolfscale status`, then try again"
             )
             await _tell(packets, Errno.HANDSHAKE_ERROR, "08S01", message)
         except ConnectionLost:

@@ -99,26 +99,26 @@ class Route(msgspec.Struct, frozen=True):
 # Looking a member up in its enum costs as much as evaluating a routing rule.
 LOCAL, LEADER, FALLBACK, PREVIOUS, EITHER, CHOSEN, NOWHERE = Target
 NO_WAIT = Wait.NOTHING
-NOT_A_PLAIN_READ = "only plain reads leave the leader"
+NOT_A_PLAIN_READ = "only replica-safe reads can run on a follower"
 _READ, _TAKEN = Kind.READ, Snapshot.TAKEN
 _DIAGNOSTICS, _SETTINGS = Kind.DIAGNOSTICS, Kind.SETTINGS
 _CLUSTER, _STRONG, _ON_LEADER, _EVENTUAL = Level.CLUSTER, Level.STRONG, Level.LEADER, Level.EVENTUAL
-_PLAIN_READ = Statement(kind=_READ, reason="a plain read")
+_PLAIN_READ = Statement(kind=_READ, reason="a replica-safe read")
 ACCESS = Statement(kind=_READ, reason="checks access", reads=frozenset())
 """A login, USE and SET ROLE are routed as this read of the accounts and databases, and of no table."""
 _PINNED = int(Effect.TEMPORARY_TABLES | Effect.PERHAPS_TEMPORARY_TABLES | Effect.TABLE_LOCKS)
-THIS_NODE_LEADS = ", and this node leads"
+THIS_NODE_LEADS = ", and this node is the leader"
 _TOO_OLD = ", but the data of {here} may be too old (max_staleness_seconds)"
 _TOO_FAR = ", but this node's MariaDB is {lag} transactions behind (max_lag)"
 _COUNTERS = ", but only the leader knows the next AUTO_INCREMENT value"
-_NOT_PLAIN = ", but it reaches a view or a virtual column that needs the leader"
+_NOT_PLAIN = ", but it uses a view or a virtual column that needs the leader"
 _UNPARSED = ", but the proxy had no time to parse it"
-_LOCKED = ", but {here} may show half-done work of LOCK TABLES ... WRITE"
-BEFORE_WRITE = "a plain read before the transaction's first write"
+_LOCKED = ", but {here} may show unfinished changes of LOCK TABLES ... WRITE"
+BEFORE_WRITE = "a replica-safe read before the transaction's first write"
 _IF_SAME = ", if it reads InnoDB tables that are the same here as on the leader"
 _IS_SAME = Route(LOCAL, BEFORE_WRITE)
 _MAY_BE_SAME = Route(LOCAL, BEFORE_WRITE, Wait.SPLIT, remark=_IF_SAME)
-_NO_LEADER = "; no leader takes statements now, so it would wait"
+_NO_LEADER = "; no leader accepts statements now, so it would wait"
 
 
 def route(
@@ -241,11 +241,11 @@ def _by_replica(
     elif not lease.tables.are_applied(tables_to_see(statement, facts), schema, applied, consistency.required):
         wait = Wait.RECEIVED
     if confirms and level is _STRONG:
-        remark = ", once it has applied what a majority confirms as committed"
+        remark = ", once the local server has applied what a majority confirms as committed"
     elif wait is not NO_WAIT and applied < consistency.bound:
-        remark = ", once it has applied transaction {required}"
+        remark = ", once the local server has applied transaction {required}"
     elif wait is Wait.RECEIVED:
-        remark = ", once it has applied the newest changes of its tables"
+        remark = ", once the local server has applied the latest changes to its tables"
     return Route(LOCAL, reason, wait, confirms, remark, asks_names=not is_plain)
 
 
@@ -292,10 +292,14 @@ def why_reads_stay(facts: RoutingFacts, consistency: SessionConsistency) -> str:
 def why_snapshot_stays(read: Statement, state: State) -> str:
     """Return why the proxy must leave it to a read in REPEATABLE READ to take the snapshot, or "" if not."""
     if isinstance(state, Split) and state.before is None:
-        return "" if state.local.has_snapshot else "no row has shown yet that the snapshot is taken"
+        return (
+            ""
+            if state.local.has_snapshot
+            else "the transaction has not returned a row yet, so it may not have a snapshot"
+        )
     if not rows_prove_snapshot(read):
         return "the result of this first read would not show whether it has taken the snapshot"
-    return "this first read has lately failed or returned no row" if read.profile.leader_turns else ""
+    return "this first read has recently failed or returned no row" if read.profile.leader_turns else ""
 
 
 def _on_chosen_node(statement: Statement, facts: RoutingFacts) -> Route | None:
@@ -320,7 +324,7 @@ def _on_chosen_node(statement: Statement, facts: RoutingFacts) -> Route | None:
         refusal = facts.foreign_syntax
     if refusal:
         return Route(NOWHERE, refusal, Wait.NODE)
-    return Route(CHOSEN, "wolfscale_node chooses it", Wait.NODE)
+    return Route(CHOSEN, "wolfscale_node selects that node", Wait.NODE)
 
 
 def _sets_session_only(statement: Statement) -> bool:
@@ -333,19 +337,19 @@ def _by_session(statement: Statement, facts: RoutingFacts) -> tuple[Target, str]
     kind, transaction = statement.kind, facts.transaction
     if kind is _READ and transaction.state is not IDLE and isinstance(transaction.state, ReadOnly):
         if transaction.state.snapshot is Snapshot.ON_LEADER:
-            return LEADER, "the read-only transaction has needed the leader's snapshot"
+            return LEADER, "the read-only transaction has its snapshot on the leader"
         return LOCAL, "a read-only transaction is open on this node"
     if kind is _READ or statement.read_only_start:
         reason = _why_on_leader(statement, facts)
-        return (LEADER, reason) if reason else (LOCAL, "a plain read outside a transaction")
+        return (LEADER, reason) if reason else (LOCAL, "a replica-safe read outside a transaction")
     if kind is _DIAGNOSTICS:
         return PREVIOUS, "asks about the session's previous statement"
     if kind is _SETTINGS:
-        return EITHER, "session settings hold on both connections"
+        return EITHER, "session settings apply to both of the session's connections"
     ends = statement.commit or statement.rollback
     if ends and facts.autocommit and (transaction.is_clean or transaction.is_read_only):
         # Pools send a ROLLBACK or COMMIT when a connection is returned. That must not need a leader.
-        return EITHER, "no transaction is open that it could end"
+        return EITHER, "there is no transaction on the leader to end"
     return LEADER, NOT_A_PLAIN_READ
 
 
@@ -355,7 +359,7 @@ def _why_on_leader(read: Statement, facts: RoutingFacts) -> str:
     if transaction.state.on_leader:
         return "a transaction is open"
     if transaction.characteristics:
-        return "the next transaction's properties are set, on the leader"
+        return "SET TRANSACTION has set the next transaction's characteristics on the leader"
     if read.read_only_start and facts.isolation == SERIALIZABLE:
         # Row locks on a follower would block the replication of changes to those rows.
         return "its reads lock rows, since the session is SERIALIZABLE"
@@ -363,7 +367,7 @@ def _why_on_leader(read: Statement, facts: RoutingFacts) -> str:
     if not (facts.autocommit or read.read_only_start):
         return "autocommit is off"
     if transaction.state is not IDLE and not transaction.is_read_only:
-        return "earlier statements may have left locks or characteristics on the leader"
+        return "earlier statements may have left locks or transaction characteristics on the leader"
     return _why_pinned(facts)
 
 
@@ -377,7 +381,7 @@ def _why_pinned(facts: RoutingFacts) -> str:
         return "the session reads uncommitted rows, which only the leader has"
     if facts.system_schema:
         return "the default schema is a system schema"
-    profiles = "the session profiles its statements" if facts.profiles else ""
+    profiles = "profiling is on in this session" if facts.profiles else ""
     return facts.foreign_syntax or facts.log_in or profiles
 
 
@@ -432,10 +436,10 @@ def _may_be_deposed(query: Statement, level: Level, views: Views) -> bool:
 def _why_not_local(view: View) -> str:
     """Return why no replica can serve the session's reads now, or "" if one can."""
     if view.elsewhere and (view.is_leader or not view.database_ready):
-        return ", but no follower serves and keeps up"
+        return ", but no follower is ready and up to date"
     if view.is_leader and view.writable:
         return THIS_NODE_LEADS
-    return "" if view.database_ready else ", but this node's MariaDB does not serve"
+    return "" if view.database_ready else ", but this node's MariaDB is not ready"
 
 
 def _is_hard_to_repeat(statement: Statement, facts: RoutingFacts) -> bool:

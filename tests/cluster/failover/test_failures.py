@@ -330,11 +330,11 @@ async def test_leader_stopped_in_order_loses_no_write(cluster: ClusterUnderTest)
 def _finish(busy: Client, idle: Client) -> None:
     """End a transaction at a node that is being stopped; nothing else can be begun there."""
     with busy, idle, busy.cursor() as cursor:
-        with pytest.raises(pymysql.err.OperationalError, match="nothing was run"):
+        with pytest.raises(pymysql.err.OperationalError, match="is being stopped"):
             _ask_on(idle)
         cursor.execute("INSERT INTO demo.finished VALUES (1)")
         cursor.execute("COMMIT")
-        with pytest.raises(pymysql.err.OperationalError, match="nothing was run"):
+        with pytest.raises(pymysql.err.OperationalError, match="is being stopped"):
             cursor.execute("INSERT INTO demo.finished VALUES (2)")
 
 

@@ -95,7 +95,7 @@ async def test_read_waits_only_for_the_changes_of_its_own_tables(cluster, client
         rows(clients[leader], INCREMENT)
         await until(lambda: is_local(reader, "SELECT n FROM quiet"))
         assert await cluster.query(follower, READ, "demo") == ((0,),)
-        assert "once it has applied" in rows(reader, f"WOLFSCALE EXPLAIN {READ}")[0][1]
+        assert "once the local server has applied" in rows(reader, f"WOLFSCALE EXPLAIN {READ}")[0][1]
         waiting = threads.submit(rows, reader, "SELECT n FROM child")
         rows(admin, "ROLLBACK")
         assert waiting.result(PATIENCE) == [(1,)]

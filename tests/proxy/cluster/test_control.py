@@ -138,7 +138,7 @@ async def test_node_is_asked_to_follow_its_server_while_somebody_waits_for_that(
 async def test_request_that_is_not_answered_fails_in_time() -> None:
     node = _Node()
     async with connected(node) as client:
-        with pytest.raises(ControlLost, match="did not answer"):
+        with pytest.raises(ControlLost, match="did not respond"):
             await client.intent_begin(1, term=1)
 
 
@@ -199,7 +199,7 @@ async def test_node_that_goes_ends_the_client_and_its_requests() -> None:
             requests.start_soon(ask, client)
             await trio.testing.wait_all_tasks_blocked()
             serving.cancel_scope.cancel()
-    assert failures == ["the node did not answer intent_begin"]
+    assert failures == ["the node did not respond to the request intent_begin"]
 
 
 @pytest.mark.parametrize(

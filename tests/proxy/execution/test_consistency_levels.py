@@ -58,7 +58,7 @@ async def test_strong_read_waits_for_what_a_majority_confirms(servers: Pair) -> 
                 for _ in range(3):
                     assert rows(connection, COUNT) == [(3,)]
                 proxy.confirmed = None
-                with pytest.raises(pymysql.err.Error, match="No majority"):
+                with pytest.raises(pymysql.err.Error, match="needs a majority"):
                     rows(connection, COUNT)
                 rows(connection, "SET wolfscale_consistency = 'session'")
                 assert rows(connection, COUNT) == [(3,)]
@@ -75,7 +75,7 @@ async def test_strong_read_beside_the_leader_is_confirmed_too(servers: Pair) -> 
             with proxy.connect() as connection:
                 assert rows(connection, COUNT) == [(3,)]
                 rows(connection, "SET wolfscale_consistency = 'strong'")
-                with pytest.raises(pymysql.err.Error, match="No majority"):
+                with pytest.raises(pymysql.err.Error, match="needs a majority"):
                     rows(connection, COUNT)
                 proxy.confirmed = 1
                 assert rows(connection, COUNT) == [(3,)]
@@ -120,7 +120,7 @@ async def test_read_waits_for_what_another_session_was_told(servers: Pair) -> No
                 proxy.hold_applied = True
                 rows(writer, "INSERT INTO t (v) VALUES ('seen')")
                 [answer] = rows(reader, f"WOLFSCALE EXPLAIN {COUNT}")
-                assert "once it has applied transaction" in answer[1]
+                assert "once the local server has applied transaction" in answer[1]
                 before = local_reads(proxy)
                 rows(reader, "SET wolfscale_consistency = 'session'")
                 rows(reader, COUNT)
@@ -266,7 +266,7 @@ async def test_own_answers_are_read_by_mariadbs_own_client(servers: Pair) -> Non
             "@@wolfscale_consistency",
             "node",
         ]
-        assert "a plain read outside a transaction" in said
+        assert "a replica-safe read outside a transaction" in said
 
 
 async def test_explain_tells_where_a_statement_runs_and_why(servers: Pair) -> None:
@@ -278,7 +278,10 @@ async def test_explain_tells_where_a_statement_runs_and_why(servers: Pair) -> No
 
         def client() -> None:
             with proxy.connect() as connection:
-                assert explain(connection, COUNT)[:2] == ("this node", "a plain read outside a transaction")
+                assert explain(connection, COUNT)[:2] == (
+                    "this node",
+                    "a replica-safe read outside a transaction",
+                )
                 assert explain(connection, "SELECT * FROM t FOR UPDATE")[0] == "leader"
                 assert explain(connection, "INSERT INTO t VALUES (1)")[0] == "leader"
                 assert explain(connection, "CREATE TABLE x (i INT)")[4] == "yes"

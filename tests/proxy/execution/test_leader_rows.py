@@ -244,7 +244,7 @@ async def test_triggers_and_foreign_keys_survive_and_do_nothing(servers: Pair) -
         ("CREATE TRIGGER moved_up BEFORE UPDATE ON moved FOR EACH ROW SET NEW.j = 0", BOTH, 1235, "trigger"),
         ("ALTER TABLE moved ADD SYSTEM VERSIONING", BOTH, 1235, "versioning"),
         ("ALTER TABLE moved ADD v INT AS (i)", BOTH, 1235, "virtual"),
-        ("INSERT INTO moved SELECT 0, 0 FROM seq_1_to_5000", BOTH, 1235, "rows are equal"),
+        ("INSERT INTO moved SELECT 0, 0 FROM seq_1_to_5000", BOTH, 1235, "rows are identical"),
         ("LOCK TABLES moved READ", BOTH, 1235, "UNLOCK"),
         ("DELETE FROM moved", "ALTER TABLE moved ADD n INT DEFAULT NEXTVAL(s)", 1235, "sequence"),
         ("DO 0", f"{BOTH}; DO 0", 1235, "of its own"),

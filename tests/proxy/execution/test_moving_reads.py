@@ -291,4 +291,4 @@ async def test_client_is_told_the_server_that_it_reads_at(servers: Pair) -> None
         proxy.change(database_ready=False)
         [(target, why, *_)] = await proxy.run(rows, client, "WOLFSCALE EXPLAIN " + COUNT)
         assert target == "leader"
-        assert "no follower serves" in why
+        assert "no follower is ready" in why

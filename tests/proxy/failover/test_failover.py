@@ -368,7 +368,7 @@ async def test_statement_of_several_steps_is_not_begun_again_by_the_next_leader(
     assert servers.primary.execute(steps) == ((1,),)
     [(errno, message)] = errors
     assert errno == Errno.QUERY_INTERRUPTED
-    assert "what it had committed by then stays" in message
+    assert "What it had committed stays" in message
 
 
 async def test_client_that_has_got_a_part_when_a_leaving_leader_interrupts_is_told_to_try_again(
@@ -755,7 +755,7 @@ async def test_unknown_outcome_is_told_by_the_command_line_client_in_words(serve
             async def client() -> None:
                 ended = await trio.run_process(command, check=False, capture_stderr=True)
                 assert b"1180 (HY000)" in ended.stderr
-                assert b"look before trying again" in ended.stderr
+                assert b"is unknown" in ended.stderr
 
             nursery.start_soon(client)
             await until(lambda: len(_sleeping(servers)) == 1)

@@ -109,7 +109,7 @@ async def test_half_open_logins_are_bounded_in_time(servers: Pair) -> None:
             with trio.fail_after(60):
                 while data := await stream.receive_some():
                     answer += data
-        assert b"No login within 0.1 s" in answer
+        assert b"login did not finish within 0.1 s" in answer
         assert proxy.listener.statistics.log_ins_failed == 1
 
 

@@ -126,7 +126,7 @@ async def test_client_that_sends_a_byte_at_a_time_is_ended_at_the_limit(servers:
                 while data := await stream.receive_some():
                     answer += data
             nursery.cancel_scope.cancel()
-        assert b"No login within 0.5 s" in answer
+        assert b"login did not finish within 0.5 s" in answer
         assert proxy.listener.statistics.log_ins_failed == 1
 
 

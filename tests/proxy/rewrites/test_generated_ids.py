@@ -107,7 +107,7 @@ def test_backslash_that_escapes_nothing_leaves_the_call_outside_of_the_string() 
     ],
 )
 def test_call_whose_value_would_be_kept_is_refused(sql: str) -> None:
-    with pytest.raises(ProxyError, match="the same for ever") as caught:
+    with pytest.raises(ProxyError, match="always return the same id") as caught:
         id_template(sql.encode(), MODE)
     assert caught.value.errno == 1235
 

@@ -155,8 +155,8 @@ async def test_call_that_would_be_kept_is_refused_in_both_protocols(servers: Pai
     sql = "CREATE VIEW fixed AS SELECT wolfscale_id()"
     async with cluster(servers) as proxy, raw_client(proxy) as client:
         (error,) = await client.query(sql)
-        assert "the same for ever" in parse_error(error).message
-        with pytest.raises(ServerError, match="the same for ever"):
+        assert "always return the same id" in parse_error(error).message
+        with pytest.raises(ServerError, match="always return the same id"):
             await client.prepare(sql)
 
 

@@ -104,7 +104,7 @@ def test_what_stays_open_is_read_once(piece: bytes) -> None:
 
 
 def test_a_long_digest_is_known_by_its_hash() -> None:
-    digests, statement = Digests(LexerMode()), Statement(kind=Kind.READ, reason="a plain read")
+    digests, statement = Digests(LexerMode()), Statement(kind=Kind.READ, reason="a replica-safe read")
     names = b", ".join(b"`t`.`column_%d`" % number for number in range(1000))
     sql = b"SELECT " + names + b" FROM `t` WHERE `a` = '%d'"
     statement = digests.remember(sql % 1, digests.digest(sql % 1), statement)
@@ -114,7 +114,7 @@ def test_a_long_digest_is_known_by_its_hash() -> None:
 
 
 def test_a_comment_to_the_proxy_is_not_passed_over() -> None:
-    digests, statement = Digests(LexerMode()), Statement(kind=Kind.READ, reason="a plain read")
+    digests, statement = Digests(LexerMode()), Statement(kind=Kind.READ, reason="a replica-safe read")
     sql = b"SELECT a FROM t /* request 1 */"
     statement = digests.remember(sql, digests.digest(sql), statement)
     assert digests.find(b"SELECT a FROM t /* request 2 */") is statement

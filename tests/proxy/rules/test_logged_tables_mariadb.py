@@ -139,7 +139,7 @@ async def test_copy_of_a_temporary_table_is_made_where_the_database_has_its_coll
 async def test_copy_that_would_be_another_table_on_replicas_is_refused(servers: Pair, statement: str) -> None:
     def work(proxy: Cluster) -> None:
         connection = _session(proxy, TEMPORARY, client_flag=CLIENT.MULTI_STATEMENTS)
-        assert "could make another table on the other servers" in _refusal(connection, statement)
+        assert "could create a different table on the other servers" in _refusal(connection, statement)
         assert [*_tables(servers, "other"), *_tables(servers, "collated")] == []
         assert _tables(servers, "same") == ["lasting"]
         # The session goes on, and may do as it was told.
@@ -153,8 +153,8 @@ async def test_refusal_names_both_collations(servers: Pair) -> None:
     def work(proxy: Cluster) -> None:
         connection = _session(proxy, TEMPORARY.replace("tmp", "`t\u00e9 mp`") + " COLLATE utf8mb4_general_ci")
         assert _refusal(connection, "CREATE TABLE other.x LIKE `t\u00e9 mp`") == (
-            "WolfScale does not allow this: CREATE TABLE `other`.`x` LIKE `t\u00e9 mp` could make another "
-            "table on the other servers, since MariaDB's log leaves out a part of it; `t\u00e9 mp` is a "
+            "WolfScale does not allow this: CREATE TABLE `other`.`x` LIKE `té mp` could create a different "
+            "table on the other servers, since MariaDB's binary log leaves out a part of it; `té mp` is a "
             "temporary table in utf8mb4_general_ci, and the new table's database has latin1_swedish_ci, "
             "which the other servers would take: write the columns out, with DEFAULT CHARACTER SET utf8mb4 "
             "COLLATE utf8mb4_general_ci (SHOW CREATE TABLE shows them), or run ALTER DATABASE first"

@@ -118,7 +118,7 @@ async def test_session_ends_when_a_program_has_set_what_no_session_may(
             with pytest.raises(pymysql.err.MySQLError) as failure:
                 rows(connection, f"CALL runs(CONCAT('', '{text}'))")
             assert failure.value.args[0] == DENIED
-            assert "and the session ends. The program was executed" in failure.value.args[1]
+            assert "so the session ends. The program was executed" in failure.value.args[1]
             assert _error(connection, "SELECT 1") in (2006, 2013)
             connection._force_close()
 

@@ -184,7 +184,7 @@ async def test_second_statement_at_the_end_is_refused_and_nothing_is_carried_out
         payload, _ = insert(20 * MEBIBYTE)
         errno, sqlstate, message = await error_of(client, payload.rstrip(b";") + behind + b" " * 40_000)
         assert (errno, sqlstate) == (1235, "42000")
-        assert "one statement only" in message
+        assert "only one statement" in message
         with pytest.raises(ConnectionLost):
             await client.packets.read()
         async with raw_client(proxy) as other:

@@ -88,13 +88,13 @@ def test_other_statement_is_left_alone(sql: str) -> None:
             "use one of cluster, node, session, eventual, strong, leader",
         ),
         ("SET GLOBAL wolfscale_consistency = 'strong'", "wolfscale.toml"),
-        ("SET wolfscale_consistency = 'strong', autocommit = 1", "by itself"),
-        ("SELECT @@wolfscale_consistency, 1", "by itself"),
+        ("SET wolfscale_consistency = 'strong', autocommit = 1", "a statement of its own"),
+        ("SELECT @@wolfscale_consistency, 1", "a statement of its own"),
         ("SELECT /* wolfscale_consistency = always */ 1", "use one of"),
         ("SET wolfscale_node = node-2", "in quotes"),
         ("SET GLOBAL wolfscale_node = 'a'", "session variable"),
         ("SHOW WOLFSCALE STATE", "SHOW WOLFSCALE STATUS"),
-        ("WOLFSCALE EXPLAIN", "needs a statement"),
+        ("WOLFSCALE EXPLAIN", "followed by a statement"),
     ],
 )
 def test_wrong_proxy_statement_says_what_is_right(sql: str, message: str) -> None:

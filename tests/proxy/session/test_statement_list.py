@@ -62,7 +62,7 @@ async def test_row_says_how_long_where_and_why(servers):
     assert found[read]["Ran_on"].startswith("n 75%; ")
     assert found[read]["Ran_on"].endswith("(leader) 25%")
     assert found[read]["Because"] == (
-        "a plain read outside a transaction 75%; the session has, or may have, a temporary table 25%"
+        "a replica-safe read outside a transaction 75%; the session has, or may have, a temporary table 25%"
     )
     assert found["DO SLEEP(?)"]["P95_seconds"] == found["DO SLEEP(?)"]["Total_seconds"] >= 0.049
 

@@ -380,10 +380,10 @@ class BackendConnection:
                 results.append(await self._read_response(payload[0], definitions))
                 failure = failure or self.tracker.error
                 if failure is not None and len(results) <= len(deferred):
-                    raise ConnectionLost(f"a statement that was to be executed is not: {failure}")
+                    raise ConnectionLost(f"a statement that the proxy had deferred has failed: {failure}")
         except (ConnectionLost, RemoteProtocolError) as error:
             await self.abort()
-            raise ConnectionLost(f"MariaDB's connection broke: {error}") from error
+            raise ConnectionLost(f"the connection to MariaDB broke: {error}") from error
         except BaseException:
             await self.abort()
             raise

@@ -197,4 +197,4 @@ def _auth_response_to(switch: AuthSwitch, credentials: Credentials) -> bytes:
         return scramble(sha1, switch.salt) if sha1 else b""
     if switch.plugin in CLEAR_TEXT and credentials.clear_password is not None:
         return credentials.clear_password + b"\0"
-    raise RemoteProtocolError(f"the server wants {switch.plugin} now")
+    raise RemoteProtocolError(f"the server now asks for the authentication plugin {switch.plugin}")

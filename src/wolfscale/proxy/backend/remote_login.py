@@ -231,7 +231,7 @@ def _leads(view: View, term: int) -> bool:
 
 def _check_leads(view: View, term: int) -> None:
     if not _leads(view, term):
-        raise ConnectionLost(f"{view.node} does not lead in term {term}")
+        raise ConnectionLost(f"{view.node} is not the leader in term {term}")
 
 
 def _credentials(request: LoginRequest) -> Credentials:

@@ -43,8 +43,8 @@ class SeveralStatements(ProxyError):
         super().__init__(
             Errno.NOT_SUPPORTED_YET,
             "42000",
-            "A command of 16 MiB or more may hold one statement only, and no executable comment: nothing of "
-            "it was executed, and the session ends; connect again, and send its statements one by one",
+            "A command of 16 MiB or more may contain only one statement, and no executable comment. Nothing "
+            "was executed, and the session ends: connect again, and send the statements one by one",
             fatal=True,
         )
 

@@ -108,16 +108,18 @@ class Caller(PendingCalls[ControlReply]):
             await self._frames.send(ControlRequest(call.number, name, arguments))
             await call.ended.wait()
         if call.response is None:
-            raise ControlLost(f"the {self._other} did not answer {name}")
+            raise ControlLost(f"the {self._other} did not respond to the request {name}")
         if call.response.error is not None:
-            raise ControlLost(f"the {self._other} could not do {name}: {call.response.error}")
+            raise ControlLost(
+                f"the {self._other} could not carry out the request {name}: {call.response.error}"
+            )
         return call.response.result
 
 
 async def _answer(frames: _Frames, handler: Handler | None, request: ControlRequest) -> None:
     try:
         if handler is None:
-            raise WolfScaleError("nothing is asked of a proxy that has not begun to serve")
+            raise WolfScaleError("the proxy is still starting")
         reply = ControlReply(request.id, await handler(request.name, request.arguments))
     except (WolfScaleError, OSError) as error:
         reply = ControlReply(request.id, error=str(error) or type(error).__name__)
@@ -234,7 +236,7 @@ async def serve_control(
         needs_leader = name in DECLARATIONS and DECLARATIONS[name].needs_leader
         with views.unless_cut_off() if needs_leader else contextlib.nullcontext():
             return await handler(name, arguments)
-        raise WolfScaleError("it has reached no leader for [proxy] write_wait_ms")
+        raise WolfScaleError("it has not reached a leader within [proxy] write_wait_ms")
 
     async def answer(request: ControlRequest, borrower: object) -> None:
         try:

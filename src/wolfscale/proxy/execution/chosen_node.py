@@ -38,7 +38,7 @@ async def run_on_chosen_node(runner: Runner, statement: Statement, request: Requ
     except (OSError, ConnectionLost, RemoteProtocolError, ControlLost) as error:
         await connections.drop_chosen()
         connections.check_alive()
-        raise NodeUnavailable(name, f"its MariaDB cannot be reached or does not serve ({error})") from error
+        raise NodeUnavailable(name, f"its MariaDB cannot be reached or is not ready ({error})") from error
     if not context.facts.autocommit:
         # The metadata locks of an open transaction would keep a follower from applying DDL.
         try:
@@ -77,7 +77,7 @@ async def _open(context: SessionContext, asked: str) -> ChosenNode:
     elif backends.views.current.database_ready or backends.views.current.inspectable:
         stream = await backends.open_local(credentials.proxy_header)
     else:
-        raise NodeUnavailable(name, "its MariaDB does not serve")
+        raise NodeUnavailable(name, "its MariaDB is not ready")
     connection = await log_in(stream, credentials, leader=False, term=backends.views.current.term)
     return ChosenNode(asked=asked, name=name, address=address, connection=connection)
 
@@ -89,7 +89,7 @@ async def _find(backends: Backends, asked: str) -> tuple[str, str]:
     names = (asked, own) if asked == LOCAL_NODE else (asked,)
     found = [member for member in await backends.node.members() if member["Name"] in names]
     if len(found) > 1:
-        raise NodeUnavailable(asked, "that name fits several members")
+        raise NodeUnavailable(asked, "that name matches several members")
     if not found:
         is_standalone = asked == LOCAL_NODE and view.elsewhere
         why = "a standalone proxy has no server of its own" if is_standalone else "no member has that name"

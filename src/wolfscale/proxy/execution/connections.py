@@ -303,7 +303,7 @@ class Connections:
                 )
                 view = views.current
                 if view.cut_off:
-                    failure, full = "this node is cut off", False
+                    failure, full = "this node is cut off from the other members", False
                     break
                 if self.writer is not None and self.writer.term == view.term and self.writer.is_alive():
                     return self.writer

@@ -253,7 +253,7 @@ class Exchange:
         """Reject a response if DDL may have given a table's name to another before the replica opened it."""
         self._unlocked = None
         if self._backends.views.progress.redefined > split.ceiling and not split.owed.isdisjoint(split.fresh):
-            raise RemoteProtocolError("a definition has changed during the read")
+            raise RemoteProtocolError("DDL was applied during the read")
 
     def _check_write_locks(self) -> None:
         """Reject the response to a read that may have begun after the replica got work under a write lock."""

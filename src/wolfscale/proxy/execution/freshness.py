@@ -39,8 +39,9 @@ class Unconfirmed(ProxyError):
         super().__init__(
             Errno.UNKNOWN_ERROR,
             "HY000",
-            f"No majority of the cluster confirms what is committed, as a {level} read needs ({reason}): "
-            "try again, or read with wolfscale_consistency = 'node' and without wsrep_sync_wait",
+            f"A {level} read needs a majority of the cluster to confirm what is "
+            f"committed, and none has done so ({reason}): try again, or read with wolfscale_consistency = "
+            "'node' and without wsrep_sync_wait",
         )
 
 

@@ -283,7 +283,9 @@ class LeaderRows:
     async def _check_equal_rows(self) -> None:
         groups = f"SELECT COUNT(*) AS n FROM {self._table} GROUP BY {_HASH} HAVING n>{FEW_ROWS}"
         if await self._ask(f"SELECT 1 FROM ({groups}) AS g HAVING SUM(POW(n,2))/2>{MAX_COMPARISONS} LIMIT 1"):
-            raise NotExact("thousands of rows are equal, and replicas would compare each with all others")
+            raise NotExact(
+                "thousands of rows are identical, and replicas would have to compare each with all the others"
+            )
 
     async def _drop_helpers(self) -> list[_Column]:
         """Drop the table's helper columns, and return its other columns."""

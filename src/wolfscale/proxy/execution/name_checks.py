@@ -54,7 +54,7 @@ class NameChecks:
         with trio.move_on_after(self._seconds), suppress(ControlLost):
             if node is not None and all((await node.plain_names(names, exchange.plain_at)).plain):
                 return
-        raise RemoteProtocolError("a definition has changed during the read")
+        raise RemoteProtocolError("DDL was applied during the read")
 
     async def _ask(self, read: Statement) -> bool:
         views, node, names = self._backends.views, self._backends.reading_node, list(read.opens)

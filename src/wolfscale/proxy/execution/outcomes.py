@@ -189,8 +189,8 @@ class Outcomes:
             raise ProxyError(
                 Errno.UNKNOWN_ERROR,
                 "HY000",
-                f"The leader's MariaDB has taken the setting, but the cluster has perhaps not ({error}): run "
-                "the statement again",
+                "The setting was made on the leader's MariaDB, but may not have reached the other members "
+                f"({error}): run the statement again",
             ) from error
 
     async def _wait_committed(self, sequence: int, term: int, *, sent: bool) -> None:
@@ -208,8 +208,8 @@ class Outcomes:
         if kept is not None:
             raise TransactionLost
         raise OutcomeUnknown(
-            "The cluster's leader changed before a majority was known to hold this change: whether it is "
-            "kept is unknown; look before trying again"
+            "The cluster's leader changed before a majority had confirmed this change, so whether it is "
+            "committed is unknown: check the data before you try again"
         )
 
     async def _is_kept(self, sequence: int, term: int) -> bool | None:

@@ -41,8 +41,8 @@ class CursorLost(ProxyError):
         super().__init__(
             Errno.LOCK_DEADLOCK,
             "40001",
-            "The cluster's leader changed, or MariaDB ended its connection (KILL), and the cursor of this "
-            "statement went with it: execute the statement again",
+            "The cluster's leader changed, or MariaDB ended its connection (KILL), and this statement's "
+            "cursor was lost: execute the statement again",
         )
 
 

@@ -49,8 +49,8 @@ class LocalTransactionLost(ProxyError):
         super().__init__(
             Errno.LOCK_DEADLOCK,
             "40001",
-            "This read-only transaction was rolled back, since the MariaDB that it ran on is gone or had to "
-            "apply a change of a table that it had read: try it again",
+            "This read-only transaction was rolled back, because its MariaDB has stopped or had to apply a "
+            "change to a table that the transaction had read: try it again",
         )
 
 
@@ -61,8 +61,8 @@ class SnapshotElsewhere(ProxyError):
         super().__init__(
             Errno.LOCK_DEADLOCK,
             "40001",
-            "This read-only transaction was rolled back, since only the leader can run this statement and "
-            "its snapshot is on a follower: try it again, and it runs on the leader",
+            "This read-only transaction was rolled back, because its snapshot is on a follower and only the "
+            "leader can run this statement: try it again, and it will run on the leader",
         )
 
 

@@ -146,7 +146,7 @@ class StatementMeter:
         if chosen.target is FALLBACK:
             return chosen.reason + chosen.remark.format(here="this node", lag="too many")
         if chosen.target is LOCAL and self._leader:
-            return f"{chosen.reason}, but the local server lagged, failed or declined it"
+            return f"{chosen.reason}, but the local server lagged or could not run it"
         if chosen.target is LEADER and chosen.reason == NOT_A_PLAIN_READ:
             return self._statement.reason
         return chosen.reason

@@ -240,7 +240,9 @@ class TableChecks:
         if tables.from_query and not tables.alone and loses_options:
             raise _refused("CREATE TABLE ... SELECT in this sql_mode", _BY_ITSELF)
         if tables.default_engine and (self._settings.engine or tables.changes_engine):
-            raise _refused("a CREATE without ENGINE under this default_storage_engine", "name the engine")
+            raise _refused(
+                "a CREATE TABLE without ENGINE under this default_storage_engine", "name the engine"
+            )
         for schema, name in tables.renamed:
             await self._check_renamed(writer, tables, schema, name)
         if tables.altered:
@@ -263,7 +265,7 @@ class TableChecks:
         if not tables.alone and tables.changes_schema:
             raise _refused(what, _BY_ITSELF)
         if loses_options:
-            raise _refused(what, "take ANSI, ORACLE and the like out of the session's sql_mode before it")
+            raise _refused(what, "first remove ANSI, ORACLE and similar modes from the session's sql_mode")
         default = await self._default_collation(writer, copy)
         if default is not None and default != collation:
             character_set = collation.partition("_")[0]
@@ -297,8 +299,8 @@ class TableChecks:
         if tables.changes_expressions or await writer.run((_QUERY + query,)):
             names = ", ".join(name.lower() for name in settings)
             raise _refused(
-                f"ALTER TABLE under another {names} than the other servers have",
-                "they are not logged, and columns would be filled differently; set them to DEFAULT before it",
+                f"ALTER TABLE with session values of {names} that differ from the global ones",
+                "set them to DEFAULT first, or columns would be filled differently",
             )
 
     async def _check_order(
@@ -402,8 +404,8 @@ def _refused(what: str, instead: str) -> RefusedStatement:
     return RefusedStatement(
         Errno.NOT_SUPPORTED_YET,
         "42000",
-        f"WolfScale does not allow this: {what} could make another table on the other servers, since "
-        f"MariaDB's log leaves out a part of it; {instead}",
+        f"WolfScale does not allow this: {what} could create a different table on the other servers, since "
+        f"MariaDB's binary log leaves out a part of it; {instead}",
     )
 
 

@@ -225,8 +225,9 @@ async def server_word(server: PacketStream) -> bytes:
     with trio.move_on_after(SERVER_SECONDS):
         return await server.read()
     raise BackendUnavailable(
-        f"MariaDB has not answered this login for {SERVER_SECONDS:g} s: it hangs, or an account statement "
-        "(CREATE USER, GRANT) waits for a majority of the nodes. See `wolfscale status`, then try again"
+        f"MariaDB has not responded to this login for {SERVER_SECONDS:g} s: it hangs, or an account "
+        "statement (CREATE USER, GRANT) waits for a majority of the nodes. See `wolfscale status`, then try "
+        "again"
     )
 
 
@@ -238,7 +239,8 @@ def _allowed(name: str, *, secure: bool) -> ClientPlugin:
         raise ProxyError(
             Errno.NOT_SUPPORTED_AUTH_MODE,
             "08004",
-            f"This account logs in by {name}, which shows the password: connect with TLS (mariadb --ssl)",
+            f"This account logs in by {name}, which sends the password in clear text: connect with TLS "
+            "(mariadb --ssl)",
             fatal=True,
         )
     return plugin

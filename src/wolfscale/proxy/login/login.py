@@ -223,7 +223,7 @@ async def relay_login(
                 if greeting.capabilities & ~NOT_RELAYED & ~server.greeting.capabilities:
                     await abandon_login(server.packets)
                     raise ConnectionLost(
-                        "another server answers than the one that the client was greeted for"
+                        "the login reached another server than the one that greeted the client"
                     )
                 kept = KeptChallenge(greeting.salt, user, backends, server.leader)
                 response = replace(response, answer=await kept.answer(proof, server.greeting.salt))
@@ -336,7 +336,8 @@ async def _shake_hands(
             raise ProxyError(
                 Errno.HANDSHAKE_ERROR,
                 "08S01",
-                "This proxy does not take TLS ([proxy] tls = false): connect without it (mariadb --skip-ssl)",
+                "This proxy does not accept TLS ([proxy] tls = false): connect without it (mariadb "
+                "--skip-ssl)",
                 fatal=True,
             )
         fingerprint = await secure(client, tls, tls_1_3_only=view.tls_1_3_only)

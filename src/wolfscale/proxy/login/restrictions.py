@@ -27,4 +27,4 @@ def leader_only(proven: Authenticated, proof: AuthResponse, connection: BackendC
     """Return why a session that has just logged in must run on the leader alone, or "" if it need not."""
     if proven.reopens or not connection.leader:
         return ""
-    return f"the login by {proof.plugin} holds for one connection"
+    return f"the proxy cannot repeat a login by {proof.plugin} on another server"

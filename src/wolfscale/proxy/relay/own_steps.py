@@ -38,7 +38,7 @@ class OwnCommands:
             if not tracker.done:
                 return False
             if tracker.error is not None and self._deferred:
-                raise ConnectionLost(f"a statement that was to be executed is not: {tracker.error}")
+                raise ConnectionLost(f"a statement that the proxy had deferred has failed: {tracker.error}")
             self.failure, self._deferred = self.failure or tracker.error, max(0, self._deferred - 1)
             if not self._due:
                 if start < len(data):

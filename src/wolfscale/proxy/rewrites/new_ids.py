@@ -120,15 +120,16 @@ def _lexed_template(sql: bytes, mode: LexerMode, character_set: str) -> IdTempla
     if len(sql) > MAX_TEXT_BYTES:
         if any(found.lastgroup == "call" for found in _pattern(mode).finditer(sql)):
             raise _refusal(
-                f"wolfscale_id() cannot stand in a statement of more than {MAX_TEXT_BYTES >> 20} MiB that is "
-                "no plain INSERT or REPLACE: take the ids before (GET /ids, or SET @id = wolfscale_id())"
+                f"wolfscale_id() cannot be used in a statement of more than {MAX_TEXT_BYTES >> 20} MiB, "
+                "except in a simple INSERT or REPLACE: get the ids first (GET /ids, or SET @id = "
+                "wolfscale_id())"
             )
         return None
     lexed = tokenize(decode_sql(sql, character_set), mode)
     calls = list(_calls(lexed.tokens)) if lexed.complete else []
     if calls and character_set and not sql.isascii():
         raise _refusal(
-            f"wolfscale_id() cannot stand in a statement with {character_set} text: take the id before, as "
+            f"wolfscale_id() cannot be used in a statement with {character_set} text: get the id first, as "
             "in SET @id = wolfscale_id()"
         )
     return _template(sql, calls)
@@ -145,9 +146,9 @@ def _calls(tokens: Sequence[Token]) -> Iterator[FunctionCall]:
     for call in find_calls(tokens, _NAME.decode().upper()):
         if call.kept:
             raise _refusal(
-                "wolfscale_id() gets its value before the statement is sent, so in a stored program, "
-                "a view or a default it would be the same for ever: call it in the statement that "
-                "writes the row"
+                "wolfscale_id() gets its value before the statement is sent, so in a stored program, a view "
+                "or a default it would always return the same id: call it in the statement that writes the "
+                "row"
             )
         yield call
 

@@ -39,7 +39,9 @@ from wolfscale.proxy.sql.splitting import is_compound, split_statements
 
 _ACCOUNT_WORDS = frozenset({"GRANT", "REVOKE"})
 
-SOURCE_AMONG_OTHERS = Refusal("a statement prepared from an expression must come by itself, to be looked at")
+SOURCE_AMONG_OTHERS = Refusal(
+    "a statement that is prepared from an expression must be sent by itself, so that the proxy can check it"
+)
 """A query that is refused for this reason can run statement by statement, unless the client sends a file."""
 
 
@@ -96,7 +98,7 @@ def _never_local(statement: Statement, tokens: Tokens) -> Statement:
     """Return the classification of SQL that a server of another version may read differently."""
     return replace(
         on_leader(statement),
-        reason=statement.reason if tokens.complete else "not closed: a quote or a comment",
+        reason=statement.reason if tokens.complete else "has an unclosed quote or comment",
         intent=statement.intent or not tokens.complete,
         may_write=True,
         evaluates=False,
@@ -123,7 +125,7 @@ def _combine(classified: list[Statement], tokens: Tokens, mode: LexerMode, node_
         refusal = SOURCE_AMONG_OTHERS
     return Statement(
         kind=Kind.OTHER,
-        reason="several statements in one text",
+        reason="a multi-statement query",
         intent=any(statement.intent for statement in classified),
         effects=effects,
         traits=frozenset().union(*(on_leader(statement).traits for statement in classified)),
@@ -250,9 +252,7 @@ def _classify_by_words(
                 effects=Effect.TABLE_LOCKS if locking else Effect.NONE,
             )
         case "KILL":
-            return other_statement(
-                "ends a session or its statement, wherever it runs", kill=True, cacheable=False
-            )
+            return other_statement("ends a session or its statement, on any node", kill=True, cacheable=False)
         case "CALL":
             return other_statement(
                 "calls a procedure, which may do anything",
@@ -303,14 +303,14 @@ def _judge_set(tokens: Sequence[Token], mode: LexerMode, node_account: str, *, p
             return replace(inner, passing=reported_names(settings))
         outer = Statement(
             kind=Kind.WRITE if inner.kind is Kind.WRITE else Kind.OTHER,
-            reason="runs under settings of its own",
+            reason="runs with its own settings (SET STATEMENT)",
             source=inner.source,
             passing=reported_names(settings),
         )
         return running(outer, inner)
     if starts_with(tokens, ("SET", "SESSION", "AUTHORIZATION")):
         return other_statement(
-            "makes the session another account's", effects=Effect.NEW_ACCOUNT, cacheable=False
+            "switches the session to another account", effects=Effect.NEW_ACCOUNT, cacheable=False
         )
     assignments = parse_assignments(tokens[1:])
     if assignments is None:
@@ -339,7 +339,7 @@ def _classify_prepare(tokens: Sequence[Token], mode: LexerMode, node_account: st
     immediate = starts_with(tokens, ("EXECUTE", "IMMEDIATE"))
     if tokens[0].word == "EXECUTE" and not immediate:
         return other_statement(
-            "executes a statement by name",
+            "executes a prepared statement by name",
             intent=True,
             may_write=True,
             one_result=False,

@@ -132,7 +132,7 @@ class Classifier:
         tokens = tokenize(decode_sql(sql, character_set), mode)
         statement = classify_tokens(tokens, mode, self._node_account, parses=parses)
         if statement.kind is Kind.READ and is_multibyte_unsafe(character_set):
-            return replace(on_leader(statement), reason=f"a query in {character_set}")
+            return replace(on_leader(statement), reason=f"a query in the character set {character_set}")
         return statement
 
     def digests(self, mode: LexerMode, *, prepared: bool = False) -> Digests:

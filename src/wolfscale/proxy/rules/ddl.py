@@ -14,11 +14,11 @@ def classify_ddl(tokens: Sequence[Token]) -> Statement:
     """Classify a CREATE, ALTER, DROP, RENAME or TRUNCATE statement."""
     words = [token.word for token in tokens[:5] if token.kind is TokenKind.WORD]
     accounts = "USER" in words or "ROLE" in words or "SERVER" in words
-    reason, effects = "defines or drops something", Effect.NONE
+    reason, effects = "a DDL statement", Effect.NONE
     # A temporary table cannot outlive a crash, so it needs no intent mark.
     temporary = "TEMPORARY" in words and words[0] in ("CREATE", "DROP")
     if temporary and words[0] == "CREATE":
-        reason, effects = "makes a temporary table", Effect.TEMPORARY_TABLES
+        reason, effects = "creates a temporary table", Effect.TEMPORARY_TABLES
     elif temporary:
         reason, effects = "drops a temporary table", Effect.DROPS_TEMPORARY_TABLES
     queries = not QUERY_WORDS.isdisjoint(words_of(tokens))

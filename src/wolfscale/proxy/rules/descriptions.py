@@ -27,7 +27,7 @@ def classify_show(tokens: Sequence[Token], *, parses: bool) -> Statement:
             opens, unparsed = condition.opens, condition.unparsed
             if condition.kind is not Kind.READ:
                 return other_statement(
-                    "SHOW with a condition that is not plain",
+                    "SHOW with a condition that is not replica-safe",
                     may_write=True,
                     evaluates=True,
                     unparsed=unparsed,
@@ -41,7 +41,7 @@ def classify_show(tokens: Sequence[Token], *, parses: bool) -> Statement:
             opens=opens,
             unparsed=unparsed,
         )
-    return other_statement("shows what may be one server's own", evaluates=True)
+    return other_statement("shows what may differ from server to server", evaluates=True)
 
 
 def _names_system_schema(tokens: Sequence[Token]) -> bool:
@@ -63,20 +63,20 @@ def classify_explain(tokens: Sequence[Token], *, parses: bool) -> Statement:
         if inner.kind is Kind.READ:
             return Statement(
                 kind=Kind.READ,
-                reason="explains a plain read",
+                reason="explains a replica-safe read",
                 evaluates=True,
                 opens=inner.opens,
                 unparsed=inner.unparsed,
             )
         return other_statement(
-            "explains a query that is the leader's",
+            "explains a query that runs on the leader",
             may_write=inner.may_write,
             evaluates=True,
             unparsed=inner.unparsed,
         )
     if word in WRITE_WORDS or word in ("FOR", "ANALYZE"):
         runs = word == "ANALYZE"
-        return other_statement("explains what is the leader's", may_write=runs, evaluates=runs)
+        return other_statement("explains a statement that runs on the leader", may_write=runs, evaluates=runs)
     if rest[0].kind in (TokenKind.WORD, TokenKind.QUOTED) and not _names_system_schema(rest):
         return Statement(kind=Kind.READ, reason="describes a table", evaluates=True)
     return other_statement("describes a system table", evaluates=True)

@@ -148,7 +148,7 @@ def classify_beginning(first_word: str) -> Statement | None:
         verb = {Trait[first_word]} if first_word in WRITE_WORDS else set()
         return Statement(
             kind=Kind.WRITE,
-            reason="a long change of rows",
+            reason="a very large statement that changes rows",
             may_write=True,
             keeps_found_rows=True,
             traits=_UNSEEN | verb | {Trait.IGNORE, Trait.ON_DUPLICATE_KEY},
@@ -167,7 +167,7 @@ def classify_beginning(first_word: str) -> Statement | None:
     if first_word in QUERY_WORDS:
         return Statement(
             kind=Kind.OTHER,
-            reason="a long query",
+            reason="a very large query",
             may_write=True,
             traits=_UNSEEN,
             effects=Effect.USER_VARIABLES,

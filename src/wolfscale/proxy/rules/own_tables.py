@@ -17,7 +17,7 @@ mentions_own_tables = re.compile(rb"\b(?:mysql|wolfscale)\b", re.IGNORECASE).sea
 """This function finds the names without which SQL cannot reach these tables from another schema."""
 
 _OWN_SCHEMA = Refusal(
-    "the nodes keep the schema wolfscale and mysql.gtid_slave_pos; load a dump that has them with "
+    "the nodes maintain the schema wolfscale and mysql.gtid_slave_pos; load a dump that has them with "
     "`wolfscale import dump FILE`"
 )
 _SYSTEM_TABLE = Refusal(

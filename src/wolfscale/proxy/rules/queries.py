@@ -61,7 +61,7 @@ def classify_query(tokens: Sequence[Token], *, parses: bool) -> Statement:
     try:
         about_previous = check_tokens(tokens)
         if (opens := opened_tables(tokens)) is None:
-            reason = "a query whose tables are not certain"
+            reason = "a query whose tables the proxy cannot determine"
             return other_statement(reason, may_write=True, evaluates=True, cacheable=False)
         tree = _checked_tree(tokens) if parses else None
     except LeaderOnly as why:
@@ -79,11 +79,13 @@ def classify_query(tokens: Sequence[Token], *, parses: bool) -> Statement:
     if reads_counters(tokens):
         return counter_read(opens, unparsed=unparsed)
     if tree is None:
-        return Statement(kind=Kind.READ, reason="a plain read", evaluates=True, opens=opens, unparsed=True)
+        return Statement(
+            kind=Kind.READ, reason="a replica-safe read", evaluates=True, opens=opens, unparsed=True
+        )
     reads = _tables_of(tree, tokens)
     traits = traits_of_read(tokens, has_tables=bool(reads))
     return Statement(
-        kind=Kind.READ, reason="a plain read", evaluates=True, reads=reads, opens=opens, traits=traits
+        kind=Kind.READ, reason="a replica-safe read", evaluates=True, reads=reads, opens=opens, traits=traits
     )
 
 
@@ -142,12 +144,12 @@ def _checked_tree(tokens: Sequence[Token]) -> "exp.Expr":
         trees = sqlglot.parse(normalized_text(tokens), dialect="mysql")
     except (SqlglotError, RecursionError, ValueError, TypeError, AttributeError, IndexError) as error:
         # Any failure of sqlglot means that the query is not understood.
-        raise LeaderOnly("is not understood", may_write=True) from error
+        raise LeaderOnly("the proxy cannot parse", may_write=True) from error
     if len(trees) != 1 or not isinstance(trees[0], _ALLOWED_ROOTS):
-        raise LeaderOnly("is no query after all", may_write=True)
+        raise LeaderOnly("may not be a single SELECT", may_write=True)
     for node in trees[0].walk():
         if isinstance(node, _DENIED_NODES) and not isinstance(node, _ALLOWED_DESPITE_BASE):
-            raise LeaderOnly(f"holds a {type(node).__name__.lower()}", may_write=True)
+            raise LeaderOnly(f"contains the construct '{type(node).__name__.lower()}'", may_write=True)
         if isinstance(node, exp.Anonymous):
             name = node.name.upper()
             if not is_replica_safe_function(name) and name not in PREVIOUS_STATEMENT_FUNCTIONS:

@@ -84,7 +84,7 @@ def check_tokens(tokens: Sequence[Token], *, same_everywhere: bool = True, for_p
     """Return whether a query reads the previous statement's diagnostics; raise `LeaderOnly` if unsafe."""
     # Parsing such a query would cost more than the round trip to the leader.
     if for_parser and len(tokens) > MAX_QUERY_TOKENS:
-        raise LeaderOnly("is too long to be judged", may_write=True)
+        raise LeaderOnly("is too long to be classified", may_write=True)
     about_previous = False
     depth = nesting = signs = joins = 0
     for number, (token, following) in enumerate(zip_longest(tokens, tokens[1:])):
@@ -121,7 +121,7 @@ def check_tokens(tokens: Sequence[Token], *, same_everywhere: bool = True, for_p
             or signs > _MAX_SIGNS
             or joins > _MAX_BARE_JOINS
         ):
-            raise LeaderOnly("is nested too deeply to be judged", may_write=True)
+            raise LeaderOnly("is nested too deeply to be classified", may_write=True)
     return about_previous
 
 
@@ -163,7 +163,7 @@ def _check_schema(tokens: Sequence[Token], number: int) -> None:
         return
     table = tokens[number + 2].name if number + 2 < len(tokens) else ""
     if schema != "INFORMATION_SCHEMA" or table not in REPLICA_SAFE_INFORMATION_TABLES:
-        raise LeaderOnly(f"reads {schema.lower()}.{table.lower()}, which may be one server's own")
+        raise LeaderOnly(f"reads {schema.lower()}.{table.lower()}, which may differ from server to server")
 
 
 def _check_call(tokens: Sequence[Token], number: int) -> bool:
@@ -188,7 +188,7 @@ def _check_call(tokens: Sequence[Token], number: int) -> bool:
         if name == "COLUMNS" and any(other.word == "JSON_TABLE" for other in tokens):
             return False
         if name in USER_LOCK_FUNCTIONS:
-            raise LeaderOnly("uses a named lock, which is the leader's")
+            raise LeaderOnly("uses a named lock")
         if name == "LAST_INSERT_ID":
             raise LeaderOnly("asks for the last insert id")
     if not qualified and _is_common_table(tokens, number):
@@ -216,7 +216,7 @@ def _check_variable(tokens: Sequence[Token], number: int) -> bool:
         name = words[2]
         if words[0] == "GLOBAL":
             # Other nodes get a new global value shortly after the leader.
-            raise LeaderOnly("reads a global variable, which the leader has first")
+            raise LeaderOnly("reads a global variable, which changes on the leader first")
     else:
         name = words[0] if words else ""
     if name in PREVIOUS_STATEMENT_VARIABLES:

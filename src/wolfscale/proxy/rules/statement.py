@@ -286,5 +286,9 @@ def other_statement(reason: str, **more: object) -> Statement:
 
 
 UNKNOWN = Statement(
-    kind=Kind.OTHER, reason="not known to the proxy", intent=True, may_write=True, one_result=False
+    kind=Kind.OTHER,
+    reason="a statement that the proxy does not recognize",
+    intent=True,
+    may_write=True,
+    one_result=False,
 )

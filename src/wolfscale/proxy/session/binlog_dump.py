@@ -118,7 +118,10 @@ class BinlogDump:
         if len(file) > _MAX_NAME:
             raise _refusal(f"no binary log has a name of {len(file)} bytes")
         if int(semi_sync or 0):
-            raise _refusal("no replica is waited for: set rpl_semi_sync_slave_enabled=OFF on it")
+            raise _refusal(
+                "the cluster does not wait for outside replicas: set rpl_semi_sync_slave_enabled=OFF on the "
+                "replica"
+            )
         return LogRequest(
             server_id=server_id,
             position=position,

@@ -40,9 +40,9 @@ _SCHEMA_CHANGE = Statement(
     keeps_warnings=True,
 )
 _FIELD_LIST = Statement(kind=Kind.READ, reason="describes a table", inspects=True)
-_EITHER = Statement(kind=Kind.SETTINGS, reason="asks for what either server can say")
-_FLUSHING = Statement(kind=Kind.OTHER, reason="flushes what the leader's server keeps")
-_DEBUG = Statement(kind=Kind.OTHER, reason="has the leader's server describe itself in its own log")
+_EITHER = Statement(kind=Kind.SETTINGS, reason="a command that any server can respond to")
+_FLUSHING = Statement(kind=Kind.OTHER, reason="flushes the leader's caches or logs")
+_DEBUG = Statement(kind=Kind.OTHER, reason="writes debugging information to the leader's error log")
 _PLAIN_NAME = re.compile(rb"\w{1,64}")
 GRANT = 0x01
 LOG = 0x02

@@ -440,7 +440,8 @@ class QueryHandler:
             raise ProxyError(
                 Errno.UNSUPPORTED_PS,
                 "HY000",
-                "What is addressed to the proxy cannot be prepared: send it as text",
+                "Statements that the proxy itself handles, such as SHOW WOLFSCALE, cannot be prepared: send "
+                "this one as text",
             )
         settings = context.settings
         read, short = sql, await shortened(sql, settings.mode, settings.character_set)

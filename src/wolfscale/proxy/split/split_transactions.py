@@ -47,7 +47,7 @@ _BEGIN = _QUERY + b"START TRANSACTION"
 _BEGIN_SNAPSHOT = _BEGIN + b" WITH CONSISTENT SNAPSHOT"
 _LOCALLY = Route(LOCAL, BEFORE_WRITE)
 _CHANGED = Route(LEADER, "one of its tables has just changed")
-_NOT_YET = Route(LEADER, "no read of the transaction was local yet")
+_NOT_YET = Route(LEADER, "the transaction has not read locally yet")
 
 
 class _InDoubt(Exception):
@@ -225,7 +225,7 @@ class SplitTransactions:
                 split.on_owed(new)
         if unproven and self._redefined(split) > split.ceiling:
             split.on_unread()
-            raise _InDoubt("a definition has changed since the transaction's snapshot")
+            raise _InDoubt("DDL has run since the transaction's snapshot")
         split.on_admitted(tables)
         return _LOCALLY
 
@@ -237,7 +237,7 @@ class SplitTransactions:
         if changes.is_behind and not split.is_open:
             raise _InDoubt("this node's log is behind the leader's")
         if changes.barrier > floor:
-            raise _InDoubt("a definition has just changed, or an XA transaction has ended")
+            raise _InDoubt("DDL has just run, or an XA transaction has ended")
         names = [split.qualified(table) for table in tables]
         found = [changes.slots_of(name) for name in names]
         if None in found:
@@ -245,7 +245,7 @@ class SplitTransactions:
             found = [changes.slots_of(name) for name in names]
         # A view may call a function that writes.
         if not all(found):
-            raise _InDoubt("it reads a view, or a table that is not a plain InnoDB table")
+            raise _InDoubt("it reads a view, or a table that is not an ordinary InnoDB table")
         sources = [slot for slots in found for slot in slots or ()]
         if not split.is_open:
             pause = WRITERS_BUSY_NANOSECONDS if split.profile.expects_write else BUSY_NANOSECONDS

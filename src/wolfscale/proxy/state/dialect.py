@@ -35,10 +35,10 @@ def dialect(
     character_set = name if is_multibyte_unsafe(name) else ""
     foreign_syntax = ""
     if "ORACLE" in modes:
-        foreign_syntax = "the session speaks Oracle's dialect"
+        foreign_syntax = "the session has sql_mode = ORACLE"
     elif character_set:
-        foreign_syntax = f"the session's text is {character_set}"
+        foreign_syntax = f"the session's character set is {character_set}"
     elif auto_is_null:
-        foreign_syntax = "sql_auto_is_null is on: IS NULL asks for the last insert id"
+        foreign_syntax = "sql_auto_is_null is on, so IS NULL may read the last insert id"
     mode = LexerMode.of(",".join(modes if escapes else [*modes, "NO_BACKSLASH_ESCAPES"]), server_version)
     return Dialect(mode, character_set, not set(LOSSY_MODES).isdisjoint(modes), foreign_syntax)

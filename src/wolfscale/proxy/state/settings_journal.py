@@ -279,7 +279,8 @@ class SettingsJournal:
             raise ProxyError(
                 Errno.USER_LIMIT_REACHED,
                 "42000",
-                f"More than {MAX_ENTRIES} combinations of variables are set in this session; reset it",
+                f"More than {MAX_ENTRIES} combinations of variables are set in this session; reset the "
+                "connection, or connect again",
             )
         self.last_number += 1
         key = names | {"LEADER ONLY"} if leader_only else names

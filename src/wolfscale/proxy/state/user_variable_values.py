@@ -91,7 +91,7 @@ def read_values(
         RemoteProtocolError: the row does not have the columns of that query.
     """
     if len(columns) != len(row) or len(row) != _COUNTED_COLUMNS + _COLUMNS_A_VARIABLE * len(names):
-        raise RemoteProtocolError("the answer to a query of user variables has other columns")
+        raise RemoteProtocolError("a query of user variables returned unexpected columns")
     found: list[UserVariable | None] = []
     for number, name in enumerate(names):
         place = _COUNTED_COLUMNS + _COLUMNS_A_VARIABLE * number

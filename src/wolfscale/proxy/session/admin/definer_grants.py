@@ -48,7 +48,7 @@ _BLOCK = (
 )
 # MariaDB writes names to mysql.procs_priv as if their UTF-8 were Latin-1.
 _AS_STORED = "CONVERT(CAST({} AS BINARY) USING latin1)"
-_UNFINISHED = "The routine is created, but its DEFINER may have gained privileges on it: check SHOW GRANTS"
+_UNFINISHED = "The routine was created, but its DEFINER may have gained privileges on it: check SHOW GRANTS"
 
 
 class _Held(TextRequest):

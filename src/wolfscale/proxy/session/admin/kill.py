@@ -121,8 +121,8 @@ class Killing:
             raise ProxyError(
                 Errno.UNKNOWN_ERROR,
                 "HY000",
-                f"Session {number} commits, or waits for a majority to hold its commit, which cannot be "
-                "interrupted: try again",
+                f"Session {number} is committing, or waiting for a majority to hold its commit, which "
+                "cannot be interrupted: try again",
             )
 
     async def _kill_user(self, kill: Kill, user: str) -> int:
@@ -148,7 +148,7 @@ class Killing:
             return await self._backends.node.kill(call)
         except ControlLost as error:
             raise ProxyError(
-                Errno.UNKNOWN_ERROR, "HY000", f"KILL was perhaps not executed ({error}): try again"
+                Errno.UNKNOWN_ERROR, "HY000", f"KILL may not have been executed ({error}): try again"
             ) from error
 
     async def _evaluate(self, expression: bytes) -> int:
@@ -170,8 +170,8 @@ class Killing:
             raise ProxyError(
                 Errno.NO_SUCH_QUERY,
                 "HY000",
-                f"Several servers run a query with the id {query_id}: use KILL QUERY with one of "
-                f"{', '.join(map(str, running))}",
+                f"Several servers run a query with the id {query_id}: use KILL QUERY with one of the "
+                f"sessions {', '.join(map(str, running))}",
             )
         return running[0]
 

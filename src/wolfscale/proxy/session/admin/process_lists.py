@@ -128,7 +128,8 @@ class ProcessLists:
             raise ProxyError(
                 Errno.NO_SUCH_THREAD,
                 "HY000",
-                f"The statement of session {asked[1].decode()} runs on {node_name(node)}: ask there",
+                f"The statement of session {asked[1].decode()} runs on {node_name(node)}: connect to that "
+                "node to explain it",
             )
         return None
 
@@ -137,7 +138,9 @@ class ProcessLists:
             return await self._backends.node.processes(described=described)
         except ControlLost as error:
             raise ProxyError(
-                Errno.UNKNOWN_ERROR, "HY000", f"The node cannot tell which sessions there are: {error}"
+                Errno.UNKNOWN_ERROR,
+                "HY000",
+                f"The node cannot list the sessions: {error}. Try again, or ask another node",
             ) from error
 
     async def _rows(self) -> list[Row]:
@@ -156,7 +159,7 @@ class ProcessLists:
     def _note_missing(self, processes: Processes) -> None:
         if processes.silent:
             names = ", ".join(processes.silent)
-            self.missing = f"The sessions of {names} are missing: no answer came in time"
+            self.missing = f"The sessions of {names} are missing: no response came in time"
 
     def explains(self, sql: bytes) -> bool:
         """Return whether a statement asks for the query plan of another session."""

@@ -34,15 +34,6 @@ from wolfscale.proxy.statistics import Statistics
 Rows = tuple[Sequence[str], list[Sequence[str]]]
 """A result consists of column names, and of rows with one value per column."""
 
-_KINDS = {
-    Kind.READ: "a plain read",
-    Kind.DIAGNOSTICS: "a question about the previous statement",
-    Kind.SETTINGS: "session settings",
-    Kind.TRANSACTION: "transaction control",
-    Kind.WRITE: "a change of rows",
-    Kind.OTHER: "anything else",
-}
-
 
 class ProxyResponses:
     """This object builds the results of the statements that one session addresses to the proxy."""
@@ -77,12 +68,12 @@ class ProxyResponses:
                 rows = [row for row in self._status() if pattern is None or is_like(row[0], pattern)]
                 return ("Variable_name", "Value"), rows
             case ShowMembers():
-                return await self._table(("Name",), lambda node: node.members(), "who is in the cluster")
+                return await self._table(("Name",), lambda node: node.members(), "the cluster's members")
             case ShowSessions():
                 return SESSION_COLUMNS, await self._process_lists.sessions()
             case ShowSettings():
                 columns = ("Name", "Value", "Set_by", "Changed_at")
-                return await self._table(columns, lambda node: node.settings(), "what is set for the cluster")
+                return await self._table(columns, lambda node: node.settings(), "the cluster's settings")
             case ShowReplicas():
                 # MariaDB would list the node's own connection, as a replica at port 0.
                 return ("Server_id", "Host", "Port", "Master_id"), []
@@ -107,7 +98,11 @@ class ProxyResponses:
         try:
             reported = await ask(self._backends.node)
         except ControlLost as error:
-            raise ProxyError(Errno.UNKNOWN_ERROR, "HY000", f"The node cannot tell {what}: {error}") from error
+            raise ProxyError(
+                Errno.UNKNOWN_ERROR,
+                "HY000",
+                f"The node cannot list {what}: {error}. Try again, or ask another node",
+            ) from error
         names = list(reported[0]) if reported else list(columns)
         return names, [[row.get(name, "") for name in names] for row in reported]
 
@@ -126,11 +121,14 @@ class ProxyResponses:
         )
         target, why = self._target(statement)
         if not is_admitted and self._context.route(statement).wait is Wait.NOTHING:
-            target, why = "leader", f"{why}, but {self._here} cannot tell now what its tables reach"
+            target, why = (
+                "leader",
+                f"{why}, but {self._here} cannot check now whether it uses a view or a virtual column that "
+                "needs the leader",
+            )
         columns = ("Runs on", "Because", "Kind", "Consistency", "Intent mark")
-        kind = f"{_KINDS[statement.kind]}: {statement.reason}"
         level = self._context.consistency.now.value
-        return columns, [(target, why, kind, level, "yes" if statement.intent else "no")]
+        return columns, [(target, why, statement.reason, level, "yes" if statement.intent else "no")]
 
     def _target(self, statement: Statement) -> tuple[str, str]:
         if statement.refusal is not None:

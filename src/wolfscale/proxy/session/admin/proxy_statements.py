@@ -173,7 +173,7 @@ def parse_proxy_statement(sql: bytes, mode: LexerMode) -> ProxyStatement | None:
     if starts_with(tokens, ("WOLFSCALE", "EXPLAIN")):
         if len(tokens) < 3:
             raise ProxyError(
-                Errno.NOT_SUPPORTED_YET, "42000", "WOLFSCALE EXPLAIN needs a statement behind it"
+                Errno.NOT_SUPPORTED_YET, "42000", "WOLFSCALE EXPLAIN must be followed by a statement"
             )
         return Explain(sql[tokens[2].start :])
     if starts_with(tokens, ("SHOW", "WOLFSCALE")):
@@ -237,7 +237,7 @@ def _choice(tokens: Sequence[Token]) -> ProxyStatement | None:
         raise ProxyError(
             Errno.NOT_SUPPORTED_YET,
             "42000",
-            f"SET {name} must come by itself, since it is the proxy's",
+            f"SET {name} must be a statement of its own, since the variable belongs to the proxy",
         )
     if chosen[0].name == _NODE:
         return _node(chosen[0])
@@ -308,7 +308,8 @@ def _selected(variable: str, tokens: Sequence[Token], text: str) -> str | None:
     raise ProxyError(
         Errno.NOT_SUPPORTED_YET,
         "42000",
-        f"SELECT @@{variable.lower()} must come by itself, since it is the proxy's",
+        f"SELECT @@{variable.lower()} must be a statement of its own, since the variable belongs to the "
+        "proxy",
     )
 
 
