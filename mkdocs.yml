@@ -29,7 +29,6 @@ nav:
       - import-check.md
       - import-finish.md
       - import-dump.md
-      - import-mending.md
       - containers.md
       - kubernetes.md
       - guarantees.md
@@ -48,7 +47,6 @@ nav:
       - accounts.md
       - ids.md
       - http.md
-      - http-access.md
   - Operation:
       - operations.md
       - backup.md
@@ -63,7 +61,6 @@ nav:
       - metrics.md
       - troubleshooting.md
       - verify.md
-      - damage.md
       - clones.md
       - outside-replicas.md
   - Reference:
@@ -71,8 +68,8 @@ nav:
       - command-line.md
       - errors.md
       - python.md
+      - import-mending.md
   - Background:
       - how-it-works.md
       - comparison.md
       - performance.md
-      - applications.md

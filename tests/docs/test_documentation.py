@@ -241,7 +241,7 @@ def test_bodies_of_http_examples_are_valid() -> None:
 
 
 def test_rights_of_tokens_are_those_of_the_requests() -> None:
-    page = (DOCS / "http-access.md").read_text(encoding="utf-8")
+    page = (DOCS / "http.md").read_text(encoding="utf-8")
     table = page.partition("| right | requests |")[2].partition("\n\n")[0]
     rows = {cells(line)[0].strip("`"): cells(line)[1] for line in table.splitlines()[2:]}
     for rule in RULES:

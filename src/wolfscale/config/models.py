@@ -542,7 +542,7 @@ class ApiConfig(Section):
     enabled: bool = Field(default=True, description="Whether this node serves HTTP.")
     bind_address: AddressText = Field(
         default="0.0.0.0:8080",
-        description="Where. Requests from other machines need a token; see docs/http-access.md.",
+        description="Where. Requests from other machines need a token; see docs/http.md.",
     )
     require_token_on_loopback: bool = Field(
         default=False,
@@ -551,7 +551,7 @@ class ApiConfig(Section):
     )
     tokens_file: AbsolutePath | None = Field(
         default=None,
-        description="A file of tokens; see docs/http-access.md. Default: three tokens made from the "
+        description="A file of tokens; see docs/http.md. Default: three tokens made from the "
         "cluster's secret, the same on all nodes, in the file `api-tokens` in the data directory.",
     )
     allowed_origins: Annotated[tuple[OriginText, ...], Field(strict=False)] = Field(
@@ -562,7 +562,7 @@ class ApiConfig(Section):
     tls: bool = Field(
         default=False,
         description="Whether this node speaks https instead of http: with `tls_cert`, or with a certificate "
-        "that the cluster makes; see docs/http-access.md.",
+        "that the cluster makes; see docs/http.md.",
     )
     tls_cert: AbsolutePath | None = Field(
         default=None,

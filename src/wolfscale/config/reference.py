@@ -58,7 +58,7 @@ _TITLES = {
     "accounts": "Accounts and TLS",
     "consistency": "What a read sees",
     "existing-server": "From a running MariaDB to a cluster",
-    "http-access": "Access to the HTTP API",
+    "http": "The HTTP API",
     "migrations": "Schema changes",
     "sizing": "Sizing and limits",
     "transaction-reads": "Reads in transactions",

@@ -9,7 +9,7 @@ For whoever monitors the cluster with Prometheus.
 
 Every node answers `GET /metrics` on its HTTP address, in Prometheus' text format, or in OpenMetrics
 if the scraper accepts it. Scrape all nodes: each shows what it knows itself. From other machines
-they need a `read` token ([Access to the HTTP API](http-access.md#tokens)):
+they need [a `read` token](http.md#tokens):
 
     scrape_configs:
       - job_name: wolfscale
