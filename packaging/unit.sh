@@ -109,6 +109,7 @@ write_fitted_settings() {
   echo "User=$user"
   echo "# Never add --bootstrap: on a new disk it could make a second cluster."
   echo "ExecStart=$(unit_word "$program") $command --config $(unit_word "$config")"
+  echo "ExecReload=$(unit_word "$program") reload --config $(unit_word "$config")"
   if needs_something_in /home /root /run/user; then
     echo "# Something that it needs is in a home directory."
     echo "ProtectHome=no"

@@ -35,6 +35,7 @@ PROMISES = {
     "A failover takes seconds": [
         "cluster/failover/test_quick_failover.py::test_old_leader_that_returns",
     ],
+    "A reload costs no client an error": ["cluster/test_reload.py::test_reloads_under_load"],
     "A rolling restart fails no request": [
         "cluster/test_haproxy_recipe.py::test_rolling_restart_fails_no_request"
     ],

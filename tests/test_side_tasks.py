@@ -68,7 +68,7 @@ async def test_comparison_that_meets_a_bug_ends_with_an_error_and_the_next_one_r
     panels = SimpleNamespace(
         findings=SimpleNamespace(concerns=dict), is_primary=lambda: True, run=lambda *_: _raise(KeyError())
     )
-    verifier = Verifier(panels, Background())
+    verifier = Verifier(panels, Background)
     async with trio.open_nursery() as nursery:
         SideTasks().start(nursery, "comparison", verifier.run, after_failure=verifier.abandon)
         for _ in range(2):

@@ -8,7 +8,10 @@ from wolfscale.app.child_process import child_process, lines_of, send_line
 from wolfscale.backup.keeper.orders import Orders, Schedule
 from wolfscale.replication.members.backups import KeeperReport
 
-ORDERS = Orders(at=0, history=(), members=(), addresses=(), applied_sequence=0, lineage=0, source=None)
+SCHEDULE = Schedule(every=60, offset=0, keep=60, archive_every=60)
+ORDERS = Orders(
+    at=0, schedule=SCHEDULE, history=(), members=(), addresses=(), applied_sequence=0, lineage=0, source=None
+)
 
 
 async def test_keeper_that_cannot_make_its_spool_says_so_and_tries_again(tmp_path, capfd):
@@ -19,7 +22,6 @@ async def test_keeper_that_cannot_make_its_spool_says_so_and_tries_again(tmp_pat
         certificates=None,
         target=str(tmp_path / "store"),
         rclone_config=None,
-        schedule=Schedule(every=60, offset=0, keep=60, archive_every=60),
         spool=spool,
     )
     async with (

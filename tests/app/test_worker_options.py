@@ -9,9 +9,11 @@ from wolfscale.app.proxies.client_tls import TlsOptions
 from wolfscale.app.proxies.worker_options import WorkerOptions
 from wolfscale.logs import LogFormat
 from wolfscale.node.peers.tls import CertificateFiles
+from wolfscale.proxy.cluster.consistency import Level
+from wolfscale.proxy.cluster.settings import ProxySettings
 
-OWN = TlsOptions(required=False, certificate=None, key=None, node="a", names=("localhost", "::1"))
-GIVEN = TlsOptions(required=True, certificate=Path("/tls/c.pem"), key=Path("/tls/c.key"), node="a", names=())
+OWN = TlsOptions(certificate=None, key=None, node="a", names=("localhost", "::1"))
+GIVEN = TlsOptions(certificate=Path("/tls/c.pem"), key=Path("/tls/c.key"), node="a", names=())
 FILES = CertificateFiles(
     certificate=Path("/links/é.pem"), key=Path("/links/key"), authority=Path("/links/ca")
 )
@@ -31,13 +33,7 @@ def test_options_arrive_as_they_were(certificates: CertificateFiles | None, tls:
         peers_descriptor=6,
         numbers_descriptor=5,
         place=1,
-        max_connections=10,
-        server_connections=0,
-        write_wait=1.5,
-        read_wait=0.5,
-        consistency="node",
-        local_transaction_reads=False,
-        max_lag=0,
+        settings=ProxySettings(consistency=Level.NODE, user_consistency={"é": Level.LEADER}),
         tls=tls,
         log_format=LogFormat.JSON,
         log_level=20,

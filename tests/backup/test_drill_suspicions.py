@@ -3,7 +3,7 @@
 from msgspec.structs import replace
 
 from tests.backup.sample_store import START, backup, listing, log
-from wolfscale.backup.keeper.orders import Orders
+from wolfscale.backup.keeper.orders import Orders, Schedule
 from wolfscale.backup.keeper.suspicions import call_for_backup, requests
 from wolfscale.backup.store.catalog import Catalog
 from wolfscale.backup.store.expiry import expired
@@ -22,7 +22,10 @@ FOUND = Suspicion(
     spared=(backup(1).name,),
 )
 COMPARED = replace(backup(4), compared_for=(FOUND.id,))
-ORDERS = Orders(at=0, history=(), members=(), addresses=(), applied_sequence=0, lineage=0, source=None)
+SCHEDULE = Schedule(every=60, offset=0, keep=60, archive_every=60)
+ORDERS = Orders(
+    at=0, schedule=SCHEDULE, history=(), members=(), addresses=(), applied_sequence=0, lineage=0, source=None
+)
 
 
 def store_with(*later: Manifest) -> Catalog:

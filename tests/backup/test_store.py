@@ -212,12 +212,10 @@ async def test_keeper_with_an_old_history_makes_no_second_directory(store: Remot
 
     def orders(history, history_at):
         rest = {"members": (), "addresses": (), "applied_sequence": 0, "lineage": 0, "source": absent}
-        return Orders(at=time.time(), history=history, history_at=history_at, **rest)
+        return Orders(at=time.time(), schedule=schedule, history=history, history_at=history_at, **rest)
 
     schedule = Schedule(every=60, offset=0, keep=60, archive_every=0.01)
-    keeper = Keeper(
-        node="node-2", target=store, schedule=schedule, spool=tmp_path, orders=orders(OURS, 0), open_log=None
-    )
+    keeper = Keeper(node="node-2", target=store, spool=tmp_path, orders=orders(OURS, 0), open_log=None)
     listings = set()
     async with trio.open_nursery() as nursery:
         nursery.start_soon(keeper.run)

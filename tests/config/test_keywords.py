@@ -28,6 +28,8 @@ def keywords_in(schema):
         return []
     if "$ref" in schema:
         return keywords_in(DEFINITIONS[schema["$ref"].rpartition("/")[2]])
+    if schema.get("type") == "object":
+        return []  # test_reload.py has the table of levels
     return [schema["const"]] if "const" in schema else schema.get("enum") or keywords_in([*schema.values()])
 
 

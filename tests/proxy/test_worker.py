@@ -13,9 +13,11 @@ from tests.support.waiting import until
 from wolfscale import logs
 from wolfscale.app.proxies import worker
 from wolfscale.app.proxies.worker_options import WorkerOptions
+from wolfscale.proxy.cluster.consistency import Level
 from wolfscale.proxy.cluster.control_stream import serve_control
 from wolfscale.proxy.cluster.node_backends import open_local_socket
 from wolfscale.proxy.cluster.progress import Progress
+from wolfscale.proxy.cluster.settings import ProxySettings
 from wolfscale.proxy.cluster.shared_numbers import SharedNumbers, shared_memory
 from wolfscale.proxy.cluster.view import View, Views
 
@@ -109,12 +111,7 @@ def _options(
         peers_descriptor=peers.detach(),
         numbers_descriptor=memory,
         place=1,
-        max_connections=10,
-        server_connections=0,
-        write_wait=30.0,
-        read_wait=5.0,
-        consistency="node",
-        max_lag=0,
+        settings=ProxySettings(max_connections=10, consistency=Level.NODE),
         tls=None,
         log_format=logs.current_format(),
         log_level=logs.current_level(),

@@ -93,6 +93,9 @@ def test_node_goes_from_the_script_to_the_package_through_an_upgrade_and_a_purge
         "echo correct-horse | /usr/local/bin/wolfscale account create shop --database shop --password-file -",
     )
     machine.shell(f"{THROUGH_NODE} shop -e 'CREATE TABLE t (id INT PRIMARY KEY); INSERT INTO t VALUES (1)'")
+    machine.shell("sed -i 's/^#consistency = .*/consistency = \"node\"/' /etc/wolfscale/wolfscale.toml")
+    machine.shell("systemctl reload wolfscale-node")
+    assert machine.shell(f"{THROUGH_NODE} -e 'SELECT @@wolfscale_consistency'") == "node\n"
     machine.shell("systemctl kill --kill-whom=main --signal=KILL wolfscale-node")
     add_row(machine, 2)
     assert machine.run("systemctl", "show", "-P", "NRestarts", "wolfscale-node").stdout == "1\n"

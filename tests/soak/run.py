@@ -23,6 +23,7 @@ from tests.soak.injections import Harm, Injections, Period
 from tests.soak.mistake import Mistake
 from tests.soak.move import Move
 from tests.soak.outside import OutsideReplica, Sample
+from tests.soak.reloads import reload_one
 from tests.soak.restores import Restores
 from tests.soak.shape import Shape
 from tests.soak.single_faults import SINGLES, singles_of, strike_alone
@@ -122,6 +123,7 @@ class Run:
         self._chance = chance
         self._faults = Faults(stage, random.Random(chance.getrandbits(64)))
         self._points = random.Random(repr(chance.getstate()))  # it leaves the seed its faults
+        self._reload_chance = random.Random(repr(chance.getstate()))
         self._warm: resources.Levels = {}
         self.restores = Restores(stage, outside, self._faults.damage)
 
@@ -191,6 +193,7 @@ class Run:
                     if number > 1:  # the gate has no time for it
                         nursery.start_soon(sickness.join_wave, self._faults, random.Random(chance.random()))
                     await self._faults.wave()
+                await reload_one(self._stage, self._reload_chance)
                 # Otherwise the next wave meets a cluster that is still recovering.
                 if chance.random() < 0.6:
                     await self._wait_served(workloads)
@@ -209,7 +212,9 @@ class Run:
 
     async def _stay_calm(self, workloads: dict[type, Workload]) -> None:
         began = time.time()
-        await trio.sleep(CALM_SECONDS)
+        await trio.sleep(CALM_SECONDS / 2)
+        await reload_one(self._stage, self._reload_chance)
+        await trio.sleep(CALM_SECONDS / 2)
         await self._wait_served(workloads)
         calm = Period(began=began, ended=time.time())
         pause = workloads[Probes].longest_pause(self._cluster.shape.entrances, calm)

@@ -4,7 +4,6 @@ Such a process gets its options as the first line, and ends with its input.
 """
 
 import os
-import signal
 import subprocess
 from collections.abc import AsyncGenerator, AsyncIterator
 from contextlib import asynccontextmanager
@@ -65,11 +64,6 @@ async def child_process(
             # With its input closed, the process ends its programs and removes its files.
             with trio.CancelScope(shield=True, deadline=trio.current_time() + STOP_SECONDS):
                 await child.wait()
-
-
-def ignore_interrupts() -> None:
-    """Leave it to the node to end this child process; a Ctrl-C goes to the whole process group."""
-    signal.signal(signal.SIGINT, signal.SIG_IGN)
 
 
 def set_up_child(options: ChildOptions) -> Dialer:

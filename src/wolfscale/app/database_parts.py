@@ -10,6 +10,7 @@ from wolfscale.app.node.bootstrap import creates_first_data
 from wolfscale.app.node.cluster import NodeCluster
 from wolfscale.app.node.database import build_server
 from wolfscale.config import Config
+from wolfscale.config.reloader import Reloader
 from wolfscale.config.sizes import Sizes
 from wolfscale.mariadb_versions import is_newer
 from wolfscale.mysql.binlog.gtid import Gtid
@@ -18,6 +19,7 @@ from wolfscale.replication.comparison.verifier import Background
 from wolfscale.replication.feed.feed import Feed
 from wolfscale.replication.lifecycle.first_database import Application
 from wolfscale.replication.lifecycle.lifecycle import Lifecycle
+from wolfscale.replication.lifecycle.tuning import Tuning
 from wolfscale.replication.mariadb.database import Database
 from wolfscale.replication.mariadb.server.process import Account
 from wolfscale.replication.recovery.durable_intent_mark import DurableIntentMark
@@ -36,12 +38,12 @@ class DatabaseParts:
 
 
 def build_database_parts(
-    config: Config, sizes: Sizes, node: Node, account: Account, announcement: Announcement, secret: bytes
+    reloader: Reloader, sizes: Sizes, node: Node, account: Account, announcement: Announcement, secret: bytes
 ) -> DatabaseParts | None:
     """Build a node's database parts without starting them; return None for a witness.
 
     Args:
-        config: the node's configuration.
+        reloader: the owner of the node's configuration.
         sizes: the node's sizes, with that of the buffer pool.
         node: the Raft node, which has the log and the peers.
         account: the account with which the node logs in to its MariaDB.
@@ -52,6 +54,7 @@ def build_database_parts(
         ServerUnsupported: MariaDB is not installed, or cannot be run as required.
         RecordDamaged, OSError: the node's record of its database cannot be read.
     """
+    config = reloader.current
     server = build_server(config, sizes, account, secret)
     if server is None:
         return None
@@ -86,15 +89,23 @@ def build_database_parts(
         intent_mark=DurableIntentMark(records),
         application=_application(config),
         probe_seconds=config.cluster.election_timeout_ms / 1000,
-        max_lag_seconds=config.cluster.flow_control_lag_ms / 1000 or math.inf,
-        clone_bytes_per_second=config.cluster.clone_mb_per_second << 20,
-        background=Background(
-            share=config.cluster.verify_percent / 100, interval_seconds=config.cluster.verify_interval_seconds
-        ),
+        tuning=lambda: tuning_of(reloader.current),
         side_tasks=announcement.side_tasks,
         founds=lambda: creates_first_data(node),
     )
     return DatabaseParts(database=database, feed=feed, lifecycle=lifecycle)
+
+
+def tuning_of(config: Config) -> Tuning:
+    """Return the limits that a configuration sets on the work of a member's database."""
+    cluster = config.cluster
+    return Tuning(
+        max_lag_seconds=cluster.flow_control_lag_ms / 1000 or math.inf,
+        clone_bytes_per_second=cluster.clone_mb_per_second << 20,
+        background=Background(
+            share=cluster.verify_percent / 100, interval_seconds=cluster.verify_interval_seconds
+        ),
+    )
 
 
 def _application(config: Config) -> Application:

@@ -1,6 +1,6 @@
 """A node that stops lets its load balancers notice that, and then lets its clients finish, in a set time."""
 
-from collections.abc import Collection
+from collections.abc import Callable, Collection
 from contextlib import AbstractContextManager, suppress
 
 import trio
@@ -31,22 +31,26 @@ class Drain:
     """A drain ends the work of a node's clients, over MySQL and HTTP.
 
     Args:
-        seconds: the configured time for the drain; None lets it depend on whether there is a load balancer.
+        seconds: returns the configured time for the drain; None lets a load balancer's presence decide.
         callers: a caller for each proxy that follows this node.
 
     Attributes:
-        max_seconds: the longest that the drain can take.
         leader_settled: to be set when this node has transferred its leadership, or will not do so now.
         ended: set when no client is waited for any more.
     """
 
-    def __init__(self, seconds: float | None, callers: Collection[Caller]) -> None:
-        self.max_seconds = BALANCED_SECONDS if seconds is None else seconds
+    def __init__(self, seconds: Callable[[], float | None], callers: Collection[Caller]) -> None:
         self.leader_settled, self.ended = trio.Event(), trio.Event()
-        self._is_configured = seconds is not None
+        self._seconds = seconds
         self._callers = callers
         self._is_cut_short = False
         self._changes = Changes()
+
+    @property
+    def max_seconds(self) -> float:
+        """Return the longest that the drain can take."""
+        seconds = self._seconds()
+        return BALANCED_SECONDS if seconds is None else seconds
 
     def cut_short(self) -> None:
         """Wait for no load balancer and no client from now on."""
@@ -75,7 +79,7 @@ class Drain:
                 await self.leader_settled.wait()
         has_balancer = http is not None and http.balancers.have_noticed
         deadline = began + self.max_seconds
-        if not (is_planned and (has_balancer or self._is_configured)):
+        if not (is_planned and (has_balancer or self._seconds() is not None)):
             deadline = min(deadline, trio.current_time() + DRAIN_SECONDS)
         seconds = max(0.0, deadline - trio.current_time())
         log.info("taking no new clients", load_balancer=has_balancer, seconds_left=round(seconds, 1))

@@ -18,7 +18,7 @@ from wolfscale.api.server import ServerOptions, bind_http, serve_http
 from wolfscale.api.services import Services
 from wolfscale.api.serving.requests import RequestCounts
 from wolfscale.app.backups.duty import BackupDuty
-from wolfscale.app.database_parts import DatabaseParts, build_database_parts
+from wolfscale.app.database_parts import DatabaseParts, build_database_parts, tuning_of
 from wolfscale.app.drain import Drain
 from wolfscale.app.http.access import http_options
 from wolfscale.app.http.api_account import api_account, keep_account
@@ -69,6 +69,7 @@ from wolfscale.app.sites.calls import RestartNeeded, SiteCalls
 from wolfscale.app.sites.takeover_watch import TakeoverWatch
 from wolfscale.app.watchdog.service import as_service
 from wolfscale.config import Config, parse_address
+from wolfscale.config.reloader import Reloader, ignore_hangups
 from wolfscale.config.sizes import Sizes, sizes_of
 from wolfscale.node.node import Node
 from wolfscale.node.options import NodeOptions
@@ -99,13 +100,14 @@ PROMOTION_SECONDS = 3.0
 """A former leader waits this long for its successor to take writes, before it ends its sessions."""
 
 
-def run(config: Config, *, bootstrap: bool, note: Path) -> int:
+def run(config: Config, *, bootstrap: bool, note: Path, source: Path | None = None) -> int:
     """Run a node until SIGTERM or SIGINT, and return the exit code of the process.
 
     Args:
         config: the node's configuration.
         bootstrap: whether the node may bootstrap a new cluster.
         note: the file that guards against a second bootstrap; see `wolfscale.app.node.bootstrap`.
+        source: the file that the configuration was read from, which a reload reads again.
 
     Raises:
         WolfScaleError: the node could not start, or had to stop.
@@ -113,10 +115,12 @@ def run(config: Config, *, bootstrap: bool, note: Path) -> int:
     """
     # Each full collection would delay heartbeats to visit the permanent objects of all modules.
     gc.freeze()
-    return trio.run(as_service, _run, config, bootstrap, note)
+    ignore_hangups()
+    return trio.run(as_service, _run, Reloader(config, source, f"node {config.node.id}"), bootstrap, note)
 
 
-async def _run(config: Config, bootstrap: bool, note: Path) -> int:
+async def _run(reloader: Reloader, bootstrap: bool, note: Path) -> int:
+    config = reloader.current
     if bootstrap:
         check_not_bootstrapped_before(note, config.data_dir)
     lock_data_directory(config.data_dir)
@@ -158,9 +162,9 @@ async def _run(config: Config, bootstrap: bool, note: Path) -> int:
         config, leader=lambda: node.leader.id if node.leader else "", address=lambda: node.address
     )
     sizes = sizes_of(config)
-    parts = build_database_parts(config, sizes, node, account, announcement, secret.value)
+    parts = build_database_parts(reloader, sizes, node, account, announcement, secret.value)
     try:
-        return await _Member(config, sizes, node, storage, parts, announcement, secret.value, note).run()
+        return await _Member(reloader, sizes, node, storage, parts, announcement, secret.value, note).run()
     finally:
         storage.close()
 
@@ -170,7 +174,7 @@ class _Member:
 
     def __init__(
         self,
-        config: Config,
+        reloader: Reloader,
         sizes: Sizes,
         node: Node,
         storage: RaftStorage,
@@ -179,7 +183,8 @@ class _Member:
         secret: bytes,
         note: Path,
     ) -> None:
-        self._config = config
+        config = reloader.current
+        self._reloader = reloader
         self._sizes = sizes
         self._announcement = announcement
         self._side_tasks = announcement.side_tasks
@@ -215,7 +220,7 @@ class _Member:
             node, self._notice, self._proxy_status, self._partitions, lambda: publisher.leases.is_cut_off
         )
         callers: set[Caller] = set()
-        self._drain = Drain(config.proxy.drain_seconds, callers)
+        self._drain = Drain(lambda: reloader.current.proxy.drain_seconds, callers)
         self._locks = LockCalls(
             node, publisher, announcement, callers, lambda: parts.lifecycle.open_intents.count if parts else 0
         )
@@ -287,7 +292,7 @@ class _Member:
                     past_writes=PastWrites(
                         NodeCluster(node),
                         lambda: node.leader.id if node.leader else None,
-                        config.proxy.write_wait_ms / 1000,
+                        lambda: reloader.current.proxy.write_wait_ms / 1000,
                     ),
                 )
                 self._workers = Workers(
@@ -303,9 +308,17 @@ class _Member:
                     descriptor_passing=DescriptorPassing(node, sizes.workers),
                 )
                 self._takeovers.handle_stream("watch", self._workers.watch)
-            clone_rate = config.cluster.clone_mb_per_second << 20
-            PeerStreams(node, parts.database, parts.lifecycle, clone_rate).register()
+            PeerStreams(
+                node,
+                parts.database,
+                parts.lifecycle,
+                lambda: tuning_of(reloader.current).clone_bytes_per_second,
+            ).register()
             PeerSessions(node.loop, publisher.views).register(self._takeovers.handle_stream)
+
+    @property
+    def _config(self) -> Config:
+        return self._reloader.current
 
     async def run(self) -> int:
         """Run the node until a signal, a failure or its removal from the cluster, then shut it down in order.
@@ -317,6 +330,7 @@ class _Member:
         http = bind_http(self._config.api.bind_address) if self._config.api.enabled else None
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._watch_signals)
+            self._side_tasks.start(nursery, "reload", partial(self._reloader.run, self._configure))
             nursery.start_soon(self._stop_when_removed)
             nursery.start_soon(self._sites.stop_when_ordered, self._stopping)
             async with self._services(nursery, http):
@@ -332,6 +346,19 @@ class _Member:
         if self._sites.restarting and not self._is_told_to_stop:
             raise RestartNeeded(f"{self._node.name} must start again, for a takeover")
         return 0
+
+    async def _configure(self, config: Config) -> None:
+        """Give a reloaded configuration to the parts that keep its values."""
+        self._announcement.configure(config)
+        self._backups.configure(config)
+        self._gateway.write_wait_seconds = self._publisher.isolation.seconds = (
+            config.proxy.write_wait_ms / 1000
+        )
+        self._gateway.read_wait_seconds = config.proxy.read_wait_ms / 1000
+        if self._parts is not None:
+            self._staleness.set_limit(config.proxy.max_staleness_seconds)
+        if self._workers is not None:
+            await self._workers.configure(config)
 
     async def _stop_when_removed(self) -> None:
         """Stop the node once it is removed from the cluster, because its reads would grow ever more stale."""
@@ -420,15 +447,20 @@ class _Member:
         meter = DelayMeter(
             self._storage.statistics.fsync_seconds, self._process_ids, self._sizes.resources.cores
         )
-        is_enabled = self._config.cluster.avoid_slow_members
         slow_member = SlowMember(
-            node, meter.measure, self._announcement, self._switch_overs, is_enabled=is_enabled
+            node,
+            meter.measure,
+            self._announcement,
+            self._switch_overs,
+            is_enabled=lambda: self._config.cluster.avoid_slow_members,
         )
         start("comparison of delays", slow_member.run)
         start("automatic backups", self._backups.run, after_failure=self._backups.resign)
         start("note against a second bootstrap", partial(keep_note, node, self._note))
         need = self._parts.lifecycle.log_need if self._parts is not None else None
-        retention = Retention(node, self._storage, self._config.wal, self._announcement, self._notice, need)
+        retention = Retention(
+            node, self._storage, lambda: self._config.wal, self._announcement, self._notice, need
+        )
         start("purge of the log", retention.run)
         if self._config.api.enabled:
             # Without recent polls, all data counts as stale.
@@ -453,7 +485,7 @@ class _Member:
                 self._node,
                 lifecycle,
                 self._switch_overs,
-                priority=config.node.priority,
+                priority=lambda: self._config.node.priority,
             ),
         )
         start("removal of helper columns", HelperColumns(database, lifecycle, self._gateway).run)

@@ -1,5 +1,7 @@
 """A node serves clones of its data and its committed log over streams that other nodes open."""
 
+from collections.abc import Callable
+
 import msgspec
 import trio
 
@@ -24,11 +26,11 @@ class PeerStreams:
         node: the Raft node whose peers open the streams.
         database: the node's MariaDB.
         lifecycle: the lifecycle of that server.
-        clone_bytes_per_second: the limit on the rate of a clone; 0 for no limit.
+        clone_bytes_per_second: returns the limit on the rate of a clone; 0 for no limit.
     """
 
     def __init__(
-        self, node: Node, database: Database, lifecycle: Lifecycle, clone_bytes_per_second: int
+        self, node: Node, database: Database, lifecycle: Lifecycle, clone_bytes_per_second: Callable[[], int]
     ) -> None:
         self._node = node
         self._donor = Donor(

@@ -24,6 +24,7 @@ COMMANDS: Final = {
     "validate": "Check a configuration.",
     "start": "Run a node.",
     "proxy": "Run a proxy where there is no node.",
+    "reload": "Apply a changed configuration without a restart.",
     "status": "Show the cluster's members.",
     "top": "Show the statements that load the cluster.",
     "verify": "Compare the members' data, and repair it.",

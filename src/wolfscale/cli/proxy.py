@@ -6,7 +6,7 @@ import typer
 
 from wolfscale import logs
 from wolfscale.app.standalone_proxy.run import run_proxy
-from wolfscale.cli.common.configuration import ConfigOption, as_command_error, read
+from wolfscale.cli.common.configuration import ConfigOption, as_command_error, locate, read
 from wolfscale.cli.common.events import LogFormatOption, LogLevel, LogLevelOption, configure_logs
 from wolfscale.cli.common.exits import CommandError, Exit
 from wolfscale.config import ConfigError, parse_address
@@ -56,7 +56,7 @@ def command(
         )
     configure_logs(settings, log_format, log_level)
     try:
-        code = run_proxy(settings, listen or settings.proxy.bind_address, peers)
+        code = run_proxy(settings, listen or settings.proxy.bind_address, peers, source=locate(config))
     except ConfigError as error:
         raise as_command_error(error) from error
     raise typer.Exit(code)

@@ -44,7 +44,7 @@ def command(
         )
     configure_logs(settings, log_format, log_level)
     try:
-        code = run(settings, bootstrap=bootstrap, note=note_path(locate(config)))
+        code = run(settings, bootstrap=bootstrap, note=note_path(locate(config)), source=locate(config))
     except ConfigError as error:
         raise as_command_error(error) from error
     except RestartNeeded:

@@ -1,8 +1,8 @@
 """This package defines the keys of wolfscale.toml and their defaults, and loads and validates the file.
 
 The package knows every key and every rule between keys, expands `${NAME}`, and reports the line and the
-likely intended key for each error. It does not know how the values are used. It opens a socket only to learn
-an address of this machine, and reads no files other than the configuration and the secrets that it names.
+likely intended key for each error. It knows which keys a reload can change, but not how the values are used.
+It reads no files other than the configuration and the secrets that it names.
 """
 
 from wolfscale.config.addresses import (

@@ -7,6 +7,8 @@ from typing import Literal, get_args, get_origin
 
 def as_keyword(value: object, annotation: object) -> object:
     """Return the keyword of a type that a value spells, or else the value as it is."""
+    if isinstance(value, dict) and get_origin(annotation) is dict:
+        return {name: as_keyword(item, annotation) for name, item in value.items()}
     if not isinstance(value, str):
         return value
     return next((each for each in _keywords(annotation) if str(each).lower() == value.lower()), value)

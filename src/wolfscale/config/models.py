@@ -29,6 +29,7 @@ MINIMUM_SECRET_CHARACTERS = 16
 _ORIGIN = re.compile(r"https?://(\[[0-9a-f:.]+\]|[a-z0-9._-]+)(:[0-9]{1,5})?", re.IGNORECASE)
 _REMOTE = re.compile(r"\w[\w .+@-]*:(?!//)[^\x00-\x1f]*")
 _TIME_OF_DAY = re.compile(r"([01]?[0-9]|2[0-3]):[0-5][0-9]")
+_ACCOUNT = re.compile(r"[%*'`]|@(localhost|[0-9a-f]*[.:][0-9a-f.:/]*)$", re.IGNORECASE)
 _NAME = re.compile(r"[A-Za-z0-9]([A-Za-z0-9._-]{0,61}[A-Za-z0-9])?")
 
 
@@ -103,6 +104,12 @@ def _network(text: str) -> str:
     return text
 
 
+def _user_name(text: str) -> str:
+    if not text or _ACCOUNT.search(text):
+        raise ValueError("is no user name: write the name alone, without a host, quotes or wildcards")
+    return text
+
+
 def _auto_or_between(least: int, most: int) -> BeforeValidator:
     """Return a check that reports one error, where a union would report one for each of its types."""
 
@@ -122,6 +129,7 @@ def _auto_or_between(least: int, most: int) -> BeforeValidator:
 OriginText = Annotated[str, AfterValidator(_origin)]
 HostText = Annotated[str, AfterValidator(_host)]
 NetworkText = Annotated[str, AfterValidator(_network)]
+UserName = Annotated[str, AfterValidator(_user_name)]
 AddressText = Annotated[str, AfterValidator(_address)]
 AbsolutePath = Annotated[Path, Field(strict=False), AfterValidator(_absolute)]
 Text = Annotated[str, AfterValidator(_not_blank)]
@@ -495,6 +503,15 @@ class ProxyConfig(Section):
         default=None,
         description='What reads must have seen: `"cluster"` (the default of a voter), `"node"` (of others), '
         '`"session"`, `"eventual"`, `"strong"` or `"leader"`; see docs/consistency.md.',
+    )
+    user_consistency: dict[UserName, Annotated[Consistency, Field(strict=False)]] = Field(
+        default={},
+        description='Other default levels by user name, as in `{ reports = "eventual", shop = "leader" }`.',
+    )
+    users_without_fallback: Annotated[tuple[UserName, ...], Field(strict=False)] = Field(
+        default=(),
+        description="Users whose reads wait for a replica that lags or is down, for up to `write_wait_ms`, "
+        "and do not fall back to the leader; see docs/consistency.md.",
     )
     local_transaction_reads: bool = Field(
         default=True,

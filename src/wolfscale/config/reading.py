@@ -252,6 +252,8 @@ class _Reading:
     def _expanded(self, model: type[Section], key: str, value: object) -> object:
         if isinstance(value, list):
             return [expand(item, self._environment) if isinstance(item, str) else item for item in value]
+        if isinstance(value, dict):
+            return {name: self._expanded(model, key, item) for name, item in value.items()}
         if not isinstance(value, str):
             return value
         expanded = expand(value, self._environment)

@@ -5,6 +5,7 @@ import re
 from pydantic.fields import FieldInfo
 from pydantic_core import PydanticUndefined
 
+from wolfscale.config.reloading import RELOADABLE
 from wolfscale.config.shape import SECTIONS
 
 EXAMPLE = """\
@@ -46,6 +47,8 @@ likely intended key.
 * Addresses are `host:port`, `[v6-address]:port`, or `:port` for every address of the machine.
 * The file, and the files with passwords that it names, are UTF-8. A byte-order mark and Windows'
   line ends do no harm.
+* A [reload](operations.md#change-the-configuration) applies the keys marked with ↻. All others need a
+  restart.
 
 """
 
@@ -75,7 +78,8 @@ def configuration_reference() -> str:
         for key, field in model.model_fields.items():
             meaning = (field.description or "").replace("|", "\\|")
             meaning = re.sub(r"docs/([\w-]+)\.md", _link, meaning)
-            parts.append(f"| `{key}` | {_type(field)} | {_default(field)} | {meaning} |\n")
+            mark = " ↻" if (name, key) in RELOADABLE else ""
+            parts.append(f"| `{key}`{mark} | {_type(field)} | {_default(field)} | {meaning} |\n")
     parts.append(_FOOT)
     return "".join(parts)
 
@@ -88,6 +92,7 @@ def _link(page: re.Match[str]) -> str:
 def _type(field: FieldInfo) -> str:
     text = str(field.annotation)
     for mark, name in (
+        ("dict", "table of texts"),
         ("tuple", "list of texts"),
         ("bool", "true or false"),
         ("'auto'", 'number or `"auto"`'),
@@ -106,6 +111,8 @@ def _default(field: FieldInfo) -> str:
         return ""
     if isinstance(field.default, bool):
         return f"`{str(field.default).lower()}`"
+    if isinstance(field.default, dict):
+        return "`{}`"
     if isinstance(field.default, tuple):
         return "`[]`"
     return f'`"{field.default}"`' if isinstance(field.default, str) else f"`{field.default}`"

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from wolfscale.config.addresses import Address, is_elsewhere, is_loopback, is_this_machine, parse_address
-from wolfscale.config.models import MINIMUM_SECRET_CHARACTERS, Config
+from wolfscale.config.models import MINIMUM_SECRET_CHARACTERS, Config, Consistency
 
 Key = tuple[str, str]
 _MIN_FLOW_CONTROL_LAG_MS = 2000
@@ -294,6 +294,19 @@ def _secret(config: Config) -> Iterator[Conflict]:
         )
 
 
+def _user_rules(config: Config) -> Iterator[Conflict]:
+    proxy = config.proxy
+    for user in proxy.users_without_fallback:
+        if proxy.user_consistency.get(user, proxy.consistency) is Consistency.LEADER:
+            yield Conflict(
+                key=("proxy", "users_without_fallback"),
+                element=user,
+                reason=f'"{user}" has the level "leader", so all of its reads run there: give it another '
+                "level in user_consistency",
+                involves=(("proxy", "user_consistency"), ("proxy", "consistency")),
+            )
+
+
 def _program(config: Config) -> Iterator[Conflict]:
     program = config.database.mariadbd
     if program is not None and not program.is_file():
@@ -382,6 +395,7 @@ _RULES: tuple[Callable[[Config], Iterator[Conflict]], ...] = (
     _one_source,
     _secret,
     _tls,
+    _user_rules,
     _program,
     _tokens,
     _data_directories,

@@ -101,6 +101,7 @@ def describe(section: str, key: str, detail: Mapping[str, Any]) -> str:
         "string_sub_type": "a text in quotes",
         "path_type": "a path in quotes",
         "tuple_type": 'a list, as in ["one", "two"]',
+        "dict_type": 'a table, as in { name = "value" }',
         "greater_than_equal": f"at least {context.get('ge')}",
         "less_than_equal": f"at most {context.get('le')}",
         "enum": str(context.get("expected", "")).replace("'", '"'),

@@ -147,6 +147,9 @@ def _value(key: Key, name: str, text: str) -> object:
         return _Reference(name)
     if _mentions(annotation, tuple):
         return [_Literal(item) for item in _items(key, name, text)]
+    if _mentions(annotation, dict):
+        pairs = (item.partition("=") for item in _items(key, name, text))
+        return {entry: _Literal(value) for entry, _, value in pairs}
     if wants_scalar(annotation):
         return as_scalar(text.strip())
     return _Literal(text)
@@ -211,6 +214,8 @@ def _written(values: Mapping[Key, object]) -> str:
 def _toml(value: object) -> str:
     if isinstance(value, list):
         return "[" + ", ".join(_toml(item) for item in value) + "]"
+    if isinstance(value, dict):
+        return "{" + ", ".join(f"{toml_value(name)} = {_toml(item)}" for name, item in value.items()) + "}"
     if isinstance(value, _Reference):
         return toml_value(f"${{{value}}}")
     if isinstance(value, _Literal):

@@ -2,7 +2,6 @@
 
 import functools
 import itertools
-import json
 import os
 import secrets
 import socket
@@ -11,6 +10,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from wolfscale.config import toml_value
 from wolfscale.demo.accounts import DATABASE
 
 FIRST_FREE_PORT, FIRST_OUTGOING_PORT = 10_100, 32_768
@@ -179,12 +179,12 @@ class ClusterPlan:
 
 
 def _toml(sections: Mapping[str, Mapping[str, object]]) -> str:
-    """Format sections as TOML, in which JSON strings, numbers, booleans and string lists are valid."""
+    """Format sections as TOML."""
     lines: list[str] = []
     for section, keys in sections.items():
         if keys:
             lines.append(f"[{section}]")
-            lines += [f"{key} = {json.dumps(value, ensure_ascii=False)}" for key, value in keys.items()]
+            lines += [f"{key} = {toml_value(value)}" for key, value in keys.items()]
             lines.append("")
     return "\n".join(lines)
 

@@ -160,6 +160,19 @@ class DataTooOld(ProxyError):
         )
 
 
+class NoReplica(ProxyError):
+    """No replica could run a read in time, and its user's reads do not go to the leader (1290, HY000)."""
+
+    def __init__(self) -> None:
+        super().__init__(
+            Errno.OPTION_PREVENTS_STATEMENT,
+            "HY000",
+            "The read was not executed, since the replica is behind or down and this user's reads do not "
+            "fall back to the leader ([proxy] users_without_fallback). Try again, connect to another "
+            "follower, or choose a weaker consistency level",
+        )
+
+
 class LeaderFull(ProxyError):
     """The leader's MariaDB is at its connection limit, and nothing was executed (1040, HY014)."""
 

@@ -2,9 +2,11 @@
 
 import contextlib
 import functools
+import math
 import socket
 from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager
+from dataclasses import replace
 from typing import Any
 
 import msgspec
@@ -25,6 +27,7 @@ from wolfscale.proxy.cluster.backends import Backends
 from wolfscale.proxy.cluster.kill_calls import KillCall, Killed
 from wolfscale.proxy.cluster.limits import DRAIN_SECONDS, SessionLimits
 from wolfscale.proxy.cluster.lock_demand import LockDemand
+from wolfscale.proxy.cluster.settings import ProxySettings
 from wolfscale.proxy.cluster.statement_totals import StatementTable
 from wolfscale.proxy.entrance import accept_clients
 from wolfscale.proxy.errors import ProxyError
@@ -54,7 +57,6 @@ from wolfscale.proxy.statistics import Statistics
 
 log = logs.logger("wolfscale.proxy.listener")
 
-MAX_SESSIONS = 2000
 DRAIN_POLL_SECONDS = 0.05
 """A draining listener polls its remaining sessions this often."""
 MAX_LOGINS = 256
@@ -66,20 +68,18 @@ class Listener:
 
     Attributes:
         statistics: the worker's counters.
+        settings: the settings in force.
         drain_seconds: how long after `drain` the remaining sessions will be closed by force.
     """
 
     def __init__(
         self,
         backends: Backends,
+        settings: ProxySettings,
         *,
         limits: SessionLimits | None = None,
-        max_sessions: int = MAX_SESSIONS,
         max_logins: int = MAX_LOGINS,
-        server_connections: int = 0,
-        reuse_connections: bool = True,
         tls: ClientTls | None = None,
-        proxy_protocol_networks: Sequence[str] = (),
         acknowledged: Acknowledged | None = None,
         of_session: Callable[[], AbstractContextManager[Backends]] | None = None,
     ) -> None:
@@ -87,13 +87,10 @@ class Listener:
 
         Args:
             backends: the servers that sessions use.
-            limits: the timeouts and staleness limits of sessions.
-            max_sessions: how many clients may be connected, apart from a few administrators.
+            settings: the operator's settings, which `configure` can change.
+            limits: the timeouts and staleness limits of sessions, in place of those that the settings give.
             max_logins: how many clients may be logging in at a time.
-            server_connections: how many MariaDB connections idle sessions may hold; 0 means no limit.
-            reuse_connections: a session may reuse the pooled connection of an ended session.
             tls: the TLS that clients are offered; None offers no TLS.
-            proxy_protocol_networks: the networks whose peers may send a PROXY header.
             acknowledged: the state shared with the proxy's other workers; None if there are no others.
             of_session: a factory for each session's own backends, if sessions read from different servers.
         """
@@ -102,15 +99,18 @@ class Listener:
         self._backends = backends
         self._of_session = of_session or (lambda: contextlib.nullcontext(backends))
         self._tls = tls
-        self._trusted = TrustedNetworks(proxy_protocol_networks)
-        self._max_sessions = max_sessions
-        self._admission = Admission(max_sessions=max_sessions, max_logins=max_logins)
+        self.settings = settings
+        self._trusted = TrustedNetworks(settings.proxy_protocol_networks)
+        self._max_sessions = settings.max_connections
+        self._admission = Admission(max_sessions=settings.max_connections, max_logins=max_logins)
         self._reserve = Reserve()
-        self._server_connections = server_connections
         # A standalone proxy has no local server whose connections it could pool.
-        self._reuse_connections = reuse_connections and of_session is None
+        self._reuse_connections = settings.reuse_connections and of_session is None
+        if limits is None:
+            limits = SessionLimits()
+            limits.take(settings)
         self._worker = Worker(
-            limits=limits or SessionLimits(),
+            limits=limits,
             statistics=self.statistics,
             statements=StatementTable(),
             acknowledged=acknowledged or Acknowledged(),
@@ -155,8 +155,7 @@ class Listener:
             nursery.start_soon(worker.limits.staleness.run, self._confirmed_sequence)
             if self._reuse_connections:
                 nursery.start_soon(worker.pool.run)
-            if self._server_connections:
-                nursery.start_soon(worker.held_connections.run)
+            nursery.start_soon(worker.held_connections.run)
             nursery.start_soon(Reaper(self._all_sessions, self._backends.views, worker.limits).run)
             if worker.limits.transaction_replay:
                 views, head_start = self._backends.views, worker.head_start
@@ -175,13 +174,22 @@ class Listener:
         # A standalone proxy changes the node that it asks, so look the node up each time.
         return await self._backends.node.read_position()
 
+    def configure(self, settings: ProxySettings) -> None:
+        """Take new settings, which differ only in keys that can be reloaded; no session is ended for them."""
+        self.settings = settings
+        self._trusted = TrustedNetworks(settings.proxy_protocol_networks)
+        self._worker.limits.take(settings)
+        for session in self._all_sessions():
+            session.note_new_settings()
+
     def drain(self) -> None:
         """Stop accepting clients, and end each session between two requests of its application."""
         self._draining.set()
 
     def _share_of_connections(self) -> float:
         """Return how many connections this worker's idle sessions may hold, by its share of the clients."""
-        return self._server_connections * len(self._sessions) / max(1, self._worker.acknowledged.clients)
+        limit, clients = self.settings.server_connections, max(1, self._worker.acknowledged.clients)
+        return limit * len(self._sessions) / clients if limit else math.inf
 
     def _has_write_locks(self) -> bool:
         return any(session.has_write_locks for session in self._all_sessions())
@@ -208,6 +216,9 @@ class Listener:
                 self._worker.lock_demand.note(float(arguments["seconds"]))
                 if arguments["seconds"]:
                     await take_owed_locks(self._all_sessions())
+                return True
+            case "configure":
+                self.configure(msgspec.convert(arguments["settings"], ProxySettings))
                 return True
             case "plan_drain":
                 self.drain_seconds = float(arguments["seconds"])
@@ -316,7 +327,7 @@ class Listener:
                         packets,
                         backends,
                         client.origin,
-                        self._tls,
+                        self._tls and replace(self._tls, required=self.settings.require_tls),
                         client.id,
                         recent_accounts=self._recent_accounts,
                         pool=self._worker.pool,

@@ -85,6 +85,7 @@ class Route(msgspec.Struct, frozen=True):
         remark: the continuation of `reason`. EXPLAIN fills in `{here}`, `{lag}` and `{required}`.
         lags: the local server would run the statement if it were not too far behind.
         asks_names: after `wait`, the node must say that the read's names are plain, or the leader runs it.
+        awaits_replica: the read waits until a replica can run it, since its user's reads do not fall back.
     """
 
     target: Target
@@ -94,6 +95,7 @@ class Route(msgspec.Struct, frozen=True):
     remark: str = ""
     lags: bool = False
     asks_names: bool = False
+    awaits_replica: bool = False
 
 
 # Looking a member up in its enum costs as much as evaluating a routing rule.
@@ -118,6 +120,7 @@ BEFORE_WRITE = "a replica-safe read before the transaction's first write"
 _IF_SAME = ", if it reads InnoDB tables that are the same here as on the leader"
 _IS_SAME = Route(LOCAL, BEFORE_WRITE)
 _MAY_BE_SAME = Route(LOCAL, BEFORE_WRITE, Wait.SPLIT, remark=_IF_SAME)
+_NO_FALLBACK = ", and the read would wait, since the user is in users_without_fallback"
 _NO_LEADER = "; no leader accepts statements now, so it would wait"
 
 
@@ -218,6 +221,9 @@ def _by_replica(
         elif snapshot is None and limits.exceeds_max_lag(progress) and statement is not ACCESS:
             remark, lags = _TOO_FAR, True
     if remark:
+        if not (consistency.may_fall_back or remark in (THIS_NODE_LEADS, _NOT_PLAIN, _UNPARSED)):
+            remark += _NO_FALLBACK
+            return Route(FALLBACK, reason, Wait.REPLICA, confirms, remark, lags, awaits_replica=True)
         wait = wait_for_leader(statement, facts, view) if view.is_leader and view.writable else Wait.REPLICA
         return Route(FALLBACK, reason, wait, confirms, remark, lags)
     is_locked = progress.applied_sequence < progress.locked_until or facts.met_write_locks

@@ -18,6 +18,7 @@ from wolfscale.mysql.errors import ServerError
 from wolfscale.mysql.handshake import build_auth_switch
 from wolfscale.mysql.transport import PacketStream
 from wolfscale.proxy.cluster.limits import SessionLimits
+from wolfscale.proxy.cluster.settings import ProxySettings
 from wolfscale.proxy.listener import Listener
 from wolfscale.proxy.login.admission import Admission
 from wolfscale.proxy.login.authentication import authenticate
@@ -76,7 +77,7 @@ async def test_one_address_never_has_all_turns() -> None:
 async def test_flood_of_silent_connections_from_one_address_keeps_nobody_else_out(servers: Pair) -> None:
     async with cluster(servers) as proxy:
         proxy.listener = listener = Listener(
-            proxy, limits=SessionLimits(login_seconds=60), max_sessions=40, max_logins=8
+            proxy, ProxySettings(max_connections=40), limits=SessionLimits(login_seconds=60), max_logins=8
         )
         listening = socket.create_server(("127.0.0.1", 0), backlog=100)
         port = listening.getsockname()[1]

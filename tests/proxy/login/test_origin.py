@@ -18,6 +18,7 @@ from wolfscale.mysql.proxy_protocol import SIGNATURE_V2, build_local, build_v1, 
 from wolfscale.mysql.results import parse_error
 from wolfscale.mysql.transport import PacketStream
 from wolfscale.proxy.cluster.limits import SessionLimits
+from wolfscale.proxy.cluster.settings import ProxySettings
 from wolfscale.proxy.listener import Listener
 from wolfscale.proxy.login import origin
 from wolfscale.proxy.login.origin import TrustedNetworks
@@ -44,14 +45,14 @@ def late(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> boo
 
 
 @contextlib.asynccontextmanager
-async def trusting(servers: Pair, **limits: int) -> AsyncIterator[Cluster]:
+async def trusting(servers: Pair, max_sessions: int = 2000, **limits: int) -> AsyncIterator[Cluster]:
     """A follower's proxy that takes headers from 127.0.0.1."""
     async with cluster(servers) as proxy, trio.open_nursery() as nursery:
         proxy.listener = Listener(
             proxy,
+            ProxySettings(proxy_protocol_networks=("127.0.0.1",), max_connections=max_sessions),
             limits=SessionLimits(login_seconds=600),
             tls=offered(),
-            proxy_protocol_networks=["127.0.0.1"],
             **limits,
         )
         listening = socket.create_server(("127.0.0.1", 0), backlog=100)

@@ -60,7 +60,7 @@ class Model:
     def __init__(self, seed: int, replicas: Sequence[Replica], limit_seconds: float = LIMIT_SECONDS) -> None:
         self.now = 0.0
         self.replicas = list(replicas)
-        self.flow = FlowControl(limit_seconds, self._best, now=0.0, sequence=FIRST_SEQUENCE)
+        self.flow = FlowControl(lambda: limit_seconds, self._best, now=0.0, sequence=FIRST_SEQUENCE)
         self.commits: list[float] = []
         self.held_seconds = 0.0
         self.backlogs: list[tuple[float, float]] = []

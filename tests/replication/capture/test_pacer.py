@@ -64,7 +64,7 @@ def test_job_that_the_follower_keeps_up_with_keeps_its_speed(size):
 
 def pacer_after(*groups, limit_seconds=LIMIT_SECONDS):
     """The follower is at sequence 1, and these pairs of size and table follow."""
-    flow = FlowControl(limit_seconds, lambda: MemberNotice(applied_sequence=1), now=0, sequence=1)
+    flow = FlowControl(lambda: limit_seconds, lambda: MemberNotice(applied_sequence=1), now=0, sequence=1)
     flow.poll(0)
     for sequence, (size, table) in enumerate(groups, 2):
         flow.count(0, sequence, size, table)

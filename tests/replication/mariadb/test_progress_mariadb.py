@@ -190,7 +190,9 @@ async def test_slow_sync_after_ddl_has_as_long_as_a_probe_of_the_disk(monkeypatc
     async with fresh_node() as node, trio.open_nursery() as nursery:
         await node.boot()
         primary = Primary(node, TERM, nursery)
-        await primary.promote(FlowControl(0, lambda: None, now=0, sequence=0), sync=trio.sleep_forever)
+        await primary.promote(
+            FlowControl(lambda: 0, lambda: None, now=0, sequence=0), sync=trio.sleep_forever
+        )
         async with await primary.client() as client:
             nursery.start_soon(_run, client, "CREATE DATABASE app")
             began = await until(lambda: primary.capture.sync_began)

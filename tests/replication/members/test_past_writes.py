@@ -27,7 +27,7 @@ def writes_under(leader, changes, lineage=0):
     log.commit()
     own = SimpleNamespace(id="follower", notice=MemberNotice(state=DatabaseState.REPLICA, lineage=lineage))
     cluster = SimpleNamespace(log=log, changes=changes, own=own, peers=lambda: [leader])
-    return PastWrites(cluster, lambda: leader.id, wait_seconds=10)
+    return PastWrites(cluster, lambda: leader.id, wait_seconds=lambda: 10)
 
 
 @pytest.mark.parametrize(

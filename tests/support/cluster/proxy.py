@@ -29,6 +29,7 @@ class StandaloneProxy:
         self.terminate = terminate
         self.port = port
         self._log = log
+        self.config_path = log.with_suffix(".toml")
 
     def connect(self, *, user: str = ACCOUNT, password: str = PASSWORD, **options: Any) -> Client:
         """A client, autocommit on; blocks."""

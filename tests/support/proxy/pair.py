@@ -43,6 +43,7 @@ from wolfscale.proxy.cluster.limits import SessionLimits
 from wolfscale.proxy.cluster.node_calls import NodeCalls
 from wolfscale.proxy.cluster.node_link import NodeLink
 from wolfscale.proxy.cluster.processes import NodeProcesses, Processes, merged
+from wolfscale.proxy.cluster.settings import ProxySettings
 from wolfscale.proxy.cluster.statement_rows import statement_rows
 from wolfscale.proxy.cluster.statement_totals import Entry
 from wolfscale.proxy.cluster.table_changes import TableChanges
@@ -218,13 +219,12 @@ class Cluster:
                 time_zone="SYSTEM",
             )
         )
-        self.listener = Listener(
-            self,
-            limits=limits or LIMITS,
-            tls=tls,
+        settings = ProxySettings(
             server_connections=server_connections,
             reuse_connections=reuse_connections,
+            require_tls=tls is not None and tls.required,
         )
+        self.listener = Listener(self, settings, limits=dataclasses.replace(limits or LIMITS), tls=tls)
         self.tables = TableChanges(NodeCalls(_without_log))
         self.zones = NodeLink(_knows_no_request, None).zones
         self.rebindings = Rebindings()

@@ -19,6 +19,7 @@ from wolfscale.proxy.cluster.kill_calls import KillCall, Killed
 from wolfscale.proxy.cluster.limits import SessionLimits
 from wolfscale.proxy.cluster.plain_names import Plainness
 from wolfscale.proxy.cluster.processes import Processes
+from wolfscale.proxy.cluster.settings import ProxySettings
 from wolfscale.proxy.cluster.view import View, Views
 from wolfscale.proxy.listener import Listener
 from wolfscale.proxy.login.client_tls import ClientTls
@@ -123,7 +124,7 @@ class OneServer:
 
 async def main(path: str, tls: ClientTls | None = None) -> None:
     listening = socket.create_server(("127.0.0.1", 0), backlog=1000)
-    listener = Listener(OneServer(path), limits=SessionLimits(login_seconds=60), tls=tls)
+    listener = Listener(OneServer(path), ProxySettings(), limits=SessionLimits(login_seconds=60), tls=tls)
     async with trio.open_nursery() as nursery:
         await nursery.start(listener.serve, [listening])
         print(listening.getsockname()[1], flush=True)

@@ -93,6 +93,11 @@ class BackupDuty:
                 self._learn(peers)
                 await sleep_aligned(TICK_SECONDS)
 
+    def configure(self, config: Config) -> None:
+        """Take a new schedule, which the keeper gets with its next orders."""
+        self._config = config
+        self._note(archive_seconds=config.backup.archive_every_seconds)
+
     def resign(self) -> None:
         """Tell the members that `run` has failed, so that another one keeps the backups."""
         self._take_report(KeeperReport())
@@ -204,12 +209,6 @@ class BackupDuty:
             certificates=certificate_files(self._config),
             target=self._own.target,
             rclone_config=backup.rclone_config,
-            schedule=Schedule(
-                every=backup.every_hours * 3600,
-                offset=backup.seconds_after_midnight,
-                keep=backup.keep_days * DAY_SECONDS,
-                archive_every=backup.archive_every_seconds,
-            ),
             spool=self._config.data_dir / SPOOL,
         )
 
@@ -227,7 +226,7 @@ class BackupDuty:
     def _orders(self, compared_for: tuple[str, ...]) -> Orders:
         assert self._server is not None
         database, lifecycle = self._server
-        own, peers = self._cluster.own, self._cluster.peers()
+        own, peers, backup = self._cluster.own, self._cluster.peers(), self._config.backup
         is_current = trio.current_time() < self._appointed_at + LEADERLESS_SECONDS
         source = None
         if is_current and lifecycle.serving and not lifecycle.is_in_doubt() and may_back_up(own, peers):
@@ -243,6 +242,12 @@ class BackupDuty:
             self._leader_ahead = 0.0 if self._node.is_leader else ahead.get(leader.id, self._leader_ahead)
         return Orders(
             at=time.time(),
+            schedule=Schedule(
+                every=backup.every_hours * 3600,
+                offset=backup.seconds_after_midnight,
+                keep=backup.keep_days * DAY_SECONDS,
+                archive_every=backup.archive_every_seconds,
+            ),
             history=self._history(),
             history_at=self._history_at,
             members=tuple(sorted(member.name for member in self._node.membership.members)),

@@ -3,7 +3,6 @@
 from pathlib import Path
 
 from wolfscale.app.child_process import ChildOptions
-from wolfscale.backup.keeper.orders import Schedule
 
 
 class KeeperOptions(ChildOptions, frozen=True, kw_only=True):
@@ -12,11 +11,9 @@ class KeeperOptions(ChildOptions, frozen=True, kw_only=True):
     Attributes:
         target: the store.
         rclone_config: rclone's configuration, if one is named.
-        schedule: the times of uploads and expiry.
         spool: the directory for files that wait for their upload.
     """
 
     target: str
     rclone_config: Path | None
-    schedule: Schedule
     spool: Path

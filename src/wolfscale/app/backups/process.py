@@ -13,9 +13,9 @@ import trio
 
 from wolfscale.app.backups.options import KeeperOptions
 from wolfscale.app.child_messages import decoded
-from wolfscale.app.child_process import ignore_interrupts, lines_of, send_line, set_up_child
+from wolfscale.app.child_process import lines_of, send_line, set_up_child
 from wolfscale.app.proxies.leader_session import open_log
-from wolfscale.app.watchdog.beating import as_child
+from wolfscale.app.watchdog.beating import as_child, ignore_interrupts
 from wolfscale.backup.keeper.keeper import Keeper
 from wolfscale.backup.keeper.orders import Orders
 from wolfscale.backup.keeper.spool import emptied
@@ -58,7 +58,6 @@ async def _keep(
     keeper = Keeper(
         node=options.name,
         target=Remote(target=options.target, config=options.rclone_config),
-        schedule=options.schedule,
         spool=options.spool,
         orders=first,
         open_log=partial(open_log, dialer),

@@ -13,10 +13,10 @@ import trio
 
 from wolfscale import logs
 from wolfscale.app.child_messages import decoded
-from wolfscale.app.child_process import ignore_interrupts, lines_of, set_up_child
+from wolfscale.app.child_process import lines_of, set_up_child
 from wolfscale.app.importing.options import ImportOptions
 from wolfscale.app.importing.target import open_target
-from wolfscale.app.watchdog.beating import as_child
+from wolfscale.app.watchdog.beating import as_child, ignore_interrupts
 from wolfscale.importing.follow.follower import follow
 from wolfscale.importing.keys import import_account
 

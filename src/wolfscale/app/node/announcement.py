@@ -76,7 +76,6 @@ class Announcement:
         self._published_address = self._api_url = self._mysql_address = ""
         self._certificates = ExpiryWatch(given_certificates(config))
         self._fsync = config.wal.fsync
-        self._priority = config.node.priority
         self.wants_vote = config.node.voter
         self._polled_at = time.monotonic()
         self._host = HostNotice()
@@ -85,6 +84,10 @@ class Announcement:
         self._option_effects: tuple[OptionEffect, ...] = ()
         self._clone_missing_bytes = 0
         self._look()
+
+    def configure(self, config: Config) -> None:
+        """Announce what follows from a reloaded configuration."""
+        self._config, self._hardening = config, None
 
     def add_directory(self, directory: Path) -> None:
         """Add a directory that must not run out of disk space; this blocks, so call it only at startup."""
@@ -147,7 +150,7 @@ class Announcement:
             locked_slots=locked,
             accepts_compressed=self._config.wal.compression,
             locks_first=self.locks_first,
-            priority=self._priority,
+            priority=self._config.node.priority,
             wants_vote=self.wants_vote,
         )
 

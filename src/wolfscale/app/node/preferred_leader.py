@@ -1,5 +1,7 @@
 """The leader transfers leadership to a member with sounder data or a higher priority."""
 
+from collections.abc import Callable
+
 import trio
 
 from wolfscale import logs
@@ -21,7 +23,7 @@ ATTENDED_SECONDS = 60.0
 
 
 async def keep_preferred_leader(
-    node: Node, lifecycle: Lifecycle, switch_overs: SwitchOvers, *, priority: int
+    node: Node, lifecycle: Lifecycle, switch_overs: SwitchOvers, *, priority: Callable[[], int]
 ) -> None:
     """While this member leads, start a switchover whenever a better member is able to lead.
 
@@ -31,7 +33,7 @@ async def keep_preferred_leader(
         node: the Raft node, which knows the other members.
         lifecycle: the lifecycle of this node's MariaDB.
         switch_overs: the object that checks and executes the switchover.
-        priority: this member's priority.
+        priority: returns this member's priority.
     """
     cluster = NodeCluster(node)
     waiting: str | None = ""  # None stands for any member with sounder data
@@ -40,7 +42,7 @@ async def keep_preferred_leader(
         await sleep_aligned(POLL_SECONDS)
         best = successor(cluster.peers()) if lifecycle.writable else None
         own = lifecycle.concerns.soundness
-        better = best if best is not None and _should_lead(best.notice, own, priority) else None
+        better = best if best is not None and _should_lead(best.notice, own, priority()) else None
         is_urgent = better is not None and better.notice.soundness > own is Soundness.DAMAGED
         found = "" if better is None else None if is_urgent else better.id
         if found != waiting:

@@ -33,7 +33,7 @@ class Retention:
     Args:
         node: the Raft node.
         storage: the storage of its log.
-        config: the limits.
+        config: returns the limits.
         announcement: the object that publishes for whom the log is kept.
         own_notice: returns this member's status.
         need: what the node's MariaDB needs of the log; None on a witness.
@@ -43,7 +43,7 @@ class Retention:
         self,
         node: Node,
         storage: RaftStorage,
-        config: WalConfig,
+        config: Callable[[], WalConfig],
         announcement: Announcement,
         own_notice: Callable[[], MemberNotice],
         need: LogNeed | None,
@@ -100,7 +100,7 @@ class Retention:
         return end_up_to(holds.last_to_purge(limits))
 
     def _limits(self, segments: Sequence[SegmentInfo]) -> Limits:
-        config, disk = self._config, shutil.disk_usage(segments[-1].path.parent)
+        config, disk = self._config(), shutil.disk_usage(segments[-1].path.parent)
         room = room_for_log(
             sum(each.bytes for each in segments), total_bytes=disk.total, free_bytes=disk.free
         )

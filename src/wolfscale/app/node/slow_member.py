@@ -31,7 +31,7 @@ class SlowMember:
         measure: a function that returns the node's measurements of the next second.
         announcement: the object that publishes them, and the conclusion.
         switch_overs: the object that checks and executes a switchover.
-        is_enabled: whether the node may find itself slow; otherwise it only measures, for the others.
+        is_enabled: returns whether the node may find itself slow; otherwise it only measures, for the others.
     """
 
     def __init__(
@@ -41,7 +41,7 @@ class SlowMember:
         announcement: Announcement,
         switch_overs: SwitchOvers,
         *,
-        is_enabled: bool,
+        is_enabled: Callable[[], bool],
     ) -> None:
         self._node = node
         self._cluster = NodeCluster(node)
@@ -60,8 +60,10 @@ class SlowMember:
                 while True:
                     began = trio.current_time()
                     self._slowness.add(await self._measure(), trio.current_time() - began)
-                    if self._is_enabled:
+                    if self._is_enabled():
                         self._compare()
+                    else:
+                        self._slowness.clear()
                     self._announcement.slowness = self._slowness.notice(trio.current_time())
                     self._give_up_leading(nursery)
         finally:

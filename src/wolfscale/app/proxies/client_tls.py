@@ -19,14 +19,12 @@ class TlsOptions(msgspec.Struct, frozen=True, kw_only=True):
     """These options determine the TLS that the proxy offers to MySQL clients.
 
     Attributes:
-        required: whether clients without TLS are refused.
         certificate: the operator's certificate file; None if the cluster generates a certificate.
         key: the private key of the operator's certificate.
         node: the name of the node for which a certificate is generated.
         names: the host names and addresses of a generated certificate.
     """
 
-    required: bool
     certificate: Path | None
     key: Path | None
     node: str
@@ -65,14 +63,11 @@ def client_tls(options: TlsOptions | None, secret: bytes) -> ClientTls | None:
         given = GivenCertificate(options.certificate, options.key)
         return ClientTls(
             context=given.context,
-            required=options.required,
             refresh=lambda: _refresh(given),
             fingerprint=lambda: given.fingerprint,
         )
     certificate = ServerCertificate.from_secret(secret, options.node, options.names)
-    return ClientTls(
-        context=certificate.context(), required=options.required, fingerprint=lambda: certificate.fingerprint
-    )
+    return ClientTls(context=certificate.context(), fingerprint=lambda: certificate.fingerprint)
 
 
 async def _refresh(given: GivenCertificate) -> None:

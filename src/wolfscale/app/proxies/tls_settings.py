@@ -28,7 +28,6 @@ def tls_options(config: Config, *, node: str, listen: str) -> TlsOptions | None:
     if config.node.advertise_address is not None:
         names.append(parse_address(config.node.advertise_address).host)
     return TlsOptions(
-        required=proxy.require_tls,
         certificate=proxy.tls_cert,
         key=proxy.tls_key,
         node=node,

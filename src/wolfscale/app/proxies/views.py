@@ -89,7 +89,8 @@ class ViewPublisher:
             lambda: bool(announcement.slowness.cause or announcement.log_problem),
         )
         """This object publishes the node's read lease while `run` is running."""
-        self._isolation = Isolation(config.proxy.write_wait_ms / 1000)
+        self.isolation = Isolation(config.proxy.write_wait_ms / 1000)
+        """This timer decides when the views say that the node is cut off."""
         self._isolation_changes = Changes()
         self._followers = 0
         """This many standalone proxies follow this node."""
@@ -266,7 +267,7 @@ class ViewPublisher:
             contact = (
                 Contact.MINORITY if missing_for_majority(node, node.membership.voters()) else Contact.MAJORITY
             )
-        return self._isolation.note(contact, trio.current_time())
+        return self.isolation.note(contact, trio.current_time())
 
     def _leadership(self, notice: MemberNotice) -> tuple[bool, bool]:
         """Return whether the leader has announced itself writable in this term, and whether that will end."""

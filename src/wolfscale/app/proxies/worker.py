@@ -18,7 +18,7 @@ from wolfscale.app.proxies.leader_links import LeaderLinks
 from wolfscale.app.proxies.leader_session import open_log, open_read_session
 from wolfscale.app.proxies.peer_sessions import PeerSessions, serve_passed_on
 from wolfscale.app.proxies.worker_options import WorkerOptions
-from wolfscale.app.watchdog.beating import as_child
+from wolfscale.app.watchdog.beating import as_child, ignore_interrupts
 from wolfscale.host.priority import raise_priority
 from wolfscale.net.bell import Bell
 from wolfscale.net.host_names import HostNames
@@ -28,14 +28,11 @@ from wolfscale.node.peers.acceptor import Acceptor
 from wolfscale.node.peers.dialer import Dialer
 from wolfscale.node.peers.tls import Credentials
 from wolfscale.proxy.cluster.acknowledged import Acknowledged
-from wolfscale.proxy.cluster.consistency import Level
 from wolfscale.proxy.cluster.control_stream import ControlClient
 from wolfscale.proxy.cluster.follow_requests import FollowRequests
-from wolfscale.proxy.cluster.limits import SessionLimits
 from wolfscale.proxy.cluster.node_backends import ControlledBackends, open_local_socket
 from wolfscale.proxy.cluster.read_lease import ReadLease
 from wolfscale.proxy.cluster.shared_numbers import SharedNumbers
-from wolfscale.proxy.cluster.staleness import Staleness
 from wolfscale.proxy.cluster.view import View, Views
 from wolfscale.proxy.errors import ControlLost
 from wolfscale.proxy.listener import Listener
@@ -48,8 +45,7 @@ REPORT_SECONDS = 0.25
 
 def main() -> None:
     """Serve clients until the node exits; after SIGTERM, only let the clients finish their current work."""
-    # The node stops its workers itself; a Ctrl-C in the terminal goes to the whole process group.
-    signal.signal(signal.SIGINT, signal.SIG_IGN)
+    ignore_interrupts()
     options = decoded(sys.stdin.buffer.read(), WorkerOptions)
     logs.configure(
         format=options.log_format,
@@ -103,27 +99,14 @@ async def _run(options: WorkerOptions) -> None:
                     leader_links.request_login,
                     partial(open_read_session, dialer),
                 ),
-                limits=SessionLimits(
-                    replica_seconds=options.read_wait,
-                    leader_seconds=options.write_wait,
-                    transaction_replay=options.transaction_replay,
-                    consistency=Level(options.consistency) if options.consistency else None,
-                    local_transaction_reads=options.local_transaction_reads,
-                    max_lag=options.max_lag,
-                    staleness=Staleness(options.max_staleness),
-                ),
-                max_sessions=options.max_connections,
-                server_connections=options.server_connections,
-                reuse_connections=options.reuse_connections,
+                options.settings,
                 tls=client_tls(options.tls, options.secret),
-                proxy_protocol_networks=options.proxy_protocol_networks,
                 acknowledged=acknowledged,
             )
             control.handler = listener.answer
             nursery.start_soon(_serve_peers, peers, credentials, control, options.place - 1)
             nursery.start_soon(_report, control, listener.statistics)
-            if options.max_lag:
-                nursery.start_soon(_follow_server, control.views)
+            nursery.start_soon(_follow_server, control.views, listener)
             nursery.start_soon(_drain_on_sigterm, listener)
             await listener.serve([clients])
             # The node ends this process, and with it other nodes' sessions, once it no longer leads.
@@ -138,11 +121,12 @@ async def _drain_on_sigterm(listener: Listener) -> None:
             listener.drain()
 
 
-async def _follow_server(views: Views) -> None:
+async def _follow_server(views: Views, listener: Listener) -> None:
     """Have each commit applied at once, because with `max_lag` every read depends on the lag."""
     while True:
-        views.follow_server()
-        await trio.sleep(REPORT_SECONDS)
+        if listener.settings.max_lag:
+            views.follow_server()
+        await sleep_aligned(REPORT_SECONDS)
 
 
 async def _report(control: ControlClient, statistics: Statistics) -> None:

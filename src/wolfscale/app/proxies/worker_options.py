@@ -5,6 +5,7 @@ import msgspec
 from wolfscale.app.proxies.client_tls import TlsOptions
 from wolfscale.logs import LogFormat
 from wolfscale.node.peers.tls import CertificateFiles
+from wolfscale.proxy.cluster.settings import ProxySettings
 
 
 class WorkerOptions(msgspec.Struct, frozen=True, kw_only=True):
@@ -21,20 +22,10 @@ class WorkerOptions(msgspec.Struct, frozen=True, kw_only=True):
         peers_descriptor: the socket over which the node passes connections from other nodes' proxies.
         numbers_descriptor: the shared memory for `Acknowledged` and `Progress`.
         place: this worker's slot in the shared memory.
-        max_connections: the limit on concurrent clients of all workers together.
-        server_connections: the limit on MariaDB connections that idle clients may hold; 0 for no limit.
-        write_wait: the seconds that a statement waits for a leader.
-        read_wait: the seconds that a read waits for the local MariaDB.
-        transaction_replay: whether an open transaction is replayed on a new leader.
-        consistency: the consistency level until a session chooses one; None lets the node's vote decide.
-        local_transaction_reads: whether a transaction's reads before its first write may run locally.
-        max_lag: the lag in transactions up to which the local MariaDB serves reads; 0 for no limit.
-        max_staleness: the data age in seconds up to which the local MariaDB serves reads; 0 for no limit.
+        settings: the proxy's settings; the node sends new ones over the control stream.
         tls: the TLS options for clients; None if TLS is off.
         log_format: the format of log lines.
         log_level: the lowest level that is logged.
-        reuse_connections: whether a new session may reuse the pooled connections of an ended session.
-        proxy_protocol_networks: the networks whose peers may send a PROXY header.
     """
 
     name: str
@@ -47,17 +38,7 @@ class WorkerOptions(msgspec.Struct, frozen=True, kw_only=True):
     peers_descriptor: int
     numbers_descriptor: int
     place: int
-    max_connections: int
-    server_connections: int
-    write_wait: float
-    read_wait: float
-    consistency: str | None
-    max_lag: int
+    settings: ProxySettings
     tls: TlsOptions | None
     log_format: LogFormat
     log_level: int
-    local_transaction_reads: bool = True
-    transaction_replay: bool = True
-    reuse_connections: bool = True
-    max_staleness: int = 0
-    proxy_protocol_networks: tuple[str, ...] = ()

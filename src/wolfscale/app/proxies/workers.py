@@ -9,6 +9,7 @@ import signal
 import socket
 from collections import Counter
 from contextlib import nullcontext
+from functools import partial
 
 import trio
 
@@ -29,6 +30,8 @@ from wolfscale.errors import first_leaf
 from wolfscale.proxy.cluster.control_stream import Caller, serve_control
 from wolfscale.proxy.cluster.declared_calls import Handlers
 from wolfscale.proxy.cluster.node_calls import NodeCalls
+from wolfscale.proxy.cluster.settings import ProxySettings
+from wolfscale.proxy.cluster.worker_settings import WorkerSettings
 from wolfscale.proxy.errors import ControlLost
 from wolfscale.proxy.session.ids import WORKERS
 from wolfscale.replication.mariadb.server.children import Child
@@ -104,6 +107,7 @@ class Workers:
     ) -> None:
         self._config = config
         self._count = count
+        self._settings = WorkerSettings(ProxySettings.of(config.proxy.model_dump(mode="json")))
         self._secret = secret
         self._listener = listener
         self._publisher = publisher
@@ -134,6 +138,14 @@ class Workers:
         finally:
             os.close(self._numbers_descriptor)
             self._descriptor_passing.close()
+
+    async def configure(self, config: Config) -> None:
+        """Send the workers the settings of a new configuration, and wait until they have taken them.
+
+        Raises:
+            WolfScaleError: a worker has not responded in time.
+        """
+        await self._settings.change(ProxySettings.of(config.proxy.model_dump(mode="json")))
 
     def close(self) -> None:
         """Close the sockets on which clients would wait for a worker, when none will run any more."""
@@ -211,6 +223,7 @@ class Workers:
             return code
         finally:
             del self._children[number]
+            self._settings.forget(number)
             self._descriptor_passing.note(number, 0)
             self._ends.notify()
 
@@ -224,7 +237,6 @@ class Workers:
         numbers_descriptor: int,
         place: int,
     ) -> WorkerOptions:
-        proxy = self._config.proxy
         return WorkerOptions(
             name=self._config.node.id,
             secret=self._secret,
@@ -236,18 +248,8 @@ class Workers:
             peers_descriptor=peers_descriptor,
             numbers_descriptor=numbers_descriptor,
             place=place,
-            max_connections=proxy.max_connections,
-            server_connections=proxy.server_connections,
-            reuse_connections=proxy.reuse_connections,
-            write_wait=proxy.write_wait_ms / 1000,
-            read_wait=proxy.read_wait_ms / 1000,
-            transaction_replay=proxy.transaction_replay,
-            consistency=proxy.consistency,
-            local_transaction_reads=proxy.local_transaction_reads,
-            max_lag=proxy.max_lag,
-            max_staleness=proxy.max_staleness_seconds,
+            settings=self._settings.for_new_worker(place - 1),
             tls=self._tls,
-            proxy_protocol_networks=proxy.proxy_protocol_networks,
             log_format=logs.current_format(),
             log_level=logs.current_level(),
         )
@@ -272,6 +274,7 @@ class Workers:
                     is_local=not remote,
                     callers=self._callers,
                     pause_seconds=REMOTE_PAUSE_SECONDS if remote else 0.0,
+                    beside=None if remote else partial(self._settings.keep_current, number),
                 )
         except* ControlLost as group:
             log.debug("the control stream of a worker ended", worker=number, reason=str(first_leaf(group)))

@@ -141,7 +141,6 @@ class FollowedCluster:
         peers: the addresses of some nodes; all members are followed once one of these nodes reports them.
         limits: the lag up to which a server may serve reads.
         quiet: whether to omit warnings about unreachable nodes, for callers that need only the leader.
-        write_wait_seconds: the time without a leader after which the views report `cut_off`.
     """
 
     def __init__(
@@ -151,7 +150,6 @@ class FollowedCluster:
         limits: Limits | None = None,
         *,
         quiet: bool = False,
-        write_wait_seconds: float = math.inf,
     ) -> None:
         self.views = Views()
         """These views show the leader according to the best-informed node."""
@@ -164,7 +162,7 @@ class FollowedCluster:
         self._peers = tuple(peers)
         self._limits = limits or Limits()
         self._quiet = quiet
-        self._isolation = Isolation(write_wait_seconds)
+        self._isolation = Isolation(math.inf)
         self._nodes: dict[str, FollowedNode] = {}
         """This dictionary holds the followed nodes by id."""
         self._left: set[FollowedNode] = set()
@@ -174,6 +172,10 @@ class FollowedCluster:
         self._readers: frozenset[str] = frozenset()
         """Sessions may read from the nodes with these ids."""
         self._newest_term = 0
+
+    def set_limits(self, limits: Limits, *, write_wait_seconds: float) -> None:
+        """Change the limits on lag, and the time without a leader after which the views report `cut_off`."""
+        self._limits, self._isolation.seconds = limits, write_wait_seconds
 
     async def watch(self) -> None:
         """Follow the cluster's nodes until cancelled."""

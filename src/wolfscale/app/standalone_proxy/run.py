@@ -6,6 +6,7 @@ cluster secret.
 
 import functools
 import signal
+from pathlib import Path
 
 import trio
 
@@ -19,11 +20,12 @@ from wolfscale.app.standalone_proxy.followed_cluster import FollowedCluster
 from wolfscale.app.standalone_proxy.session_backends import SessionBackends, session_backends
 from wolfscale.app.watchdog.service import as_service
 from wolfscale.config import Config, find_secret
+from wolfscale.config.reloader import Reloader, ignore_hangups
 from wolfscale.proxy.cluster.acknowledged import Acknowledged
 from wolfscale.proxy.cluster.consistency import Level
-from wolfscale.proxy.cluster.limits import SessionLimits
+from wolfscale.proxy.cluster.limits import DRAIN_SECONDS
 from wolfscale.proxy.cluster.reader_choice import DELAY_SECONDS, Limits
-from wolfscale.proxy.cluster.staleness import Staleness
+from wolfscale.proxy.cluster.settings import ProxySettings
 from wolfscale.proxy.listener import Listener
 from wolfscale.security.expiry import ExpiryWatch
 
@@ -32,56 +34,57 @@ log = logs.logger("wolfscale.app.standalone")
 NAME = "proxy"
 
 
-def run_proxy(config: Config, listen: str, peers: tuple[str, ...]) -> int:
+def run_proxy(config: Config, listen: str, peers: tuple[str, ...], source: Path | None = None) -> int:
     """Run a proxy without a local MariaDB until SIGTERM or SIGINT, and return the exit code.
+
+    Args:
+        config: the proxy's configuration.
+        listen: the address at which it accepts clients.
+        peers: the addresses of some nodes.
+        source: the file that the configuration was read from, which a reload reads again.
 
     Raises:
         SecretMissingError: the cluster secret cannot be found.
         CertificateUnusable: the certificate for clients cannot be used.
         OSError: the proxy cannot listen on the address.
     """
-    return trio.run(as_service, _run, config, listen, peers)
+    ignore_hangups()
+    return trio.run(as_service, _run, Reloader(config, source, f"the proxy at {listen}"), listen, peers)
 
 
-async def _run(config: Config, listen: str, peers: tuple[str, ...]) -> int:
+def _settings(config: Config) -> ProxySettings:
+    section = config.proxy.model_dump(mode="json")
+    return ProxySettings.of(section | {"consistency": config.proxy.consistency or Level.NODE})
+
+
+async def _run(reloader: Reloader, listen: str, peers: tuple[str, ...]) -> int:
+    config = reloader.current
     secret = find_secret(config)
     logs.hide(secret.decode(errors="replace"))
     dialer = peer_dialer(config, secret, NAME)
     allow_connections(config)
     clients = bind_clients(listen)
-    limits = SessionLimits(
-        replica_seconds=config.proxy.read_wait_ms / 1000,
-        leader_seconds=config.proxy.write_wait_ms / 1000,
-        transaction_replay=config.proxy.transaction_replay,
-        consistency=Level(config.proxy.consistency or Level.NODE),
-        local_transaction_reads=config.proxy.local_transaction_reads,
-        max_lag=config.proxy.max_lag,
-        staleness=Staleness(config.proxy.max_staleness_seconds),
-    )
-    # A read waits this long before it falls back to the leader; at a greater lag another follower is better.
-    seconds = max(DELAY_SECONDS, limits.replica_seconds)
-    cluster = FollowedCluster(
-        dialer,
-        peers,
-        Limits(transactions=limits.max_lag, seconds=seconds),
-        write_wait_seconds=limits.leader_seconds,
-    )
+    cluster = FollowedCluster(dialer, peers)
     tls = tls_options(config, node=NAME, listen=listen)
     if tls is not None:
         prepare(tls, secret, None)
     proxy = Listener(
         SessionBackends(cluster),
-        limits=limits,
-        max_sessions=config.proxy.max_connections,
-        server_connections=config.proxy.server_connections,
-        reuse_connections=config.proxy.reuse_connections,
+        _settings(config),
         tls=client_tls(tls, secret),
-        proxy_protocol_networks=config.proxy.proxy_protocol_networks,
         acknowledged=Acknowledged(cluster.numbers),
         of_session=functools.partial(session_backends, cluster),
     )
-    if config.proxy.drain_seconds is not None:
-        proxy.drain_seconds = config.proxy.drain_seconds
+
+    async def configure(config: Config) -> None:
+        settings, drain_seconds = _settings(config), config.proxy.drain_seconds
+        proxy.configure(settings)
+        proxy.drain_seconds = DRAIN_SECONDS if drain_seconds is None else drain_seconds
+        # At a greater lag than a read waits for, another follower is better.
+        lag = Limits(transactions=settings.max_lag, seconds=max(DELAY_SECONDS, settings.read_wait_ms / 1000))
+        cluster.set_limits(lag, write_wait_seconds=settings.write_wait_ms / 1000)
+
+    await configure(config)
     cluster.handler = proxy.answer
     with trio.open_signal_receiver(signal.SIGTERM, signal.SIGINT) as received:
         async with trio.open_nursery() as nursery:
@@ -91,6 +94,7 @@ async def _run(config: Config, listen: str, peers: tuple[str, ...]) -> int:
                 nursery.cancel_scope.cancel()
 
             nursery.start_soon(cluster.watch)
+            nursery.start_soon(reloader.run, configure)
             nursery.start_soon(ExpiryWatch(given_certificates(config)).run)
             nursery.start_soon(serve)
             log.info("taking MySQL clients", address=listen)

@@ -3,6 +3,7 @@
 import faulthandler
 import itertools
 import os
+import signal
 import sys
 from collections.abc import Awaitable, Callable
 
@@ -24,6 +25,12 @@ async def beat(heartbeat: Heartbeat, stack_descriptor: int) -> None:
     finally:
         heartbeat.publish(0)
         faulthandler.unregister(STACK_SIGNAL)
+
+
+def ignore_interrupts() -> None:
+    """Leave it to the node to end this child; Ctrl-C and SIGHUP may go to the whole group or service."""
+    signal.signal(signal.SIGINT, signal.SIG_IGN)
+    signal.signal(signal.SIGHUP, signal.SIG_IGN)
 
 
 async def as_child(main: Callable[[], Awaitable[None]]) -> None:

@@ -57,18 +57,14 @@ class Keeper:
     Args:
         node: the member's name.
         target: the store.
-        schedule: the times of uploads and expiry.
         spool: an empty directory in the node's own, for the files that wait for their upload.
         orders: the node's first orders.
         open_log: opens a stream of a member's log.
     """
 
-    def __init__(
-        self, *, node: str, target: Remote, schedule: Schedule, spool: Path, orders: Orders, open_log: OpenLog
-    ) -> None:
+    def __init__(self, *, node: str, target: Remote, spool: Path, orders: Orders, open_log: OpenLog) -> None:
         self._node = node
         self._target = target
-        self._schedule = schedule
         self._spool = spool
         self._orders = orders
         self._open_log = open_log
@@ -125,6 +121,10 @@ class Keeper:
         if problem and (times := self._repetitions[job].times(job)):
             log.warning("an upload failed", of=job, reason=problem, times=times)
         return not problem
+
+    @property
+    def _schedule(self) -> Schedule:
+        return self._orders.schedule
 
     def _now(self) -> float:
         """Return the time by the leader's clock, which dates the transactions."""

@@ -47,6 +47,7 @@ class Orders(msgspec.Struct, frozen=True, kw_only=True):
 
     Attributes:
         at: the time at which they were true, in seconds since 1970.
+        schedule: the times of uploads and expiry.
         history: the marks of the terms whose beginning is committed, oldest first.
         history_at: the history has every term that was committed anywhere before this time.
         members: the names of all members.
@@ -63,6 +64,7 @@ class Orders(msgspec.Struct, frozen=True, kw_only=True):
     """
 
     at: float
+    schedule: Schedule
     history: tuple[TermMark, ...]
     history_at: float = 0.0
     members: tuple[str, ...]

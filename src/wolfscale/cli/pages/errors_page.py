@@ -12,6 +12,7 @@ from wolfscale.proxy.errors import (
     DataTooOld,
     LeaderFull,
     NoLeader,
+    NoReplica,
     OutcomeUnknown,
     ProxyError,
     ProxyStopping,
@@ -89,6 +90,11 @@ PROXY: Final = (
         "The node's data may be [older than `max_staleness_seconds`](consistency.md#how-old-a-read-can-be),"
         " and no leader could run the read.",
         "Connect to another node.",
+    ),
+    Row(
+        NoReplica(),
+        "The user's reads [do not fall back to the leader](consistency.md#rules-by-user).",
+        "Try again, or connect to another follower.",
     ),
     Row(
         ClosedDatabase(""),

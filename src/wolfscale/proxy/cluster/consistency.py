@@ -43,15 +43,18 @@ class SessionConsistency:
             are unknown. The next local read asks the leader for its position first.
         hint: the current statement's own level; None if it has none.
         sync_wait: the session's `wsrep_sync_wait` covers reads.
+        may_fall_back: a read that no replica can run now goes to the leader; otherwise it waits.
     """
 
     __slots__ = (
         "_acknowledged",
         "_default",
+        "_is_chosen",
         "_level",
         "_views",
         "hint",
         "leader_was_read",
+        "may_fall_back",
         "required",
         "sync_wait",
         "written",
@@ -76,6 +79,8 @@ class SessionConsistency:
         self.leader_was_read = False
         self._default = default
         self._level = default
+        self._is_chosen = False
+        self.may_fall_back = True
         self._views = views
         self.hint: Level | None = None
         self.sync_wait = False
@@ -94,7 +99,13 @@ class SessionConsistency:
 
     def choose(self, level: Level | None) -> None:
         """Set the session's consistency level; None restores the default."""
-        self._level = level or self._default
+        self._level, self._is_chosen = level or self._default, level is not None
+
+    def set_default(self, level: Level | None) -> None:
+        """Change the default level, which a level that the session has chosen overrides."""
+        self._default = level
+        if not self._is_chosen:
+            self._level = level
 
     @property
     def bound(self) -> int:

@@ -201,6 +201,7 @@ async def serve_control(
     is_local: bool = False,
     callers: set[Caller] | None = None,
     pause_seconds: float = 0.0,
+    beside: Callable[[Caller], Awaitable[None]] | None = None,
 ) -> None:
     """Serve the node's end of a control stream: push views and execute requests until the worker is gone.
 
@@ -213,6 +214,7 @@ async def serve_control(
         is_local: whether the worker shares the node's memory.
         callers: a set that holds the `Caller` for this worker while the worker lives.
         pause_seconds: the minimum time between two views; changes in between are sent as one view.
+        beside: a task that sends requests to this worker, and is cancelled when the stream ends.
 
     Raises:
         ControlLost: the worker sent an invalid message, or the stream broke.
@@ -250,6 +252,8 @@ async def serve_control(
         async with stream, trio.open_nursery() as nursery:
             nursery.start_soon(frames.run)
             nursery.start_soon(push)
+            if beside is not None:
+                nursery.start_soon(beside, caller)
             while (message := await frames.receive()) is not None:
                 if isinstance(message, ControlRequest):
                     borrower = object()

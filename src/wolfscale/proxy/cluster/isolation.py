@@ -21,12 +21,12 @@ class Isolation:
     It restarts whenever the contact improves, so that statements wait for the election or the connection that
     follows when a partition heals.
 
-    Args:
+    Attributes:
         seconds: the time after which the proxy counts as cut off.
     """
 
     def __init__(self, seconds: float) -> None:
-        self._seconds = seconds
+        self.seconds = seconds
         self._contact = Contact.LEADER
         self._since = 0.0
 
@@ -35,4 +35,4 @@ class Isolation:
         if contact > self._contact or self._contact is Contact.LEADER:
             self._since = now
         self._contact = contact
-        return contact is not Contact.LEADER and now - self._since >= self._seconds
+        return contact is not Contact.LEADER and now - self._since >= self.seconds

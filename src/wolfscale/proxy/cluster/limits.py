@@ -1,9 +1,11 @@
 """Session limits set how long sessions wait, and how stale their reads may be."""
 
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 from wolfscale.proxy.cluster.consistency import Level
 from wolfscale.proxy.cluster.progress import Progress
+from wolfscale.proxy.cluster.settings import ProxySettings
 from wolfscale.proxy.cluster.staleness import Staleness
 
 DRAIN_SECONDS = 5.0
@@ -11,9 +13,11 @@ DRAIN_SECONDS = 5.0
 MIN_NODE_SECONDS = 1.0
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@dataclass(slots=True, kw_only=True)
 class SessionLimits:
     """These limits set how long a session waits, and how stale its reads may be.
+
+    A listener owns them, and its sessions share them, so a reload changes them for all at once.
 
     Attributes:
         leader_seconds: the wait for a writable leader, after which a statement is refused.
@@ -27,6 +31,8 @@ class SessionLimits:
         transaction_replay: whether an open transaction is replayed on a new leader.
         head_start_seconds: how long writes wait after a failover for the replays of other proxies.
         consistency: a session's consistency level until it chooses another; None lets the node's vote decide.
+        user_consistency: the levels that replace `consistency`, by user name.
+        users_without_fallback: the users whose reads wait for a replica instead of going to the leader.
         local_transaction_reads: whether a transaction's reads before its first write may run locally.
         max_lag: how many transactions the local MariaDB may lag and still serve reads; 0 means no limit.
         staleness: the limit on the age of the local MariaDB's data.
@@ -42,9 +48,23 @@ class SessionLimits:
     transaction_replay: bool = True
     head_start_seconds: float = 0.5
     consistency: Level | None = None
+    user_consistency: Mapping[str, Level] = field(default_factory=dict)
+    users_without_fallback: frozenset[str] = frozenset()
     local_transaction_reads: bool = True
     max_lag: int = 0
     staleness: Staleness = field(default_factory=Staleness)
+
+    def take(self, settings: ProxySettings) -> None:
+        """Change the limits that the settings determine."""
+        self.leader_seconds = settings.write_wait_ms / 1000
+        self.replica_seconds = settings.read_wait_ms / 1000
+        self.transaction_replay = settings.transaction_replay
+        self.consistency = settings.consistency
+        self.user_consistency = settings.user_consistency
+        self.users_without_fallback = frozenset(settings.users_without_fallback)
+        self.local_transaction_reads = settings.local_transaction_reads
+        self.max_lag = settings.max_lag
+        self.staleness.set_limit(settings.max_staleness_seconds)
 
     @property
     def node_seconds(self) -> float:

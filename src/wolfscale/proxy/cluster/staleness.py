@@ -12,6 +12,7 @@ from time import monotonic
 
 import trio
 
+from wolfscale.changes import Changes
 from wolfscale.errors import WolfScaleError
 
 QUESTIONS = 10
@@ -27,21 +28,27 @@ class Staleness:
         clock: a clock in seconds. It is not trio's, since the relay reads it outside of any task.
     """
 
-    __slots__ = ("_answers", "_clock", "max_seconds")
+    __slots__ = ("_answers", "_changes", "_clock", "max_seconds")
 
     def __init__(self, max_seconds: float = 0, clock: Callable[[], float] = monotonic) -> None:
         self.max_seconds = max_seconds
         self._clock = clock
+        self._changes = Changes()
         self._answers: deque[tuple[float, int]] = deque(maxlen=QUESTIONS + 1)
-        """Each entry holds a poll's expiry time and its committed GTID sequence, oldest first."""
+        """Each entry holds the time of a poll and its committed GTID sequence, oldest first."""
+
+    def set_limit(self, max_seconds: float) -> None:
+        """Change the limit. Data counts as stale until a poll is recent enough for the new one."""
+        self.max_seconds = max_seconds
+        self._changes.notify()
 
     def is_exceeded(self, applied_sequence: int) -> bool:
         """Return whether a server at this applied position may lack a commit that is older than the limit."""
         if not self.max_seconds:
             return False
-        now = self._clock()
-        for until, sequence in self._answers:
-            if now < until:
+        oldest = self._clock() - self.max_seconds
+        for asked_at, sequence in self._answers:
+            if asked_at > oldest:
                 return applied_sequence < sequence
         return True
 
@@ -51,10 +58,11 @@ class Staleness:
         Args:
             confirmed_sequence: a function that has a majority confirm the committed GTID sequence, or raises.
         """
-        while self.max_seconds:
-            asked_at, pause = self._clock(), RETRY_SECONDS
+        while True:
+            await self._changes.wait_until(lambda: self.max_seconds > 0)
+            asked_at, pause, limit = self._clock(), RETRY_SECONDS, self.max_seconds
             with suppress(WolfScaleError):
-                sequence = await confirmed_sequence()
-                self._answers.append((asked_at + self.max_seconds, sequence))
-                pause = self.max_seconds / QUESTIONS
-            await trio.sleep(max(0.0, asked_at + pause - self._clock()))
+                self._answers.append((asked_at, await confirmed_sequence()))
+                pause = limit / QUESTIONS
+            with trio.move_on_after(max(0.0, asked_at + pause - self._clock())):
+                await self._changes.wait_until(lambda used=limit: self.max_seconds != used)  # type: ignore[misc]

@@ -50,9 +50,11 @@ LOGIN_REFUSED = frozenset(
 
 
 class Phase(Enum):
-    """A session is open until one of the other phases ends it."""
+    """A session is open until one of the later phases ends it."""
 
     OPEN = auto()
+    OUTDATED = auto()
+    """The proxy has new settings: the session's task runs all commands until it can take them."""
     FINISHING = auto()
     """The proxy is stopping: the session goes on, so that its application can finish a request."""
     DRAINING = auto()

@@ -75,8 +75,9 @@ class SessionContext:
         self._backends = backends = connections.backends
         self.journal = journal
         self.facts = facts
-        self.consistency = SessionConsistency(limits.consistency, acknowledged, backends.views)
+        self.consistency = SessionConsistency(None, acknowledged, backends.views)
         self.limits = limits
+        self.take_user_rules()
         self.statistics = statistics
         first = connections.writer or connections.reader
         assert first is not None
@@ -144,12 +145,19 @@ class SessionContext:
         """Wait as a new client's login does, and return whether the local server should check access."""
         return await Access.is_login_local(self._backends, self.limits)
 
+    def take_user_rules(self) -> None:
+        """Look up how the reads of the session's user are routed by default; no transaction may be open."""
+        limits, user = self.limits, self.connections.user_name
+        self.consistency.set_default(limits.user_consistency.get(user, limits.consistency))
+        self.consistency.may_fall_back = user not in limits.users_without_fallback
+
     def begin_anew(self, *, was_reset: bool) -> None:
         """Clear the session's state, except for its login and the settings that survive a reset."""
         self.user_variable_reads.clear()
         self.table_checks.clear()
         self.zone_checks = ZoneChecks(self._backends, self.settings)
         self.consistency.choose(None)
+        self.take_user_rules()
         self.connections.forget_insert_id()
         self.journal.clear(was_reset=was_reset)
         self.facts.begin_anew()

@@ -78,7 +78,7 @@ class FollowerWaits:
     async def _wait(self, state: str, is_due: Callable[[], bool]) -> None:
         async def wait() -> None:
             with self._connections.waits.interruptible(state):
-                while is_due() and self._connections.phase in (Phase.OPEN, Phase.FINISHING):
+                while is_due() and self._connections.phase in (Phase.OPEN, Phase.OUTDATED, Phase.FINISHING):
                     with trio.move_on_after(POLL_SECONDS):
                         await self._backends.views.changes.wait()
 

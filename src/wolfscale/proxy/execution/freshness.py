@@ -15,7 +15,7 @@ from wolfscale.proxy.cluster.backends import Backends
 from wolfscale.proxy.cluster.consistency import Level, SessionConsistency, sequence_of
 from wolfscale.proxy.cluster.limits import SessionLimits
 from wolfscale.proxy.cluster.read_lease import Confirmation, ReadLease
-from wolfscale.proxy.errors import ControlLost, ProxyError
+from wolfscale.proxy.errors import ControlLost, NoReplica, ProxyError
 from wolfscale.proxy.execution.steps import Await, Confirm, Steps, Until
 from wolfscale.proxy.execution.waits import Waits
 from wolfscale.proxy.routing import LOCAL, NO_WAIT, Route, Wait, route, tables_to_see
@@ -25,6 +25,7 @@ from wolfscale.proxy.state.facts import RoutingFacts
 from wolfscale.proxy.state.settings_journal import SettingsJournal
 
 CONFIRMATION = "Waiting for a majority to confirm what is committed"
+CATCHING_UP = "Waiting for the local server to catch up"
 CONFIRM_SECONDS = 10.0
 """A read waits this long for a confirmation, beyond the time in which a node notices that it is cut off."""
 RETRY_SECONDS = 0.05
@@ -236,6 +237,9 @@ class Freshness:
 
         The wait is short if the leader can respond instead. After one has timed out, no session waits again
         until the server has applied that position, since it may be minutes behind in a long ALTER TABLE.
+
+        Raises:
+            NoReplica: the server is too late for a read that must not fall back to the leader.
         """
         views, limits = self._backends.views, self._limits
 
@@ -252,10 +256,20 @@ class Freshness:
 
         if has_applied():
             return True
+        if not self._consistency.may_fall_back:
+            # Each new attempt would require newer commits, which a server that stays behind never has.
+            with (
+                self._connections.waits.interruptible(CATCHING_UP),
+                trio.move_on_after(limits.leader_seconds),
+            ):
+                await views.wait_applied(lambda: is_over() or not has_leader())
+            if is_over():
+                return has_applied()
+            if has_leader():
+                raise NoReplica
         if views.progress.applied_sequence < views.missed_sequence:
             return False
-        waiting = self._connections.waits.interruptible("Waiting for the local server to catch up")
-        with waiting, trio.move_on_after(limits.node_seconds):
+        with self._connections.waits.interruptible(CATCHING_UP), trio.move_on_after(limits.node_seconds):
             with trio.move_on_after(max(0.0, limits.replica_seconds - waited_seconds)):
                 await views.wait_applied(is_over)
             if not is_over():

@@ -26,6 +26,7 @@ from wolfscale.proxy.backend.requests import Request
 from wolfscale.proxy.cluster.consistency import sequence_of
 from wolfscale.proxy.errors import ProxyError
 from wolfscale.proxy.execution.access import checks_access
+from wolfscale.proxy.execution.replica_wait import ReplicaWait
 from wolfscale.proxy.execution.runner import Runner
 from wolfscale.proxy.routing import Target
 from wolfscale.proxy.rules.query_tokens import may_call_a_writer
@@ -194,12 +195,14 @@ class LocalTransactions:
 
     async def _may_see(self, read: Statement) -> bool:
         """Wait for the local MariaDB to apply what a new read must see, and return whether it has."""
-        context = self._context
-        chosen = context.route(read)
-        if chosen.target is Target.LOCAL and await context.freshness.before_replica(read, chosen):
-            return True
-        await context.freshness.before_leader(read)
-        return False
+        context, wait = self._context, ReplicaWait(self._context, read)
+        while True:
+            chosen = context.route(read)
+            if chosen.target is Target.LOCAL and await context.freshness.before_replica(read, chosen):
+                return True
+            if not await wait.tries_again():
+                await context.freshness.before_leader(read)
+                return False
 
     async def _move_to_leader(self) -> None:
         """Restart on the leader a transaction that has not read anything locally."""

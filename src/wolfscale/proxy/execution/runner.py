@@ -31,6 +31,7 @@ from wolfscale.proxy.execution.intent_mark import IntentMark, LeaderReplaced
 from wolfscale.proxy.execution.leader_opening import LOGGING_IN, may_follow_login
 from wolfscale.proxy.execution.leader_rows import LeaderRows
 from wolfscale.proxy.execution.prepared_requests import ExecuteRequest
+from wolfscale.proxy.execution.replica_wait import ReplicaWait
 from wolfscale.proxy.execution.responses import Responses, is_sent_once
 from wolfscale.proxy.execution.services import Recovery
 from wolfscale.proxy.execution.table_checks import NotAlone
@@ -95,17 +96,29 @@ class Runner:
         )
 
     async def run_locally(self, statement: Statement, request: Request, sql: bytes) -> bool:
-        """Run a read on the local MariaDB; return False if the leader has to run it."""
+        """Run a read on the local MariaDB; return False if the leader has to run it.
+
+        Raises:
+            NoReplica: no replica has become available for a read that must not fall back to the leader.
+        """
+        wait = ReplicaWait(self.context, statement)
+        while (has_run := await self._try_replicas(statement, request, sql)) is None:
+            if not await wait.tries_again():
+                return False
+        return has_run
+
+    async def _try_replicas(self, statement: Statement, request: Request, sql: bytes) -> bool | None:
+        """Run a read on a replica; return False if only the leader can, and None if no replica can now."""
         while await self._connections.has_replica():
             views, chosen = self._views, self.context.route(statement)
             if chosen.target is not Target.LOCAL:
                 self._statistics.lagging_reads += chosen.lags
-                return False
+                return None
             if not await self.context.freshness.before_replica(statement, chosen):
                 self._statistics.stale_reads += 1
-                return False
+                return None
             if (connection := await self._connections.local(self.context.is_access_local)) is None:
-                return False
+                return None
             if self._views is not views:
                 continue  # The session has moved to another replica.
             if not await self.context.name_checks.admit(statement):
@@ -124,8 +137,8 @@ class Runner:
             self._statistics.local_failures += 1
             # A leader takes over if there is one, so that a query that crashes servers is not tried on all.
             if self._views.current.writable or not self._connections.reject_reader():
-                return False
-        return False
+                return None
+        return None
 
     async def run_on_leader(
         self, statement: Statement, request: Request, sql: bytes, read: LeaderWait | None = None

@@ -116,6 +116,10 @@ class Session:
         while True:
             try:
                 command = await self._next_command()
+                # Another level could send the rest of a transaction to a server that lacks its snapshot.
+                if self.connections.phase is Phase.OUTDATED and not self._lifetime.in_transaction:
+                    self._context.take_user_rules()
+                    self.connections.phase = Phase.OPEN
                 if isinstance(command, Upload):
                     self._activity.begin(command.head)
                     try:
@@ -156,6 +160,11 @@ class Session:
             if self._process_lists.missing:
                 await self._process_lists.warn()
 
+    def note_new_settings(self) -> None:
+        """Have the session take the proxy's new settings before its next command outside a transaction."""
+        if self.connections.phase is Phase.OPEN:
+            self.connections.phase = Phase.OUTDATED
+
     def leave(self, request_seconds: float) -> None:
         """End the session outside a transaction. Call this repeatedly until the session has ended.
 
@@ -164,7 +173,7 @@ class Session:
         """
         now, connections = time.monotonic(), self.connections
         since, _ = self._leaving = self._leaving or (now, request_seconds)
-        if connections.phase in (Phase.OPEN, Phase.FINISHING):
+        if connections.phase in (Phase.OPEN, Phase.OUTDATED, Phase.FINISHING):
             connections.phase = Phase.FINISHING if now < since + request_seconds else Phase.DRAINING
         if connections.phase is Phase.DRAINING and self._commands.follows_log:
             self.interruption.scope.cancel()

@@ -64,7 +64,7 @@ class FlowControl:
     """Flow control decides how long the capture's next group must wait, during one term as primary.
 
     Args:
-        limit_seconds: the backlog that the best follower may have; if infinite, commits are never throttled.
+        limit_seconds: returns the backlog that the best follower may have; infinity throttles no commit.
         best_follower: returns the follower that has applied the most, or None if no voter is a replica.
         now: the current time, on the clock that all later calls use.
         sequence: the GTID sequence of the log's newest group.
@@ -77,7 +77,7 @@ class FlowControl:
 
     def __init__(
         self,
-        limit_seconds: float,
+        limit_seconds: Callable[[], float],
         best_follower: Callable[[], MemberNotice | None],
         *,
         now: float,
@@ -86,8 +86,10 @@ class FlowControl:
     ) -> None:
         self.rate = math.inf
         self._history = WorkHistory(sequence)
-        self.pacer = Pacer(limit_seconds, self._history, announce)
-        self._limit_seconds = limit_seconds
+        self.pacer = Pacer(limit_seconds(), self._history, announce)
+        self._limit_seconds = limit_seconds()
+        self._configured_limit = limit_seconds
+        self._has_ended = False
         self._best_follower = best_follower
         # These describe the follower when its position last advanced.
         self._applied, self._apply_rate, self._backlog_seconds = 0, math.inf, 0.0
@@ -98,7 +100,7 @@ class FlowControl:
     def poll(self, now: float) -> bool:
         """Update the pacer while no group arrives, and return whether it needs that again."""
         follower = self._best_follower()
-        self.pacer.observe(now, follower)
+        self._observe(now, follower)
         is_applying = follower is not None and follower.applied_sequence < self._history.sequence
         return is_applying or self.pacer.pacing != Pacing()
 
@@ -133,13 +135,19 @@ class FlowControl:
     def end(self) -> None:
         """Stop throttling for good, because writers are waiting for a planned leadership transfer."""
         self.rate, self._limit_seconds, self._free_at = math.inf, math.inf, -math.inf
+        self._has_ended = True
+
+    def _observe(self, now: float, follower: MemberNotice | None) -> None:
+        if not self._has_ended:
+            self._limit_seconds = self.pacer.limit_seconds = self._configured_limit()
+        self.pacer.observe(now, follower)
 
     def _look(self, now: float) -> None:
         elapsed, self._polled_at = now - self._polled_at, now
         follower = self._best_follower()
         self._history.mark()
         self._weigh_backlog(now, follower)
-        self.pacer.observe(now, follower)
+        self._observe(now, follower)
         behind = self._backlog_seconds > self._limit_seconds
         self._behind_since = min(self._behind_since, now) if behind else math.inf
         if self.rate == math.inf:

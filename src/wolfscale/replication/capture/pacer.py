@@ -55,7 +55,7 @@ class Pacer:
         self, limit_seconds: float, history: WorkHistory, announce: Callable[[Pacing], None]
     ) -> None:
         self.pacing = Pacing()
-        self._limit_seconds = limit_seconds
+        self.limit_seconds = limit_seconds
         self._history = history
         self._announce = announce
         self._follower: MemberNotice | None = None
@@ -83,7 +83,7 @@ class Pacer:
     def add_ddl(self, sequence: int, seconds: float) -> None:
         """Add DDL that has taken the leader this long, and for which a follower may need much longer."""
         self._history.heavy_ddl = sequence
-        if seconds > self._limit_seconds:
+        if seconds > self.limit_seconds:
             self._long_ddl = sequence
 
     def add_not_plain(self, now: float, index: int, *, delays_repair: bool) -> None:
@@ -106,9 +106,9 @@ class Pacer:
         self._due = {sequence: group for sequence, group in self._due.items() if now < group.deadline}
         if follower is not None:
             if backlog and (rate := self._history.apply_rate(follower)) < MAX_RATE:
-                self._window, self._slow_until = rate * self._limit_seconds, now + NEW_JOB_SECONDS
+                self._window, self._slow_until = rate * self.limit_seconds, now + NEW_JOB_SECONDS
             elif now > self._slow_until:
-                self._window = MAX_RATE * self._limit_seconds
+                self._window = MAX_RATE * self.limit_seconds
             self._reach = self._history.up_to(applied).work + self._window
         self._decide(now)
 
@@ -132,7 +132,7 @@ class Pacer:
             is_behind = (
                 bool(named)
                 or follower.applied_sequence < self._long_ddl
-                or (follower.catch_up_seconds or 0.0) > self._limit_seconds
+                or (follower.catch_up_seconds or 0.0) > self.limit_seconds
             )
         self._behind_since = min(self._behind_since, now) if is_behind else math.inf
         oldest = self._unsettled[0] if len(self._unsettled) == MAX_UNSETTLED else 0

@@ -2,7 +2,9 @@
 
 import secrets
 import time
+from collections.abc import Callable
 from dataclasses import dataclass
+from functools import partial
 
 import trio
 
@@ -51,10 +53,10 @@ class Verifier:
 
     Args:
         panels: opens the comparisons.
-        background: the settings of the background comparison.
+        background: returns the settings of the background comparison.
     """
 
-    def __init__(self, panels: Panels, background: Background) -> None:
+    def __init__(self, panels: Panels, background: Callable[[], Background]) -> None:
         self._panels = panels
         self._findings = panels.findings
         self._background = background
@@ -101,8 +103,7 @@ class Verifier:
     async def run(self) -> None:
         """Run comparisons until cancelled."""
         async with trio.open_nursery() as nursery:
-            if self._background.share:
-                nursery.start_soon(self._compare_in_background)
+            nursery.start_soon(self._compare_in_background)
             while True:
                 await self._changes.wait_until(lambda: self._job is not None and self._job.report.running)
                 assert self._job is not None
@@ -150,22 +151,27 @@ class Verifier:
 
     def _is_pass_due(self) -> bool:
         state = self._findings.current
-        is_old = time.time() >= state.ended_at + self._background.interval_seconds
+        is_old = time.time() >= state.ended_at + self._background().interval_seconds
         return is_old or bool(state.began_at) or not set(self._clones()) <= set(state.clones)
 
     async def _compare_in_background(self) -> None:
-        quiet = min(QUIET_SECONDS, self._background.interval_seconds)
-        due = time.time() + quiet
+        quiet_since = time.time()
         while True:
             await sleep_aligned(_POLL_SECONDS)
-            if not self._all_serve():
-                due = time.time() + quiet
+            background = self._background()
+            due = quiet_since + min(QUIET_SECONDS, background.interval_seconds)
+            if not (background.share and self._all_serve()):
+                quiet_since = time.time()
             elif time.time() >= due and self._is_pass_due():
-                report = Report()
-                await self._panels.run(report, self._background.share, self._all_serve, self._go_on)
+                report, is_wanted = Report(), partial(self._may_go_on, background.share)
+                await self._panels.run(report, background.share, is_wanted, self._go_on)
                 if report.error:
                     log.info("the background comparison pauses", reason=report.error)
-                due = time.time() + quiet
+                quiet_since = time.time()
+
+    def _may_go_on(self, share: float) -> bool:
+        """Return whether a pass may continue at a share; one that pauses resumes at the current share."""
+        return self._background().share == share and self._all_serve()
 
     async def _go_on(self, panel: Panel) -> None:
         """Begin a pass over all data, or go on after the last object that one has compared."""

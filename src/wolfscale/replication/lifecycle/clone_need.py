@@ -43,7 +43,6 @@ class Cloning:
 
     Args:
         context: the database's shared context.
-        bytes_per_second: the limit on the rate of a clone; 0 for no limit.
 
     Attributes:
         needed: the reason why a clone is needed; None while the data is good.
@@ -51,13 +50,12 @@ class Cloning:
         failed_donors: the ids of the donors whose clones have failed since the data was good, latest last.
     """
 
-    def __init__(self, context: DatabaseContext, bytes_per_second: int = 0) -> None:
+    def __init__(self, context: DatabaseContext) -> None:
         self._context = context
         self.needed: CloneNeeded | None = None
         self.progress: CloneProgress | None = None
         self.failed_donors: list[str] = []
         self._needed_since = 0.0
-        self._bytes_per_second = bytes_per_second
         self._backoff_seconds = FIRST_BACKOFF_SECONDS
         self._retry_at = -math.inf
 
@@ -115,7 +113,7 @@ class Cloning:
                 request = Request(
                     recipient=context.cluster.name,
                     checkpoint=imported,
-                    bytes_per_second=self._bytes_per_second,
+                    bytes_per_second=self._context.tuning().clone_bytes_per_second,
                 )
                 await context.concerns.add(Cause.COPY, None, 0, giver.name)
                 stream = await context.cluster.open_clone(giver, msgspec.json.encode(request))

@@ -1,5 +1,6 @@
 """The steps and roles of a database's lifecycle share one context, of which a follower needs a part."""
 
+from collections.abc import Callable
 from dataclasses import dataclass
 
 from wolfscale.changes import Changes
@@ -9,6 +10,7 @@ from wolfscale.replication.feed.barriers import FeedBarriers
 from wolfscale.replication.lifecycle.first_database import Application
 from wolfscale.replication.lifecycle.global_settings import GlobalSettings
 from wolfscale.replication.lifecycle.statistics import LifecycleStatistics
+from wolfscale.replication.lifecycle.tuning import Tuning
 from wolfscale.replication.mariadb.held_up import HeldUp
 from wolfscale.replication.mariadb.replica.replica_errors import Retries
 from wolfscale.replication.mariadb.server.process import Account
@@ -48,7 +50,7 @@ class DatabaseContext(RepairContext):
         held_up: the session whose lock keeps the server from writing.
         schema_changes: the schema changes that the server is running.
         probe_seconds: the idle time after which a primary must show progress, and the timeout for doing so.
-        max_lag_seconds: the best follower's backlog above which a primary's commits are slowed.
+        tuning: returns the limits on the member's work.
     """
 
     feed_login: Account
@@ -65,7 +67,7 @@ class DatabaseContext(RepairContext):
     held_up: HeldUp
     schema_changes: SchemaChanges
     probe_seconds: float
-    max_lag_seconds: float
+    tuning: Callable[[], Tuning]
 
     def for_follower(self) -> FollowerContext:
         """Return the components with which this member's server applies the node's log."""

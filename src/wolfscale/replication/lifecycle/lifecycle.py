@@ -5,7 +5,6 @@ makes the leader's server primary. A primary whose term has ended is killed and 
 asked in time is drained instead. The tasks of a role run in a nursery that ends with the role.
 """
 
-import math
 from collections.abc import Awaitable, Callable
 
 import trio
@@ -20,7 +19,7 @@ from wolfscale.replication.comparison.arbiter import Arbiter
 from wolfscale.replication.comparison.findings import Findings
 from wolfscale.replication.comparison.panel import Panels
 from wolfscale.replication.comparison.remote import serve_reader
-from wolfscale.replication.comparison.verifier import Background, Verifier
+from wolfscale.replication.comparison.verifier import Verifier
 from wolfscale.replication.feed.barriers import FeedBarriers
 from wolfscale.replication.feed.feed import Feed
 from wolfscale.replication.lifecycle.clone_need import Cloning
@@ -43,6 +42,7 @@ from wolfscale.replication.lifecycle.repair_step import RepairStep
 from wolfscale.replication.lifecycle.replica import Replica
 from wolfscale.replication.lifecycle.settings_keeper import SettingsKeeper
 from wolfscale.replication.lifecycle.statistics import LifecycleStatistics
+from wolfscale.replication.lifecycle.tuning import Tuning
 from wolfscale.replication.lifecycle.version_rules import VersionRules
 from wolfscale.replication.mariadb.database import Database
 from wolfscale.replication.mariadb.held_up import HeldUp
@@ -137,9 +137,7 @@ class Lifecycle:
         probe_seconds: float,
         side_tasks: SideTasks,
         founds: Callable[[], bool],
-        max_lag_seconds: float = math.inf,
-        clone_bytes_per_second: int = 0,
-        background: Background | None = None,
+        tuning: Callable[[], Tuning] = Tuning,
     ) -> None:
         self.statistics = LifecycleStatistics()
         """The statistics count recoveries, promotions and clones since the node started."""
@@ -167,7 +165,7 @@ class Lifecycle:
             cluster=cluster, database=database, feed=feed, findings=findings, is_primary=lambda: self.writable
         )
         self._arbiter = Arbiter(cluster, findings, panels)
-        self.verifier = Verifier(panels, background or Background())
+        self.verifier = Verifier(panels, lambda: tuning().background)
         """The verifier compares the members' data while this server is the primary."""
         self._cluster = cluster
         self._database = database
@@ -193,10 +191,10 @@ class Lifecycle:
             findings=findings,
             concerns=self.concerns,
             probe_seconds=probe_seconds,
-            max_lag_seconds=max_lag_seconds,
+            tuning=tuning,
         )
         self._versions = versions = VersionRules(cluster, database, feed)
-        clone_need = Cloning(context, clone_bytes_per_second)
+        clone_need = Cloning(context)
         self._condition = condition = Condition(context, versions, clone_need)
         self.changes = condition.changes
         """The notifier fires when the state, writability or applied position changes."""

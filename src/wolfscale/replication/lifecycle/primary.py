@@ -129,7 +129,7 @@ class PrimaryRole:
 
         def start_capture(start: Gtid | None) -> Capture:
             self._flow_control = FlowControl(
-                context.max_lag_seconds,
+                lambda: context.tuning().max_lag_seconds,
                 lambda: best_follower(context.cluster.peers()),
                 now=trio.current_time(),
                 sequence=start.sequence if start else 0,

@@ -24,10 +24,12 @@ class PastWrites:
     Args:
         cluster: the node's log and the members' notices.
         leader_id: returns the id of the leader, if one is known.
-        wait_seconds: how long a later leader may take to have data that it will continue with.
+        wait_seconds: returns how long a later leader may take to have data that it will continue with.
     """
 
-    def __init__(self, cluster: Cluster, leader_id: Callable[[], str | None], wait_seconds: float) -> None:
+    def __init__(
+        self, cluster: Cluster, leader_id: Callable[[], str | None], wait_seconds: Callable[[], float]
+    ) -> None:
         self._cluster = cluster
         self._leader_id = leader_id
         self._wait_seconds = wait_seconds
@@ -62,7 +64,7 @@ class PastWrites:
 
     async def _is_all_logged(self, term: int) -> bool:
         """Return whether a later leader continues with data that has only what the log has of a term."""
-        with trio.move_on_after(self._wait_seconds):
+        with trio.move_on_after(self._wait_seconds()):
             await self._cluster.changes.wait_until(lambda: self._has_successor(term))
         # A last resort in that very term may have come before its writes, or after them.
         return self._has_successor(term) and newest_lineage(self._members()) < term

@@ -126,6 +126,10 @@ class Slowness:
             self.cause = None
         self.follows_leadership &= leads and self.cause is not None
 
+    def clear(self) -> None:
+        """Stop counting the member as slow, whatever its measurements say."""
+        self.cause, self.follows_leadership, self._delayed_at = None, False, -math.inf
+
     def is_delayed(self, now: float) -> bool:
         """Return whether the member is slow, and is not merely waiting out the time of its recovery."""
         return now < self._delayed_at + SLOW_SAMPLES / 2

@@ -39,7 +39,7 @@ class Donor:
         record: the file of its node record.
         tenure: returns the term in which the server is primary, or None for a replica. If the value changes
             during the backup, the clone has no known position and fails.
-        bytes_per_second: the limit on the rate of each uncompressed archive; 0 for no limit.
+        bytes_per_second: returns the limit on the rate of the next uncompressed archive; 0 for no limit.
         on_corrupt: receives each table in whose file a clone has found a corrupt page.
     """
 
@@ -49,7 +49,7 @@ class Donor:
         record: Path,
         *,
         tenure: Callable[[], int | None],
-        bytes_per_second: int = 0,
+        bytes_per_second: Callable[[], int] = int,
         on_corrupt: Callable[[TableName], None] = lambda _: None,
     ) -> None:
         self._database = database
@@ -87,7 +87,7 @@ class Donor:
             if earlier is not None:
                 # MariaDB runs one backup at a time, so the new one would wait for the abandoned one.
                 earlier.outbox.fail("the recipient has requested a new clone")
-            rate = min(filter(None, (self._bytes_per_second, request.bytes_per_second)), default=0)
+            rate = min(filter(None, (self._bytes_per_second(), request.bytes_per_second)), default=0)
             clone = _Clone(
                 self._database,
                 self._record,

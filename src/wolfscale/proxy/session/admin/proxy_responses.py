@@ -150,7 +150,8 @@ class ProxyResponses:
             lag=view.committed_sequence - view.applied_sequence,
             required=self._context.consistency.bound,
         )
-        return self._here if chosen.target is Target.LOCAL else "leader", chosen.reason + remark
+        is_here = chosen.target is Target.LOCAL or chosen.awaits_replica
+        return self._here if is_here else "leader", chosen.reason + remark
 
     @property
     def _here(self) -> str:

@@ -1,0 +1,49 @@
+"""The read of a user in `users_without_fallback` waits for a replica where others go to the leader."""
+
+import trio
+
+from wolfscale.proxy.errors import NoReplica
+from wolfscale.proxy.execution.context import SessionContext
+from wolfscale.proxy.routing import LOCAL
+from wolfscale.proxy.rules.statement import Statement
+
+POLL_SECONDS = 0.05
+MAX_LOSSES = 3
+"""A read fails after it has lost its replica this often, since it may be what crashes the server."""
+
+
+class ReplicaWait:
+    """A replica wait spans all attempts to run one read on a replica.
+
+    Args:
+        context: the read's session.
+        read: the read's classification.
+    """
+
+    __slots__ = ("_context", "_failed_before", "_read", "_until")
+
+    def __init__(self, context: SessionContext, read: Statement) -> None:
+        self._context = context
+        self._read = read
+        self._failed_before = context.connections.failed_replicas
+        self._until: float | None = None
+
+    async def tries_again(self) -> bool:
+        """Pause after an attempt that found no replica; return False at once if the leader is to run it.
+
+        Raises:
+            NoReplica: the read has waited for `write_wait_ms`, or has lost too many replicas.
+        """
+        context, connections = self._context, self._context.connections
+        if context.consistency.may_fall_back or not connections.may_read:
+            return False
+        chosen = context.route(self._read)
+        if chosen.target is not LOCAL and not chosen.awaits_replica:
+            return False
+        now = trio.current_time()
+        self._until = self._until or now + context.limits.leader_seconds
+        if now >= self._until or connections.failed_replicas - self._failed_before >= MAX_LOSSES:
+            raise NoReplica
+        with connections.waits.interruptible("Waiting for a replica that can run the read"):
+            await trio.sleep(POLL_SECONDS)
+        return True
