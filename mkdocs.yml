@@ -33,7 +33,6 @@ nav:
       - kubernetes.md
       - guarantees.md
       - checklist.md
-      - faq.md
   - Applications:
       - connecting.md
       - differences.md

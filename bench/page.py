@@ -40,6 +40,11 @@ def whole(summary: Values | None, sections: Mapping[str, str]) -> str:
     return "\n".join([introduction, *texts])
 
 
+def times(summary: Values) -> str:
+    """Return the developers' page with the processor time of each process."""
+    return _filled((ROOT / "bench" / "times_template.md").read_text(encoding="utf-8"), summary)
+
+
 def _without_figures(heading: str) -> str:
     """Return a section that this run has not filled. One without placeholders is complete as it is."""
     return f"## {heading}\nThis benchmark failed.\n" if "{" in _TEMPLATES[heading] else section(heading, {})

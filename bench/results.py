@@ -7,7 +7,7 @@ from pathlib import Path
 from bench import capacity, page
 
 SAVED, PAGE, CHART = "bench/results.json", "docs/performance.md", "docs/images/capacity.svg"
-README = "README.md"
+README, TIMES = "README.md", "bench/TIMES.md"
 README_TABLE = re.compile(r"^(\| three machines \|.*\n.*\n)(?:\|.*\n)+", re.MULTILINE)
 SET_UP, CAPACITY = "Set-up", "Capacity"
 
@@ -36,12 +36,13 @@ def text_of(heading: str, results: Results) -> str:
 
 
 def render(root: Path) -> None:
-    """Write the page, its chart and the README's table from the results that are saved below a directory."""
+    """Write the pages, the chart and the README's table from the results saved below a directory."""
     results = load(root)
     summary = None
     if CAPACITY in results:
         summary = results[SET_UP] | capacity.figures(results[CAPACITY]["turns"])
         _write(root / CHART, summary["chart"])
+        _write(root / TIMES, page.times(summary))
         readme = (page.ROOT / README).read_text(encoding="utf-8")
         _write(root / README, README_TABLE.sub(rf"\g<1>{summary['readme']}\n", readme))
     _write(root / PAGE, page.whole(summary, {heading: text_of(heading, results) for heading in results}))

@@ -70,5 +70,5 @@ def test_readme_has_the_capacities_of_the_page() -> None:
 def test_page_chart_and_readme_are_those_of_the_saved_results(tmp_path: Path) -> None:
     results.save(tmp_path, results.load(ROOT))
     results.render(tmp_path)
-    for name in (results.PAGE, results.CHART, results.README):
+    for name in (results.PAGE, results.CHART, results.README, results.TIMES):
         assert (tmp_path / name).read_bytes() == (ROOT / name).read_bytes(), "run: python -m bench --render"
