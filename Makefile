@@ -89,7 +89,7 @@ check: .venv/installed ## For each commit: format, lint, types, imports, fast te
 	@$(MAKE) --no-print-directory test-fast
 
 # apt and pip work side by side, unless pip is among what apt must bring.
-test: ## That with all examples, and each promise on real servers and clusters; 10 minutes (ARGS for pytest)
+test: ## That with all examples, and each promise on real servers and clusters; 12 minutes (ARGS for pytest)
 	@$(PYTHON) -c 'import ensurepip' 2>/dev/null || $(MAKE) --no-print-directory fault-packages
 	@$(MAKE) --no-print-directory -j 2 fault-packages .venv/installed
 	@$(MAKE) --no-print-directory -j 2 types lint build/compiled
@@ -99,7 +99,7 @@ gate: ## For each push, as .ci/run: test, docs, upgrade-test and two minutes of 
 	@.ci/run
 
 # The proof of the soak's judge runs alone, since it would starve the other tests.
-test-all: setup test-packages build/compiled ## For each issue: the tests that `make test` leaves out (ARGS; RESUME=1 omits those that have passed)
+test-all: setup test-packages build/compiled ## After a large change: the tests that `make test` leaves out (ARGS; RESUME=1 omits those that have passed)
 	@$(PYTEST) --durations=10 -m "($(SLOW)) and not (essential or soak)" \
 		--record-passed=build/test-all.passed $(if $(filter-out 0,$(RESUME)),--resume) $(ARGS)
 	@$(if $(ARGS),,$(BIN)/pytest -q --tb=short tests/soak/test_without_replay.py)

@@ -47,8 +47,8 @@ likely intended key.
 * Addresses are `host:port`, `[v6-address]:port`, or `:port` for every address of the machine.
 * The file, and the files with passwords that it names, are UTF-8. A byte-order mark and Windows'
   line ends do no harm.
-* A [reload](operations.md#change-the-configuration) applies the keys marked with ↻. All others need a
-  restart.
+* A [reload](operations.md#change-the-configuration) applies the keys marked with ↻. All others
+  need a restart.
 
 """
 
