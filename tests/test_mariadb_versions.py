@@ -6,9 +6,11 @@ from wolfscale.mariadb_versions import (
     SAME_VARIABLE,
     STORAGE_ENGINE,
     TRANSACTION_VARIABLES,
+    Feature,
     Version,
     can_apply_in_parallel,
     is_untried,
+    missing_features,
     other_names,
     parse_version,
 )
@@ -31,6 +33,23 @@ def test_version_is_read_from_what_a_server_says(text: str, version: Version | N
 def test_parallel_replication_needs_a_release_with_its_fixes() -> None:
     assert all(map(can_apply_in_parallel, ("10.6.24", "5.5.5-10.11.15-MariaDB", "11.8.9", "12.3.1")))
     assert not any(map(can_apply_in_parallel, ("10.11.14", "11.2.6", "11.8.3", "12.0.2", "")))
+
+
+@pytest.mark.parametrize(
+    ("text", "needed"),
+    [
+        ("10.6.17", [(10, 6, 24), (10, 11, 15), (10, 6, 18)]),
+        ("10.6.24", [None, (10, 11, 15), None]),
+        ("10.11.14", [(10, 11, 15), (10, 11, 15), None]),
+        ("11.2.6", [(11, 4, 9), (11, 4, 9), None]),
+        ("12.0.2", [(12, 1, 2), (12, 1, 2), None]),
+        *((text, [None, None, None]) for text in ("10.11.15", "11.8.4", "12.3.1", "unknown")),
+    ],
+)
+def test_missing_feature_names_the_nearest_version_that_has_it(
+    text: str, needed: list[Version | None]
+) -> None:
+    assert [missing_features(text).get(feature) for feature in Feature] == needed
 
 
 @pytest.mark.parametrize(

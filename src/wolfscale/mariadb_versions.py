@@ -6,6 +6,7 @@ docs/upgrades.md describes them for users.
 import functools
 import re
 from dataclasses import dataclass
+from enum import Enum, auto
 
 Version = tuple[int, ...]
 
@@ -17,9 +18,24 @@ In earlier series, a crash could leave half a table behind.
 NEWEST_TRIED: Version = (11, 8)
 """WolfScale was tested up to this series; it runs a later series too, but with a warning."""
 
-_PARALLEL_SINCE: dict[Version, Version] = {
-    since[:2]: since for since in ((10, 6, 24), (10, 11, 15), (11, 4, 9), (11, 8, 4))
+
+class Feature(Enum):
+    """WolfScale does without these features of its own on an older MariaDB."""
+
+    PARALLEL_APPLY = auto()
+    TWO_PHASE_ALTER = auto()
+    SNAPSHOT_ISOLATION = auto()
+
+
+_PARALLEL_SINCE = ((10, 6, 24), (10, 11, 15), (11, 4, 9), (11, 8, 4), (12, 1, 2))
+_TWO_PHASES_SINCE = _PARALLEL_SINCE[1:]
+"""`binlog_alter_two_phase` came with 10.8."""
+_SINCE: dict[Feature, tuple[Version, ...]] = {
+    Feature.PARALLEL_APPLY: _PARALLEL_SINCE,
+    Feature.TWO_PHASE_ALTER: _TWO_PHASES_SINCE,
+    Feature.SNAPSHOT_ISOLATION: ((10, 6, 18), (10, 11, 8), (11, 0, 6), (11, 1, 5), (11, 2, 4), (11, 4, 2)),
 }
+"""Each feature has the first version of each series that got it; series after the last one have it too."""
 _NUMBERS = re.compile(r"(?:\b5\.5\.5-)?(\d+)\.(\d+)\.(\d+)")
 
 
@@ -69,12 +85,27 @@ def can_apply_in_parallel(text: str) -> bool:
     (MDEV-37453).
     """
     version = parse_version(text) or ()
-    return version >= _PARALLEL_SINCE.get(version[:2], (12, 1, 2))
+    return version >= _first(_PARALLEL_SINCE, version)
 
 
 def can_alter_in_two_phases(text: str) -> bool:
     """Return whether a version has `binlog_alter_two_phase`, and the worker threads that a replica needs."""
-    return can_apply_in_parallel(text) and (series_of(text) or ()) >= (10, 8)
+    version = parse_version(text) or ()
+    return version >= _first(_TWO_PHASES_SINCE, version)
+
+
+def missing_features(text: str) -> dict[Feature, Version]:
+    """Return the features that a version lacks, each with the nearest version that has it."""
+    version = parse_version(text)
+    if version is None:
+        return {}
+    needed = {feature: _first(since, version) for feature, since in _SINCE.items()}
+    return {feature: first for feature, first in needed.items() if version < first}
+
+
+def _first(since: tuple[Version, ...], version: Version) -> Version:
+    """Return the first version with a feature in this version's series, or else in the next that has it."""
+    return next((first for first in since if first[:2] >= version[:2]), since[-1])
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

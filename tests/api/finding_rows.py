@@ -15,6 +15,8 @@ from tests.api.situations import (
     outdated,
     suspect_until,
     with_member,
+    with_settings,
+    with_version,
     without_successor,
 )
 from tests.api.warning_rows import WARNING_ROWS
@@ -242,7 +244,7 @@ ROWS: list[Row] = [
     ),
     (
         "untried version",
-        with_member(2, database=DatabaseStatus(state=DatabaseState.REPLICA, version="99.1.2-MariaDB")),
+        with_version("99.1.2-MariaDB"),
         INFO,
         "the newest that WolfScale was tried with: node-2 99.1.2-MariaDB",
         "docs/upgrades.md",
@@ -253,6 +255,21 @@ ROWS: list[Row] = [
         ERROR,
         "node-1 leads with MariaDB 10.11 and cannot apply what 11.8 wrote",
         "start a member with MariaDB 11.8",
+    ),
+    (
+        "older version",
+        with_version("10.11.13-MariaDB-log"),
+        INFO,
+        "MariaDB 10.11.13 on node-2 is too old for parallel apply and two-phase ALTER",
+        "upgrade it to 10.11.15 or later",
+    ),
+    ("older series", with_version("10.6.24-MariaDB"), INFO, "is too old for two-phase ALTER", "10.11.15"),
+    (
+        "defaults",
+        with_settings("a", "b", values=("1", "1", "2"), follows_version=True),
+        INFO,
+        "in a: 1 on node-1 and node-2, 2 on node-3; and in b: 1 on",
+        "finish the upgrade",
     ),
     ("alone", node(members=HEALTHY[:1]), INFO, "one voter holds everything", "start two more nodes"),
     (

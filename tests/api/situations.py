@@ -12,6 +12,7 @@ from wolfscale.api.models import (
     ImportStatus,
     MemberStatus,
     NodeStatus,
+    SettingStatus,
     SuspectStatus,
 )
 
@@ -76,6 +77,20 @@ def importing(**changes: object) -> NodeStatus:
     """A healthy cluster with an import that gets on but for these changes."""
     status = ImportStatus(source="old:3306", databases=("shop",), phase="copying", copy_silent_seconds=59.0)
     return node().model_copy(update={"importing": status.model_copy(update=changes)})
+
+
+def with_settings(*names: str, values: tuple[str | None, ...], follows_version: bool = False) -> NodeStatus:
+    """A healthy cluster whose members have these values of some settings."""
+    by_member = {one.name: value for one, value in zip(HEALTHY, values, strict=True)}
+    settings = tuple(
+        SettingStatus(name=name, values=by_member, follows_version=follows_version) for name in names
+    )
+    return node().model_copy(update={"differing_settings": settings})
+
+
+def with_version(version: str) -> NodeStatus:
+    """A healthy cluster whose second member has this version of MariaDB."""
+    return with_member(2, database=DatabaseStatus(state=DatabaseState.REPLICA, version=version))
 
 
 LED = HEALTHY[0].id

@@ -14,6 +14,7 @@ from tests.api.situations import (
     outdated,
     suspect_until,
     with_member,
+    with_settings,
 )
 from tests.support.statuses import altering, node
 from wolfscale.api.models import (
@@ -356,6 +357,27 @@ WARNING_ROWS: list[Row] = [
         WARNING,
         "such as digits: node-1 not loaded, node-3 1",
         "the same plugins",
+    ),
+    (
+        "variable",
+        with_settings("sql_mode", values=("ANSI", "ANSI", "")),
+        WARNING,
+        "the members differ in sql_mode: ANSI on node-1 and node-2, an empty value on node-3",
+        "[database] options",
+    ),
+    (
+        "key",
+        with_settings("[proxy] max_lag", values=("0", "5", "0")),
+        WARNING,
+        "[proxy] max_lag: 0 on node-1 and node-3, 5 on node-2",
+        "wolfscale.toml",
+    ),
+    (
+        "plugin",
+        with_settings(*"abcdef", values=("1", None, None)),
+        WARNING,
+        "MariaDB on node-2 and node-3 lacks variables that other members have: a, b, c, d, e and more",
+        "same plugins",
     ),
     (
         "time zones",

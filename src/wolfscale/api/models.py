@@ -271,6 +271,8 @@ class MemberStatus(Shown):
         api_url: `http://host:port` of the member's HTTP API, as it reports it; empty when it serves none that
             other machines can reach.
         host: the member's machine, as the member reports it.
+        sessions: the number of client sessions on the member's proxy; None if it has none, is not heard from,
+            or runs a release that does not report them.
         slow: `disk` or `processor` if that makes the member far slower than the others; otherwise None.
         delay_seconds: the member's usual delay by each of the two: the duration of a sync of its log, and the
             time by which its process wakes up late. It is empty when unknown.
@@ -295,6 +297,7 @@ class MemberStatus(Shown):
     mysql_address: str = ""
     api_url: str = ""
     host: HostStatus = HostStatus()
+    sessions: int | None = None
     slow: str | None = None
     delay_seconds: dict[str, float] = {}
 
@@ -519,6 +522,20 @@ class ImportStatus(Shown):
     at_finish: tuple[str, ...] = ()
 
 
+class SettingStatus(Shown):
+    """A setting that should be equal differs between the members that are up and report theirs.
+
+    Attributes:
+        name: a global variable of MariaDB, or `[section] key` of the configuration.
+        values: the value by member; None if its server lacks the variable. A hash stands for a secret.
+        follows_version: true if members with the same version of MariaDB have the same value.
+    """
+
+    name: str
+    values: dict[str, str | None]
+    follows_version: bool = False
+
+
 class NodeStatus(Shown):
     """`GET /status` returns this complete status of one node.
 
@@ -535,6 +552,7 @@ class NodeStatus(Shown):
         schema_changes: the schema changes that are running on any member.
         backup: the automatic backups; None if no live member has a target.
         importing: the import that is not finished; None without one, or without a writable leader.
+        differing_settings: the variables and configuration keys that differ between members.
         read_lease: true while this node holds a read lease, so that commits wait until it has received them.
         reads_unconfirmed: true while no leader responds, so that the level `cluster` reads like `node`.
     """
@@ -561,6 +579,7 @@ class NodeStatus(Shown):
     schema_changes: tuple[SchemaChangeStatus, ...] = ()
     backup: BackupStatus | None = None
     importing: ImportStatus | None = None
+    differing_settings: tuple[SettingStatus, ...] = ()
     read_lease: bool = False
     reads_unconfirmed: bool = False
 

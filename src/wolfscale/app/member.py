@@ -37,6 +37,7 @@ from wolfscale.app.node.partitions import Partitions
 from wolfscale.app.node.preferred_leader import keep_preferred_leader
 from wolfscale.app.node.removal import Removals, RemovedFromCluster
 from wolfscale.app.node.retention import Retention
+from wolfscale.app.node.settings_watch import build_settings_watch
 from wolfscale.app.node.slow_member import SlowMember
 from wolfscale.app.node.switch_over import SwitchOvers
 from wolfscale.app.node.verification import Verifications
@@ -216,8 +217,16 @@ class _Member:
             config,
             announcement,
         )
+        self._settings_watch = build_settings_watch(
+            node, lambda: self._config, parts.lifecycle if parts else None, announcement, secret
+        )
         self._status = NodeStatusSource(
-            node, self._notice, self._proxy_status, self._partitions, lambda: publisher.leases.is_cut_off
+            node,
+            self._notice,
+            self._proxy_status,
+            self._partitions,
+            self._settings_watch,
+            lambda: publisher.leases.is_cut_off,
         )
         callers: set[Caller] = set()
         self._drain = Drain(lambda: reloader.current.proxy.drain_seconds, callers)
@@ -444,6 +453,7 @@ class _Member:
         start("log of long waits", self._waits.watch)
         start("lease on ids", self._ids.run)
         start("search for partitions", self._partitions.run, after_failure=self._partitions.forget)
+        start("comparison of settings", self._settings_watch.run, after_failure=self._settings_watch.forget)
         meter = DelayMeter(
             self._storage.statistics.fsync_seconds, self._process_ids, self._sizes.resources.cores
         )

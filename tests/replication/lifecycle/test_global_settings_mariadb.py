@@ -185,3 +185,26 @@ async def test_isolation_that_an_option_has_chosen_holds() -> None:
         await settings.apply()
         await settings.follow_versions(["10.11.19-MariaDB"], complete=True)
         assert await node.database.value("SELECT @@GLOBAL.innodb_snapshot_isolation") == "1"
+
+
+async def test_variables_are_compared_together_with_the_rows_that_explain_them() -> None:
+    async with founded() as (node, settings):
+        before = settings.variables
+        assert before is not None
+        await settings.refresh()
+        assert settings.variables == before, "the promotion has changed no variable that is compared"
+
+        await node.database.query("SET GLOBAL wait_timeout = 1234")
+        await settings.refresh()
+        await settings.record(["wait_timeout"], [], "somebody")
+        assert settings.variables is None
+        await settings.apply()
+        assert settings.variables.replicated == {"wait_timeout": "1234"}
+        assert settings.variables.values == before.values | {"wait_timeout": "1234"}
+
+        await settings.follow_versions(["10.11.19", "11.8.9"], complete=True)
+        await settings.refresh()
+        mixed = settings.variables
+        await settings.follow_versions(["11.8.9"], complete=True)
+        await settings.refresh()
+        assert settings.variables == mixed

@@ -5,7 +5,14 @@ from collections.abc import Iterator
 from wolfscale.api.dashboard_models import Finding, Severity
 from wolfscale.api.findings.seen import Seen
 from wolfscale.api.findings.wording import duration, error, info, listed, names, warning
-from wolfscale.mariadb_versions import NEWEST_TRIED, is_untried, shown
+from wolfscale.mariadb_versions import (
+    NEWEST_TRIED,
+    Feature,
+    is_untried,
+    missing_features,
+    parse_version,
+    shown,
+)
 from wolfscale.security.expiry import shown_time
 
 CLOCK_SECONDS = 2.0
@@ -15,6 +22,15 @@ CERTIFICATE_SECONDS = 30 * 86400.0
 """A certificate is due this long before it expires, unless its member reports another time."""
 
 _MEBIBYTE = 1 << 20
+_FEATURES = {
+    Feature.PARALLEL_APPLY: ("parallel apply", "A member with that version catches up with one thread."),
+    Feature.TWO_PHASE_ALTER: (
+        "two-phase ALTER",
+        "All followers run an ALTER only after the leader, so a failover can last as long as a migration.",
+    ),
+    Feature.SNAPSHOT_ISOLATION: ("snapshot isolation", "The key snapshot_isolation has no effect there."),
+}
+"""Each feature has its name, and a sentence on what follows without it."""
 
 
 def log_cannot_be_written(seen: Seen) -> Iterator[Finding]:
@@ -172,6 +188,20 @@ def mixed_versions(seen: Seen) -> Iterator[Finding]:
             f"{listed(untried)}",
             "look at docs/upgrades.md for what is known of that version, and at WolfScale's newer releases",
         )
+
+
+def older_servers(seen: Seen) -> Iterator[Finding]:
+    """Report each version of MariaDB on which features are switched off, and the version that has them."""
+    members: dict[str, list[str]] = {}
+    for member in seen.alive:
+        members.setdefault(shown(parse_version(member.database.version) or ()), []).append(member.name)
+    for version, where in members.items():
+        if missing := missing_features(version):
+            features, effects = zip(*(_FEATURES[feature] for feature in missing), strict=True)
+            yield info(
+                f"MariaDB {version} on {names(where)} is too old for {names(features)}",
+                f"upgrade it to {shown(max(missing.values()))} or later. {' '.join(effects)}".rstrip("."),
+            )
 
 
 def mixed_time_zones(seen: Seen) -> Iterator[Finding]:

@@ -29,6 +29,7 @@ from wolfscale.api.models import (
     ProcessStatus,
     ProxyStatus,
     RaftRole,
+    SettingStatus,
     SkippedStatus,
     VerificationStatus,
 )
@@ -45,6 +46,7 @@ from wolfscale.replication.members.damage import DEFINITIONS, INCOMPLETE, UNEXPL
 from wolfscale.replication.members.last_resorts import ChosenData, merged
 from wolfscale.replication.members.notice import HostNotice, MemberNotice, Verification, decode_notice
 from wolfscale.replication.members.ranking import ranked, seconds_to_writable
+from wolfscale.replication.members.settings_watch import SettingsWatch
 from wolfscale.replication.members.slowness import SlownessNotice
 
 MAX_DIFFERING = 20
@@ -67,12 +69,14 @@ class NodeStatusSource:
         own_notice: Callable[[], MemberNotice],
         proxy: Callable[[], ProxyStatus | None],
         partitions: Partitions,
+        settings: SettingsWatch,
         is_cut_off: Callable[[], bool],
     ) -> None:
         self._node = node
         self._own_notice = own_notice
         self._proxy = proxy
         self._partitions = partitions
+        self._settings = settings
         self._is_cut_off = is_cut_off
         self._started = time.monotonic()
 
@@ -112,6 +116,7 @@ class NodeStatusSource:
                     api_url=reported.api_url,
                     mysql_address=reported.mysql_address,
                     host=_host(reported.host, member.notice_age if member.id != node.id else 0.0),
+                    sessions=reported.sessions if alive else None,
                     slow=slowness.cause or None,
                     delay_seconds={
                         name: round(one.delay_seconds, 4) for name, one in slowness.measured.items()
@@ -155,6 +160,7 @@ class NodeStatusSource:
             schema_changes=schema_changes(members, notices),
             backup=backup_status(own, {one.name: notices[NodeId(one.id)] for one in members if one.alive}),
             importing=announced_import(leading),
+            differing_settings=tuple(SettingStatus(**asdict(each)) for each in self._settings.differences),
             read_lease=seen.has_lease,
             reads_unconfirmed=self._is_cut_off(),
         )

@@ -44,6 +44,8 @@ class Announcement:
         log_held_for: the members for which the log is kept beyond its limits; updated by `Retention`.
         process_load: the load of the node's process, updated by the `Recorder`.
         worker_loads: the load of each proxy worker, updated by the `Recorder`.
+        sessions: the number of client sessions, or None without a proxy; updated by the `Recorder`.
+        settings_digest: the digest of the node's settings; updated by `SettingsWatch`.
         slowness: the node's delays, and whether it is slow; updated by `SlowMember`.
         hears: whether the node hears from each other member, by id; updated by `Partitions`.
         backups: the node's part in the automatic backups; updated by `BackupDuty`.
@@ -62,6 +64,8 @@ class Announcement:
         self.log_held_for: tuple[str, ...] = ()
         self.process_load = Load()
         self.worker_loads: tuple[Load, ...] = ()
+        self.sessions: int | None = None
+        self.settings_digest = ""
         self.slowness = SlownessNotice()
         self.hears: dict[str, bool] = {}
         self.backups = BackupNotice()
@@ -141,6 +145,8 @@ class Announcement:
             host=host,
             option_effects=self._option_effects,
             pace=self.pace,
+            sessions=self.sessions,
+            settings_digest=self.settings_digest,
             slowness=self.slowness,
             hears=self.hears,
             backups=self.backups,

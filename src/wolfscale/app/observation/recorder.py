@@ -145,12 +145,14 @@ class Recorder:
     def _withdraw(self) -> None:
         announcement = self._announcement
         announcement.pace, announcement.process_load, announcement.worker_loads = Pace(), Load(), ()
+        announcement.sessions = None
 
     def _take(self) -> None:
         node, lifecycle = self._node, self._lifecycle
         pace = self._commit_latency()
         self._announcement.pace = pace if node.is_leader else Pace()
         proxy = self._proxy()
+        self._announcement.sessions = sessions = proxy.sessions if proxy is not None else None
         counters = proxy.counters if proxy is not None else {}
         now = time.monotonic()
         own, *workers = self._loads.measure(now, [os.getpid(), *self._worker_ids()])
@@ -173,7 +175,7 @@ class Recorder:
                 **rates,
                 "commit_p50_ms": pace.commit_p50_ms,
                 "commit_p99_ms": pace.commit_p99_ms,
-                "sessions": proxy.sessions if proxy is not None else None,
+                "sessions": sessions,
                 "lag_groups": lag,
                 "lag_seconds": _lag_seconds(lifecycle) if lifecycle is not None else None,
             },

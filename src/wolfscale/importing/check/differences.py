@@ -4,7 +4,6 @@ import json
 import re
 import tomllib
 from collections.abc import Iterator
-from fnmatch import fnmatchcase
 from importlib.resources import files
 
 from wolfscale.importing.check.finding import Finding
@@ -12,11 +11,13 @@ from wolfscale.importing.check.servers import Server
 from wolfscale.importing.from_mysql import COLLATIONS, sql_mode_of
 from wolfscale.mariadb_versions import OLDEST, is_newer, series_name, series_of, shown
 from wolfscale.mysql.literals import literal
+from wolfscale.mysql.variables import Names, may_be_secret, may_matter
 
 MYSQL_MAJOR = 8
 
 _RULES = tomllib.loads(files(__package__).joinpath("variables.toml").read_text(encoding="utf-8"))
-_IGNORED = " ".join(_RULES["ignored"].values())
+_IGNORED = Names(*_RULES["ignored"].values())
+_LIMITS, _OPTIONS, _SHAPING = (Names(_RULES[each]) for each in ("limits", "options", "shaping"))
 _RENAMED = {
     "transaction_isolation": "tx_isolation",
     "transaction_read_only": "tx_read_only",
@@ -154,23 +155,18 @@ def _comparable(server: Server) -> dict[str, str]:
     return values
 
 
-def _is_among(name: str, patterns: str) -> bool:
-    return any(fnmatchcase(name, pattern) for pattern in patterns.split())
-
-
 def _matters(name: str, wanted: str, current: str) -> bool:
     if wanted == current or [name, wanted, current] in _RULES["alike"]:
         return False
-    if _is_among(name, _RULES["limits"]):
+    if name in _LIMITS:
         return int(wanted or 0) > int(current or 0)
-    return _is_among(name, _RULES["compared"]) or not _is_among(name, _IGNORED)
+    return may_matter(name) and name not in _IGNORED
 
 
 def _is_secret(name: str, value: str) -> bool:
     if name == "init_connect":
         return not _ONLY_SETTINGS.fullmatch(value)
-    is_harmless = value in {"", "ON", "OFF"} or _is_among(name, _RULES["not_secret"])
-    return _is_among(name, _RULES["secret"]) and not is_harmless
+    return may_be_secret(name, value)
 
 
 def _shown(name: str, value: str) -> str:
@@ -186,11 +182,11 @@ def _remedy(name: str, value: str, cluster: Server) -> str:
     hidden = "<the source's value>" if _is_secret(name, value) else ""
     if f"{name}={value}" in _RULES["unset"].split():
         step = f"remove {option} from [database] options of every node, and restart them in turn"
-    elif name in cluster.read_only or _is_among(name, _RULES["options"]):
+    elif name in cluster.read_only or name in _OPTIONS:
         step = _adding(f"{option}={hidden or value}")
     else:
         step = f"{_AS_SUPERUSER}SET GLOBAL {name} = {hidden or _shown(name, value)}"
-    rebuild = _REBUILD if _is_among(name, _RULES["shaping"]) else ""
+    rebuild = _REBUILD if name in _SHAPING else ""
     return ". ".join(filter(None, (step, rebuild, _RULES["cautions"].get(name))))
 
 

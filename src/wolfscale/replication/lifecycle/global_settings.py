@@ -26,9 +26,10 @@ from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ServerError
 from wolfscale.mysql.literals import identifier, literal
 from wolfscale.replication.mariadb.database import Database
-from wolfscale.replication.mariadb.hardening import SHOW_WATCHED, WATCHED, hardening_of
+from wolfscale.replication.mariadb.hardening import hardening_of
 from wolfscale.replication.mariadb.schema import GLOBAL_SETTINGS, SCHEMA
 from wolfscale.replication.mariadb.settings import SNAPSHOT_ISOLATION, TWO_PHASE_ALTER
+from wolfscale.replication.members.settings import ServerVariables, must_agree
 from wolfscale.replication.recovery.open_intents import OpenIntents
 
 log = logs.logger("wolfscale.replication.global_settings")
@@ -48,6 +49,7 @@ _ISOLATION_ORIGIN = (
     "SELECT global_value_origin FROM information_schema.system_variables "
     f"WHERE variable_name = '{SNAPSHOT_ISOLATION}'"
 )
+_CHOSEN_BY_VERSION = "<the default of the oldest MariaDB>"
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,6 +79,7 @@ class GlobalSettings:
     Attributes:
         hardening: the server's security variables that are in effect; None until they have been read.
         hardening_changes: the broadcast for each change of `hardening`.
+        variables: the variables that should be equal on all members, as last read; None while unknown.
     """
 
     def __init__(self, database: Database, intents: OpenIntents, *, keeps_buffer_pool: bool = False) -> None:
@@ -89,6 +92,7 @@ class GlobalSettings:
         """
         self.hardening: dict[str, str] | None = None
         self.hardening_changes = Changes()
+        self.variables: ServerVariables | None = None
         self._database = database
         self._intents = intents
         self._lock = trio.Lock()
@@ -96,18 +100,19 @@ class GlobalSettings:
         self._configured: dict[str, Value] = {}
         self._applied: dict[str, Value] = {}
         self._isolation_is_open = False
-        self._hardening_is_stale = False
+        self._is_reading_stale = False
         self._ignored = {TWO_PHASE_ALTER, _BUFFER_POOL} if keeps_buffer_pool else {TWO_PHASE_ALTER}
 
     def on_start(self) -> None:
         """Note that the server has restarted, and so has its configured values again."""
         self._started = True
+        self.variables = None
 
     async def apply(self) -> None:
         """Set the server's global variables from the stored rows, and log each refused value once."""
         async with self._lock:
             if self._started:
-                self._hardening_is_stale = True
+                self._is_reading_stale = True
                 self._configured = await self._values()
                 self._applied = {}
                 self._started = False
@@ -121,13 +126,13 @@ class GlobalSettings:
                 if self._applied.get(name) != value:
                     await self._set(name, value)
                     self._applied[name] = value
-            if self._hardening_is_stale:
-                await self._read_hardening()
+            if self._is_reading_stale:
+                await self._read_variables()
 
-    async def refresh_hardening(self) -> None:
-        """Read the security variables again, which somebody may have set on the server's own socket."""
+    async def refresh(self) -> None:
+        """Read the variables again, since somebody may have set one on the server's own socket."""
         async with self._lock:
-            await self._read_hardening()
+            await self._read_variables()
 
     async def follow_versions(self, versions: Sequence[str], *, complete: bool) -> None:
         """Set `innodb_snapshot_isolation` to the default of the oldest MariaDB version in the cluster.
@@ -193,7 +198,9 @@ class GlobalSettings:
             for name in defaults:
                 await self._reset(name.lower())
             present = await self._values(names)
-            await self._read_hardening()
+            await self._read_variables()
+            # Until the rows are stored, the new values would look like this server's own.
+            self.variables, self._is_reading_stale = None, True
             try:
                 await self._write(present, defaults, user)
             except ServerError as error:
@@ -223,13 +230,23 @@ class GlobalSettings:
             for row in result.rows
         ]
 
-    async def _read_hardening(self) -> None:
-        rows = (await self._database.query(SHOW_WATCHED)).rows
-        hardening = hardening_of({name or "": value or "" for name, value in rows})
-        self._hardening_is_stale = False
-        if hardening != self.hardening:
+    async def _read_variables(self) -> None:
+        rows = (await self._database.query("SHOW GLOBAL VARIABLES")).rows
+        values = {name or "": value or "" for name, value in rows}
+        self._is_reading_stale = False
+        self.variables = None if self._started else self._compared(values)
+        if (hardening := hardening_of(values)) != self.hardening:
             self.hardening = hardening
             self.hardening_changes.notify()
+
+    def _compared(self, values: Mapping[str, str]) -> ServerVariables:
+        compared = {name: value for name, value in values.items() if must_agree(name)}
+        # The members do not run `follow_versions` at the same moment.
+        is_chosen = self._isolation_is_open and SNAPSHOT_ISOLATION not in self._applied
+        if is_chosen and compared[SNAPSHOT_ISOLATION] == self._configured[SNAPSHOT_ISOLATION].text:
+            compared[SNAPSHOT_ISOLATION] = _CHOSEN_BY_VERSION
+        replicated = {name: value.sql for name, value in self._applied.items() if must_agree(name)}
+        return ServerVariables(version=self._database.version, values=compared, replicated=replicated)
 
     async def _rows(self) -> dict[str, Value]:
         try:
@@ -253,7 +270,7 @@ class GlobalSettings:
 
     async def _set(self, name: str, value: Value | None) -> None:
         """Set a global variable to a value, or to MariaDB's own default if the value is None."""
-        self._hardening_is_stale |= name in WATCHED
+        self._is_reading_stale = True
         sql = "DEFAULT" if value is None else value.sql
         try:
             await self._database.query(f"SET GLOBAL {identifier(name)} = {sql}")

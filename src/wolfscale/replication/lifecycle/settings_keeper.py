@@ -12,7 +12,7 @@ from wolfscale.replication.lifecycle.version_rules import VersionRules
 from wolfscale.replication.members.steps import SERVING
 
 POLL_SECONDS = 1.0
-HARDENING_SECONDS = 5.0
+REFRESH_SECONDS = 5.0
 
 
 class SettingsKeeper:
@@ -38,15 +38,15 @@ class SettingsKeeper:
         """Follow the cluster's settings, and publish the server's security variables, until cancelled."""
         with self._settings.hardening_changes.calling(self._condition.publish):
             async with trio.open_nursery() as nursery:
-                nursery.start_soon(self._poll_hardening)
+                nursery.start_soon(self._poll_variables)
                 await self._poll_settings()
 
-    async def _poll_hardening(self) -> None:
+    async def _poll_variables(self) -> None:
         while True:
-            await sleep_aligned(HARDENING_SECONDS)
+            await sleep_aligned(REFRESH_SECONDS)
             if self._condition.reported_state in SERVING:
                 with contextlib.suppress(ServerError, ConnectionLost):
-                    await self._settings.refresh_hardening()
+                    await self._settings.refresh()
 
     async def _poll_settings(self) -> None:
         """Poll for changed settings as groups are applied, in case the primary's notification was lost."""

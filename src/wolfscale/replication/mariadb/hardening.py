@@ -6,8 +6,6 @@ TLS. docs/security.md describes each variable.
 
 from collections.abc import Mapping
 
-from wolfscale.mysql.literals import literal
-
 _KEY_SOURCES = (
     "aws_key_management_master_key_id",
     "file_key_management_filename",
@@ -42,7 +40,6 @@ _FREE_TEXT = frozenset({"cracklib_password_check_dictionary", "init_connect", "s
 """Peers learn only that these variables are set."""
 
 WATCHED = (*_NEUTRAL, *_PASSWORD_RULES)
-SHOW_WATCHED = f"SHOW GLOBAL VARIABLES WHERE variable_name IN ({', '.join(map(literal, WATCHED))})"
 
 
 def hardening_of(variables: Mapping[str, str]) -> dict[str, str]:

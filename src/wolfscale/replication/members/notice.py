@@ -396,6 +396,8 @@ class MemberNotice(msgspec.Struct, frozen=True, kw_only=True):
         is_awaited: whether clients or tasks have lately waited for the member's replica; None for a witness,
             and for a release that announces commits before its primary shows them.
         last_resorts: what the member knows of last resorts; None for a witness, and for an old version.
+        sessions: the number of client sessions on the member's proxy; None without one, or if unknown.
+        settings_digest: the digest of the member's settings, for `SettingsWatch`; empty when unknown.
     """
 
     state: DatabaseState = DatabaseState.STOPPED
@@ -453,6 +455,8 @@ class MemberNotice(msgspec.Struct, frozen=True, kw_only=True):
     locks_first: bool = False
     is_awaited: bool | None = None
     last_resorts: LastResorts | None = None
+    sessions: int | None = None
+    settings_digest: str = ""
 
 
 _MAX_BYTES = 64 * 1024
