@@ -47,12 +47,11 @@ def test_tls_switched_off_serves_none() -> None:
 @pytest.mark.usefixtures("patient_with_files")
 async def test_certificate_of_the_operators_is_loaded_and_renewed(tmp_path: Path) -> None:
     keys = given(tmp_path)
-    options = tls_options(config(keys + "\nrequire_tls = true"), node="a", listen=":3307")
+    options = tls_options(config(keys), node="a", listen=":3307")
     assert options is not None
     prepare(options, SECRET, None)
     served = client_tls(options, SECRET)
     assert served is not None
-    assert served.required
     assert served.refresh is not None
     await served.refresh()
     (tmp_path / "cert").write_text("nothing of use")

@@ -73,6 +73,8 @@ async def test_late_answer_is_as_old_as_its_question(staleness: Staleness, major
     assert staleness.is_exceeded(1 << 60)
 
 
+@pytest.mark.autojump
 async def test_without_a_bound_nobody_is_asked() -> None:
-    await Staleness().run(pytest.fail)
+    with trio.move_on_after(100):
+        await Staleness().run(pytest.fail)
     assert not Staleness().is_exceeded(0)
