@@ -44,7 +44,7 @@ def test_each_setting_has_a_reason_and_stands_once() -> None:
         ("rpl_semi_sync_master_wait_point", "AFTER_SYNC"),
         ("slave_exec_mode", "STRICT"),  # fact 11: idempotent replay diverges silently
         ("slave_parallel_threads", "0"),
-        ("log_bin_trust_function_creators", "ON"),  # fact 29
+        ("log_bin_trust_function_creators", "ON"),  # fact 29.1
         ("rpl_semi_sync_slave_enabled", "OFF"),  # fact 2
         ("slave_skip_errors", "OFF"),
     ],

@@ -180,6 +180,11 @@ SETTINGS: tuple[Setting, ...] = (
         reason="a power cut can tear the relay logs, so recovery deletes them and must know their name",
         dynamic=False,
     ),
+    Setting(
+        name="max_delayed_threads",
+        value="0",
+        reason="INSERT DELAYED would be acknowledged before it is logged, and logged by another connection",
+    ),
     _on("log_bin_trust_function_creators", "ordinary users could not create functions (error 1418)"),
     Setting(
         name="session_track_system_variables",

@@ -100,6 +100,20 @@ async def test_older_server_is_refused_before_anything_is_touched(tmp_path: Path
 
 
 @pytest.mark.mariadb
+async def test_insert_delayed_is_logged_by_its_own_connection() -> None:
+    async with fresh_node() as node:
+        await node.server.start(Boot())
+        async with await node.database.connect() as client:
+            await client.query("SET GLOBAL read_only = 0")
+            await client.query("CREATE DATABASE d")
+            await client.query("CREATE TABLE d.t (i INT) ENGINE = MyISAM")
+            [(before,)] = (await client.query("SELECT @@last_gtid")).rows
+            await client.query("INSERT DELAYED INTO d.t VALUES (1)")
+            [(own, newest)] = (await client.query("SELECT @@last_gtid, @@gtid_binlog_pos")).rows
+            assert before != own == newest
+
+
+@pytest.mark.mariadb
 async def test_created_data_has_only_the_nodes_account_and_no_history() -> None:
     async with fresh_node() as node:
         await node.server.start(Boot())
