@@ -105,7 +105,7 @@ async def test_token_is_sent_as_bearer_and_not_shown() -> None:
 
 @pytest.mark.parametrize(
     ("status", "token", "words"),
-    [(401, None, "wants a token"), (401, "x", "does not know this token"), (403, "x", "does not allow")],
+    [(401, None, "requires a token"), (401, "x", "does not know this token"), (403, "x", "does not allow")],
 )
 async def test_refusal_says_what_is_wrong_with_the_token(status: int, token: str | None, words: str) -> None:
     async with answering(refusal(status)) as (port, _):

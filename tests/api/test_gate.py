@@ -80,7 +80,7 @@ def test_every_route_has_a_rule() -> None:
 async def test_client_without_with_and_with_a_wrong_token() -> None:
     async with serving(LOCKED) as port:
         endpoint = f"http://127.0.0.1:{port}"
-        with pytest.raises(TokenRefusedError, match="wants a token"):
+        with pytest.raises(TokenRefusedError, match="requires a token"):
             await fetch_status(endpoint)
         with pytest.raises(TokenRefusedError, match="does not know this token"):
             await fetch_status(endpoint, access=Access(token="nobody"))

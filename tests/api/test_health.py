@@ -42,7 +42,7 @@ def test_health_as_leader_needs_leadership_and_writability() -> None:
     assert health(follower(), WantedRole.LEADER).reason == "the leader is node-1"
     unready = node(state=DatabaseState.REPLICA, writable=False)
     assert health(unready, past=RecentPast(had_writes=frozenset({unready.id}))).healthy
-    assert "does not take writes yet" in health(unready, WantedRole.LEADER).reason
+    assert "does not accept writes yet" in health(unready, WantedRole.LEADER).reason
 
 
 def test_health_as_replica_excludes_the_leader() -> None:

@@ -40,7 +40,7 @@ WITHOUT_WRITES = {
     "knows no leader": follower().model_copy(update={"role": RaftRole.CANDIDATE, "leader": None}),
     "cannot reach the leader node-1: timed out": _changed(follower(), 1, unreachable="timed out"),
     "has not heard from the leader node-1": _changed(follower(), 1, alive=False),
-    "the leader node-1 does not take writes": _changed(follower(), 1, writable=False),
+    "the leader node-1 does not accept writes": _changed(follower(), 1, writable=False),
     "cannot write its log: no room": follower().model_copy(update={"log": LogStatus(problem="no room")}),
     "'promoting'": node(2, state=DatabaseState.PROMOTING, writable=False),
     "'demoting'": node(2, state=DatabaseState.DEMOTING, writable=False),

@@ -26,7 +26,7 @@ from wolfscale.api.problems import describe
         (QueryRequest, {"sql": "x", "after": "now"}, 'after must be the GTID of a write, as in "0-1-38"'),
         (QueryRequest, {"sql": "x", "database": ""}, "database must not be empty"),
         (QueryRequest, {"sql": "x", "rows": "lists"}, "rows must be 'objects' or 'arrays'"),
-        (QueryRequest, {"sql": "\ud800"}, "sql must be Unicode"),
+        (QueryRequest, {"sql": "\ud800"}, "sql must be valid Unicode"),
         (InsertRequest, {"table": "t", "values": [1]}, "values must be an object"),
         (UpdateRequest, {"table": "t", "set": {}, "where_key": {"id": 1}}, "set must not be empty"),
         (BatchRequest, {"writes": []}, "writes must not be empty"),

@@ -17,10 +17,10 @@ from wolfscale.api.serving.json_body import parse_json
         (b"1e9999999999999999999999", "exponent is too large"),
         (b"NaN", "NaN"),
         (b"[Infinity]", "Infinity"),
-        (b'{"a": 1, "b": {"c": 1, "c": 2}}', "'c' stands twice"),
-        (b'"\xff"', "no UTF-8 at byte 1"),
+        (b'{"a": 1, "b": {"c": 1, "c": 2}}', "'c' appears twice"),
+        (b'"\xff"', "invalid UTF-8 at byte 1"),
         (b"[" * 100_000, "too deeply"),
-        (b"9" * 10_000, "cannot be used|can be used"),
+        (b"9" * 10_000, "not usable JSON"),
     ],
 )
 def test_body_that_is_no_json_is_refused_with_the_place(body: bytes, reason: str) -> None:

@@ -83,4 +83,4 @@ def test_command_that_is_refused_ends_with_one_and_a_next_step(
         main(["remove", "node-1", "--endpoint", "http://127.0.0.1:1"])
     assert ended.value.code == 1
     said = capsys.readouterr().err.splitlines()
-    assert said == ["wolfscale: node-1 is the only voter", "  next: look with `wolfscale status`"]
+    assert said == ["wolfscale: node-1 is the only voter", "  next: see `wolfscale status`"]

@@ -136,12 +136,12 @@ def _http(body: bytes, status: bytes = b"200 OK") -> bytes:
 @pytest.mark.parametrize(
     ("answer", "expected"),
     [
-        (b"", "closed before an answer"),
+        (b"", "closed before the response"),
         (b"J\x00\x00\x00\x0a11.8-MariaDB", "not HTTP"),
         (_http(b"<html>"), "no JSON"),
         (_http(b"{}", b"404 Not Found"), "HTTP status 404"),
         (_http(b"{}"), "Field required"),
-        (_http(json.dumps([1]).encode()), "does not answer like a WolfScale node"),
+        (_http(json.dumps([1]).encode()), "does not respond like a WolfScale node"),
         (b"HTTP/1.1 200 OK\r\nContent-Length: 100\r\n\r\n{", "not HTTP"),
     ],
 )
@@ -160,7 +160,7 @@ async def test_silent_endpoint_is_given_up_after_the_timeout() -> None:
         silent.bind(("127.0.0.1", 0))
         silent.listen()
         endpoint = f"http://127.0.0.1:{silent.getsockname()[1]}"
-        with pytest.raises(NodeUnreachableError, match=r"nothing within 0\.05 s"):
+        with pytest.raises(NodeUnreachableError, match=r"timed out after 0\.05 s"):
             await ask(endpoint, "/status", timeout_seconds=0.05)
 
 

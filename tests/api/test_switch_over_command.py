@@ -66,13 +66,15 @@ def answers(monkeypatch: pytest.MonkeyPatch) -> list[SwitchedOver | Exception]:
     return answers
 
 
-@pytest.mark.parametrize(("changed", "words"), [(True, "leads now"), (False, "leads already")])
+@pytest.mark.parametrize(
+    ("changed", "words"), [(True, "is now the leader"), (False, "is already the leader")]
+)
 def test_command_says_who_takes_writes(
     answers: list[SwitchedOver | Exception], capsys: pytest.CaptureFixture[str], changed: bool, words: str
 ) -> None:
     answers.append(SwitchedOver(leader="node-2", term=7, changed=changed, seconds=0.25))
     assert run("--to", "node-2") == 0
-    assert f"node-2 {words} and takes writes (term 7" in capsys.readouterr().out
+    assert f"node-2 {words} and accepts writes (term 7" in capsys.readouterr().out
 
 
 def test_command_that_is_refused_ends_with_one_and_a_next_step(
@@ -81,7 +83,7 @@ def test_command_that_is_refused_ends_with_one_and_a_next_step(
     answers.append(SwitchOverFailed("unreachable", 409, "node-2 has not been heard from"))
     assert run("--to", "node-2") == 1
     said: Sequence[str] = capsys.readouterr().err.splitlines()
-    assert said == ["wolfscale: node-2 has not been heard from", "  next: look with `wolfscale status`"]
+    assert said == ["wolfscale: node-2 has not been heard from", "  next: see `wolfscale status`"]
 
 
 def test_command_names_the_work_that_it_has_not_waited_for(

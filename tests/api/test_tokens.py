@@ -73,11 +73,11 @@ def test_tokens_of_the_operator_are_read_with_comments(tmp_path: Path) -> None:
     [
         ("", "holds no token"),
         ("# nothing\n", "holds no token"),
-        (f"owner {FIRST}\n", "line 1: is not one of read, write and admin"),
-        (f"\n{FIRST}\n", "line 2: is not one of"),
-        (f"read {FIRST} {SECOND}\n", "line 1: is not one of"),
+        (f"owner {FIRST}\n", "line 1: must be read, write or admin"),
+        (f"\n{FIRST}\n", "line 2: must be read"),
+        (f"read {FIRST} {SECOND}\n", "line 1: must be read"),
         ("read short\n", "fewer than 16 characters"),
-        ("read ümlaut-0123456789abcdef\n", "other characters"),
+        ("read ümlaut-0123456789abcdef\n", "characters other than"),
     ],
 )
 def test_unusable_token_file_is_refused_with_the_line(tmp_path: Path, text: str, complaint: str) -> None:

@@ -173,6 +173,6 @@ def test_names_of_a_request_never_get_into_a_statement(values: dict[str, Any]) -
     "name", ["mysql", "MySQL", "wolfscale", "sys", "information_schema", "performance_schema"]
 )
 def test_system_schema_is_refused(name: str) -> None:
-    with pytest.raises(Problem, match="belongs to"):
+    with pytest.raises(Problem, match="is a system schema"):
         refuse_system_schema(name, "database")
     refuse_system_schema("shop", "database")

@@ -192,7 +192,7 @@ async def test_unknown_stays_unknown_when_no_leader_comes(server: ScratchMariaDB
 
 
 async def test_no_leader_says_that_nothing_was_done(server: ScratchMariaDB) -> None:
-    with pytest.raises(Problem, match="nothing was done") as none:
+    with pytest.raises(Problem, match="nothing was changed") as none:
         await insert(OneServer(server, "no leader"))
     assert (none.value.status, none.value.headers) == (503, {"Retry-After": "1"})
     assert rows(server) == []

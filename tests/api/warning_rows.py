@@ -133,7 +133,7 @@ WARNING_ROWS: list[Row] = [
         "large packets lost",
         with_member(3, unreachable=LOSES_PACKETS),
         WARNING,
-        "node-1 cannot reach node-3 (127.0.0.1:7402): it answers, but large packets to it are lost",
+        "node-1 cannot reach node-3 (127.0.0.1:7402): it responds, but large packets to it are lost",
         "mend the network",
     ),
     (

@@ -48,7 +48,7 @@ async def test_look_up_that_hangs_is_given_up_and_few_hang_at_a_time() -> None:
     started = trio.current_time()
 
     async def ask() -> None:
-        with pytest.raises(AccountsUnreadable, match="wait for a majority"):
+        with pytest.raises(AccountsUnreadable, match="waiting for a majority"):
             await lookup.accounts("u")
 
     async with trio.open_nursery() as nursery:

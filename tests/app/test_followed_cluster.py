@@ -298,7 +298,7 @@ async def test_node_that_answers_no_more_is_lost() -> None:
         with logs.subscription(lambda event: reasons.append(event.fields["reason"])):
             await until(cluster, lambda: chosen(cluster, 2) == {"c"})
             await trio.testing.wait_all_tasks_blocked()
-    assert reasons == ["the node did not answer for 5 s"]
+    assert reasons == ["the node did not respond for 5 s"]
 
 
 async def test_node_known_by_two_addresses_is_followed_once() -> None:

@@ -107,7 +107,7 @@ def test_last_transaction_that_is_sent_again_shows_whose_log_it_is(tmp_path: Pat
         later = build_event(EventType.GTID, gtid[19:-4], server_id=3, timestamp=7)
         for event in (later, rows):
             writer.receive(EventPart(event, True, True, False))
-        with pytest.raises(ArchiveUnusable, match=f"another transaction 0-3-{known + 1} than the archive"):
+        with pytest.raises(ArchiveUnusable, match=f"transaction 0-3-{known + 1} differs between"):
             writer.receive(EventPart(end, True, True, False))
         writer.begin_dump()
     writer.close()
@@ -162,7 +162,7 @@ def test_backup_that_has_what_is_not_wanted_is_refused(tmp_path: Path) -> None:
     begin(writer)
     write(writer, range(1, 9))
     writer.close()
-    with pytest.raises(ArchiveUnusable, match="the backup ends with 0-3-5, so it has 0-3-5: use an earlier"):
+    with pytest.raises(ArchiveUnusable, match="the backup ends with 0-3-5, so it already contains 0-3-5"):
         found(tmp_path, "0-3-5", Until(gtid=parse_gtid("0-3-5")))
 
 
@@ -174,11 +174,15 @@ def test_archive_of_another_cluster_is_refused_by_its_transactions_and_its_marke
     for event in (gtid, MARKER[:58], MARKER[58:], end):
         writer.receive(EventPart(event, True, True, False))
     writer.close()
-    with pytest.raises(ArchiveUnusable, match=r"another cluster than the backup.* around 0-4-2 does not fit"):
+    with pytest.raises(
+        ArchiveUnusable, match=r"different cluster from the backup.* around 0-4-2 do not match"
+    ):
         found(tmp_path, "0-4-2")
     assert found(tmp_path, "0-3-2", marker_time=REPLACED_AT) == [3]
     assert found(tmp_path, "0-3-3", marker_time=bytes(7)) == []
-    with pytest.raises(ArchiveUnusable, match=r"another cluster than the backup.* around 0-3-2 does not fit"):
+    with pytest.raises(
+        ArchiveUnusable, match=r"different cluster from the backup.* around 0-3-2 do not match"
+    ):
         found(tmp_path, "0-3-2", marker_time=bytes(7))
 
 

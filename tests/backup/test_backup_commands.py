@@ -42,7 +42,7 @@ def test_verify_says_what_is_in_a_whole_backup(backup: Path, capsys: pytest.Capt
 def test_verify_of_a_damaged_backup_names_the_cause(backup: Path, capsys: pytest.CaptureFixture[str]) -> None:
     backup.write_bytes(BACKUP[:200])
     assert run("backup", "verify", str(backup)) == Exit.FAILED
-    assert f"{backup} is cut: it ends after 200 bytes" in capsys.readouterr().err
+    assert f"{backup} is truncated: it ends after 200 bytes" in capsys.readouterr().err
 
 
 def test_backup_without_a_node_names_the_directory(

@@ -49,7 +49,7 @@ def test_backup_tells_what_it_is_and_the_sum_of_its_file() -> None:
 
 @given(st.integers(0, len(BACKUP) - 1))
 def test_backup_cut_anywhere_is_called_so(length: int) -> None:
-    assert ("is cut: it ends after" if length else "is empty") in why(BACKUP[:length])
+    assert ("is truncated: it ends after" if length else "is empty") in why(BACKUP[:length])
 
 
 @given(st.integers(0, len(BACKUP) - 1), st.integers(1, 255))
@@ -71,7 +71,7 @@ def test_backup_that_lost_a_part_is_damaged() -> None:
     start += part.size + part.unpack_from(backup, start)[1]
     kind, length, _ = part.unpack_from(backup, start)
     assert kind == Kind.DATA
-    assert "not those that were written" in why(backup[:start] + backup[start + part.size + length :])
+    assert "not what was written" in why(backup[:start] + backup[start + part.size + length :])
 
 
 def test_piece_that_claims_to_be_huge_is_damage_and_takes_no_memory() -> None:
@@ -85,7 +85,7 @@ def test_piece_that_claims_to_be_huge_is_damage_and_takes_no_memory() -> None:
 
 
 def test_file_of_something_else_is_no_backup() -> None:
-    assert "is no backup that `wolfscale backup` made" in why(b"\x1f\x8b" + bytes(100))
+    assert "is not a backup made by `wolfscale backup`" in why(b"\x1f\x8b" + bytes(100))
 
 
 def test_backup_of_a_later_format_wants_a_newer_version() -> None:
@@ -99,7 +99,7 @@ def test_new_directory_holds_a_backup_that_only_its_owner_reads(tmp_path: Path) 
     with places.new(str(directory)) as file:
         file.write(BACKUP)
         with (
-            pytest.raises(BackupUnreadable, match="did not come to its end"),
+            pytest.raises(BackupUnreadable, match="is incomplete"),
             places.existing(str(directory)),
         ):
             pass

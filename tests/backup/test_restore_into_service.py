@@ -41,7 +41,7 @@ async def test_server_runs_on_with_its_data_when_a_restore_fails(tmp_path: Path)
             await service.server.start_service()
         await ask(service, "CREATE USER clerk")
         [before] = servers_on(service.data)
-        with pytest.raises(BackupUnreadable, match="is cut"):
+        with pytest.raises(BackupUnreadable, match="is truncated"):
             await restore_cut_backup(service, records)
         [after] = await trio.to_thread.run_sync(servers_on, service.data)
         assert after != before

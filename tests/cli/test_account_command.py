@@ -93,7 +93,7 @@ def test_account_of_the_node_itself_is_refused(
         ("shop@%", "shop", "write 'shop' alone"),
         ("shop@localhost", "shop", "write 'shop' alone"),
         ("smile😀", "shop", "such as emoji"),
-        ("shop", "MySQL", "'MySQL' belongs to the servers"),
+        ("shop", "MySQL", "'MySQL' is a system schema"),
     ],
 )
 def test_account_that_cannot_be_meant_is_refused(
@@ -113,4 +113,4 @@ def test_account_where_no_node_answers_says_so(
     monkeypatch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO(b"word\n")))
     arguments = ("create", "a", "--database", "d", "--password-file", "-", "--config", str(config))
     assert run(*arguments) == Exit.UNREACHABLE
-    assert "is this node running" in said(capsys)
+    assert "check that this node" in said(capsys)

@@ -213,8 +213,8 @@ def test_status_without_an_answer_says_what_to_do(
 ) -> None:
     assert run("status", "--endpoint", "http://x:1") == Exit.UNREACHABLE
     error = capsys.readouterr().err
-    assert "no answer from http://x:1: Connection refused" in error
-    assert "next: is the node running" in error
+    assert "no response from http://x:1: Connection refused" in error
+    assert "next: check that the node is running" in error
 
 
 def test_info_shows_the_configuration_without_its_secrets(

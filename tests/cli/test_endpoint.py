@@ -173,7 +173,7 @@ def test_token_file_in_another_encoding_is_refused(
 
 def test_variable_without_a_token_is_refused(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("WOLFSCALE_TOKEN", "a b")
-    with pytest.raises(CommandError, match="something else than a token"):
+    with pytest.raises(CommandError, match="does not hold a valid token"):
         access(None, None)
 
 
@@ -183,7 +183,7 @@ def test_refused_token_says_where_the_right_one_is(
 ) -> None:
     assert run("-e", "http://there:1", *watch) == Exit.REFUSED
     error = capsys.readouterr().err
-    assert "http://there:1 wants a token" in error
+    assert "http://there:1 requires a token" in error
     assert "--token-file" in error
     assert "api-tokens" in error
 

@@ -120,7 +120,7 @@ def test_address_that_means_another_machine_to_a_peer_is_named(tmp_path: Path) -
     more = '[cluster]\npeers = ["203.0.113.7:7400"]\n'
     config, numbers = write_config(tmp_path, data_dir=tmp_path / "data", more=more)
     said = start(config)
-    assert f"127.0.0.1:{numbers['node']}, means another machine to the node at 203.0.113.7:7400" in said
+    assert f"127.0.0.1:{numbers['node']}, leads to another machine when the node at 203.0.113.7:7400" in said
     assert "advertise_address" in said
 
 
@@ -148,7 +148,7 @@ def test_data_directory_of_somebody_else_is_named(open_directory: Path) -> None:
     config.chmod(0o644)
     error = start(config, "--bootstrap", as_nobody=True)
     assert f"{open_directory / 'closed' / 'data'}: Permission denied" in error
-    assert "next: run it as a user who may" in error
+    assert "next: run it as a user who has access" in error
 
 
 @needs_root

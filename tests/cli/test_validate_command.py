@@ -36,7 +36,7 @@ def test_key_of_another_certificate_is_told_before_the_node_starts(
 ) -> None:
     one, other = certificate(tmp_path / "one.pem"), certificate(tmp_path / "other.pem")
     assert validate(tmp_path, one, other) == Exit.USAGE
-    assert "the key is another certificate's" in capsys.readouterr().err
+    assert "the key belongs to another certificate" in capsys.readouterr().err
 
 
 def named_options(directory: Path, capsys: pytest.CaptureFixture[str], keys: str) -> list[str]:

@@ -76,11 +76,11 @@ def test_inspect_prints_each_entry_with_gtid_and_sizes(log: Path, capsys: pytest
     assert lines[2].endswith("a (voter)")
     assert "0-1-1" in lines[4]
     assert lines[4].endswith("bin.000001:4711")
-    assert lines[5].endswith("fragment 0, goes on, overwritten")
-    assert lines[6].endswith("not plain")
-    assert lines[7].endswith("fragment 0, goes on")
-    assert "6 entries, 1 to 6, 1 overwritten ones beside them; 3 event groups" in lines[-1]
-    assert "in 1 segments" in lines[-1]
+    assert lines[5].endswith("fragment 0, continued, overwritten")
+    assert lines[6].endswith("non-transactional")
+    assert lines[7].endswith("fragment 0, continued")
+    assert "6 entries, 1 to 6, and 1 overwritten; 3 event groups" in lines[-1]
+    assert lines[-1].endswith("in 1 segment")
 
 
 def test_inspect_of_a_range_and_of_the_totals(log: Path, capsys: pytest.CaptureFixture[str]) -> None:

@@ -149,7 +149,7 @@ def test_key_outside_any_section_is_told_where_it_belongs() -> None:
     assert only_problem('peers = []\n[node]\nid = "a"') == (
         "peers",
         1,
-        "stands outside a section: move it into [cluster]",
+        "is outside a section: move it into [cluster]",
     )
 
 
@@ -175,7 +175,7 @@ def test_missing_node_id_is_named(document: str) -> None:
         ("database", "port = 1.5", "a whole number"),
         ("database", 'durability = "none"', '"wal" or "full"'),
         ("database", 'options = "--x"', "a list"),
-        ("database", "options = [1]", "a text in quotes, not 1"),
+        ("database", "options = [1]", "a string in quotes, not 1"),
         ("cluster", "heartbeat_interval_ms = -5", "at least 10, not -5"),
         ("cluster", "election_timeout_ms = 1400", "1500 or more"),
         ("cluster", "flow_control_lag_ms = 5", "2000 or more, or to 0"),
@@ -188,7 +188,7 @@ def test_missing_node_id_is_named(document: str) -> None:
         ("cluster", 'peers = ["a:x"]', "ports are 1 to 65535"),
         ("cluster", 'peers = ["a b:1"]', "unusable host name"),
         ("cluster", 'peers = ["300.1.1.1:1"]', "unusable IPv4"),
-        ("cluster", 'peers = ["0.0.0.0:7400"]', "no address that can be connected to"),
+        ("cluster", 'peers = ["0.0.0.0:7400"]', "not an address that can be connected to"),
         ("cluster", 'peers = ["a:1", "a:1"]', "listed 2 times"),
         ("cluster", 'secret = "short"', "fewer than 16"),
         ("cluster", 'secret = ""', "must not be empty"),
@@ -200,15 +200,15 @@ def test_missing_node_id_is_named(document: str) -> None:
         ("backup", 'target = "backups"', "an absolute path, or a remote"),
         ("backup", 'target = "s3://bucket"', "an absolute path, or a remote"),
         ("backup", 'target = ":s3,secret_access_key=x:bucket"', "an absolute path, or a remote"),
-        ("backup", 'at_utc = "3 am"', "no time of day"),
+        ("backup", 'at_utc = "3 am"', "not a time of day"),
         ("proxy", "workers = 0", "at least 1"),
         ("proxy", "workers = 257", "at most 256"),
         ("proxy", "workers = true", 'true is neither a whole number nor "auto"'),
         ("database", 'buffer_pool_mb = "4G"', '"4G" is neither a whole number nor "auto"'),
         ("proxy", "max_connections = 0", "at least 1"),
         ("proxy", 'bind_address = "3307"', "has no port"),
-        ("proxy", 'bind_address = "0.0.0.0:8080"', "api.bind_address's too"),
-        ("api", 'bind_address = "127.0.0.1:7400"', "node.bind_address's too"),
+        ("proxy", 'bind_address = "0.0.0.0:8080"', "also used by api.bind_address"),
+        ("api", 'bind_address = "127.0.0.1:7400"', "also used by node.bind_address"),
         ("database", 'socket = "/x"', "is for an external server"),
         ("database", 'systemd_unit = "x"', "is for an external server"),
         ("database", 'password_file = "/nowhere/x"', "cannot be read: No such file"),
@@ -266,7 +266,7 @@ def test_external_database_needs_what_it_needs(lines: str, key: str, expected: s
         (
             'database = "MySQL"\napplication_user = "a"\napplication_password = "x"',
             "database",
-            "belongs to the servers",
+            "is a system schema",
         ),
         (
             'database = "shop"\napplication_user = "wolfscale"\napplication_password = "x"',
@@ -436,16 +436,16 @@ def test_error_text_begins_each_line_with_file_and_line() -> None:
 def test_syntax_error_names_its_line() -> None:
     key, line, reason = only_problem('[node]\nid = "a\n')
     assert (key, line) == ("", 2)
-    assert reason.startswith("is no valid TOML")
+    assert reason.startswith("is not valid TOML")
 
 
 @pytest.mark.parametrize(
     ("lines", "expected"),
     [
-        ("id = db1", "stands in quotes"),
+        ("id = db1", "needs quotes"),
         ('id = "a"\ndata_dir = "C:\\data"', r"write \\ for it"),
-        ('id = "a"\nid = "b"', "the key stands twice"),
-        ('id = "a"\n[node]', "the section stands twice"),
+        ('id = "a"\nid = "b"', "the key appears twice"),
+        ('id = "a"\n[node]', "the section appears twice"),
     ],
 )
 def test_common_mistakes_of_syntax_are_told_what_to_do(lines: str, expected: str) -> None:
@@ -509,7 +509,7 @@ def test_environment_variable_that_is_not_set_is_named() -> None:
 
 @pytest.mark.parametrize("value", ["${", "${}", "${a b}", "x${1}"])
 def test_malformed_reference_is_refused(value: str) -> None:
-    assert "is no variable" in only_problem(f'[node]\nid = "a"\n[database]\npassword = "{value}"')[2]
+    assert "is not a valid variable" in only_problem(f'[node]\nid = "a"\n[database]\npassword = "{value}"')[2]
 
 
 @given(st.text(st.characters(codec="utf-8", exclude_characters="\0")))
@@ -724,13 +724,13 @@ def test_documentation_is_up_to_date() -> None:
 @pytest.mark.parametrize(
     ("api", "complaint"),
     [
-        ('allowed_origins = ["intranet.example"]', "is no origin: write scheme and host"),
-        ('allowed_origins = ["https://intranet.example/"]', "is no origin"),
-        ('allowed_origins = ["*"]', "is no origin"),
+        ('allowed_origins = ["intranet.example"]', "is not an origin: write scheme and host"),
+        ('allowed_origins = ["https://intranet.example/"]', "is not an origin"),
+        ('allowed_origins = ["*"]', "is not an origin"),
         ('tokens_file = "/nowhere/tokens"', "there is no file /nowhere/tokens"),
-        ('tls_names = ["db.example"]', "of no use without tls = true"),
+        ('tls_names = ["db.example"]', "no effect without tls = true"),
         ('tls = true\ntls_names = ["a b"]', "is neither a name nor an address"),
-        ('tls = true\ntls_cert = "/nowhere/cert.pem"', "needs tls_key beside it"),
+        ('tls = true\ntls_cert = "/nowhere/cert.pem"', "needs tls_key as well"),
         ('tls = true\ntls_cert = "/nowhere/c"\ntls_key = "/nowhere/k"', "there is no file /nowhere/c"),
         ("max_body_kb = 0", "must be at least 1"),
         ('require_token_on_loopback = "yes"', "true or false"),
@@ -745,9 +745,9 @@ def test_http_access_that_cannot_be_meant_is_refused(api: str, complaint: str) -
 @pytest.mark.parametrize(
     ("proxy", "complaint"),
     [
-        ("tls = false\nrequire_tls = true", "of no use without tls = true"),
-        ('tls = false\ntls_names = ["db.example"]', "of no use without tls = true"),
-        ('tls_cert = "/nowhere/cert.pem"', "needs tls_key beside it"),
+        ("tls = false\nrequire_tls = true", "no effect without tls = true"),
+        ('tls = false\ntls_names = ["db.example"]', "no effect without tls = true"),
+        ('tls_cert = "/nowhere/cert.pem"', "needs tls_key as well"),
         ('tls_cert = "/nowhere/c"\ntls_key = "/nowhere/k"', "there is no file /nowhere/c"),
         (f'tls_cert = "{__file__}"\ntls_key = "{__file__}"\ntls_names = ["db"]', "keep one"),
     ],

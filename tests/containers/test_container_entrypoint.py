@@ -159,7 +159,7 @@ def test_founder_that_lost_its_data_does_not_found_again(
     for file in container.layout.home.iterdir():
         file.unlink()
     assert "--bootstrap" not in container.start()
-    assert "comes back as a new member" in capsys.readouterr().err
+    assert "rejoins as a new member" in capsys.readouterr().err
     assert container.secret == secret
 
 

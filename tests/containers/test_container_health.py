@@ -90,7 +90,7 @@ def test_health_of_a_node_that_does_not_answer_is_bad(address_file: Path, tmp_pa
     address_file.write_text(json.dumps({**known, "port": 1}))
     healthy, reason = check(address_file)
     assert not healthy
-    assert "no answer from 127.0.0.1:1" in reason
+    assert "no response from 127.0.0.1:1" in reason
 
 
 def test_health_program_exits_with_the_answer(

@@ -117,8 +117,8 @@ def test_text_of_any_kind_arrives_as_it_is(text: str) -> None:
         ({**NODE, "WOLFSCALE_XYZZY": "1"}, "docs/containers.md lists"),
         ({**NODE, "WOLFSCALE_PEERS": "a:1", "WOLFSCALE_CLUSTER_PEERS": "b:1"}, "are the same setting"),
         ({**NODE, "WOLFSCALE_PEERS": '["a:1"'}, "WOLFSCALE_PEERS begins like a JSON list"),
-        ({**NODE, "WOLFSCALE_PEERS": "[1]"}, "WOLFSCALE_PEERS must be a list of texts"),
-        ({**NODE, "WOLFSCALE_DATABASE_OPTIONS": "--a='"}, "WOLFSCALE_DATABASE_OPTIONS cannot be taken apart"),
+        ({**NODE, "WOLFSCALE_PEERS": "[1]"}, "WOLFSCALE_PEERS must be a list of strings"),
+        ({**NODE, "WOLFSCALE_DATABASE_OPTIONS": "--a='"}, "WOLFSCALE_DATABASE_OPTIONS cannot be split"),
     ],
 )
 def test_unusable_variable_is_refused(environment: dict[str, str], expected: str) -> None:

@@ -210,7 +210,7 @@ def test_founder_that_lost_its_volume_joins_its_cluster(nodes: Composed) -> None
     nodes.engine.podman("volume", "rm", "wst_node-1")
     nodes.up("node-1")
     wait_for(lambda: "joining" in nodes.logs("node-1"), "node-1 to ask for its peers")
-    assert "comes back as a new member" in nodes.logs("node-1")
+    assert "rejoins as a new member" in nodes.logs("node-1")
     assert not nodes.is_healthy("node-1")
     nodes.up()
     nodes.wait_healthy()

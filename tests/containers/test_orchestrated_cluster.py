@@ -100,7 +100,7 @@ def test_scale_down_removes_members_only_while_a_majority_remains(nodes: list[Un
     third.stop()
     refused = first.execute(*SCALE_DOWN, "--if-reachable", "node-2")
     assert refused.returncode == 1
-    assert "nothing could be written" in refused.stderr
+    assert "could not accept writes" in refused.stderr
 
     done = first.execute(*SCALE_DOWN, "node-4", "node-3")
     assert done.returncode == 0, done.stderr

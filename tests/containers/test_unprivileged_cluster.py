@@ -133,7 +133,7 @@ def test_founder_that_lost_its_volume_founds_no_second_cluster(nodes: list[Unpri
     said = first.log.stat().st_size
     first.start()
     wait_for(lambda: "joining" in first.log.read_text()[said:], "node-1 to ask its peers")
-    assert "comes back as a new member" in first.log.read_text()[said:]
+    assert "rejoins as a new member" in first.log.read_text()[said:]
     assert not first.is_healthy()
     for node in others:
         node.start()

@@ -91,7 +91,7 @@ async def test_killed_node_can_be_launched_again(tmp_path: Path) -> None:
         await cluster.wait_for(lambda found: found[2] is None, "node-2 to be silent")
         cluster.launch(2)
         await cluster.wait_for(serving(1, 2), "both")
-        with pytest.raises(DemoError, match="runs already"):
+        with pytest.raises(DemoError, match="is already running"):
             cluster.launch(2)
 
 
@@ -124,7 +124,7 @@ async def test_wait_in_vain_says_what_was_found(tmp_path: Path) -> None:
             await cluster.wait_for(lambda _: False, "a miracle", 0.2)
         assert "still waiting for a miracle" in str(vain.value)
         assert "node-1 leader writable" in str(vain.value)
-        assert "node-2 silent" in str(vain.value)
+        assert "node-2 is not responding" in str(vain.value)
 
 
 async def test_wait_writable_finds_the_successor(tmp_path: Path) -> None:

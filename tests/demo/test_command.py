@@ -85,7 +85,7 @@ def test_demo_restarts_a_killed_node_until_it_fails_by_itself(tmp_path: Path) ->
             data.rename(tmp_path / "moved")
             data.touch()  # the stand-in cannot make its data directory
             kill_now(with_descendants(process.pid)[1:])
-            told_until(process, "node-1 has ended with exit code 1 and stays down")
+            told_until(process, "node-1 has exited with code 1 and stays down")
         finally:
             process.terminate()
             process.communicate()

@@ -31,7 +31,7 @@ def test_level_needs_equal_positions_and_no_lag() -> None:
 def test_description_names_silent_nodes_and_reasons() -> None:
     text = describe({1: node(state=DatabaseState.FAILED, reason="disk full"), 2: None})
     assert "MariaDB failed (disk full)" in text
-    assert "node-2 silent" in text
+    assert "node-2 is not responding" in text
 
 
 def test_differences_name_the_table_and_every_value() -> None:
@@ -57,7 +57,7 @@ def test_judgement_finds_lost_and_invented_rows() -> None:
     assert judge(record, {(1, 0), (1, 1)}) == []
     assert judge(record, {(1, 0), (1, 1), (1, 7)}) == []
     [lost] = judge(record, {(1, 0)})
-    assert lost == "1 acknowledged writes are missing: writer 1 number 1"
+    assert lost == "1 acknowledged write is missing: writer 1 number 1"
     [invented] = judge(record, {(1, 0), (1, 1), (9, 9)})
     assert "that nobody wrote: writer 9 number 9" in invented
 

@@ -136,7 +136,7 @@ async def test_fact_16_intent_mark_is_on_the_disk_before_the_statement_and_alone
         outcome = node.decide(recovery)
         assert isinstance(outcome, CloneNeeded)
         assert outcome.reason is CloneReason.UNSETTLED
-        assert "intent mark" in str(outcome)
+        assert "DDL-in-progress marker" in str(outcome)
 
 
 async def test_fact_16_full_durability_keeps_the_rule_about_what_is_not_plain(

@@ -138,7 +138,7 @@ async def test_member_killed_while_its_doubtful_data_is_taken_is_in_doubt_again(
         member.start()
         rig.log.elect(member.number)
         await rig.level()
-        assert any("it was given the log although it was in doubt" in text for text in member.clone_reasons)
+        assert any("applying the log while its data was in doubt" in text for text in member.clone_reasons)
         await rig.on_leader("INSERT INTO app.numbers VALUES (1, 1)")
 
 

@@ -67,7 +67,7 @@ async def test_restore_that_loses_its_server_or_its_room_names_the_cause(tmp_pat
         until_blocking(lambda: "the disk is nearly full" in caplog.text)
         disk.fill()
 
-    with pytest.raises(BackupError, match=r"(?s)MariaDB has ended on the restored data.*says:.*\[Note\]"):
+    with pytest.raises(BackupError, match=r"(?s)MariaDB has exited .* restored data.*says:.*\[Note\]"):
         await restore_with(kill, tmp_path, directory)
     assert not list(directory.glob("mysql*"))
     with pytest.raises(BackupError, match=f"the disk of {directory} was full"):

@@ -22,7 +22,7 @@ async def test_follower_killed_while_it_applies_each_kind_rejoins_equal() -> Non
         for kind in TRIED:
             await _kill_while_sent(rig, follower, KINDS[kind], chance.uniform(0, MAX_APPLY_SECONDS))
             # What may be half done is never gone on from.
-            assert any("which is no plain transaction" in text for text in follower.clone_reasons), kind
+            assert any("which is DDL or another" in text for text in follower.clone_reasons), kind
             follower.clone_reasons.clear()
             assert follower.lifecycle.statistics.clones == kind.startswith("XA"), kind
             assert await rig.differences() == [], kind
@@ -44,7 +44,7 @@ async def test_follower_killed_between_mark_and_group_rejoins_equal() -> None:
         await rig.on_leader(*KINDS["CREATE SELECT"])
         await dead.wait()
         await _back(rig, follower)
-        assert "which is no plain transaction" in follower.clone_reasons[0]
+        assert "which is DDL or another" in follower.clone_reasons[0]
         assert await rig.differences() == []
 
 

@@ -57,7 +57,7 @@ async def test_primary_cut_after_each_kind_was_sent_is_cloned_for_its_mark(templ
                 record = msgspec.structs.replace(node.store.current, intent="")
                 unmarked = decide(recovery, record, CommittedLog(node.log, complete=True))
                 if isinstance(unmarked, Position):
-                    assert "the intent mark stands" in outcome.detail
+                    assert "DDL-in-progress marker is set" in outcome.detail
                     only_the_mark_knows[kind] = await differences(template, node, unmarked)
         finally:
             disk.remove()

@@ -73,7 +73,7 @@ async def test_create_select_behind_a_row_change_is_undone_by_the_boot(template:
         recovery = await _kill_while_waiting(node, "CREATE SELECT", BEHIND, in_log=False)
         outcome = node.decide(recovery)
         assert isinstance(outcome, CloneNeeded)
-        assert "the intent mark stands" in outcome.detail
+        assert "DDL-in-progress marker is set" in outcome.detail
         unmarked = _decide_without_mark(node, recovery)
         assert isinstance(unmarked, Position)
         # The table was made before its group got into the binlog.

@@ -192,7 +192,7 @@ def test_id_is_41_bits_of_time_10_of_node_12_of_sequence() -> None:
 
 @pytest.mark.parametrize("id", [-1, 1 << 63])
 def test_number_that_is_no_id_is_refused(id: int) -> None:
-    with pytest.raises(ValueError, match="is no id"):
+    with pytest.raises(ValueError, match="is not a valid id"):
         parse_id(id)
 
 

@@ -111,12 +111,12 @@ async def test_many_who_ask_at_once_get_different_ids(tmp_path: Path) -> None:
 async def test_node_that_is_no_member_gives_none_until_it_is_one(tmp_path: Path) -> None:
     place = FakePlace(0)
     async with ids_of(place, tmp_path) as ids:
-        with pytest.raises(IdsUnavailable, match="no member of its cluster"):
+        with pytest.raises(IdsUnavailable, match="has not joined its cluster"):
             await ids.take(1)
         place.become(9)
         assert parse_id((await ids.take(1))[0]).node == 9
         place.become(0)
-        with pytest.raises(IdsUnavailable, match="no member of its cluster"):
+        with pytest.raises(IdsUnavailable, match="has not joined its cluster"):
             await ids.take(1)
 
 
@@ -170,7 +170,7 @@ async def test_clock_far_behind_the_last_ids_is_told_as_the_reason(tmp_path: Pat
         clock.shift_ms -= 2 * LEASE_MS
         await ids.take(1)
     async with ids_of(place, tmp_path, clock) as ids:
-        with pytest.raises(IdsUnavailable, match="set the clock right") as caught:
+        with pytest.raises(IdsUnavailable, match="correct the clock") as caught:
             await ids.take(1)
         assert caught.value.retry_ms >= LEASE_MS
         clock.shift_ms += LEASE_MS + 10_000
@@ -184,13 +184,13 @@ async def test_number_whose_ten_bits_were_used_waits_and_goes_on_waiting_after_a
     clock, place = Clock(), FakePlace(1030)
     async with ids_of(place, tmp_path, clock) as ids:
         await trio.sleep(1)
-        with pytest.raises(IdsUnavailable, match="begins in 120 minutes") as caught:
+        with pytest.raises(IdsUnavailable, match="issue ids in 120 minutes") as caught:
             await ids.take(1)
         assert caught.value.retry_ms <= QUARANTINE_MS
         await trio.sleep(QUARANTINE_MS / 1000 / 2)
     async with ids_of(place, tmp_path, clock) as ids:
         await trio.sleep(1)
-        with pytest.raises(IdsUnavailable, match="begins in 60 minutes"):
+        with pytest.raises(IdsUnavailable, match="issue ids in 60 minutes"):
             await ids.take(1)
         await trio.sleep(QUARANTINE_MS / 1000 / 2)
         assert parse_id((await ids.take(1))[0]).node == 6

@@ -43,7 +43,7 @@ async def test_compressed_file_is_unpacked_unless_damaged(tmp_path, program, pac
     assert await sent(tmp_path / "dump", pack(DUMP)) == DUMP
     with pytest.raises(ImportFailed, match="cannot read all"):
         await sent(tmp_path / "dump", pack(DUMP)[:-3])
-    with pytest.raises(ImportFailed, match="cut short"):
+    with pytest.raises(ImportFailed, match="is truncated"):
         await sent(tmp_path / "dump", pack(ROWS))
     with pytest.raises(ImportFailed, match=f"{program} -dc"):
         await sent(tmp_path / "dump", pack(DUMP), is_piped=True)
@@ -54,7 +54,7 @@ async def test_dump_is_taken_only_whole_and_as_it_was_written(tmp_path, is_piped
     for data in (DUMP, ROWS + b"/*!40111 SET SQL_NOTES=@OLD_SQL_NOTES */;\n\n"):
         assert await sent(tmp_path / "dump", data, is_piped=is_piped) == data
     for data, cause in (
-        *((each, "cut short") for each in (b"", ROWS, ROWS[:-5], DUMP + ROWS[:40])),
+        *((each, "is truncated") for each in (b"", ROWS, ROWS[:-5], DUMP + ROWS[:40])),
         (DUMP.decode("latin1").encode("utf-16"), "UTF-16"),
         (DUMP.replace(b"\n", b"\r\n"), "line ends"),
     ):

@@ -235,7 +235,7 @@ def test_backups_of_the_nodes_and_of_the_cron_job_become_a_new_release(
     assert not writers.errors
     [job] = [pod for name, pod in machines.running().items() if name.startswith("now-")]
     assert machine_of(api, job.name) == machine_of(api, "db-2")
-    assert "transactions behind" in job.log, "the backup has checked the node's status"
+    assert "a follower, " in job.log, "the backup has checked the node's status"
     backup, kept = sorted(path.name for path in directory.iterdir())
     assert (backup > "2026", kept) == (True, "mine")
     written, now = rows(release, "db-2"), time.time()

@@ -56,6 +56,6 @@ async def test_nodes_give_ids_of_their_own_and_none_after_their_removal(tmp_path
         gone = next(one.node for one in nodes.running if one.node is not leader)
         await leader.remove_member(gone.id)
         await gone.role_changes.wait_until(lambda: gone.settled_number == 0)
-        with pytest.raises(IdsUnavailable, match="no member"):
+        with pytest.raises(IdsUnavailable, match="has not joined"):
             await sources[gone.id].take(1)
         nursery.cancel_scope.cancel()

@@ -55,7 +55,7 @@ async def test_joiner_that_waits_for_a_long_log_says_so_once(
         await nodes.start("node-2", election_timeout=0.3)
         await until(lambda: asked >= 3)
     told = [record.__dict__["wolfscale_fields"].get("progress") for record in caplog.records]
-    assert told.count("taken in; waiting for the log") == 1
+    assert told.count("admitted; waiting for the log") == 1
 
 
 async def test_joiner_finds_the_leader_through_a_follower(tmp_path: Path) -> None:
@@ -140,7 +140,7 @@ async def test_joiner_with_the_name_of_a_live_member_is_refused(tmp_path: Path) 
         twin = await nodes.start("node-2", directory="twin", election_timeout=0.2)
         await twin.stopped()
         assert isinstance(twin.error, JoinRefused)
-        assert "a live member has that name" in str(twin.error)
+        assert "a running member has that name" in str(twin.error)
 
 
 async def test_joiner_with_another_secret_is_told_which_file_to_copy(tmp_path: Path) -> None:
@@ -270,7 +270,7 @@ async def test_copy_of_a_running_member_ends_and_says_why(tmp_path: Path, copies
         copy = await nodes.start("node-3", directory="copy", peers=peers, advertise_address=address)
         await copy.stopped()
         assert isinstance(copy.error, JoinRefused)
-        assert f"node-3 runs at {original.node.address} already" in str(copy.error)
+        assert f"node-3 is already running at {original.node.address}" in str(copy.error)
         assert original.error is None
 
 

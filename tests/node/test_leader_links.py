@@ -97,7 +97,7 @@ async def test_link_that_was_lost_or_does_not_answer_is_replaced(tmp_path, monke
             await first.receive_some()
         with monkeypatch.context() as patch:
             patch.setattr(leader_links, "OPEN_TIMEOUT", 0.01)
-            with pytest.raises(OSError, match="no answer"):
+            with pytest.raises(OSError, match="no response"):
                 await ours.open(view, b"silent")
         await links[1].ended.wait()
         await greeted(ours, view, b"third")
@@ -111,7 +111,7 @@ async def test_only_few_statements_go_to_a_leader_that_answers_no_login(tmp_path
         assert await streams[0].receive_some() == b"response"
         monkeypatch.setattr(leader_links, "OPEN_TIMEOUT", 0.01)
         assert await ours.request_login(view, b"request", True)
-        with pytest.raises(OSError, match="no answer"):
+        with pytest.raises(OSError, match="no response"):
             await ours.request_login(view, b"request", True)
 
 

@@ -287,7 +287,7 @@ async def test_raft_stream_for_another_identity_is_refused(tmp_path: Path) -> No
         hello = RaftHello(sender="node-9.x", name="node-9", address="127.0.0.1:1", recipient="node-1.old")
         with pytest.raises(StreamRefused, match=f"this node is {one.node.id}"):
             await dialer.open_stream(one.node.address, "raft", msgspec.msgpack.encode(hello))
-        with pytest.raises(StreamRefused, match="makes no sense"):
+        with pytest.raises(StreamRefused, match="is invalid"):
             await dialer.open_stream(one.node.address, "raft", b"\xc1")
 
 

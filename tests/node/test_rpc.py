@@ -155,7 +155,7 @@ async def test_call_without_an_answer_is_uncertain_and_others_go_on(tmp_path: Pa
         # The stream is there then: only the answer can be late.
         assert await two.node.call(one.node.address, "double", b"1") == b"11"
         # Clients get this in sentences about their statement: it must speak of the call.
-        told = r"no answer within [\d.]+ s .*whether that call was executed is unknown"
+        told = r"no response within [\d.]+ s .*whether that call was executed is unknown"
         with pytest.raises(RpcUncertain, match=told):
             await two.node.call(None, "hang", timeout=1)
         assert await two.node.call(one.node.address, "double", b"1") == b"11"

@@ -42,7 +42,7 @@ def test_plan_continues_the_log_with_the_most_commits(source: Report, other: Rep
 
 REFUSALS = {
     "a majority": [report(name, {1: 1}, 5, 5) for name in "abc"],
-    "still hears the leader": [report("a", {1: 1}, 5, 5), report("b", {1: 1}, 5, 5, leader="c")],
+    "still hears from the leader": [report("a", {1: 1}, 5, 5), report("b", {1: 1}, 5, 5, leader="c")],
     "is restarting": [report("a", {1: 1}, 5, 5, restarting=True)],
     "has data": [report("a", {1: 1}, 5, 5, **WITNESS)],
 }

@@ -25,7 +25,7 @@ async def test_commit_waiter_learns_what_became_of_its_entry() -> None:
     later = waiters.add(Index(8), Term(2), Index(0))
     waiters.advance(Index(7))
     assert await kept.wait() == 7
-    with pytest.raises(ProposalDropped, match="gave way"):
+    with pytest.raises(ProposalDropped, match="was replaced"):
         await replaced.wait()
     with pytest.raises(ProposalUncertain):
         await forgotten.wait()

@@ -367,7 +367,7 @@ def test_transfer_to_a_silent_voter_is_refused() -> None:
     cluster = a_cluster()
     cluster.crash(N3)
     cluster.run(2 * ELECTION_TICKS)
-    with pytest.raises(TransferRefused, match="not been heard"):
+    with pytest.raises(TransferRefused, match="is not responding"):
         cluster.raft(N1).transfer_leadership(N3)
     lonely = a_cluster(voters=1)
     with pytest.raises(TransferRefused, match="no other voter"):

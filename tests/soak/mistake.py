@@ -2,6 +2,7 @@
 
 import itertools
 import random
+import re
 import time
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
@@ -91,7 +92,7 @@ class Mistake:
                     return
                 assert "Traceback" not in errors, errors
                 assert "conflict" not in errors, output
-                if "no member's log has this transaction" in errors and self._has_lost_its_log():
+                if re.search("no member's log has|has a gap after", errors) and self._has_lost_its_log():
                     self._stage.availability.count(
                         "an undo across a gap that a bulk load has left in the log"
                     )

@@ -126,15 +126,19 @@ def decide(asked: Asked, policy: AccessPolicy) -> Granted | Refused | Preflight:
         return Refused(
             status=403,
             error="foreign_origin",
-            message=f"a page of {foreign[:200]} may not ask this node: add its origin to allowed_origins in "
-            "[api] if it shall",
+            message=(
+                f"a web page from {foreign[:200]} may not send requests to this node: to allow it, add its "
+                "origin to allowed_origins in [api]"
+            ),
         )
     if is_foreign_fetch(headers, safe=is_safe(asked.method)):
         return Refused(
             status=403,
             error="foreign_origin",
-            message="a page of another site may not ask this node: add its origin to allowed_origins in "
-            "[api], and have it ask with CORS, if it shall",
+            message=(
+                "a web page from another site may not send requests to this node: to allow it, add its "
+                "origin to allowed_origins in [api], and have it use CORS"
+            ),
         )
     sharing = _sharing_headers(headers, policy)
     if sharing and asked.method == "OPTIONS" and "access-control-request-method" in headers:
@@ -196,16 +200,18 @@ def _scope_by_place(asked: Asked, policy: AccessPolicy) -> tuple[Scope, Refused 
     if not is_loopback(asked.peer):
         return Scope.NOTHING, _unauthorized("a request from another machine needs a token")
     if policy.token_on_loopback:
-        return Scope.NOTHING, _unauthorized("this node wants a token from its own machine too")
+        return Scope.NOTHING, _unauthorized("this node requires a token from its own machine too")
     if is_forwarded(asked.headers):
-        return Scope.NOTHING, _unauthorized("a request that a proxy passes on needs a token")
+        return Scope.NOTHING, _unauthorized("a request that comes through a reverse proxy needs a token")
     [host, *_] = asked.headers.get("host", ("",))
     if not is_known_host(host, policy.own_names):
         refusal = Refused(
             status=403,
             error="unknown_host",
-            message=f"without a token this node answers to localhost, to its addresses and to its own name, "
-            f"not to {host[:200]!r}: use one of them, or send a token",
+            message=(
+                "without a token this node accepts only requests for localhost, its addresses and its own "
+                f"name, not for {host[:200]!r}: use one of them, or send a token"
+            ),
         )
         return Scope.NOTHING, refusal
     return Scope.ADMIN, None

@@ -122,9 +122,11 @@ async def ask(
         except (trio.BrokenResourceError, OSError) as error:
             raise _refusal(error)(endpoint, _reason(error)) from error
         except h11.RemoteProtocolError as error:
-            raise NodeAnswerError(endpoint, f"not HTTP ({error}); try https://{target.header}") from error
+            raise NodeAnswerError(
+                endpoint, f"the response is not HTTP ({error}); try https://{target.header}"
+            ) from error
     if scope.cancelled_caught:
-        raise NodeUnreachableError(endpoint, f"nothing within {timeout_seconds:g} s")
+        raise NodeUnreachableError(endpoint, f"timed out after {timeout_seconds:g} s")
     raise AssertionError("unreachable")
 
 
@@ -307,7 +309,7 @@ async def _exchange(stream: trio.abc.Stream, endpoint: str, request: h11.Request
         if event is h11.NEED_DATA:
             data = bytes(await stream.receive_some(_CHUNK_BYTES))
             if not data and not received:
-                raise NodeUnreachableError(endpoint, "the connection was closed before an answer")
+                raise NodeUnreachableError(endpoint, "the connection was closed before the response came")
             received += len(data)
             connection.receive_data(data)
         elif isinstance(event, h11.Response):
@@ -315,7 +317,7 @@ async def _exchange(stream: trio.abc.Stream, endpoint: str, request: h11.Request
         elif isinstance(event, h11.Data):
             body += event.data
             if len(body) > _MAXIMUM_BODY_BYTES:
-                raise NodeAnswerError(endpoint, "the answer is too long")
+                raise NodeAnswerError(endpoint, "the response is too long")
         elif isinstance(event, h11.EndOfMessage):
             break
     try:

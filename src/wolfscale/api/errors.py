@@ -33,7 +33,7 @@ class NodeUnreachableError(ApiError):
 
     def __init__(self, endpoint: str, why: str) -> None:
         self.endpoint = endpoint
-        super().__init__(f"no answer from {endpoint}: {why}")
+        super().__init__(f"no response from {endpoint}: {why}")
 
 
 class CertificateNotTrustedError(NodeUnreachableError):
@@ -48,14 +48,14 @@ class EndpointInvalidError(NodeUnreachableError):
     """The given endpoint is not a valid http or https address."""
 
     def __init__(self, endpoint: str) -> None:
-        super().__init__(endpoint, "it is no address: write http://HOST:PORT or https://HOST:PORT")
+        super().__init__(endpoint, "it is not a valid address: write http://HOST:PORT or https://HOST:PORT")
 
 
 class AuthorityInvalidError(ApiError):
     """The CA file for verifying a node's certificate holds no usable certificate."""
 
     def __init__(self, path: Path) -> None:
-        super().__init__(f"{path} holds no certificate in PEM")
+        super().__init__(f"{path} holds no certificate in PEM format")
 
 
 class NodeAnswerError(ApiError):
@@ -67,7 +67,7 @@ class NodeAnswerError(ApiError):
 
     def __init__(self, endpoint: str, why: str) -> None:
         self.endpoint = endpoint
-        super().__init__(f"{endpoint} does not answer like a WolfScale node: {why}")
+        super().__init__(f"{endpoint} does not respond like a WolfScale node: {why}")
 
 
 class TokenRefusedError(NodeAnswerError):
@@ -82,9 +82,9 @@ class TokenRefusedError(NodeAnswerError):
         self.status = status
         super().__init__(endpoint, "")
         if not token_given:
-            why = "wants a token"
+            why = "requires a token"
         elif status == 403:
-            why = "knows this token, which does not allow what was asked"
+            why = "knows this token, but the token does not allow this request"
         else:
             why = "does not know this token"
         self.args = (f"{endpoint} {why}",)

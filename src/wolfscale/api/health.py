@@ -28,7 +28,7 @@ _RUNNING = frozenset({DatabaseState.REPLICA, DatabaseState.PRIMARY, *_CHANGING_R
 _NO_VOTE = frozenset({RaftRole.LEARNER, RaftRole.WITNESS, RaftRole.JOINING})
 _NO_LEADER = "this node knows no leader"
 _REPLACED = "a takeover has replaced this cluster"
-_LEADS_UNREADY = "this node leads, and its MariaDB does not take writes yet"
+_LEADS_UNREADY = "this node is the leader, and its MariaDB does not accept writes yet"
 
 
 class WantedRole(StrEnum):
@@ -175,7 +175,7 @@ def _why_no_writes(status: NodeStatus) -> str:
         state = status.database.state.value
         return "" if status.writable else f"{_LEADS_UNREADY} (state {state!r})"
     leader = _member(status, status.leader.id)
-    return "" if leader and leader.writable else f"the leader {status.leader.name} does not take writes yet"
+    return "" if leader and leader.writable else f"the leader {status.leader.name} does not accept writes yet"
 
 
 def why_no_writes_through(member: MemberStatus, seen_by: NodeStatus) -> str:
@@ -188,7 +188,7 @@ def why_no_writes_through(member: MemberStatus, seen_by: NodeStatus) -> str:
         return f"it cannot write its log: {member.host.log_problem}"
     leader = _member(seen_by, member.leader)
     if leader is not None and leader.alive and not leader.writable:
-        return f"its leader {leader.name} does not take writes yet"
+        return f"its leader {leader.name} does not accept writes yet"
     return ""
 
 

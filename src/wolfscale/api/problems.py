@@ -11,6 +11,7 @@ from starlette.exceptions import HTTPException
 
 from wolfscale.api.errors import ApiError
 from wolfscale.api.switching import ClusterChangeFailed
+from wolfscale.wording import counted
 
 _WANTED: Final[Mapping[str, str]] = {
     "string": "a string",
@@ -23,7 +24,7 @@ _WANTED: Final[Mapping[str, str]] = {
 }
 _FOR_A_PATTERN: Final[Mapping[str, str]] = {
     "after": 'must be the GTID of a write, as in "0-1-38"',
-    "Idempotency-Key": "must be visible ASCII characters without blanks",
+    "Idempotency-Key": "must be visible ASCII characters without spaces",
 }
 
 
@@ -103,7 +104,7 @@ def _on_invalid(_request: Request, error: Exception) -> JSONResponse:
 def _on_failure(_request: Request, _error: Exception) -> JSONResponse:
     """Respond with a generic 500 to a bug; only the log gets the exception, which may hold private data."""
     return problem_response(
-        Problem(500, "internal_error", "the node failed to answer this: its log says why")
+        Problem(500, "internal_error", "the node failed to handle this request: see its log")
     )
 
 
@@ -140,9 +141,12 @@ def _complaint(where: str, detail: Mapping[str, Any]) -> str:
         case "too_short" | "string_too_short":
             return "must not be empty"
         case "too_long":
-            return f"must have at most {context['max_length']} elements, not {context['actual_length']}"
+            return (
+                f"must have at most {counted(context['max_length'], 'element')}, not "
+                f"{context['actual_length']}"
+            )
         case "string_unicode":
-            return "must be Unicode: it holds half of a surrogate pair"
+            return "must be valid Unicode, but has an unpaired surrogate"
         case "string_too_long":
             return f"must have at most {context['max_length']} characters"
         case "greater_than_equal":

@@ -155,12 +155,12 @@ def read_tokens(path: Path) -> tuple[Token, ...]:
 
 def _parsed(path: Path, number: int, words: Sequence[str]) -> Token:
     if len(words) != 2 or words[0] not in _WORDS:
-        raise TokenFileError(path, number, "is not one of read, write and admin, a blank, and a token")
+        raise TokenFileError(path, number, "must be read, write or admin, then a space and a token")
     scope, value = words
     if len(value) < MINIMUM_CHARACTERS:
         raise TokenFileError(path, number, f"the token has fewer than {MINIMUM_CHARACTERS} characters")
     if not _TOKEN.fullmatch(value):
-        raise TokenFileError(path, number, "the token has other characters than letters, digits and ._~+/-")
+        raise TokenFileError(path, number, "the token has characters other than letters, digits and ._~+/-")
     return Token(scope=_WORDS[scope], value=value)
 
 

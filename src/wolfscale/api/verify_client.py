@@ -22,10 +22,11 @@ from wolfscale.api.verification import (
     VerifyReport,
     VerifyRequest,
 )
+from wolfscale.wording import counted
 
 _POLL_SECONDS = 0.2
 _SWITCH_SECONDS = 60.0
-_NO_MAJORITY = "no member is in a majority of complete and independent copies for every difference"
+_NO_MAJORITY = "no member agrees with a majority of complete and independent copies in all differences"
 
 _Report = TypeVar("_Report", VerifyReport, RepairReport, AcceptReport)
 
@@ -108,10 +109,13 @@ class VerifyClient:
                 await trio.sleep(_POLL_SECONDS)
                 report = await self._ask(RepairReport, f"/cluster/repair/report?member={quote(member)}")
             if report.error:
-                say(f"{member} gave its repair up: {report.error}")
+                say(f"{member} could not finish its repair: {report.error}")
                 continue
             saved = f"; the rows that it replaced are in its {report.saved_in}" if report.saved_in else ""
-            say(f"{member} is repaired from {source}, rows fetched: {report.fetched_rows}{saved}")
+            say(
+                f"{member} is repaired from {source}; "
+                f"{counted(report.fetched_rows, 'row was', 'rows were')} fetched{saved}"
+            )
             if report.rebuilds_indexes:
                 repaired |= dict.fromkeys(tables, member)
         return repaired
@@ -139,7 +143,7 @@ class VerifyClient:
             if error.word != NOT_SOUND:
                 raise
             await switch(accept_damage=True)
-        say(f"{source} leads now, since only a follower can be repaired")
+        say(f"{source} is now the leader, since only a follower can be repaired")
         return source
 
     async def _ask(self, model: type[_Report], path: str, body: BaseModel | None = None) -> _Report:

@@ -108,7 +108,7 @@ def position_before(file: BinaryIO) -> Gtid | None:
     for event in events_of(file):
         if parse_header(event).type == EventType.GTID_LIST:
             return next(iter(parse_gtid_list(event)), None)
-    raise LogBroken("it is no file that `wolfscale archive` wrote")
+    raise LogBroken("it was not written by `wolfscale archive`")
 
 
 def events_of(file: BinaryIO, start: int | None = None) -> Iterator[bytes]:
@@ -123,7 +123,7 @@ def events_of(file: BinaryIO, start: int | None = None) -> Iterator[bytes]:
     """
     file.seek(0)
     if file.read(len(MAGIC)) != MAGIC:
-        raise LogBroken("it is no binary log")
+        raise LogBroken("it is not a binary log")
     if start is not None:
         file.seek(start)
     while len(head := file.read(HEADER_BYTES)) == HEADER_BYTES:
@@ -227,8 +227,9 @@ class ArchiveWriter:
             if piece.gtid == self.position and self._last_begin:
                 if piece.number == 0 and not piece.data.startswith(self._last_begin):
                     raise ArchiveUnusable(
-                        f"the cluster has another transaction {piece.gtid} than the archive in "
-                        f"{self._directory}, which is of another cluster, or of this one before a restore"
+                        f"transaction {piece.gtid} differs between the cluster and the archive in "
+                        f"{self._directory}, so the archive belongs to another cluster, or to this one "
+                        "before a restore"
                     )
                 continue
             if piece.number == 0:

@@ -81,7 +81,7 @@ def existing(name: str) -> Iterator[BinaryIO]:
     path = Path(name)
     if path.is_dir():
         if (path / _UNFINISHED).exists():
-            raise BackupUnreadable(name, "holds a backup that did not come to its end, or is being taken")
+            raise BackupUnreadable(name, "holds a backup that is incomplete, or is still being taken")
         if not (path / FILE_NAME).exists():
             raise BackupUnreadable(name, f"holds no backup: there is no {FILE_NAME} in it")
         path /= FILE_NAME

@@ -80,7 +80,7 @@ class BackupReader:
         expected = self._sum.digest()
         if self._read(DIGEST_BYTES) != expected or end.data_bytes != size:
             raise BackupUnreadable(
-                self._name, "is damaged: each of its parts is whole, but they are not those that were written"
+                self._name, "is damaged: each part is intact, but together they are not what was written"
             )
         if self._file.read(1):
             raise BackupUnreadable(
@@ -97,9 +97,7 @@ class BackupReader:
             self._count(word)
             raise self._cut()
         if word != FIRST_WORD:
-            raise BackupUnreadable(
-                self._name, "is no backup that `wolfscale backup` made: it begins with something else"
-            )
+            raise BackupUnreadable(self._name, "is not a backup made by `wolfscale backup`")
         self._count(word)
         line = self._file.readline(MAX_FIRST_LINE)
         self._count(line)
@@ -153,8 +151,8 @@ class BackupReader:
     def _cut(self) -> BackupUnreadable:
         return BackupUnreadable(
             self._name,
-            f"is cut: it ends after {self.stored_bytes} bytes, before the backup does. The backup, or the "
-            "copying of its file, broke off",
+            f"is truncated: it ends after {self.stored_bytes} bytes. The backup, or the copying of its "
+            "file, was interrupted",
         )
 
     def _damaged(self) -> BackupUnreadable:

@@ -183,7 +183,7 @@ async def restore(
             has_log=plan.log_after is not None,
             has_events=not plan.disables_events,
         )
-        observer.step("removing what was the old cluster's")
+        observer.step("removing the old cluster's metadata")
         await copy.stop()
         own = own_account_statements(account.user, password_hash(account)) if into is not None else []
         events = _DISABLE_EVENTS if plan.disables_events else ()
@@ -270,8 +270,8 @@ async def apply_log(
     """
     if (first := restored.last) is None:
         raise ArchiveUnusable(
-            "the backup does not say up to which transaction it goes, since its cluster had lost its "
-            "majority: restore it without an archive"
+            "the backup does not record its last transaction, since its cluster had lost its majority: "
+            "restore it without an archive"
         )
     observer.step(f"applying the log after {first}")
     log = await trio.to_thread.run_sync(log_after, first)
@@ -289,8 +289,9 @@ async def apply_log(
     except BaseExceptionGroup as group:
         if isinstance(failure := first_error(group), ReplicaBroken):
             raise ArchiveUnusable(
-                f"the log can be applied up to {await copy.database.position()} only (error {failure.errno}: "
-                f"{failure.message}): mend the cause, take another backup, or stop there with --until"
+                f"the log can be applied up to {await copy.database.position()} only (error "
+                f"{failure.errno}: {failure.message}): fix the cause, take another backup, or stop there "
+                "with --until"
             ) from group
         raise failure from group
     restored.last, restored.stopped = selection.last, selection.stopped

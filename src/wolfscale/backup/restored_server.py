@@ -230,8 +230,8 @@ async def _naming_causes(server: ManagedServer) -> AsyncIterator[None]:
         error = first_error(raised)
         if isinstance(error, ConnectionLost | DatabaseUnavailable):
             raise BackupError(
-                "MariaDB has ended on the restored data. If `dmesg` shows that memory ran out, try again "
-                f"with a smaller buffer pool. Its error log says:\n{excerpt(tail.read())}"
+                "MariaDB has exited while it ran on the restored data. If `dmesg` shows that memory ran "
+                f"out, try again with a smaller buffer pool. Its error log says:\n{excerpt(tail.read())}"
             ) from raised
         place = server.data_directory.parent
         if isinstance(error, ServerError | OSError) and not await has_room(place):

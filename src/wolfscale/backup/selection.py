@@ -74,7 +74,9 @@ class Selection:
         self, after: Gtid, until: Until, *, server_version: str = "", heartbeat_time: bytes | None = None
     ) -> None:
         if until.gtid is not None and until.gtid.sequence <= after.sequence:
-            raise ArchiveUnusable(f"the backup ends with {after}, so it has {until.gtid}: use an earlier one")
+            raise ArchiveUnusable(
+                f"the backup ends with {after}, so it already contains {until.gtid}: use an earlier one"
+            )
         self.last = after
         self.stopped = self.has_incident = False
         self.read_bytes = 0
@@ -183,7 +185,7 @@ class Selection:
     def _entry(self, piece: GroupSlice) -> bytes:
         binlog_format = self._assembler.format
         if binlog_format is None:
-            raise LogBroken("it does not begin with the format of its events")
+            raise LogBroken("it does not begin with a Format Description event")
         if piece.end is not None:
             if piece.gtid.server_id != self.last.server_id or self.last is self._first:
                 self._check_writer(binlog_format.server_version)
@@ -212,8 +214,8 @@ class Selection:
 
     def _other_cluster(self) -> ArchiveUnusable:
         return ArchiveUnusable(
-            f"the log is of another cluster than the backup, or of this one before a restore: what it has "
-            f"around {self._first} does not fit"
+            "the log belongs to a different cluster from the backup, or to the same one before a restore: "
+            f"its transactions around {self._first} do not match"
         )
 
 
@@ -229,8 +231,8 @@ def files_after(files: Sequence[BinaryIO], after: Gtid) -> Sequence[BinaryIO]:
         if _sequence(before) <= after.sequence:
             return files[number:]
     raise ArchiveUnusable(
-        f"the archive begins after {before}, and the backup ends with {after}: what came between is in "
-        "neither"
+        f"the archive begins after {before}, and the backup ends with {after}: the transactions between "
+        "them are missing"
     )
 
 

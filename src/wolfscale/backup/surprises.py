@@ -44,7 +44,7 @@ async def _other_settings(database: Database, settings: Settings, options: Serve
     notes = []
     if not is_local_zone(settings.zone):
         notes.append(
-            f"the old cluster ran in another time zone than this machine, {shown_zone(settings.zone)}: give "
+            f"the old cluster ran in the time zone {shown_zone(settings.zone)}, unlike this machine: give "
             "the new one that zone, or NOW() and TIMESTAMP columns show other times"
         )
     result = await database.query(

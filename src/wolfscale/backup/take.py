@@ -145,7 +145,7 @@ async def take(
         if not knows_position:
             gtid = ""
         elif not gtid:
-            raise BackupNotWritten("mariadb-backup did not say at which transaction its copy stands")
+            raise BackupNotWritten("mariadb-backup did not report the GTID position of the backup")
         end = End(gtid=gtid, data_bytes=writer.data_bytes, ended_at=clock())
         checksum = await trio.to_thread.run_sync(writer.finish, end, abandon_on_cancel=True)
     return Taken(
@@ -210,5 +210,6 @@ async def _has_changed(server: RunningServer, before: ServerResponse) -> bool:
 
 def _role_changed(node: str) -> BackupNotWritten:
     return BackupNotWritten(
-        f"{node} began or ceased to lead, or its MariaDB was stopped, while the backup was being taken"
+        f"{node} became or ceased to be the leader, or its MariaDB was stopped, while the backup was being "
+        "taken"
     )

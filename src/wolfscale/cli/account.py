@@ -33,14 +33,14 @@ def create(
         bool,
         typer.Option(
             "--administrator",
-            help="Give all rights outside the system schemas, with the right to hand them on.",
+            help="Give all privileges outside the system schemas, with the right to grant them.",
         ),
     ] = False,
     superuser: Annotated[
         bool,
         typer.Option(
             "--superuser",
-            help="Give all that root has on a plain MariaDB: for restoring dumps, Ansible and the like.",
+            help="Give all that root has on a standalone MariaDB: for restoring dumps, Ansible and the like.",
         ),
     ] = False,
     replica: Annotated[
@@ -56,7 +56,7 @@ def create(
     """Create an account for clients from any address; run it on any node's machine, as the node's user."""
     if database is None and not (administrator or superuser or replica):
         raise CommandError(
-            "an account without rights is of no use",
+            "an account needs some privileges",
             exit_code=Exit.USAGE,
             next_step="add --database DATABASE, --administrator, --superuser or --replica",
         )

@@ -128,7 +128,7 @@ async def _follow(
                 continue
             reason = error.message if isinstance(error, ServerError) else str(error)
             return CommandError(
-                f"the archive cannot go on after {writer.position}: {reason}",
+                f"the archive cannot continue after {writer.position}: {reason}",
                 next_step="begin a new archive in another directory, and take a new backup",
             )
         resume = writer.resume

@@ -24,6 +24,7 @@ from wolfscale.replication.members.damage import soundness
 from wolfscale.replication.members.notice import Soundness, Verification
 from wolfscale.replication.recovery.backup_programs import RunningServer
 from wolfscale.replication.recovery.node_record import RECORD_FILE, RecordStore
+from wolfscale.wording import counted
 
 _RESPONSE_SECONDS = 10.0
 
@@ -61,14 +62,14 @@ def find_server(settings: Config, config: Path | None, *, leader: bool) -> Sourc
     response = trio.run(_answer, socket_path, account)
     if response is None:
         raise CommandError(
-            f"the MariaDB of {name} does not answer at {socket_path}",
+            f"the MariaDB of {name} does not respond at {socket_path}",
             exit_code=Exit.UNREACHABLE,
-            next_step="is the node running? `wolfscale status` shows what its MariaDB is doing",
+            next_step="check that the node is running; `wolfscale status` shows what its MariaDB is doing",
         )
     status = _status(settings, config)
     if response.leads and not leader:
         raise CommandError(
-            f"{name} leads, and clients' commits would wait for the backup",
+            f"{name} is the leader, and clients' commits would wait for the backup",
             next_step=f"run it {_elsewhere(status)}, or add --leader",
         )
     is_left = status is not None and _is_left(status)
@@ -183,7 +184,7 @@ def _role(status: NodeStatus | None, *, leads: bool) -> str:
             f"the MariaDB of {status.name} is not ready ({database.state.value}{reason})",
             next_step=f"try again when `wolfscale status` shows it as a replica, or {_elsewhere(status)}",
         )
-    return f"a follower, {status.applied.lag_groups} transactions behind"
+    return f"a follower, {counted(status.applied.lag_groups, 'transaction')} behind"
 
 
 def _elsewhere(status: NodeStatus | None) -> str:

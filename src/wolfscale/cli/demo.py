@@ -19,6 +19,7 @@ from wolfscale.demo.errors import DemoError
 from wolfscale.demo.plan import HTTP_PORT, LOOPBACK, MYSQL_PORT, PEER_PORT, ClusterPlan, taken_ports
 from wolfscale.demo.restarts import keep_running
 from wolfscale.demo.tour import Tour
+from wolfscale.wording import counted
 
 _REFRESH_SECONDS = 0.5
 _TOUR_NODES = 3
@@ -132,7 +133,7 @@ class _Show:
                 self._console.print("Stopping ...")
                 clean = await cluster.stop()
             nursery.cancel_scope.cancel()
-        self._console.print("Stopped." if clean else "Stopped; not every node ended in good order by itself.")
+        self._console.print("Stopped." if clean else "Stopped; not every node shut down cleanly.")
         if self._keep:
             self._console.print(f"Everything is kept in {self._plan.directory}", markup=False)
         return held and clean
@@ -143,12 +144,14 @@ class _Show:
         def report(text: str) -> None:
             self._console.print(f"{trio.current_time() - started:7.2f} s  {text}", markup=False)
 
-        self._console.print(f"Starting {len(self._plan.nodes)} nodes in {self._plan.directory}", markup=False)
+        self._console.print(
+            f"Starting {counted(len(self._plan.nodes), 'node')} in {self._plan.directory}", markup=False
+        )
         await cluster.start(report)
         report("all nodes are up")
         if tour:
             held = await Tour(cluster, lambda text: self._console.print(text, markup=False)).play()
-            self._console.print("Every step held." if held else "A step did not hold; see above.")
+            self._console.print("Every step held." if held else "A step has failed; see above.")
             return held
         self._console.print(connection_help(self._plan), markup=False)
         async with trio.open_nursery() as nursery:

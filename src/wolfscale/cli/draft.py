@@ -77,7 +77,7 @@ def parsed_setting(text: str) -> tuple[Key, object]:
     section, dot, key = name.strip().partition(".")
     if not separator or not dot or not section or not key:
         raise CommandError(
-            f"--set {text!r} is no setting",
+            f"--set {text!r} is not a valid setting",
             exit_code=Exit.USAGE,
             next_step="write --set SECTION.KEY=VALUE, as in --set wal.retention_hours=24",
         )

@@ -137,7 +137,7 @@ def _advice(result: Result, cluster: StoredCluster, backup: Manifest, *, is_reco
         return "the cluster takes a new backup; run `wolfscale verify`, and then the drill again"
     if any(each.startswith(CUT_SHORT) for each in result.failures):
         return "run the drill again; add --no-compare if the backup's cluster is gone, or is not this one"
-    return "mend that, and run the drill again; `wolfscale status` shows whether uploads fail"
+    return "fix that, and run the drill again; `wolfscale status` shows whether uploads fail"
 
 
 def _leader(settings: Config | None, *, no_compare: bool) -> AbstractAsyncContextManager[OpenLeader | str]:

@@ -41,6 +41,7 @@ from wolfscale.importing.commands.without_source import finish_without_source
 from wolfscale.importing.errors import DUMP_AGAIN, ImportFailed
 from wolfscale.importing.records import NO_CHOICES, Choices, Copying, Phase, Plan
 from wolfscale.importing.source import Source
+from wolfscale.wording import counted
 
 JOBS = 4
 
@@ -247,7 +248,7 @@ def cancel_command(
 
     _run(settings, find)
     [plan] = plans
-    what = f"{', '.join(plan.databases)} and {len(plan.accounts)} imported accounts"
+    what = f"{', '.join(plan.databases)} and {counted(len(plan.accounts), 'imported account')}"
     if not yes and not (sys.stdin.isatty() and typer.confirm(f"Drop {what} from the cluster?")):
         raise CommandError(
             f"{what} were not dropped", exit_code=Exit.USAGE, next_step="add --yes to drop them"
@@ -299,4 +300,7 @@ async def _check(cluster: Cluster, source: Source, databases: Sequence[str], cho
     for finding in sorted(found, key=lambda each: each.blocks):
         typer.echo(f"{'in the way' if finding.blocks else 'note'}: {finding.problem}\n  {finding.remedy}")
     if count := sum(finding.blocks for finding in found):
-        raise CommandError(f"problems in the way: {count}", next_step="mend them, and run the command again")
+        raise CommandError(
+            f"{counted(count, 'problem is', 'problems are')} in the way",
+            next_step="fix what is listed above, and run the command again",
+        )

@@ -93,7 +93,9 @@ async def until_checked(session: Connection, check: Callable[[], Awaitable[None]
             await mend(session, os.fsdecode(line.strip()))
         except CommandError as error:
             if not sys.stdin.isatty():
-                error.next_step = "mend them, and run the command again; --execute SQL changes the source"
+                error.next_step = (
+                    "fix what is listed above, and run the command again; --execute SQL changes the source"
+                )
                 raise
             typer.echo(str(error), err=True)
         typer.echo(_PROMPT, nl=False, err=True)

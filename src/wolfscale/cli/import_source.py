@@ -106,5 +106,5 @@ def _certificates(file: Path) -> str:
         text = "\n".join(_CERTIFICATE.findall(read_typed(file)))
         ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).load_verify_locations(cadata=text)
     except (OtherEncoding, ssl.SSLError, ValueError) as error:
-        raise CommandError(f"{file} holds no certificate in PEM form", exit_code=Exit.USAGE) from error
+        raise CommandError(f"{file} holds no certificate in PEM format", exit_code=Exit.USAGE) from error
     return text

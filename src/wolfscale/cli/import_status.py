@@ -52,7 +52,7 @@ async def show_status(cluster: Cluster, settings: Config) -> None:
     try:
         lag = await own_lag(unsealed(state.plan.sealed, cluster.secret))
     except SourceUnavailable as error:
-        raise CommandError(f"{_NOT_READY}: {error}", next_step=f"mend the cause; {IF_LOST}") from error
+        raise CommandError(f"{_NOT_READY}: {error}", next_step=f"fix the cause; {IF_LOST}") from error
     _show(lag.reasons + lag.notes, "  ")
     if lag.reasons:
         raise CommandError(_NOT_READY, next_step=IF_LAGGING)
@@ -88,7 +88,7 @@ def _show_open(state: State) -> None:
         _show(state.trouble.statement.splitlines(), "    ")
         next_step = "`wolfscale import resume` to try again, with --skip or --instead SQL if that cannot work"
     elif status.stopped:
-        next_step = "mend the cause and run `wolfscale import resume`, or `wolfscale import cancel`"
+        next_step = "fix the cause and run `wolfscale import resume`, or `wolfscale import cancel`"
     elif state.plan.phase is Phase.COPYING:
         next_step = f"{'mend the cause' if status.problem else 'wait for the copy'}; {RESUME_COPY}"
     elif state.plan.phase is Phase.OPENING:

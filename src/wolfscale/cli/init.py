@@ -91,7 +91,7 @@ def command(
         typer.Option("--database", metavar="NAME", help="A database that is created at the first start."),
     ] = None,
     clients: Annotated[
-        str | None, typer.Option("--clients", metavar="HOST:PORT", help="Where to take MySQL clients.")
+        str | None, typer.Option("--clients", metavar="HOST:PORT", help="Where to listen for MySQL clients.")
     ] = None,
     http: Annotated[
         str | None, typer.Option("--http", metavar="HOST:PORT", help="Where to serve HTTP.")
@@ -116,7 +116,7 @@ def command(
     """
     if config.exists() and not force:
         raise CommandError(
-            f"{config} is there already and stays as it is",
+            f"{config} already exists, and was not changed",
             next_step=f"`wolfscale validate --config {config}` checks it; --force replaces it, "
             "--config names another file",
         )

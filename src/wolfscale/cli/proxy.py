@@ -19,7 +19,7 @@ def command(
             "--listen",
             "-l",
             metavar="HOST:PORT",
-            help="Where to take MySQL clients. Default: [proxy] bind_address as configured.",
+            help="Where to listen for MySQL clients. Default: [proxy] bind_address as configured.",
         ),
     ] = None,
     peer: Annotated[

@@ -61,7 +61,7 @@ _EXTERNAL_PLACE: Final = (
 )
 _DATABASE: Final = (
     Question(key=("database", "database"), text="A database to create at the first start (Enter: none)"),
-    Question(key=("proxy", "bind_address"), text="Take MySQL clients at", default="0.0.0.0:3307"),
+    Question(key=("proxy", "bind_address"), text="Listen for MySQL clients at", default="0.0.0.0:3307"),
 )
 _LAST: Final = (
     Question(key=("api", "bind_address"), text="Serve HTTP (status, health) at", default="0.0.0.0:8080"),
@@ -85,7 +85,7 @@ _PROXY: Final = (
         text="The file with the cluster's secret, a copy of a node's",
         required=True,
     ),
-    Question(key=("proxy", "bind_address"), text="Take MySQL clients at", default="0.0.0.0:3307"),
+    Question(key=("proxy", "bind_address"), text="Listen for MySQL clients at", default="0.0.0.0:3307"),
 )
 
 
@@ -120,7 +120,7 @@ def ask_all(draft: Draft, *, proxy: bool = False) -> None:
             _ask(draft, question)
     except typer.Abort as ended:
         raise CommandError(
-            "the questions were not answered to the end; nothing was written",
+            "not all questions were answered; nothing was written",
             next_step="give the answers as options with --yes: `wolfscale init --help` lists them",
         ) from ended
 
@@ -172,7 +172,7 @@ def _ask(draft: Draft, question: Question) -> None:
         try:
             draft.values[key] = answer if refers else question.value(answer)
         except ValueError:
-            typer.echo(f"  {answer!r} is no number")
+            typer.echo(f"  {answer!r} is not a number")
             continue
         new = [problem for problem in draft.problems()[0] if str(problem) not in before]
         if not new:

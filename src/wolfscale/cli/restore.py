@@ -162,7 +162,7 @@ def _check_empty(settings: Config, config: Path) -> None:
         some = ", ".join([*found[:5], *(["..."] if len(found) > 5 else [])])
         raise CommandError(
             f"{settings.data_dir} is not empty ({some}): a backup is restored into an empty directory only",
-            next_step="name a configuration with another [node] data_dir, or move what is there away",
+            next_step="name a configuration with another [node] data_dir, or move its contents away",
         )
 
 
@@ -176,7 +176,7 @@ def check_options(*, from_store: bool, has_archive: bool, has_until: bool) -> No
         )
     if has_until and not (from_store or has_archive):
         raise CommandError(
-            "--until needs --archive: a backup alone is of one moment",
+            "--until needs --archive: a backup alone holds only one point in time",
             exit_code=Exit.USAGE,
             next_step="name the directory that `wolfscale archive` writes to, or restore from a target",
         )
@@ -226,7 +226,7 @@ def _restore(plan: Plan, settings: Config) -> Restored:
     with Steps() as steps:
         restored, directory, aside = trio.run(run, steps)
     if plan.until != Until() and not (restored.stopped or restored.broken):
-        typer.echo(f"the archive ends with {restored.last}, before what --until names", err=True)
+        typer.echo(f"the archive ends with {restored.last}, before the point that --until names", err=True)
     typer.echo(f"restored{f' up to transaction {restored.last}' if restored.last else ''} into {directory}")
     if aside is not None:
         typer.echo(f"what the server had before is in {aside}: delete it if you do not need it")
@@ -255,7 +255,7 @@ def announced_choice(cluster: StoredCluster, until: Until, name: str | None) -> 
         f"{cluster}\nrestoring {chosen.backup.name}, and {shown_size(size_of(chosen.files))} of log", err=True
     )
     if chosen.instead_of is not None:
-        typer.echo(f"{chosen.instead_of.name} is newer but suspect; --backup takes it all the same", err=True)
+        typer.echo(f"{chosen.instead_of.name} is newer but suspect; --backup selects it anyway", err=True)
     for flaw in cluster.flaws(chosen, Restored(last=chosen.last, stopped=until != Until())):
         typer.echo(f"warning: {printable(flaw)}", err=True)
     return chosen

@@ -57,6 +57,7 @@ from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.privileges import SHIELDED
 from wolfscale.replication.mariadb.server.managed import ManagedServer
 from wolfscale.replication.mariadb.server.process import Account
+from wolfscale.wording import counted
 
 _SYSTEM: Final = (*SHIELDED, "information_schema", "performance_schema")
 _UPLOAD_SECONDS: Final = 60.0
@@ -173,7 +174,7 @@ def _check_usage(wanted: Sequence[TableName], new: TableName, *, has_backup: boo
     # Applications would begin to write to a dropped database that came back without its triggers.
     if new.name or new.schema.lower() in {each.schema.lower() for each in wanted}:
         raise CommandError(
-            f"--into takes a database with a new name, and {new} is none",
+            f"--into needs a name for a new database, and {new} cannot be one",
             exit_code=Exit.USAGE,
             next_step="choose one such as before_mistake; RENAME TABLE can move the tables from there",
         )
@@ -201,7 +202,9 @@ def _once_uploaded(cluster: StoredCluster, until: Until, request: Request, setti
             if time.monotonic() > give_up:
                 raise CommandError(
                     f"the log up to that point has not arrived in {cluster}",
-                    next_step="`wolfscale status` shows whether uploads fail; run it again after the next",
+                    next_step=(
+                        "`wolfscale status` shows whether uploads fail; run it again after the next upload"
+                    ),
                 )
             time.sleep(_POLL_SECONDS)
             cluster = replace(cluster, catalog=read_catalog(cluster.directory))
@@ -243,7 +246,7 @@ def _accept(
     if not contents.tables:
         raise _NoTable(
             headed(
-                "there is no table to bring:",
+                "there is no table to restore:",
                 [*contents.missing, *flaws(restored), *_left_out(contents, script)],
             ),
             next_step="check the names and --until",
@@ -255,7 +258,7 @@ def _flaws_of_archive(until: Until, restored: Restored) -> list[str]:
     is_next = until.gtid is not None and last is not None and last.sequence + 1 == until.gtid.sequence
     if until == Until() or restored.stopped or restored.broken or is_next:
         return restored.flaws
-    return [*restored.flaws, f"the archive ends with {last}, before what --until names"]
+    return [*restored.flaws, f"the archive ends with {last}, before the point that --until names"]
 
 
 def _report(
@@ -264,7 +267,7 @@ def _report(
     yield f"restored{f' up to transaction {restored.last}' if restored.last else ''} into {into}"
     for table in sorted(contents.tables, key=lambda each: not each.is_named):
         count, why = rows[table.name], "" if table.is_named else ", which a cascade reaches"
-        yield f"  {table.name}: {count} row{'s' * (count != 1)} of {table.source.table}{why}"
+        yield f"  {table.name}: {counted(count, 'row')} of {table.source.table}{why}"
     yield from _left_out(contents, script)
 
 

@@ -38,7 +38,7 @@ def command(
     if (misleading := misleading_address(settings)) is not None:
         address, peer = misleading
         raise CommandError(
-            f"this node's address, {address}, means another machine to the node at {peer}",
+            f"this node's address, {address}, leads to another machine when the node at {peer} uses it",
             exit_code=Exit.USAGE,
             next_step="set advertise_address in [node] to the address by which that one reaches this machine",
         )

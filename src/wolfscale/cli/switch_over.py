@@ -23,9 +23,7 @@ TIMEOUT_SECONDS = 150.0
 def command(
     to: Annotated[
         str | None,
-        typer.Option(
-            "--to", metavar="NODE", help="The member that is to lead. Default: the one that is placed best."
-        ),
+        typer.Option("--to", metavar="NODE", help="The new leader. Default: the member that is best placed."),
     ] = None,
     wait: Annotated[
         bool,
@@ -48,10 +46,10 @@ def command(
     """
     url, credentials = target(endpoint, config, token_file, ca_file, right="admin")
     done = _ask(url, to, credentials, wait=wait)
-    verb = "leads now" if done.changed else "leads already"
-    typer.echo(f"{done.leader} {verb} and takes writes (term {done.term}, {done.seconds:.1f} s)")
+    verb = "is now the leader" if done.changed else "is already the leader"
+    typer.echo(f"{done.leader} {verb} and accepts writes (term {done.term}, {done.seconds:.1f} s)")
     for work in done.running:
-        typer.echo(f"  did not wait for {work}; --wait would")
+        typer.echo(f"  did not wait for {work}; use --wait to wait for such work")
 
 
 def _ask(url: str, to: str | None, credentials: Access, *, wait: bool) -> SwitchedOver:

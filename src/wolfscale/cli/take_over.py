@@ -21,7 +21,10 @@ from wolfscale.cli.common.tables import wide_console
 
 def command(
     wait: Annotated[
-        float, typer.Option("--wait", metavar="SECONDS", min=0, help="How long to wait for silent members.")
+        float,
+        typer.Option(
+            "--wait", metavar="SECONDS", min=0, help="How long to wait for members that do not respond."
+        ),
     ] = 10,
     yes: Annotated[bool, typer.Option("--yes", "-y", help="Do not ask.")] = False,
     config: ConfigOption = None,
@@ -32,10 +35,12 @@ def command(
     plan = plan_takeover(survey)
     _show(plan, survey)
     if not yes:
-        confirm("Are the others gone for good, and shall the survivors take over?")
+        confirm("Are the others gone for good, and should the survivors take over?")
     leader = on_members(settings, partial(take_over, plan, say))
     names = sorted(one.name for one in plan.survivors)
-    typer.echo(f"{leader.name} leads and takes writes (term {leader.term}); members: {', '.join(names)}")
+    typer.echo(
+        f"{leader.name} is the leader and accepts writes (term {leader.term}); members: {', '.join(names)}"
+    )
     if len(names) < 3:
         typer.echo("  with fewer than three members, writes stop when one is lost: add nodes soon")
     typer.echo("  next: point clients here, and keep them away from the old members")
@@ -46,7 +51,7 @@ def _show(plan: Plan, survey: Survey) -> None:
     for heading in ("member", "MariaDB", "last transaction", "begun at", "will be"):
         table.add_column(heading, overflow="fold")
     for one in (plan.source, *plan.others, *plan.left_out):
-        fate = "left out: its log does not fit" if one in plan.left_out else "a voter"
+        fate = "left out: its log does not match" if one in plan.left_out else "a voter"
         begun_at = shown_time(one.newest_at) if one.newest_at else ""
         table.add_row(one.name, one.state, one.newest, begun_at, fate)
     for member in plan.lost:

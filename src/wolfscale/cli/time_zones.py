@@ -8,6 +8,7 @@ import typer
 from wolfscale.app.commands.time_zones import load, read_zones
 from wolfscale.cli.common.as_owner import read_with_secret, run_as_owner
 from wolfscale.cli.common.configuration import ConfigOption
+from wolfscale.wording import counted
 
 
 def command(
@@ -24,5 +25,6 @@ def command(
     zones = read_zones(directory)
     run_as_owner(lambda: load(settings, zones))
     typer.echo(
-        f"loaded {len(zones)} time zones; a server that has used one keeps its former rules until it restarts"
+        f"loaded {counted(len(zones), 'time zone')}; a server that has used one keeps its former rules "
+        "until it restarts"
     )

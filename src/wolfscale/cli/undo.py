@@ -28,9 +28,10 @@ from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.errors import ServerError
 from wolfscale.replication.mariadb.schema import SCHEMA
 from wolfscale.undo.errors import Conflicts, Inexact, NotInLog
-from wolfscale.undo.search import Search, Wanted, counted
+from wolfscale.undo.search import Search, Wanted
 from wolfscale.undo.spool import open_spool
 from wolfscale.undo.undo import Undo, Work
+from wolfscale.wording import counted
 
 RECENT_SECONDS: Final = 3600
 SHOWN_CONFLICTS: Final = 20
@@ -123,7 +124,7 @@ def run(
         parsed = {gtid for text in gtids for gtid in parse_gtid_position(text) or [parse_gtid(text)]}
     except BinlogError as error:
         raise CommandError(
-            str(error), exit_code=Exit.USAGE, next_step="look with `wolfscale undo find`"
+            str(error), exit_code=Exit.USAGE, next_step="find the GTID with `wolfscale undo find`"
         ) from error
     run_as_owner(partial(_run, read_with_secret(config), parsed, leaves=leave_conflicts, yes=yes))
 
@@ -141,7 +142,7 @@ async def _run(settings: Config, gtids: set[Gtid], *, leaves: bool, yes: bool) -
                     next_step="remove the cause, and run the command again",
                 ) from error
             except (Inexact, Conflicts) as error:
-                state = "a part is undone" if undo.pieces else "nothing was changed"
+                state = "the undo is partly done" if undo.pieces else "nothing was changed"
                 raise CommandError(
                     f"{state}: {printable(str(error))}", next_step=_advice(error, undo, gtids)
                 ) from error
@@ -156,7 +157,9 @@ async def _ask_and_undo(undo: Undo, progress: Progress, *, leaves: bool, yes: bo
     progress.end()
     if not works:
         typer.echo(
-            "All of it is undone already." if undo.pieces else "It has changed no rows of your tables."
+            "All changes are already undone."
+            if undo.pieces
+            else "No rows of your tables were changed, so there is nothing to undo."
         )
         return
     _show(undo, works)
@@ -173,16 +176,16 @@ async def _ask_and_undo(undo: Undo, progress: Progress, *, leaves: bool, yes: bo
         raise
     progress.end()
     await _list_conflicts(undo, "Left as they are", sys.maxsize)
-    typer.echo(f"Undone, except for {counted(undo.conflicts)}." if undo.conflicts else "Undone.")
+    typer.echo(f"Undone, except for {counted(undo.conflicts, 'row')}." if undo.conflicts else "Undone.")
 
 
 def _show(undo: Undo, works: Sequence[Work]) -> None:
     for gtid, began in undo.history.times.items():
         typer.echo(f"Transaction {gtid} of {shown_time(began)}")
     if undo.pieces:
-        typer.echo("A part is undone already.")
+        typer.echo("Some changes are already undone.")
     for work in works:
-        typer.echo(printable(f"{work.table}: {counted(work.rows)} to {_VERBS[work.type]}"))
+        typer.echo(printable(f"{work.table}: {counted(work.rows, 'row')} to {_VERBS[work.type]}"))
         for sample in (*work.samples, *["..."] * (work.rows > len(work.samples))):
             typer.echo(f"  {printable(sample)}")
     if not undo.conflicts:
@@ -195,7 +198,8 @@ async def _list_conflicts(undo: Undo, heading: str, limit: int) -> None:
 
     if count := undo.conflicts:
         typer.echo(
-            f"{heading}: {counted(count)}" + f", of which these are the first {limit}" * (count > limit)
+            f"{heading}: {counted(count, 'row')}"
+            + f", of which these are the first {limit}" * (count > limit)
         )
         await undo.list_conflicts(show, limit)
 

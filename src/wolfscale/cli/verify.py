@@ -77,7 +77,7 @@ def command(
     if report.error:
         raise CommandError(
             printable(f"the comparison did not finish: {report.error}"),
-            next_step="look with `wolfscale status`",
+            next_step="see `wolfscale status`",
         )
     if report.differences:
         raise CommandError("the members' data differs", next_step="make it equal with --repair")

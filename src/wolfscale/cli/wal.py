@@ -15,6 +15,7 @@ from wolfscale.raft.types import EntryKind
 from wolfscale.replication.log.fragments import decode_fragment
 from wolfscale.wal.inspect import InspectedEntry, iterate_entries, read_base
 from wolfscale.wal.layout import BASE_NAME
+from wolfscale.wording import counted
 
 command = typer.Typer(
     help="Look into a node's log.", no_args_is_help=True, add_completion=False, rich_markup_mode=None
@@ -58,11 +59,11 @@ class _Totals:
         if self.indexes is None:
             return "no entries"
         saved = f" ({self.stored_bytes / self.raw_bytes:.0%})" if self.raw_bytes else ""
-        dropped = f", {self.overwritten} overwritten ones beside them" if self.overwritten else ""
+        dropped = f", and {self.overwritten} overwritten" if self.overwritten else ""
         return (
-            f"{self.entries} entries, {self.indexes[0]} to {self.indexes[1]}{dropped}; "
-            f"{self.groups} event groups; {self.raw_bytes} bytes, {self.stored_bytes} on disk{saved} "
-            f"in {len(self.segments)} segments"
+            f"{counted(self.entries, 'entry', 'entries')}, {self.indexes[0]} to {self.indexes[1]}{dropped}; "
+            f"{counted(self.groups, 'event group')}; {self.raw_bytes} bytes, {self.stored_bytes} on "
+            f"disk{saved} in {counted(len(self.segments), 'segment')}"
         )
 
 
@@ -158,8 +159,8 @@ def _content(entry: InspectedEntry) -> tuple[str, str]:
             if fragment.file and not fragment.is_last:
                 return "", f"{place}, checkpoint"
             if not fragment.is_last:
-                return str(fragment.gtid), f"fragment {fragment.number}, goes on"
-            return str(fragment.gtid), place if fragment.plain else f"{place}, not plain"
+                return str(fragment.gtid), f"fragment {fragment.number}, continued"
+            return str(fragment.gtid), place if fragment.plain else f"{place}, non-transactional"
     except WolfScaleError as error:
         return "?", f"cannot be read: {error}"
     return "", ""

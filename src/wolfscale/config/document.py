@@ -13,8 +13,8 @@ from wolfscale.config.shape import SECTIONS
 
 _WIDTH = 100
 _HEAD = """\
-# WolfScale's configuration: every key with its meaning. A key behind a "#" has the value that stands there,
-# or none. `wolfscale validate` checks the file.
+# WolfScale's configuration: every key with its meaning. A key that is commented out shows its default,
+# if it has one. `wolfscale validate` checks the file.
 """
 
 

@@ -21,7 +21,7 @@ def expand(text: str, environment: Mapping[str, str]) -> str:
             return "${"
         name = match["name"]
         if not match[0].endswith("}") or not _NAME.fullmatch(name):
-            raise ValueError(f"{match[0]!r} is no variable: write ${{NAME}}, or $${{ for a literal ${{")
+            raise ValueError(f"{match[0]!r} is not a valid variable: write ${{NAME}}, or $$ for a literal $")
         if name not in environment:
             raise ValueError(
                 f"the environment variable {name} is not set: set it for the process that starts WolfScale"

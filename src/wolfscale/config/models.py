@@ -61,7 +61,7 @@ def _not_blank(text: str) -> str:
 
 def _origin(text: str) -> str:
     if not _ORIGIN.fullmatch(text):
-        raise ValueError("is no origin: write scheme and host, as in 'https://intranet.example:8443'")
+        raise ValueError("is not an origin: write scheme and host, as in 'https://intranet.example:8443'")
     return text
 
 
@@ -91,7 +91,7 @@ def _target(text: str) -> str:
 
 def _time_of_day(text: str) -> str:
     if not _TIME_OF_DAY.fullmatch(text):
-        raise ValueError("is no time of day: write hours and minutes, as in '03:00'")
+        raise ValueError("is not a time of day: write hours and minutes, as in '03:00'")
     return text
 
 
@@ -100,7 +100,7 @@ def _network(text: str) -> str:
         if text != "*":
             ipaddress.ip_network(text, strict=False)
     except ValueError:
-        raise ValueError("is no network: write an address or a network, as in '10.0.0.0/24'") from None
+        raise ValueError("is not a network: write an address or a network, as in '10.0.0.0/24'") from None
     return text
 
 

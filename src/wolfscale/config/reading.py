@@ -21,15 +21,16 @@ from wolfscale.config.models import MINIMUM_SECRET_CHARACTERS, Config, Section
 from wolfscale.config.relations import Key, conflicts
 from wolfscale.config.shape import SECTIONS, describe, unknown_key, unknown_section
 from wolfscale.host.text_files import OtherEncoding, read_typed
+from wolfscale.wording import counted
 
 SYSTEM_CONFIG = Path("/etc/wolfscale/wolfscale.toml")
 CONFIG_VARIABLE = "WOLFSCALE_CONFIG"
 _AT_LINE = re.compile(r"\s*\(at line (\d+), column (\d+)\)")
 _HINTS = (
-    ("Invalid value", 'a text stands in quotes, as in "db1"; TOML has true and false in lower case'),
+    ("Invalid value", 'a string needs quotes, as in "db1"; TOML has true and false in lower case'),
     ("Unescaped", "write \\\\ for it"),
-    ("Cannot overwrite a value", "the key stands twice"),
-    ("Cannot declare", "the section stands twice: make it one"),
+    ("Cannot overwrite a value", "the key appears twice"),
+    ("Cannot declare", "the section appears twice: merge the two"),
 )
 """Each of these `tomllib` error messages gets a hint about its most likely cause."""
 _SECRET_FILES = (("database", "password"), ("database", "application_password"), ("cluster", "secret"))
@@ -183,15 +184,15 @@ def _syntax_error(error: tomllib.TOMLDecodeError, document: str) -> ConfigError:
     at = _AT_LINE.search(text)
     reason = _AT_LINE.sub("", text)
     if at is None:
-        return ConfigError("", None, f"is no valid TOML: {reason}")
+        return ConfigError("", None, f"is not valid TOML: {reason}")
     line, column = int(at[1]), int(at[2])
     there = document.split("\n")[line - 1][column - 1 : column]
     if there and not there.isascii():
         # Word processors and web pages use quotation marks and spaces that only look like ASCII ones.
-        reason += f"; there stands the character {unicodedata.name(there, ascii(there))}"
+        reason += f"; the character there is {unicodedata.name(there, ascii(there))}"
     else:
         reason += next((f"; {hint}" for complaint, hint in _HINTS if complaint in reason), "")
-    return ConfigError("", line, f"is no valid TOML: {reason} (column {column})")
+    return ConfigError("", line, f"is not valid TOML: {reason} (column {column})")
 
 
 class _Reading:
@@ -304,5 +305,5 @@ class _Reading:
             least = MINIMUM_SECRET_CHARACTERS if key[0] == "cluster" else 1
             if len(content) >= least:
                 return content
-            self._add(key, f"{path} holds {len(content)} characters: at least {least} are needed")
+            self._add(key, f"{path} holds {counted(len(content), 'character')}: at least {least} are needed")
         return None

@@ -79,7 +79,7 @@ def _peers(config: Config) -> Iterator[Conflict]:
         if address.is_wildcard:
             yield Conflict(
                 key=("cluster", "peers"),
-                reason=f"{peer!r} is no address that can be connected to: write the other node's own",
+                reason=f"{peer!r} is not an address that can be connected to: write the other node's own",
                 element=peer,
             )
         elif _is_own(address, own, advertised):
@@ -104,7 +104,7 @@ def _advertised(config: Config) -> Iterator[Conflict]:
     if text is not None and parse_address(text).is_wildcard:
         yield Conflict(
             key=("node", "advertise_address"),
-            reason=f"{text!r} is no address that other nodes can connect to: write this machine's own",
+            reason=f"{text!r} is not an address that other nodes can connect to: write this machine's own",
         )
 
 
@@ -141,7 +141,9 @@ def _listeners(config: Config) -> Iterator[Conflict]:
                 blamed, owner = (key, other) if _is_given(config, key) else (other, key)
                 yield Conflict(
                     key=blamed,
-                    reason=f"port {address.port} is {'.'.join(owner)}'s too: each listener needs its own",
+                    reason=(
+                        f"port {address.port} is also used by {'.'.join(owner)}: each listener needs its own"
+                    ),
                     involves=(owner,),
                 )
 
@@ -154,7 +156,7 @@ def _vote(config: Config) -> Iterator[Conflict]:
     if config.node.witness and not config.node.voter:
         yield Conflict(
             key=("node", "voter"),
-            reason="a witness is there to vote: remove this, or witness = true",
+            reason="a witness must be a voter: remove this key, or witness = true",
             involves=(("node", "witness"),),
         )
 
@@ -223,7 +225,7 @@ def _external_database(config: Config) -> Iterator[Conflict]:
         missing = [key for key in _COMMANDS if key not in commands]
         yield Conflict(
             key=("database", commands[0]),
-            reason=f"needs {' and '.join(missing)} beside it",
+            reason=f"needs {' and '.join(missing)} as well",
             involves=tuple(("database", key) for key in missing),
         )
 
@@ -255,14 +257,16 @@ def _application(config: Config) -> Iterator[Conflict]:
     elif database.database.lower() in _SYSTEM_DATABASES:
         yield Conflict(
             key=("database", "database"),
-            reason=f"{database.database!r} belongs to the servers and the cluster, and application_user "
-            "would have all rights on it: name one of your own",
+            reason=(
+                f"{database.database!r} is a system schema, and application_user would have all rights on "
+                "it: name one of your own"
+            ),
             involves=(("database", "application_user"),),
         )
     if not given:
         yield Conflict(
             key=("database", "application_user"),
-            reason="needs application_password or application_password_file beside it",
+            reason="needs application_password or application_password_file as well",
             involves=tuple(("database", key) for key in passwords),
         )
 
@@ -321,7 +325,9 @@ def _tls(config: Config) -> Iterator[Conflict]:
         for key in (*_SERVER_TLS_FILES, "tls_names", "require_tls"):
             if getattr(values, key, None) and not values.tls:
                 yield Conflict(
-                    key=(section, key), reason="is of no use without tls = true", involves=((section, "tls"),)
+                    key=(section, key),
+                    reason="has no effect without tls = true",
+                    involves=((section, "tls"),),
                 )
         if values.tls_names and values.tls_cert is not None:
             yield Conflict(
@@ -339,7 +345,7 @@ def _together(config: Config, section: str, keys: Sequence[str]) -> Iterator[Con
         missing = [key for key in keys if key not in given]
         yield Conflict(
             key=(section, given[0]),
-            reason=f"needs {' and '.join(missing)} beside it",
+            reason=f"needs {' and '.join(missing)} as well",
             involves=tuple((section, key) for key in missing),
         )
         return

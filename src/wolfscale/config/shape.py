@@ -55,7 +55,7 @@ def unknown_section(name: str, *, is_table: bool) -> str:
     if not is_table:
         homes = [section for section, model in SECTIONS.items() if name in model.model_fields]
         if homes:
-            return f"stands outside a section: move it into [{homes[0]}]"
+            return f"is outside a section: move it into [{homes[0]}]"
     what = "unknown section" if is_table else "unknown key outside a section"
     close = _closest(name, SECTIONS)
     return f"{what}; did you mean [{close}]?" if close else f"{what}; the sections are {', '.join(SECTIONS)}"
@@ -97,8 +97,8 @@ def describe(section: str, key: str, detail: Mapping[str, Any]) -> str:
         "int_type": "a whole number",
         "int_from_float": "a whole number",
         "bool_type": "true or false",
-        "string_type": "a text in quotes",
-        "string_sub_type": "a text in quotes",
+        "string_type": "a string in quotes",
+        "string_sub_type": "a string in quotes",
         "path_type": "a path in quotes",
         "tuple_type": 'a list, as in ["one", "two"]',
         "dict_type": 'a table, as in { name = "value" }',

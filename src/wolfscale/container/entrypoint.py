@@ -113,8 +113,8 @@ def _prepare_start(given: list[str], environment: Mapping[str, str], layout: Lay
             given.append(_BOOTSTRAP_OPTION)
         else:
             print(
-                f"{BOOTSTRAP} is left aside: {note_path(path)} says that this cluster was founded before, so "
-                "this node, whose data directory is empty, comes back as a new member",
+                f"{BOOTSTRAP} is ignored: {note_path(path)} says that this cluster was bootstrapped before, "
+                "so this node, whose data directory is empty, rejoins as a new member",
                 file=sys.stderr,
             )
     if "--config" not in given and "-c" not in given:

@@ -26,7 +26,7 @@ def check(address_file: Path = ADDRESS_FILE) -> tuple[bool, str]:
     try:
         status, body = _request_health(known)
     except (OSError, http.client.HTTPException, ValueError) as error:
-        return False, f"no answer from {known['host']}:{known['port']}: {error!r}"
+        return False, f"no response from {known['host']}:{known['port']}: {error!r}"
     if status == http.client.OK:
         return True, "can serve clients"
     # A witness votes and keeps the log but never serves clients, so it is healthy if it responds.

@@ -170,16 +170,16 @@ def _items(key: Key, name: str, text: str) -> list[str]:
         try:
             items = json.loads(text)
         except ValueError as error:
-            raise ContainerError(f"{name} begins like a JSON list and is none: {error}") from error
+            raise ContainerError(f"{name} begins like a JSON list but is not a valid one: {error}") from error
         if not all(isinstance(item, str) for item in items):
-            raise ContainerError(f"{name} must be a list of texts")
+            raise ContainerError(f"{name} must be a list of strings")
         return list(items)
     if key != _OPTIONS:
         return text.replace(",", " ").split()
     try:
         return shlex.split(text)
     except ValueError as error:
-        raise ContainerError(f"{name} cannot be taken apart: {error}") from error
+        raise ContainerError(f"{name} cannot be split into words: {error}") from error
 
 
 class _Literal(str):

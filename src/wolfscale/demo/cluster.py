@@ -91,7 +91,7 @@ class DemoCluster:
     def launch(self, number: int, *, bootstrap: bool = False) -> None:
         """Start a node's process without waiting for it; use `wait_for` to wait until it serves."""
         if self.is_running(number):
-            raise DemoError(f"node-{number} runs already")
+            raise DemoError(f"node-{number} is already running")
         node = self.node(number)
         self._expected_dead.discard(number)
         self._processes[number] = self.start_process(node, bootstrap=bootstrap)
@@ -111,7 +111,7 @@ class DemoCluster:
         self.launch(first, bootstrap=True)
         if not others or not self._has_state(others):
             await self.wait_for(
-                has_writable, f"{self.node(first).name} to take writes", START_WAIT_SECONDS, report
+                has_writable, f"{self.node(first).name} to accept writes", START_WAIT_SECONDS, report
             )
         for number in others:
             report(f"starting {self.node(number).name}")
@@ -145,7 +145,7 @@ class DemoCluster:
     def wipe(self, number: int) -> None:
         """Remove a stopped node's data, as a new disk would."""
         if self.is_running(number):
-            raise DemoError(f"node-{number} runs: stop it before its data is removed")
+            raise DemoError(f"node-{number} is running: stop it before its data is removed")
         shutil.rmtree(self.node(number).data_dir, ignore_errors=True)
 
     async def terminate(self, number: int, timeout_seconds: float = STOP_WAIT_SECONDS) -> int:
@@ -305,7 +305,7 @@ class DemoCluster:
     async def wait_writable(self, *, other_than: int | None = None) -> int:
         """Wait until a node other than `other_than` accepts writes, and return its number."""
         found = await self.wait_for(
-            lambda statuses: writable_node(statuses) not in {None, other_than}, "a node that takes writes"
+            lambda statuses: writable_node(statuses) not in {None, other_than}, "a node that accepts writes"
         )
         number = writable_node(found)
         assert number is not None

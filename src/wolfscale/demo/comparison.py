@@ -7,6 +7,7 @@ import trio
 
 from wolfscale.demo.cluster import DemoCluster
 from wolfscale.demo.writers import TABLE, Record, WriteKey
+from wolfscale.wording import counted
 
 _SYSTEM_SCHEMAS = "'mysql', 'information_schema', 'performance_schema', 'sys'"
 _TABLES = (
@@ -95,9 +96,13 @@ def judge(record: Record, present: set[WriteKey]) -> list[str]:
     invented = present - acknowledged - record.unknown
     found = []
     if lost:
-        found.append(f"{len(lost)} acknowledged writes are missing: {_some(lost)}")
+        found.append(
+            f"{counted(len(lost), 'acknowledged write is', 'acknowledged writes are')} missing: {_some(lost)}"
+        )
     if invented:
-        found.append(f"{len(invented)} rows are there that nobody wrote: {_some(invented)}")
+        found.append(
+            f"{counted(len(invented), 'row exists', 'rows exist')} that nobody wrote: {_some(invented)}"
+        )
     return found
 
 

@@ -64,7 +64,7 @@ def describe(statuses: Statuses) -> str:
     parts = []
     for number, status in statuses.items():
         if status is None:
-            parts.append(f"node-{number} silent")
+            parts.append(f"node-{number} is not responding")
             continue
         database = status.database.state.value + (
             f" ({status.database.reason})" if status.database.reason else ""

@@ -16,7 +16,7 @@ async def keep_running(cluster: DemoCluster, number: int, report: Reporter) -> N
         while (exit_code := cluster.exit_code(number)) is None:
             await wait_ended(cluster.process_id(number))
         if exit_code > 0:
-            report(f"{node.name} has ended with exit code {exit_code} and stays down; see {node.log_path}")
+            report(f"{node.name} has exited with code {exit_code} and stays down; see {node.log_path}")
             return
         report(f"{node.name} has ended; it starts again in {RESTART_SECONDS:.0f} s")
         await trio.sleep(RESTART_SECONDS)

@@ -168,7 +168,7 @@ async def _kill_leader(tour: Tour) -> str:
     tour.cluster.kill(leader, Part.BOTH)
     tour.say(f"    kill -9 of {_name(tour, leader)} and its MariaDB")
     successor = await tour.cluster.wait_writable(other_than=leader)
-    tour.say(f"    {_name(tour, successor)} takes writes")
+    tour.say(f"    {_name(tour, successor)} accepts writes")
     if not await tour.writers.wait_acknowledged(_WRITES_AFTER):
         raise StepFailedError(f"too few writes were acknowledged after the kill: {_tally(tour)}")
     gap = tour.writers.record.longest_gap(killed_at - 0.5, time.monotonic())

@@ -60,7 +60,7 @@ def parse_id(id: int) -> IdParts:
         ValueError: the number is negative or longer than 63 bits.
     """
     if not 0 <= id <= MAX_ID:
-        raise ValueError(f"{id} is no id: ids are positive and have 63 bits at most")
+        raise ValueError(f"{id} is not a valid id: ids are positive and have at most 63 bits")
     return IdParts(
         time_ms=EPOCH_MS + (id >> (NODE_BITS + SEQUENCE_BITS)),
         node=id >> SEQUENCE_BITS & NODE_NUMBERS - 1,

@@ -18,7 +18,7 @@ class IdsUnavailable(IdError):
     def __init__(self, reason: str, *, retry_ms: int = 0) -> None:
         self.reason = reason
         self.retry_ms = retry_ms
-        super().__init__(f"this node gives no ids now: {reason}")
+        super().__init__(f"this node cannot issue ids now: {reason}")
 
 
 class IdTimeOverflow(IdError, OverflowError):
@@ -26,6 +26,6 @@ class IdTimeOverflow(IdError, OverflowError):
 
     def __init__(self, time_ms: int) -> None:
         super().__init__(
-            f"{time_ms} ms after 1970 does not fit into an id, whose 41 bits of milliseconds reach from 2026 "
-            "to September 2095: is this node's clock right?"
+            f"{time_ms} ms after 1970 does not fit into an id, whose 41 bits of milliseconds reach from "
+            "2026 to September 2095: check this node's clock"
         )

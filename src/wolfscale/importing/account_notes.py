@@ -46,7 +46,8 @@ _LIMITED = (
 )
 _SHARED = (
     "the cluster already has these accounts and roles, which will get the grants of the source's",
-    "they keep the cluster's password, limits, lock and default role; rename any that is somebody else's",
+    "they keep the cluster's password, limits, lock and default role; rename any that belongs to another "
+    "user",
 )
 _JOINING = (
     "these grants will give roles of the cluster to new members, with all that the roles reach there",
@@ -140,7 +141,7 @@ def _of_login(survey: Survey, name: Name) -> _Cases:
         "its plugin ties a session to the leader, until a failover": plugins
         & {"ed25519", "parsec", "gssapi"},
         "each server counts its limits, with the proxy's own use": re.search(r"(HOUR|IONS) [^0]", limits),
-        "the lifetime of its password begins anew": "INTERVAL" in lifetime,
+        "the lifetime of its password starts again": "INTERVAL" in lifetime,
     }
     yield _LIMITED, [f"{named(name)}: {condition}" for condition, holds in conditions.items() if holds]
 

@@ -51,7 +51,7 @@ def parse_prepared(payload: bytes) -> Prepared:
     """
     buffer = PacketBuffer(payload)
     if buffer.uint8() != 0:
-        raise RemoteProtocolError("this answers no prepared statement")
+        raise RemoteProtocolError("the packet is not a response to COM_STMT_PREPARE")
     statement_id = buffer.uint32()
     columns = buffer.uint16()
     return Prepared(statement_id=statement_id, columns=columns, parameters=buffer.uint16())
@@ -106,7 +106,7 @@ def parse_binary_row(payload: bytes, columns: Sequence[Column]) -> tuple[Value, 
     """
     buffer = PacketBuffer(payload)
     if buffer.uint8() != 0:
-        raise RemoteProtocolError("this is no binary row")
+        raise RemoteProtocolError("the packet is not a binary row")
     nulls = buffer.take((len(columns) + 7 + _NULL_BITS_BEFORE_ROW) // 8)
     row: list[Value] = []
     for number, column in enumerate(columns, start=_NULL_BITS_BEFORE_ROW):

@@ -88,7 +88,7 @@ class PacketBuffer:
         if first == 0xFE:
             return self.uint64()
         raise RemoteProtocolError(
-            f"malformed packet: 0x{first:02x} at offset {self.position - 1} is no length-encoded integer"
+            f"malformed packet: 0x{first:02x} at offset {self.position - 1} is not a length-encoded integer"
         )
 
     def lenenc_bytes(self) -> bytes:

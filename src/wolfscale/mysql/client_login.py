@@ -31,4 +31,4 @@ async def finish_login(
         elif payload == _SEND_PASSWORD and password is not None:
             await packets.write(password.encode() + b"\0")
         elif payload != _CACHED or password is None:
-            raise LocalProtocolError(f"the account {user!r} wants a login dialogue that is not supported")
+            raise LocalProtocolError(f"the account {user!r} requires a login dialogue that is not supported")

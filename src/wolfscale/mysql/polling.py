@@ -55,7 +55,7 @@ class Poll:
         self._reader.feed(data)
         while (payload := self._reader.next()) is not None:
             if not payload or not (self._payloads or len(payload) == 1 or payload[0] == ERROR_HEADER):
-                raise RemoteProtocolError("a poll's response is no result set")
+                raise RemoteProtocolError("a poll's response is not a result set")
             if payload[0] == ERROR_HEADER:
                 raise parse_error(payload)
             if payload[0] == EOF_HEADER and self._payloads:

@@ -39,6 +39,7 @@ from wolfscale.mysql.results import (
     parse_ok,
     parse_result_end,
 )
+from wolfscale.wording import counted
 
 BULK_CAPABILITIES = int(DEFAULT_CAPABILITIES | Capability.MARIADB_STMT_BULK_OPERATIONS) & ~int(
     Capability.MYSQL
@@ -60,7 +61,10 @@ class ParameterCountError(LocalProtocolError):
     def __init__(self, expected: int, given: int) -> None:
         self.expected = expected
         self.given = given
-        super().__init__(f"the statement has {expected} placeholders and {given} values were given")
+        super().__init__(
+            f"the statement has {counted(expected, 'placeholder')} and "
+            f"{counted(given, 'value was', 'values were')} given"
+        )
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

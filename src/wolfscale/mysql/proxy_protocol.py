@@ -101,7 +101,7 @@ def _parse_v1(data: bytes | bytearray) -> Header | None:
         return None
     found = _V1.fullmatch(bytes(data[:length]))
     if found is None:
-        raise ValueError("it is no line of version 1")
+        raise ValueError("it is not a valid line of version 1")
     if found[1] is None:
         return Header(length=length, source=None)
     family = ipaddress.IPv4Address if found[1] == b"4" else ipaddress.IPv6Address
@@ -116,7 +116,7 @@ def _parse_v2(data: bytes | bytearray) -> Header | None:
         return None
     signature, command, transport, rest = _V2.unpack_from(data)
     if signature != SIGNATURE_V2 or command not in (_V2_LOCAL, _V2_PROXY):
-        raise ValueError("it is no command of version 2")
+        raise ValueError("it is not a valid command of version 2")
     # The length includes any type-length-value fields after the addresses, which are skipped.
     length = _V2.size + rest
     if len(data) < length:
@@ -157,7 +157,7 @@ def _addresses(source: str, destination: str | None) -> tuple[_Address, _Address
 
 def _port(number: int) -> int:
     if not 0 <= number <= 0xFFFF:
-        raise LocalProtocolError(f"{number} is no port number")
+        raise LocalProtocolError(f"{number} is not a port number")
     return number
 
 

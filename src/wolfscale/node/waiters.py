@@ -87,7 +87,9 @@ class CommitWaiters:
         if actual == term:
             outcome.succeed(index)
         else:
-            outcome.fail(ProposalDropped(f"entry {index} of term {term} gave way to one of term {actual}"))
+            outcome.fail(
+                ProposalDropped(f"entry {index} of term {term} was replaced by one of term {actual}")
+            )
 
 
 class ReadWaiters:

@@ -111,7 +111,7 @@ ACCESS = Statement(kind=_READ, reason="checks access", reads=frozenset())
 _PINNED = int(Effect.TEMPORARY_TABLES | Effect.PERHAPS_TEMPORARY_TABLES | Effect.TABLE_LOCKS)
 THIS_NODE_LEADS = ", and this node is the leader"
 _TOO_OLD = ", but the data of {here} may be too old (max_staleness_seconds)"
-_TOO_FAR = ", but this node's MariaDB is {lag} transactions behind (max_lag)"
+_TOO_FAR = ", but this node's MariaDB is {lag} behind (max_lag)"
 _COUNTERS = ", but only the leader knows the next AUTO_INCREMENT value"
 _NOT_PLAIN = ", but it uses a view or a virtual column that needs the leader"
 _UNPARSED = ", but the proxy had no time to parse it"

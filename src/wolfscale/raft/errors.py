@@ -13,7 +13,7 @@ class NotLeader(RaftError):
 
     def __init__(self, leader: NodeId | None) -> None:
         self.leader = leader
-        hint = f"ask {leader}" if leader else "no leader is known, try again after the election"
+        hint = f"ask {leader}" if leader else "no leader is known; try again after the election"
         super().__init__(f"this member is not the leader: {hint}")
 
 
@@ -32,8 +32,8 @@ class ProposalUncertain(RaftError):
         self.index = index
         self.term = term
         super().__init__(
-            f"leadership of term {term} ended before entry {index} was seen committed: "
-            "its outcome is unknown, look it up in the log before doing it again"
+            f"leadership of term {term} ended before entry {index} was seen committed: its outcome is "
+            "unknown, so look it up in the log before doing it again"
         )
 
 
@@ -59,7 +59,7 @@ class TransferRefused(RaftError):
 
     def __init__(self, reason: str) -> None:
         self.reason = reason
-        super().__init__(f"leadership was not handed over: {reason}")
+        super().__init__(f"leadership was not transferred: {reason}")
 
 
 class HistoriesDiffer(RaftError):
@@ -67,7 +67,7 @@ class HistoriesDiffer(RaftError):
 
     def __init__(self, leader: NodeId, conflict: str) -> None:
         super().__init__(
-            f"the log of the leader {leader} has another history than this node's ({conflict}): "
+            f"the log of the leader {leader} has a different history from this node's ({conflict}): "
             "members were put back to snapshots or old copies of their disks. This node keeps its data, "
             "which may hold acknowledged writes that the others lack. Delete nothing until you have chosen "
             'which data to continue with: see "Members have different histories" in docs/troubleshooting.md'

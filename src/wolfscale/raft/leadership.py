@@ -98,12 +98,12 @@ class Leadership:
         self._refuse_while_transferring()
         if not self.term_start_committed:
             raise MembershipRefused(
-                "this leader has committed nothing of its term yet, try again in a moment"
+                "this leader has committed nothing of its term yet; try again in a moment"
             )
         if state.memberships.current_index > state.commit_index:
             raise MembershipRefused(
-                f"the change at entry {state.memberships.current_index} is not committed yet, "
-                "try again when it is"
+                f"the change at entry {state.memberships.current_index} is not committed yet; try again "
+                "when it is"
             )
         check_single_step(state.membership, membership, state.id)
         index = self._append(EntryKind.MEMBERSHIP, [encode_membership(membership)])
@@ -127,21 +127,21 @@ class Leadership:
         if to is None:
             to = self._most_caught_up_voter()
             if to is None:
-                raise TransferRefused("no other voter has been heard from, start one or add one")
+                raise TransferRefused("no other voter is responding; start one or add one")
         member = state.membership.get(to)
         if member is None or member.suffrage is not Suffrage.VOTER:
             raise TransferRefused(f"{to} is not a voter")
         if not self._is_active(self._progress[to]):
-            raise TransferRefused(f"{to} has not been heard from, name another voter")
+            raise TransferRefused(f"{to} is not responding; name another voter")
         self.transfer_to = to
         self._transfer_elapsed = 0
         self._maybe_transfer(to)
 
     def _refuse_while_transferring(self) -> None:
         if self.transfer_to is not None:
-            raise ProposalDropped(f"leadership is being handed to {self.transfer_to}")
+            raise ProposalDropped(f"leadership is being transferred to {self.transfer_to}")
         if self._is_witness:
-            raise ProposalDropped("this leader is a witness, which hands leadership to a voter")
+            raise ProposalDropped("this leader is a witness, which transfers its leadership to a voter")
 
     def _append(self, kind: EntryKind, datas: Sequence[bytes]) -> Index:
         state = self._state

@@ -91,10 +91,10 @@ def check_single_step(old: Membership, new: Membership, leader: NodeId) -> None:
                 f"the number {member.number} of {member.id} must be below the next one, {new.next_number}"
             )
     if len({member.name for member in new.members}) != len(new.members):
-        raise MembershipRefused("two members have the same name, remove the one that is gone first")
+        raise MembershipRefused("two members have the same name; remove the one that is gone first")
     own = after.get(leader)
     if own is None or own.suffrage is Suffrage.LEARNER:
-        raise MembershipRefused(f"{leader} leads, hand leadership to another voter first")
+        raise MembershipRefused(f"{leader} is the leader; transfer leadership to another voter first")
     if not any(member.suffrage is Suffrage.VOTER for member in new.members):
         raise MembershipRefused("no voter would be left")
 

@@ -35,8 +35,8 @@ class BinlogGap(ReplicationError):
     def __init__(self, after: Gtid | None, why: str) -> None:
         place = f"after {after}" if after is not None else "from its beginning"
         super().__init__(
-            f"the primary's binlog does not go on {place} ({why}): the node must recover its MariaDB before "
-            "it can lead"
+            f"the primary's binlog does not continue {place} ({why}): the node must recover its MariaDB "
+            "before it can lead"
         )
         self.after = after
 
@@ -50,8 +50,8 @@ class LeadershipLost(ReplicationError):
 
     def __init__(self, term: int, why: str) -> None:
         super().__init__(
-            f"this node no longer leads term {term} ({why}): its MariaDB may hold commits that nobody "
-            "acknowledged, and is to be killed and recovered"
+            f"this node is no longer the leader of term {term} ({why}): its MariaDB may hold unacknowledged "
+            "commits, so the node kills and recovers it"
         )
         self.term = term
 
@@ -77,8 +77,8 @@ class Superseded(ReplicationError):
 
     def __init__(self) -> None:
         super().__init__(
-            "while this member was away nobody's data was beyond doubt, and the cluster went on with another "
-            "member's: this one's is made equal to it"
+            "while this member was away, the data of all members was in doubt, and the cluster continued "
+            "with another member's: this member's data is made equal to that"
         )
 
 
@@ -98,7 +98,7 @@ class WritebackLost(ReplicationError):
 
     def __init__(self, directory: Path, why: str) -> None:
         super().__init__(
-            f"the disk under {directory} failed to take MariaDB's writes ({why}), so that its data is to be "
-            "replaced by a copy of a peer's: check the disk"
+            f"the disk under {directory} failed to take MariaDB's writes ({why}), so its data will be "
+            "replaced by a clone of a peer's: check the disk"
         )
         self.directory = directory

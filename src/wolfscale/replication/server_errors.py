@@ -62,8 +62,8 @@ class SettingsRefused(ReplicationError):
         self.missing = tuple(lines)
         text = "".join(f"\n    {line}    # {reason}" for line, reason in lines)
         super().__init__(
-            "the MariaDB server cannot be used with its present configuration. Add to "
-            f"{where}; the node then goes on by itself:{text}"
+            f"the MariaDB server cannot be used with its present configuration. Add to {where}; the node "
+            f"then continues by itself:{text}"
         )
 
 

@@ -206,8 +206,8 @@ def why_unusable(error: OSError | ValueError) -> str:
     """Explain why `ssl` refused a certificate file or a key file."""
     if isinstance(error, ssl.SSLError):
         if error.reason == "KEY_VALUES_MISMATCH":
-            return "the key is another certificate's"
-        return error.reason or "they are no PEM files, or do not belong together"
+            return "the key belongs to another certificate"
+        return error.reason or "they are not PEM files, or do not belong together"
     return error.strerror if isinstance(error, OSError) and error.strerror else str(error)
 
 

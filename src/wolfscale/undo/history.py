@@ -72,7 +72,9 @@ class History:
             self._take_rows(self._maps[event[TABLE_ID]], event)
         elif kind in (EventType.QUERY, EventType.QUERY_COMPRESSED):
             if is_wanted and not (own := statement_of(event)).sql.startswith(("SAVEPOINT ", "COMMIT")):
-                raise Inexact(f"{self._gtid} has a statement, and not only rows: {_shown(own)}")
+                raise Inexact(
+                    f"{self._gtid} contains a statement, and only row changes can be undone: {_shown(own)}"
+                )
             if is_statement(self._flags):
                 self._take_ddl(statement_of(event))
         elif kind == EventType.XID:
@@ -88,7 +90,7 @@ class History:
         if self._gtid in self._wanted:
             self.times[self._gtid] = header.timestamp
             if self._flags & XA_FLAGS:
-                raise Inexact(f"{self._gtid} is a part of an XA transaction")
+                raise Inexact(f"{self._gtid} is part of an XA transaction")
 
     def _take_rows(self, table_map: bytes, event: bytes) -> None:
         table = mapped_table(table_map)

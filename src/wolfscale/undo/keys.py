@@ -29,10 +29,10 @@ def all_rules(tables: Iterable[Table]) -> Iterator[Rule]:
     """Yield the rules of the tables' unique keys and foreign keys."""
     for table in tables:
         for name, key in table.unique_keys.items():
-            yield Rule(key, BEFORE, key, "> 1", f"would duplicate another in the key {name}")
+            yield Rule(key, BEFORE, key, "> 1", f"would duplicate another row in the key {name}")
         for parent, child, *_ in table.foreign_keys:
             if child.table == table.name:
-                yield Rule(child, BEFORE, parent, "< 1", f"would lack its parent in {parent.table}")
+                yield Rule(child, BEFORE, parent, "< 1", f"would lack its parent row in {parent.table}")
         yield from map(_childless, table.children)
 
 
@@ -43,7 +43,7 @@ def cascade_rules(tables: Sequence[Table], steps: Iterable[Step]) -> Iterator[Ru
 
 
 def _childless(key: ForeignKey) -> Rule:
-    return Rule(key.parent, AFTER, key.child, "> 0", f"has children in {key.child.table}")
+    return Rule(key.parent, AFTER, key.child, "> 0", f"has child rows in {key.child.table}")
 
 
 class Keys:

@@ -22,7 +22,7 @@ from wolfscale.mysql.binlog.gtid import Gtid
 from wolfscale.mysql.binlog.header import EventType, check_checksum, parse_header
 from wolfscale.mysql.binlog.log_request import LogRequest
 from wolfscale.mysql.errors import ConnectionLost, ServerError
-from wolfscale.undo.errors import NotInLog, UndoFailed
+from wolfscale.undo.errors import Inexact, NotInLog, UndoFailed
 from wolfscale.undo.stored_log import stored_events
 
 Visit = Callable[[bytes], None]
@@ -71,14 +71,18 @@ class LogReader:
         """Visit the events from one transaction to at least another, without those of earlier calls.
 
         Raises:
-            NotInLog: neither a member nor the store has the first transaction, or one that follows it.
+            NotInLog: neither a member nor the store has the log from the first transaction on.
+            Inexact: the first transaction was read, but the log has a gap after it.
             ConnectionLost: no member responds, or the last transaction was lost with its leader.
         """
         if self._reached == last:
             return
         # Each term begins with a write of the leader, so a client's transaction follows one of its term.
         self._reached = self._reached or replace(first, sequence=first.sequence - 1)
-        await self._read_on(replace(_REQUEST, leader_position=str(last)), visit)
+        try:
+            await self._read_on(replace(_REQUEST, leader_position=str(last)), visit)
+        except NotInLog as error:
+            raise self._missing(first) from error
         if self._reached.server_id > last.server_id or self._reached.sequence < last.sequence:
             raise ConnectionLost("the leader has changed")
 
@@ -103,6 +107,20 @@ class LogReader:
                 f"no member sends the log after {self._reached or 'that time'}, so the search is incomplete: "
                 "run it again"
             ) from error
+
+    def _missing(self, first: Gtid) -> Inexact:
+        """Return the error that says which part of the log from a transaction on is missing."""
+        if self._begun is not None and self._begun.sequence >= first.sequence:
+            return Inexact(
+                f"the log has a gap after {self._begun}, and an undo must see all changes since {first}"
+            )
+        # The store is read only where it leads up to a member's log, so its earlier files are not known.
+        stored = (
+            "there is no [backup] target"
+            if self._store is None
+            else "the backups' log lacks it or has a gap after it"
+        )
+        return NotInLog(f"no member's log has transaction {first}, and {stored}")
 
     async def _read_on(self, request: LogRequest, visit: Visit) -> None:
         """Read to the end of the log; the members may drop more of it whenever the store is being read."""
@@ -170,7 +188,7 @@ class LogReader:
 
     async def _from_members(self, request: Callable[[], LogRequest], visit: Visit) -> None:
         """Visit the events of the first member that has them."""
-        problem: Exception = ConnectionLost("no member sends its log: look with `wolfscale status`")
+        problem: Exception = ConnectionLost("no member sends its log: see `wolfscale status`")
         # The leader is spared the long first read. Later ones hold locks, and cannot wait for a follower.
         preferred = self._leader() if self._has_caught_up else None
         for address in filter(None, dict.fromkeys([preferred, *self._members()])):
@@ -179,7 +197,7 @@ class LogReader:
             except _EnoughRead:
                 return None
             except ServerError:
-                problem = NotInLog("no member's log has this transaction, and no store of backups")
+                problem = NotInLog("no member's log continues at the requested position")
             except (OSError, trio.BrokenResourceError, trio.TooSlowError):
                 continue
         raise problem

@@ -18,6 +18,7 @@ from wolfscale.undo.history import History
 from wolfscale.undo.records import Undone
 from wolfscale.undo.spool import check_room
 from wolfscale.undo.tables import Columns, Table
+from wolfscale.wording import counted
 
 PIECE_STEPS, PIECE_BYTES = 5000, 1 << 20
 SAMPLES: Final = 3
@@ -128,7 +129,7 @@ class Plan:
                     )
                     self._add(table, step, is_of_undo=gtid in history.of_undos)
             changes[gtid] += len(rows)
-            progress(f"read {self.size} changes")
+            progress(f"read {counted(self.size, 'change')}")
 
     def piece(self, below: int) -> list[Step]:
         """Return the next steps below a number, the newest first, without those of rows in conflict."""

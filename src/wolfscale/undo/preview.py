@@ -7,6 +7,7 @@ from wolfscale.mysql.client import Connection
 from wolfscale.undo.keys import Keys, all_rules
 from wolfscale.undo.later_changes import LaterChanges
 from wolfscale.undo.plan import Plan
+from wolfscale.wording import counted
 
 _ROUNDS: Final = 10
 """A row that is left may be in the way of another. Longer chains of that are found by the undo itself."""
@@ -28,4 +29,4 @@ async def find_conflicts(session: Connection, plan: Plan, progress: Callable[[st
             if not (conflicts := await keys.violations(steps, locks=False)):
                 break
         below = steps[-1].number
-        progress(f"checked {plan.size - below} of {plan.size} changes")
+        progress(f"checked {plan.size - below} of {counted(plan.size, 'change')}")

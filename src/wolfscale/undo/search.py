@@ -16,6 +16,7 @@ from wolfscale.mysql.binlog.two_phase_alter import is_dummy
 from wolfscale.mysql.changed_tables import TableName, subject_of
 from wolfscale.replication.log.group_tables import statement_of
 from wolfscale.replication.mariadb.schema import SCHEMA
+from wolfscale.wording import counted
 
 _VERBS: Final[dict[int, str]] = {
     EventType.WRITE_ROWS: "INSERT INTO",
@@ -34,11 +35,6 @@ class Found(NamedTuple):
     text: str
     rows: int = 0
     statement: Statement | None = None
-
-
-def counted(rows: int) -> str:
-    """Return a number of rows with its noun."""
-    return f"{rows} row{'s' * (rows != 1)}"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -121,4 +117,6 @@ class Search:
         """Report the rows of the last group."""
         counts, self._counts, self._table_maps = self._counts, Counter(), {}
         for what, rows in counts.items():
-            self._report(Found(self._began, self._gtid, f"{what}: {counted(rows)}" if rows else what, rows))
+            self._report(
+                Found(self._began, self._gtid, f"{what}: {counted(rows, 'row')}" if rows else what, rows)
+            )

@@ -161,7 +161,7 @@ async def describe(catalog: Catalog, table_maps: Mapping[TableName, bytes]) -> l
         if (status := statuses.get(name)) is None:
             raise Inexact(f"the table {name} no longer exists")
         if status.engine != "InnoDB":
-            raise Inexact(f"{name} has the engine {status.engine}, and not InnoDB")
+            raise Inexact(f"{name} has the engine {status.engine}, not InnoDB")
         if status.type != "BASE TABLE":
             raise Inexact(f"{name} is a {status.type.lower()} table")
         if not any(column.is_primary for column in columns[name]):

@@ -30,6 +30,7 @@ from wolfscale.undo.plan import Plan, Step
 from wolfscale.undo.preview import find_conflicts
 from wolfscale.undo.records import Record
 from wolfscale.undo.tables import describe
+from wolfscale.wording import counted
 
 _Result = TypeVar("_Result")
 
@@ -154,7 +155,7 @@ class Undo:
                 await self._cluster.pace({gtid.sequence for gtid in self._written})
                 async with self._cluster.target.definition(session, [records.TABLE]):
                     await self._write(session, steps)
-                self._progress(f"undone {plan.size - self._below} of {plan.size} changes")
+                self._progress(f"undone {plan.size - self._below} of {counted(plan.size, 'change')}")
             raise Conflicts
 
         await self._on_leader(work)

@@ -29,7 +29,7 @@ class WalFull(WalError):
     def __init__(self, file: Path, cause: OSError) -> None:
         self.file = file
         super().__init__(
-            f"{file}: {cause.strerror or cause}: nothing was appended, free some space on this file system"
+            f"{file}: {cause.strerror or cause}: nothing was appended; free some space on this file system"
         )
 
 
@@ -38,7 +38,7 @@ class WalWriteFailed(WalError):
 
     def __init__(self, file: Path, cause: OSError) -> None:
         self.file = file
-        super().__init__(f"{file}: {cause.strerror or cause}: nothing was appended, check the disk")
+        super().__init__(f"{file}: {cause.strerror or cause}: nothing was appended; check the disk")
 
 
 class WalSyncFailed(WalError):
@@ -52,8 +52,8 @@ class WalSyncFailed(WalError):
     def __init__(self, file: Path, cause: OSError) -> None:
         self.file = file
         super().__init__(
-            f"{file}: {cause.strerror or cause}: it is unknown what is on the disk; nothing more is written, "
-            "check the disk and start this node again"
+            f"{file}: {cause.strerror or cause}: what the disk holds is unknown, so nothing more is "
+            "written; check the disk and start this node again"
         )
 
 

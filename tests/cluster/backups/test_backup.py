@@ -118,8 +118,8 @@ async def test_backup_ends_when_its_follower_begins_to_lead(cluster: ClusterUnde
             stream += piece
         told = b"".join([piece async for piece in process.stderr]).decode()
         assert await process.wait() == Exit.FAILED
-    assert "began or ceased to lead" in told
-    with pytest.raises(BackupUnreadable, match="is cut"):
+    assert "became or ceased to be the leader" in told
+    with pytest.raises(BackupUnreadable, match="is truncated"):
         list(BackupReader(io.BytesIO(stream), "the backup").pieces())
 
 

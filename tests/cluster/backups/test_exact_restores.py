@@ -226,7 +226,7 @@ async def test_ddl_of_the_log_runs_with_the_settings_that_the_cluster_had(tmp_pa
         options = ("--backup", catalog.backups[0].name, "--disable-events", *config_of(restored, 1))
         code, told, words = await wolfscale("restore", str(tmp_path), *options)
         assert (code, "settings have changed" in words) == (Exit.INEXACT, True), words
-        assert b"another time zone" in told
+        assert b"unlike this machine" in told
         assert f"should get too: {PRECISION}\n".encode() in told
         await restored.start()
         events = "SELECT status FROM information_schema.events"

@@ -90,7 +90,7 @@ async def test_merges_after_a_cascade_and_after_a_drop_lose_no_row_and_reuse_no_
         assert "the trigger `shop`.`tidy`" in told
         for arguments, refusal in {
             ("shop",): "the database earlier exists",
-            ("gone", "--into", "gone"): "a new name",
+            ("gone", "--into", "gone"): "a name for a new database",
             ("mysql.db",): "is a system schema",
             ("a.b.c",): "is not the name",
             ("shop", "--into", "other", "--until", "0-1-999999"): "does not reach",

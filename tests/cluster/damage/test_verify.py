@@ -184,7 +184,7 @@ async def test_wrong_index_is_named_and_rebuilt_on_leader_majority_or_follower(c
     code, report, words = await verify(cluster, "demo.zoned", "--repair")
     assert code == 0, (words, report)
     assert "demo.zoned: the index day differs" in words
-    assert ("rows fetched: 99" in words) == (engine == "MyISAM")
+    assert ("99 rows were fetched" in words) == (engine == "MyISAM")
     sql = "SELECT MIN(id), MAX(id) FROM demo.zoned FORCE INDEX (day) WHERE day = '2026-02-03'"
     assert [await cluster.query(number, sql) for number in cluster.numbers] == [((48, 71),)] * 3
     await wait_sound(cluster)

@@ -25,7 +25,7 @@ HORIZON_MEBIBYTES = 8
 async def test_bootstrapping_beside_a_living_cluster_is_refused(cluster: ClusterUnderTest) -> None:
     code, said = await cluster.exit_of(cluster.stranger(), bootstrap=True)
     assert code not in {0, None}
-    assert "living cluster" in said
+    assert "running cluster" in said
     assert "Traceback" not in said
     await assert_identical(cluster)
 
@@ -114,7 +114,7 @@ async def test_founder_beside_sleeping_peers_ends_when_one_of_them_is_back(
             cluster.launch(number)
     [(code, said)] = ended
     assert code not in {0, None}
-    assert "living cluster that does not know this node" in said
+    assert "running cluster that does not know this node" in said
     assert "Traceback" not in said
     cluster.wipe(lost)
     cluster.launch(lost)

@@ -17,6 +17,7 @@ from wolfscale.cli.common.exits import Exit
 from wolfscale.mysql.binlog.events import gtid_of
 from wolfscale.mysql.binlog.gtid import parse_gtid
 from wolfscale.mysql.binlog.header import EventType
+from wolfscale.undo.errors import Inexact, NotInLog
 from wolfscale.undo.log import LogReader
 
 pytestmark = pytest.mark.cluster
@@ -71,12 +72,12 @@ async def test_second_run_takes_the_corrected_rows_and_brings_none_back_twice(cl
     gtid = await commit(cluster, "DELETE FROM orders")
     await commit(cluster, "INSERT INTO orders (id) VALUES (5)")
     _, said = await undo(cluster, gtid, "--leave-conflicts", "--yes")
-    assert "would duplicate another in the key PRIMARY" in said
+    assert "would duplicate another row in the key PRIMARY" in said
     await commit(cluster, "DELETE FROM orders")
     assert (await undo(cluster, gtid, "--yes"))[0] == Exit.OK
     assert await run(cluster, 1, ["SELECT id, state FROM orders"]) == [((5, "open"),)]
     code, said = await undo(cluster, gtid, "--yes")
-    assert (code, "All of it is undone already" in said) == (Exit.OK, True)
+    assert (code, "All changes are already undone" in said) == (Exit.OK, True)
 
 
 async def test_wrong_arguments_get_their_cause(cluster):
@@ -84,8 +85,8 @@ async def test_wrong_arguments_get_their_cause(cluster):
     gtid = await commit(cluster, "DELETE FROM orders")
     domain, term, sequence = gtid.split("-")
     for arguments, exit_code, words in (
-        (["orders"], Exit.USAGE, "is no GTID"),
-        ([""], Exit.USAGE, "is no GTID"),
+        (["orders"], Exit.USAGE, "is not a GTID"),
+        ([""], Exit.USAGE, "is not a GTID"),
         (["0-1-0"], Exit.FAILED, "check the GTID"),
         ([f"{domain}-{term}9-{sequence}"], Exit.FAILED, "check the GTID"),
         (
@@ -93,7 +94,7 @@ async def test_wrong_arguments_get_their_cause(cluster):
             Exit.FAILED,
             f"nothing was changed: the log has no transaction {gtid}000",
         ),
-        (["find", "--since", "noon"], Exit.USAGE, "is no time"),
+        (["find", "--since", "noon"], Exit.USAGE, "is not a valid time"),
         (["find", "--since", shown_time(time.time() + 600)], Exit.FAILED, "no transaction"),
         (["find", "--until", "2020-01-01"], Exit.FAILED, "the log begins at"),
     ):
@@ -118,7 +119,7 @@ async def test_store_supplies_a_transaction_that_the_log_has_dropped(tmp_path):
         config.write_text(with_store.replace(str(store), str(tmp_path)))
 
         async def is_dropped():
-            return "no member's log has this transaction" in (await undo(cluster, gtid))[1]
+            return f"no member's log has transaction {gtid}" in (await undo(cluster, gtid))[1]
 
         await until(is_dropped, "the log to drop the mistake", every=1)
         config.write_text(with_store)
@@ -127,6 +128,28 @@ async def test_store_supplies_a_transaction_that_the_log_has_dropped(tmp_path):
         code, said = await undo(cluster, gtid, "--yes")
         assert code == Exit.OK, said
         assert await run(cluster, 1, ["SELECT COUNT(*) FROM orders"]) == [((100,),)]
+
+
+async def test_gap_in_the_log_is_told_from_a_transaction_that_the_log_lacks():
+    async with planned(1, SHORT_LOG) as cluster:
+        await cluster.start()
+        await run(cluster, 1, ORDERS)
+        first = parse_gtid(await commit(cluster, "DELETE FROM orders"))
+        async with open_cluster(read(cluster.node(1).config_path)) as reached:
+            await reached.log.read(first, first, lambda _: None)
+            await run(cluster, 1, ["CREATE TABLE bulk (id INT PRIMARY KEY, v LONGBLOB)"])
+            unread = (await cluster.status(1)).log.last_index
+            while (await cluster.status(1)).log.first_index <= unread:
+                await run(cluster, 1, ["TRUNCATE bulk"])
+                insert_bulk(cluster, 1, 4)
+            last = parse_gtid(await commit(cluster, "INSERT INTO orders (id) VALUES (1)"))
+            with pytest.raises(Inexact, match=f"has a gap after .* all changes since {first}") as gap:
+                await reached.log.read(first, last, lambda _: None)
+        assert not isinstance(gap.value, NotInLog)
+        code, said = await undo(cluster, str(first))
+        assert code == Exit.FAILED
+        assert f"no member's log has transaction {first}, and there is no [backup] target" in said
+        assert f"restore-tables DATABASE.TABLE --until {first}" in said
 
 
 async def test_log_that_is_shortened_while_the_store_is_read_leaves_no_gap(tmp_path, monkeypatch):

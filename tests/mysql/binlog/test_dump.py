@@ -128,7 +128,7 @@ def test_eof_packet_ends_the_dump() -> None:
     "payload", [b"", b"\0", b"\0\xee\0" + b"x" * 30, b"\x07" * 30, b"\0\xef\0" + b"x" * 18]
 )
 def test_packet_that_is_no_event_is_refused(payload: bytes) -> None:
-    with pytest.raises(BinlogError, match="no binlog event"):
+    with pytest.raises(BinlogError, match="not a binlog event"):
         DumpDecoder().feed(struct.pack("<I", len(payload)) + payload)
 
 

@@ -118,7 +118,7 @@ def test_encrypted_file_is_refused(tmp_path: Path) -> None:
 
 
 def test_file_that_is_no_binlog_is_refused(tmp_path: Path) -> None:
-    with pytest.raises(BinlogError, match="no binlog"):
+    with pytest.raises(BinlogError, match="not a binary log"):
         scan(tmp_path, b"hello world")
 
 

@@ -50,7 +50,7 @@ async def test_purge_before_any_read_ends_the_dump_with_an_error(monkeypatch, si
             break
         packets, unfinished = split_packets(data)
         if not unfinished:
-            assert b"slower than the log is dropped" in packets.pop()
+            assert b"purged before the replica had read it" in packets.pop()
         assert whole.startswith(b"".join([*packets, unfinished]))
         with pytest.raises(ServerError, match="the log does not have"):
             await dump_of(log, position=position)

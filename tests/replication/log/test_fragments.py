@@ -101,7 +101,7 @@ def test_header_of_a_usual_fragment_is_small() -> None:
 
 def test_fragment_of_a_newer_version_says_what_to_do() -> None:
     data = encode_fragment(Fragment(gtid=GTID, flags2=4, number=1, is_last=True, body=b""))
-    with pytest.raises(FragmentDamaged, match="update this node"):
+    with pytest.raises(FragmentDamaged, match="upgrade this node"):
         decode_fragment(b"\x03" + data[1:])
     assert sequence_of(b"\x03" + data[1:]) == 0
 

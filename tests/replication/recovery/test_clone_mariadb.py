@@ -284,7 +284,7 @@ async def test_clone_that_finds_no_room_says_so_and_leaves_the_old_data() -> Non
                 await clone(donor, recipient, lambda: None)
         finally:
             resource.setrlimit(resource.RLIMIT_FSIZE, limits)
-        assert "is the disk full?" in str(failed.value.exceptions[0])
+        assert "whether the disk is full" in str(failed.value.exceptions[0])
         assert await still_boots(recipient)
 
 

@@ -52,15 +52,16 @@ def check_definition(gateway: SqlGateway, request: DdlRequest) -> None:
         raise Problem(
             422,
             "no_definition",
-            "`ddl` takes CREATE, ALTER, DROP, RENAME or TRUNCATE of what is no account: change rows with "
-            "/write/insert and its kind, ask with /query, and use the MySQL port for the rest",
+            "`ddl` takes CREATE, ALTER, DROP, RENAME or TRUNCATE, except for accounts: change rows with "
+            "/write/insert, /write/update or /write/delete, read with /query, and use the MySQL port for "
+            "the rest",
             field="ddl",
         )
     if seen.is_temporary:
         raise Problem(
             422,
             "temporary_table",
-            "a temporary table would be gone with the answer to this request: make a table",
+            "a temporary table would be dropped at the end of this request: create an ordinary table",
             field="ddl",
         )
     for name in sorted(seen.schemas & (SYSTEM_SCHEMAS - _READABLE)):
@@ -111,13 +112,13 @@ async def _run(session: LeaderSession, ddl: str) -> Result:
         try:
             result = await session.connection.query(ddl)
         except (ConnectionLost, RemoteProtocolError) as error:
-            raise OutcomeUnknown("the connection to the leader broke before it answered") from error
+            raise OutcomeUnknown("the connection to the leader broke before it responded") from error
         except ServerError as error:
             if error.errno in SERVER_GOES:
-                raise OutcomeUnknown("the leader ended the session before it answered") from error
+                raise OutcomeUnknown("the leader ended the session before it responded") from error
             raise
     if result.gtid is not None and not await session.wait_committed(result.gtid):
-        raise OutcomeUnknown("the leader changed before a majority was known to hold the change")
+        raise OutcomeUnknown("the leader changed before a majority had confirmed the change")
     return result
 
 

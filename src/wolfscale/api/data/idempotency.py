@@ -83,7 +83,7 @@ async def claim(connection: Connection, key: RetryKey) -> bytes | None:
             raise Problem(
                 409,
                 "in_progress",
-                f"another request with this {HEADER} is under way: try again to get its answer",
+                f"another request with this {HEADER} is still running: try again to get its response",
                 field=HEADER,
                 headers={"Retry-After": "1"},
             ) from error
@@ -113,8 +113,8 @@ async def claim(connection: Connection, key: RetryKey) -> bytes | None:
         raise Problem(
             409,
             "outcome_unknown",
-            f"a definition was begun with this {HEADER} and its end was not seen, or it still runs: look at "
-            "the schema, and send it with a new key if it is not there",
+            f"a DDL statement was started with this {HEADER}, and is still running or has an unknown "
+            "outcome: check the schema, and send the statement with a new key if its change is missing",
             field=HEADER,
         )
     return stored

@@ -94,17 +94,21 @@ class QueryRequest(BaseModel):
         default=None, description="Default: `session` where `after` is given, else `strong`."
     )
     after: Annotated[str, Field(pattern=GTID_PATTERN)] | None = Field(
-        default=None, description="The GTID of a write that the query shall see."
+        default=None, description="The GTID of a write that the query must see."
     )
-    max_rows: int = Field(default=DEFAULT_ROWS, ge=1, le=MAX_ROWS, description="The answer has no more rows.")
+    max_rows: int = Field(
+        default=DEFAULT_ROWS, ge=1, le=MAX_ROWS, description="The most rows that the response may have."
+    )
     timeout_ms: int = Field(
         default=DEFAULT_TIMEOUT_MS,
         ge=1,
         le=MAX_TIMEOUT_MS,
         description="How long the server may take, in milliseconds.",
     )
-    rows: RowForm = Field(default=RowForm.OBJECTS, description="What a row is in the answer.")
-    integers: Integers = Field(default=Integers.NUMBER, description="How integers stand in the answer.")
+    rows: RowForm = Field(default=RowForm.OBJECTS, description="The form of each row in the response.")
+    integers: Integers = Field(
+        default=Integers.NUMBER, description="How integers are written in the response."
+    )
 
 
 class ColumnBody(BaseModel):

@@ -67,8 +67,8 @@ class Reader:
             raise Problem(
                 422,
                 "no_query",
-                "`sql` takes SELECT, WITH, VALUES, SHOW, DESCRIBE or EXPLAIN: change rows with /write/insert "
-                "and its kind, and tables with /write/ddl",
+                "`sql` takes SELECT, WITH, VALUES, SHOW, DESCRIBE or EXPLAIN: change rows with "
+                "/write/insert, /write/update or /write/delete, and tables with /write/ddl",
                 field="sql",
             )
         self._refuse_own_schema(request, seen)
@@ -83,7 +83,7 @@ class Reader:
                 raise Problem(
                     422,
                     "missing_parameter",
-                    f"the statement has :{place.name}, and `parameters` does not",
+                    f"the statement has the placeholder :{place.name}, which is missing from `parameters`",
                     field=f"parameters.{place.name}",
                 )
             values.append(_value(given[place.name], f"parameters.{place.name}"))
@@ -94,7 +94,7 @@ class Reader:
             raise Problem(
                 422,
                 "unknown_parameter",
-                f"the statement has no :{unused[0]}",
+                f"the statement has no placeholder :{unused[0]}",
                 field=f"parameters.{unused[0]}",
             )
         return b"".join((*pieces, text[end:])).decode(), values
@@ -213,7 +213,10 @@ async def _run(
         except ParameterCountError as error:
             raise Problem(422, "parameter_count", str(error), field="parameters") from error
     raise Problem(
-        504, "too_slow", f"no answer within {request.timeout_ms} ms; see `timeout_ms`", field="timeout_ms"
+        504,
+        "too_slow",
+        f"the query did not finish within {request.timeout_ms} ms; see `timeout_ms`",
+        field="timeout_ms",
     )
 
 

@@ -53,7 +53,7 @@ def json_type(value: Json) -> str:
         case None:
             return "null"
         case bool():
-            return "a truth value"
+            return "a boolean"
         case int():
             return "an integer"
         case Decimal() | float():
@@ -107,7 +107,7 @@ def free_parameter(value: Json) -> Parameter:
         case str():
             text = _to_text(value)
             if text is None:
-                raise ValueRefused("a string must be Unicode: it holds half of a surrogate pair")
+                raise ValueRefused("a string must be valid Unicode, and this one has an unpaired surrogate")
             return text
         case {"base64": str(text)} if len(value) == 1:
             data = _to_bytes(text)
@@ -115,8 +115,8 @@ def free_parameter(value: Json) -> Parameter:
                 raise ValueRefused("base64 takes standard base64 with its padding")
             return data
     raise ValueRefused(
-        f"a placeholder takes null, a truth value, a number, a string or an object with base64, "
-        f"not {json_type(value)}"
+        "a placeholder takes null, a boolean, a number, a string or an object with base64, not "
+        f"{json_type(value)}"
     )
 
 
@@ -234,18 +234,18 @@ def _to_document(value: Json) -> str | None:
 
 _TO_PARAMETER: dict[Holds, tuple[Callable[[Json], Parameter], str]] = {
     Holds.INTEGER: (_to_integer, "an integer of at most 64 bits"),
-    Holds.BITS: (_to_bits, "an integer from 0, or a truth value"),
-    Holds.DECIMAL: (_to_decimal, "a number, or one in a string"),
+    Holds.BITS: (_to_bits, "a non-negative integer, or a boolean"),
+    Holds.DECIMAL: (_to_decimal, "a number, or a string that holds one"),
     Holds.SINGLE: (_to_single, "a number within its range"),
     Holds.DOUBLE: (_to_double, "a number within its range"),
-    Holds.TEXT: (_to_text, "a string of Unicode"),
+    Holds.TEXT: (_to_text, "a string of valid Unicode"),
     Holds.BINARY: (_to_bytes, "standard base64 in a string"),
     Holds.DATE: (_matching(_DATE), 'a string such as "2024-12-31"'),
     Holds.DATETIME: (_matching(_DATETIME), 'a string such as "2024-12-31T23:59:59.5", without a zone'),
     Holds.TIMESTAMP: (_to_timestamp, 'a string such as "2024-12-31T23:59:59Z" (UTC unless it has a zone)'),
     Holds.TIME: (_matching(_TIME), 'a string such as "23:59:59.5"'),
     Holds.YEAR: (_to_year, "a year as an integer"),
-    Holds.JSON: (_to_document, "a JSON value without half surrogate pairs"),
+    Holds.JSON: (_to_document, "a JSON value without unpaired surrogates"),
 }
 
 

@@ -11,7 +11,7 @@ def _text(text: str) -> str:
     try:
         text.encode()
     except UnicodeEncodeError:
-        raise ValueError("it is no Unicode: it holds half of a surrogate pair") from None
+        raise ValueError("it is not valid Unicode: it has an unpaired surrogate") from None
     return text
 
 
@@ -67,7 +67,9 @@ class Delete(_Request):
 
 
 class _WithAnswer(_Request):
-    integers: Integers = Field(default=Integers.NUMBER, description="How the answer writes a new row's id.")
+    integers: Integers = Field(
+        default=Integers.NUMBER, description="How a new row's id is written in the response."
+    )
 
 
 class InsertRequest(Insert, _WithAnswer):

@@ -37,7 +37,7 @@ def refuse_system_schema(name: str, field: str) -> None:
         raise Problem(
             403,
             "system_database",
-            f"the database {name} belongs to the servers and the cluster: nothing in it is changed over HTTP",
+            f"the database {name} is a system schema, which cannot be changed over HTTP",
             field=field,
         )
 
@@ -161,7 +161,7 @@ def _where(table: Table, where: Mapping[str, Any], field: str) -> tuple[str, tup
             raise Problem(
                 422,
                 "null_in_key",
-                f"{table.label}.{column.name} is null in where_key: a key with null names no single row",
+                f"{table.label}.{column.name} is null in where_key: a null value does not identify a row",
                 field=f"{field}.{name}",
             )
         given[column.name] = _convert(table, column, value, f"{field}.{name}")
@@ -176,8 +176,8 @@ def _no_key(table: Table, given: set[str], field: str) -> Problem:
         return Problem(
             422,
             "no_key",
-            f"the table {table.label} has no primary or unique key, so no single row can be named: change it "
-            "through the MySQL port",
+            f"the table {table.label} has no primary or unique key, so a row cannot be identified: change "
+            "it through the MySQL port",
             field=field,
         )
     keys = "; or ".join(", ".join(key.columns) for key in table.keys)

@@ -113,8 +113,8 @@ class Writer:
             raise Problem(
                 422,
                 "no_database",
-                "the table is in no database: name it in `database`. Only a node with a MariaDB can have a "
-                "default (`database` in [database] of its configuration), a witness cannot",
+                "no database is selected for the table: name one in `database`. Only a node with a MariaDB "
+                "can have a default (`database` in [database] of its configuration); a witness cannot",
                 field=field,
             )
         refuse_system_schema(name, field)
@@ -163,7 +163,8 @@ class Writer:
             raise Problem(
                 422,
                 "key_is_ambiguous",
-                f"where_key names {matched or result.affected_rows} rows of {table.label}: nothing was done",
+                f"where_key matches {matched or result.affected_rows} rows of {table.label}, so nothing was "
+                "changed",
                 field=f"{field}where_key",
             )
         new_id = statement.id if statement.id is not None else result.last_insert_id or None
@@ -216,7 +217,7 @@ async def present_gtid(session: LeaderSession) -> str | None:
     """
     gtid = await session.connection.value("SELECT @@GLOBAL.gtid_binlog_pos")
     if gtid and not await session.wait_committed(gtid):
-        raise OutcomeUnknown("the cluster's leader changed while an earlier answer was looked up")
+        raise OutcomeUnknown("the cluster's leader changed while an earlier response was being looked up")
     return gtid or None
 
 
@@ -289,13 +290,13 @@ async def commit(session: LeaderSession) -> str | None:
     try:
         gtid = (await session.connection.query("COMMIT")).gtid
     except (ConnectionLost, RemoteProtocolError) as error:
-        raise OutcomeUnknown("the connection to the leader broke before it answered the commit") from error
+        raise OutcomeUnknown("the connection to the leader broke before it confirmed the commit") from error
     except ServerError as error:
         if error.errno in SERVER_GOES:
-            raise OutcomeUnknown("the leader ended the session while it committed") from error
+            raise OutcomeUnknown("the leader ended the session during the commit") from error
         raise
     if gtid is not None and not await session.wait_committed(gtid):
-        raise OutcomeUnknown("the leader changed before a majority was known to hold the change")
+        raise OutcomeUnknown("the leader changed before a majority had confirmed the change")
     return gtid
 
 
@@ -308,11 +309,13 @@ async def roll_back(connection: Connection) -> None:
 def unknown_problem(error: OutcomeUnknown, *, retry_is_safe: bool) -> Problem:
     """Return the error response for a write whose outcome is unknown."""
     advice = (
-        f"send it again with the same {idempotency.HEADER}: it is executed once"
+        f"send it again with the same {idempotency.HEADER}: it is executed only once"
         if retry_is_safe
-        else f"look before you send it again, and send an {idempotency.HEADER} to make that safe"
+        else f"check the data before you send it again; an {idempotency.HEADER} would make a retry safe"
     )
-    return Problem(504, "outcome_unknown", f"{error}: whether it is kept is unknown; {advice}")
+    return Problem(
+        504, "outcome_unknown", f"{error}, so whether the change is committed is unknown; {advice}"
+    )
 
 
 def no_leader_problem(error: Exception) -> Problem:
@@ -320,6 +323,6 @@ def no_leader_problem(error: Exception) -> Problem:
     return Problem(
         503,
         "no_leader",
-        f"no node takes writes now, and nothing was done ({error}): try again",
+        f"no node accepts writes now, so nothing was changed ({error}): try again",
         headers={"Retry-After": "1"},
     )

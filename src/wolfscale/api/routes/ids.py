@@ -11,7 +11,7 @@ from wolfscale.api.services import Services
 from wolfscale.errors import WolfScaleError
 from wolfscale.ids import MAX_COUNT, IdsUnavailable
 
-Count = Annotated[int, Query(ge=1, le=MAX_COUNT, description="how many")]
+Count = Annotated[int, Query(ge=1, le=MAX_COUNT, description="The number of ids.")]
 
 
 class Ids(BaseModel):
@@ -30,7 +30,9 @@ def router(services: Services) -> APIRouter:
     """Return the route that issues snowflake ids."""
     routes = APIRouter(tags=["ids"])
 
-    @routes.get("/ids", responses={503: {"model": ProblemBody, "description": "This node gives none now."}})
+    @routes.get(
+        "/ids", responses={503: {"model": ProblemBody, "description": "This node cannot issue ids now."}}
+    )
     async def ids(count: Count = 1) -> Ids:
         """Return `count` ids that no node of the cluster has issued before or will issue again."""
         taken = await take_ids(services, count)
@@ -47,7 +49,7 @@ async def take_ids(services: Services, count: int) -> list[int]:
     """
     try:
         if services.ids is None:
-            raise IdsUnavailable("it is starting, ask again")
+            raise IdsUnavailable("it is starting; try again")
         return await services.ids.take(count)
     except WolfScaleError as error:
         wait_ms = error.retry_ms if isinstance(error, IdsUnavailable) else 0

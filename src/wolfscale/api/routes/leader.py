@@ -13,9 +13,15 @@ from wolfscale.api.switching import SwitchedOver, SwitchOverFailed
 _RESPONSES: dict[int | str, dict[str, object]] = {
     400: {"model": ProblemBody, "description": "No JSON."},
     404: {"model": ProblemBody, "description": "No member has this name."},
-    409: {"model": ProblemBody, "description": "This member cannot lead now; the old leader goes on."},
-    503: {"model": ProblemBody, "description": "No leader now, or nobody took over; nothing is lost."},
-    504: {"model": ProblemBody, "description": "Not known to be done in time: look at `/cluster`."},
+    409: {"model": ProblemBody, "description": "This member cannot lead now; the leader has not changed."},
+    503: {
+        "model": ProblemBody,
+        "description": "There is no leader now, or no member took over; nothing is lost.",
+    },
+    504: {
+        "model": ProblemBody,
+        "description": "The request timed out, and its outcome is unknown: see `/cluster`.",
+    },
 }
 
 
@@ -44,7 +50,7 @@ def router(services: Services) -> APIRouter:
     async def switch_over(body: LeaderRequest) -> SwitchedOver:
         """Transfer leadership to another member, and respond when that member takes writes."""
         if services.leader is None:
-            raise Problem(503, "starting", "this node is starting, ask again")
+            raise Problem(503, "starting", "this node is starting; try again")
         try:
             return await services.leader.switch_over(
                 body.to, accept_damage=body.accept_damage, wait_seconds=body.wait_seconds

@@ -13,9 +13,12 @@ from wolfscale.api.serving.json_body import StrictJsonRoute
 _RESPONSES: dict[int | str, dict[str, object]] = {
     400: {"model": ProblemBody, "description": "No JSON."},
     404: {"model": ProblemBody, "description": "No member has this name."},
-    409: {"model": ProblemBody, "description": "The cluster could take no writes without this member."},
-    503: {"model": ProblemBody, "description": "No leader now; nothing has changed."},
-    504: {"model": ProblemBody, "description": "Not known to be done in time: look at `/cluster`."},
+    409: {"model": ProblemBody, "description": "The cluster could not accept writes without this member."},
+    503: {"model": ProblemBody, "description": "There is no leader now; nothing has changed."},
+    504: {
+        "model": ProblemBody,
+        "description": "The request timed out, and its outcome is unknown: see `/cluster`.",
+    },
 }
 
 
@@ -39,7 +42,7 @@ def router(services: Services) -> APIRouter:
     async def remove_member(body: RemovalRequest) -> MemberRemoved:
         """Remove a member for good; its node stops by itself."""
         if services.members is None:
-            raise Problem(503, "starting", "this node is starting, ask again")
+            raise Problem(503, "starting", "this node is starting; try again")
         try:
             return await services.members.remove(body.member)
         except RemovalFailed as error:

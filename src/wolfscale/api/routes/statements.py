@@ -20,7 +20,7 @@ def router(services: Services) -> APIRouter:
     ) -> StatementReport:
         """Return the statements of all accounts and nodes by digest and schema, without their literals."""
         if services.statements is None:
-            raise Problem(503, "starting", "this node is starting, ask again")
+            raise Problem(503, "starting", "this node is starting; try again")
         return await services.statements.statements(sort, limit, None)
 
     return routes

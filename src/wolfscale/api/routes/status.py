@@ -17,8 +17,11 @@ from wolfscale.api.services import Services
 from wolfscale.api.serving.scopes import Scope
 
 _NO_NEW_CLIENTS: dict[int | str, dict[str, Any]] = {
-    404: {"model": HealthStatus, "description": "This node is to keep its sessions, and get no new ones."},
-    503: {"model": HealthStatus, "description": "This node cannot serve, or not in the wanted role."},
+    404: {"model": HealthStatus, "description": "This node should keep its sessions, but get no new ones."},
+    503: {
+        "model": HealthStatus,
+        "description": "This node cannot serve clients, or does not have the requested role.",
+    },
 }
 
 

@@ -24,7 +24,7 @@ _RESPONSES: dict[int | str, dict[str, object]] = {
     400: {"model": ProblemBody, "description": "No JSON."},
     404: {"model": ProblemBody, "description": "No member has this name."},
     409: {"model": ProblemBody, "description": "Not possible now; the message says why."},
-    503: {"model": ProblemBody, "description": "The leader or the member cannot be asked."},
+    503: {"model": ProblemBody, "description": "The leader or the member cannot be reached."},
     504: {"model": ProblemBody, "description": "No response in time."},
 }
 _Word = Annotated[str, Query(min_length=1, max_length=255)]
@@ -37,7 +37,7 @@ def router(services: Services) -> APIRouter:
     @contextmanager
     def asking() -> Iterator[DataVerifier]:
         if services.verifier is None:
-            raise Problem(503, "starting", "this node is starting, ask again")
+            raise Problem(503, "starting", "this node is starting; try again")
         try:
             yield services.verifier
         except VerifyFailed as error:

@@ -33,8 +33,10 @@ IdempotencyKey = Annotated[
         min_length=1,
         max_length=255,
         pattern=r"^[\x21-\x7e]+$",
-        description="Makes the request safe to send again: it is executed once. Kept for 24 hours, the "
-        "same for all clients; a random UUID is right.",
+        description=(
+            "Makes the request safe to send again: it is executed only once. Keys are kept for 24 hours and "
+            "are shared by all clients, so use a random UUID."
+        ),
     ),
 ]
 
@@ -47,7 +49,7 @@ def router(services: Services) -> APIRouter:
 
     def present() -> tuple[SqlGateway, Writer]:
         if gateway is None or writer is None:
-            raise Problem(503, "no_database", "this process reaches no database")
+            raise Problem(503, "no_database", "this process has no connection to a database")
         return gateway, writer
 
     @routes.post("/insert", response_model=WriteAnswer)

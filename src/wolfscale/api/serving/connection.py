@@ -43,8 +43,8 @@ _LINGER_BYTES: Final = 16 << 20
 _GONE: Final = (trio.BrokenResourceError, trio.ClosedResourceError, OSError)
 
 _REASONS: Final = {
-    408: ("request_too_slow", "the request was not here in time"),
-    414: ("address_too_long", "the address is too long"),
+    408: ("request_too_slow", "the request did not arrive in time"),
+    414: ("address_too_long", "the URL is too long"),
     431: ("headers_too_large", "the request's line and headers are too long"),
     501: ("not_implemented", "this node does not know how to read such a request"),
 }
@@ -101,7 +101,7 @@ class Http1(H11Protocol):
             await self.send(Closed())
 
     async def _send_error_response(self, status_code: int) -> None:
-        error, message = _REASONS.get(status_code, ("bad_request", "this is no HTTP request"))
+        error, message = _REASONS.get(status_code, ("bad_request", "this is not an HTTP request"))
         body = _problem(error, message)
         headers = [
             (b"content-type", b"application/json"),

@@ -164,7 +164,7 @@ _LONG_HEADERS: Final = Refused(
     message=f"the request's line and headers have more than {HEADER_BYTES} bytes",
 )
 _INTERNAL: Final = Refused(
-    status=500, error="internal_error", message="the node failed to answer: its log says why"
+    status=500, error="internal_error", message="the node failed to handle this request: see its log"
 )
 _DISCONNECTED: Final = Refused(
     status=400, error="incomplete_body", message="the body ended early", field="body"
@@ -172,7 +172,7 @@ _DISCONNECTED: Final = Refused(
 _SLOW: Final = Refused(
     status=408,
     error="body_too_slow",
-    message=f"the body was not here within {BODY_SECONDS:g} seconds",
+    message=f"the body did not arrive within {BODY_SECONDS:g} seconds",
     field="body",
 )
 
@@ -201,7 +201,7 @@ def _unusable_type(method: str, path: str, headers: Headers) -> Refused | None:
     return Refused(
         status=415,
         error="unsupported_media_type",
-        message=f"a body here is JSON: send the header 'Content-Type: application/json', {found}",
+        message=f"the body must be JSON: send the header 'Content-Type: application/json', {found}",
         field="Content-Type",
     )
 

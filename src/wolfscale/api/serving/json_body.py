@@ -27,15 +27,15 @@ def parse_json(body: bytes) -> Any:
         )
     except json.JSONDecodeError as error:
         where = f"line {error.lineno}, column {error.colno}"
-        raise _bad(f"the body is no JSON: {error.msg} at {where}") from error
+        raise _bad(f"the body is not valid JSON: {error.msg} at {where}") from error
     except UnicodeDecodeError as error:
-        raise _bad(f"the body is no JSON: it is no UTF-8 at byte {error.start}") from error
+        raise _bad(f"the body is not valid JSON: invalid UTF-8 at byte {error.start}") from error
     except RecursionError as error:
         raise _bad("the body is nested too deeply") from error
     except InvalidOperation as error:
         raise _bad("the body has a number whose exponent is too large") from error
     except ValueError as error:
-        raise _bad(f"the body is no JSON that can be used: {error}") from error
+        raise _bad(f"the body is not usable JSON: {error}") from error
 
 
 def _bad(message: str) -> Problem:
@@ -43,14 +43,14 @@ def _bad(message: str) -> Problem:
 
 
 def _refuse_constant(text: str) -> None:
-    raise ValueError(f"JSON knows no {text}")
+    raise ValueError(f"JSON does not allow {text}")
 
 
 def _object(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
     found = dict(pairs)
     if len(found) != len(pairs):
         [(twice, _)] = Counter(name for name, _ in pairs).most_common(1)
-        raise ValueError(f"the name {twice!r} stands twice in one object")
+        raise ValueError(f"the name {twice!r} appears twice in one object")
     return found
 
 

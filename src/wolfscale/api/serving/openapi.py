@@ -17,27 +17,30 @@ _PROBLEM: Final = {"$ref": "#/components/schemas/ProblemBody"}
 _METHODS: Final = frozenset({"get", "put", "post", "delete", "options", "head", "patch", "trace"})
 
 DESCRIPTION: Final = """\
-Every node answers all of this, and passes on to the leader what only the leader can do.
+Every node accepts all of these requests, and passes on to the leader what only the leader can do.
 
 From the node's own machine no token is needed, unless `require_token_on_loopback` is set. From elsewhere
 send `Authorization: Bearer TOKEN` with one of the tokens in the file `api-tokens` in a node's data directory.
 `x-wolfscale-scope` says which one: `admin` includes `write`, `write` includes `read`.
 
-An answer that is no success has the form of `ProblemBody`.
+An error response has the form of `ProblemBody`.
 """
 
 _ERRORS: Final[dict[str, tuple[str, str]]] = {
-    "401": ("Unauthorized", "There is no token, or none that this node knows."),
-    "403": ("Forbidden", "The token allows less than this, or a page of another site asks."),
-    "408": ("TooSlow", "The body did not come in time."),
+    "401": ("Unauthorized", "The token is missing or unknown."),
+    "403": (
+        "Forbidden",
+        "The token does not allow this request, or it comes from a web page of another site.",
+    ),
+    "408": ("TooSlow", "The body did not arrive in time."),
     "413": ("TooLarge", "The body is longer than `max_body_kb` allows."),
     "415": ("NotJson", "The body's Content-Type is not `application/json`."),
     "431": ("HeadersTooLarge", "The request's line and headers are too long."),
-    "500": ("Failed", "The node failed to answer; its log says why."),
+    "500": ("Failed", "The node failed to handle the request; see its log."),
 }
 # These texts replace FastAPI's default response descriptions.
 _PLAIN_DESCRIPTIONS: Final = {
-    "Successful Response": "The answer.",
+    "Successful Response": "The response.",
     "Unprocessable Entity": "A part of the request is missing or wrong; `field` names it.",
     "Unprocessable Content": "A part of the request is missing or wrong; `field` names it.",
 }

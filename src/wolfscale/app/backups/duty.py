@@ -143,7 +143,7 @@ class BackupDuty:
         while self._own.target:
             if self._own.keeps:
                 try:
-                    problem = f"its process has ended with {await self._run_process()}"
+                    problem = f"its process has exited with code {await self._run_process()}"
                 except OSError as error:
                     problem = f"its process cannot be started: {error}"
                 if self._own.keeps:

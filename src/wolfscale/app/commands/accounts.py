@@ -55,9 +55,7 @@ async def create_account(
     """
     _check_name(config, user)
     if database is not None and database.lower() in SHIELDED:
-        raise AccountError(
-            f"the database {database!r} belongs to the servers and the cluster: name one of your own"
-        )
+        raise AccountError(f"the database {database!r} is a system schema: name one of your own")
     statements: list[str] = []
     if database is not None:
         statements += [
@@ -74,8 +72,8 @@ async def create_account(
     async def work(connection: Connection) -> Sequence[str]:
         if await _exists(connection, user):
             raise AccountError(
-                f"there is an account {user!r} already; "
-                f"`wolfscale account password {user}` changes its password"
+                f"the account {user!r} already exists; `wolfscale account password {user}` changes its "
+                "password"
             )
         return statements
 
@@ -108,8 +106,8 @@ def _check_name(config: Config, user: str) -> None:
     name, _, host = user.rpartition("@")
     if name and ("%" in host or host == "localhost"):
         raise AccountError(
-            f"{user!r} names an address, and the account is for clients from any: write {name!r} alone, "
-            "or use CREATE USER in SQL"
+            f"{user!r} includes a host, but this command's accounts are for clients from any address: write "
+            f"{name!r} alone, or use CREATE USER in SQL"
         )
     if any(ord(character) > _LAST_OF_NAMES for character in user):
         raise AccountError(f"MariaDB's account names cannot hold every character of {user!r}, such as emoji")

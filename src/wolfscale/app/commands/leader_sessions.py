@@ -136,7 +136,8 @@ async def leader_address(cluster: FollowedCluster, seconds: float) -> str:
                 return view.leader_address
             await cluster.views.changes.wait()
     raise NoLeader(
-        f"no node took writes for {seconds:.0f} s: is this node running, and a majority of the others?"
+        f"no node has accepted writes for {seconds:.0f} s: check that this node and a majority of the "
+        "voters are running"
     )
 
 

@@ -65,7 +65,7 @@ _SESSION = (
 # Only the lock wait timeouts limit a write; a commit waits for its majority without a timeout.
 _WRITING = "tx_read_only=0, max_statement_time=0"
 _NO_EPOCH = 0
-_CUT_OFF = "this node is cut off: it has reached no leader for [proxy] write_wait_ms"
+_CUT_OFF = "this node is cut off: it has not reached a leader within [proxy] write_wait_ms"
 _NOT_READY = frozenset(
     {Errno.ACCESS_DENIED_ERROR, Errno.SERVER_SHUTDOWN, Errno.QUERY_INTERRUPTED, Errno.CONNECTION_KILLED}
 )
@@ -146,7 +146,7 @@ class GatewaySession:
         try:
             await self._intents.begin(number, term=self._term, tables=tables)
         except NodeError as error:
-            raise NoLeaderError(f"the leader's mark before a definition: {error}") from error
+            raise NoLeaderError(f"the leader could not prepare for the DDL statement: {error}") from error
         finished = False
         try:
             yield
@@ -297,7 +297,7 @@ class Gateway:
         staleness = self._staleness
         if not staleness.is_exceeded(self._views.progress.applied_sequence):
             return ""
-        return f"the data here may be more than {staleness.max_seconds:g} s old (max_staleness_seconds)"
+        return f"this node's data may be more than {staleness.max_seconds:g} s old (max_staleness_seconds)"
 
     async def _leader_connection(
         self, pool: Pool, until: float, setup: str, database: str | None
@@ -317,7 +317,7 @@ class Gateway:
                 except (ConnectionLost, RemoteProtocolError, OSError) as error:
                     reason = str(error)
                 except trio.TooSlowError:
-                    reason = f"the leader did not answer within {OPEN_SECONDS:g} s"
+                    reason = f"the leader did not respond within {OPEN_SECONDS:g} s"
                 except ServerError as error:
                     if error.errno not in _NOT_READY:
                         raise
@@ -337,7 +337,7 @@ class Gateway:
             if not slot:
                 raise NoReplicaError("too many requests at once")
             if not self._views.current.database_ready:
-                raise NoReplicaError("the MariaDB beside this node does not serve now")
+                raise NoReplicaError("this node's MariaDB is not ready")
             if too_old := self._why_too_old():
                 raise NoReplicaError(too_old)
             applied = self._views.progress.applied_sequence
@@ -350,7 +350,7 @@ class Gateway:
             except (ConnectionLost, RemoteProtocolError, OSError) as error:
                 raise NoReplicaError(str(error)) from error
             except trio.TooSlowError as error:
-                raise NoReplicaError(f"it did not answer within {OPEN_SECONDS:g} s") from error
+                raise NoReplicaError(f"it did not respond within {OPEN_SECONDS:g} s") from error
             except ServerError as error:
                 if error.errno not in _NOT_READY:
                     raise
@@ -363,7 +363,7 @@ class Gateway:
     def _check_unlocked(self, applied: int) -> None:
         view = self._views.current
         if applied < self._views.progress.locked_until and view.writable and not view.cut_off:
-            raise NoReplicaError("it may show half-done work of LOCK TABLES ... WRITE")
+            raise NoReplicaError("it may show unfinished changes of LOCK TABLES ... WRITE")
 
     async def wait_applied(self, sequence: int, seconds: float) -> bool:
         """Wait until this node's MariaDB has applied a GTID sequence; return whether it did in time."""
@@ -422,7 +422,7 @@ class Gateway:
 
 async def _open_socket(view: View) -> trio.SocketStream:
     if view.database_socket is None:
-        raise ConnectionLost("there is no MariaDB beside this node")
+        raise ConnectionLost("this node has no MariaDB of its own")
     return await trio.open_unix_socket(view.database_socket)
 
 

@@ -128,7 +128,7 @@ class ImportDuty:
             with self._changes.move_on_when(lambda: not self._is_following()):
                 try:
                     code = await self._run_process()
-                    problem = f"its process has ended with {code}" if code else ""
+                    problem = f"its process has exited with code {code}" if code else ""
                 except OSError as error:
                     problem = f"its process cannot be started: {error}"
                 if problem and (times := self._failures.times(problem)):

@@ -24,7 +24,7 @@ SUFFIX = ".founded"
 _TEXT = """\
 The node {name} of this configuration has been in a cluster with other nodes.
 While this file is here, `wolfscale start --bootstrap` with an empty data directory is refused:
-it would make a second cluster. Remove this file to begin anew on purpose.
+it would create a second cluster. Remove this file if you do want a new cluster.
 """
 
 
@@ -34,8 +34,8 @@ class BootstrappedBefore(WolfScaleError):
     def __init__(self, note: Path, data_dir: Path) -> None:
         super().__init__(
             f"this node has been in a cluster ({note} says so), and its data directory {data_dir} is empty: "
-            "--bootstrap would make a second cluster. Start without --bootstrap to come back into the "
-            f"cluster; to begin anew on purpose, remove {note}"
+            "--bootstrap would create a second cluster. Start without --bootstrap to rejoin the cluster; if "
+            f"you do want a new one, remove {note}"
         )
 
 

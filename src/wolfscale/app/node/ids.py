@@ -30,6 +30,7 @@ from wolfscale.ids import (
     Obstacle,
 )
 from wolfscale.node.node import Node
+from wolfscale.wording import counted
 
 log = logs.logger("wolfscale.app.ids")
 
@@ -165,7 +166,7 @@ class NodeIds:
             IdTimeOverflow: the clock is past the year 2095.
         """
         if not 1 <= count <= MAX_COUNT:
-            raise IdError(f"{count} ids cannot be had at once: ask for 1 to {MAX_COUNT}, several times")
+            raise IdError(f"a request cannot have {count} ids: ask for 1 to {MAX_COUNT} at a time")
         async with self._taking:
             missing: Obstacle | None = None
             with trio.move_on_after(TIMEOUT_SECONDS):
@@ -186,7 +187,7 @@ class NodeIds:
         number = self._place.number
         if not number:
             raise IdsUnavailable(
-                "it is no member of its cluster, not yet or not any more: see `wolfscale status`, and ask "
+                "it has not joined its cluster yet, or was removed: see `wolfscale status`, and ask "
                 "another node"
             )
         generator = self._generator
@@ -208,8 +209,8 @@ class NodeIds:
             await trio.to_thread.run_sync(write_mark, self._path, mark)
         except OSError as error:
             raise IdsUnavailable(
-                f"how far they have come cannot be recorded in {self._path}: {error.strerror}; is the disk "
-                "full or failing?"
+                f"the issued ids cannot be recorded in {self._path}: {error.strerror}; check whether the "
+                "disk is full or failing"
             ) from error
         generator.mark_written(mark_ms)
 
@@ -219,25 +220,24 @@ class NodeIds:
                 return IdsUnavailable(self._failure)
             case AheadOfClock(wait_ms=wait_ms):
                 return IdsUnavailable(
-                    f"its clock says {_date(self._clock())}, more than an hour before the last ids or before "
-                    "2026: set the clock right, or wait for it, or ask another node",
+                    f"its clock says {_date(self._clock())}, more than an hour before the last ids or "
+                    "before 2026: correct the clock, wait until it has caught up, or ask another node",
                     retry_ms=wait_ms,
                 )
             case None | LeaseNeeded():
                 return IdsUnavailable(
-                    "no majority of the members has answered since its start or for an hour: is a majority "
-                    "of the nodes running?"
+                    "no majority of the members has responded since its start, or for an hour: check that a "
+                    "majority is running"
                 )
             case _:
-                return IdsUnavailable(
-                    f"its disk is too slow to record how far they have come in {self._path}"
-                )
+                return IdsUnavailable(f"its disk is too slow to record the issued ids in {self._path}")
 
 
 def _quarantined(number: int, wait_ms: int) -> IdsUnavailable:
     return IdsUnavailable(
-        f"ids of its number {number} may have been given before, by a former member or before the file "
-        f"{MARK_FILE} was damaged; it begins in {-(-wait_ms // 60_000)} minutes, ask another node until then",
+        f"ids with its node number {number} may have been issued before, by a former member or before the "
+        f"file {MARK_FILE} was damaged; it starts to issue ids in "
+        f"{counted(-(-wait_ms // 60_000), 'minute')}, so ask another node until then",
         retry_ms=wait_ms,
     )
 

@@ -28,7 +28,7 @@ def named_member(node: Node, wanted: str, failure: type[ClusterChangeFailed]) ->
     found = [member for member in members if is_meant(member, wanted)]
     if len(found) != 1:
         names = ", ".join(sorted(member.name for member in members))
-        raise failure("unknown_member", 404, f"no member is called {wanted}, only {names}")
+        raise failure("unknown_member", 404, f"no member is called {wanted}; the members are {names}")
     return found[0]
 
 
@@ -70,9 +70,9 @@ async def ask_leader(
                 "leader_failed",
                 503,
                 "the leader runs an older WolfScale that cannot do this: make an upgraded member the leader "
-                "with `wolfscale switch-over --to NODE`, then ask again",
+                "with `wolfscale switch-over --to NODE`, then try again",
             ) from error
-        raise failure("leader_failed", 503, f"the leader could not do it: {error}") from error
+        raise failure("leader_failed", 503, f"the request failed on the leader: {error}") from error
     except RpcUncertain as error:
         raise failure("unknown_outcome", 504, f"{uncertain}: {error}") from error
 

@@ -88,7 +88,7 @@ class Removals:
             Call(member=member),
             timeout=LEADER_SECONDS,
             failure=RemovalFailed,
-            uncertain=f"whether {member} is removed is unknown, ask again",
+            uncertain=f"whether {member} was removed is unknown: try again",
         )
         return msgspec.msgpack.decode(response, type=Outcome)
 
@@ -106,12 +106,16 @@ class Removals:
         member = named_member(node, wanted, RemovalFailed)
         self._check_majority_without(member)
         if member.id == node.id:
-            raise RemovalFailed(_LEADS, 409, f"{member.name} leads, and cannot hand leadership on")
+            raise RemovalFailed(
+                _LEADS,
+                409,
+                f"{member.name} is the leader, and cannot transfer its leadership to another member",
+            )
         try:
             await node.remove_member(member.id)
         except WolfScaleError as error:
             raise RemovalFailed(
-                "not_removed", 503, f"{member.name} could not be removed, look at the members: {error}"
+                "not_removed", 503, f"{member.name} could not be removed: {error}; see `wolfscale status`"
             ) from error
         log.info("removed a member", member=member.id, name=member.name)
         left = node.membership
@@ -128,13 +132,13 @@ class Removals:
             raise RemovalFailed(
                 "last_voter",
                 409,
-                f"{member.name} is the only voter: without it there is no cluster. To give the cluster up, "
-                "stop that node for good",
+                f"{member.name} is the only voter, so it cannot be removed. To give up the cluster, stop "
+                "that node for good",
             )
         if down := missing_for_majority(self._node, voters):
             raise RemovalFailed(
                 "no_majority",
                 409,
-                f"without {member.name} nothing could be written, because {down} cannot be "
+                f"without {member.name} the cluster could not accept writes, because {down} cannot be "
                 "reached: start it, or remove it first",
             )

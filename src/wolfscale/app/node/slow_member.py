@@ -94,7 +94,7 @@ class SlowMember:
             return
         heir = successor(peer for peer in self._cluster.peers() if not peer.notice.slowness.cause)
         if heir is None or seconds_to_writable(heir.notice) > SLOW_SECONDS:
-            self._report("no member that is well can take writes soon")
+            self._report("no healthy member could accept writes soon")
         elif reason := self._why_stays():
             self._report(reason)
         elif now >= self._retry_at:

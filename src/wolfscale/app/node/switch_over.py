@@ -32,6 +32,7 @@ from wolfscale.replication.members.cluster import Peer
 from wolfscale.replication.members.notice import Soundness
 from wolfscale.replication.members.ranking import CURRENT_SECONDS, ranked, seconds_to_writable, successor
 from wolfscale.replication.members.steps import DatabaseState
+from wolfscale.wording import counted
 
 log = logs.logger("wolfscale.app.switch_over")
 
@@ -124,14 +125,17 @@ class SwitchOvers:
             raise SwitchOverFailed(
                 "not_writable_yet",
                 504,
-                f"the leadership was handed over, but no leader has taken writes for {WRITABLE_SECONDS:g} s; "
-                "look at its state: if its MariaDB cannot, another member will follow",
+                "the leadership was transferred, but no leader has accepted writes for "
+                f"{WRITABLE_SECONDS:g} s: see `wolfscale status`. If the new leader's MariaDB cannot accept "
+                "them, another member will take over",
             )
         view = self._views.current
         leader = self._node.membership.get(NodeId(view.leader or ""))
         if leader is None or not (to is None or is_meant(leader, to)):
             name = leader.name if leader else view.leader
-            raise SwitchOverFailed("another_leader", 409, f"{name} leads now, and not {to}: try again")
+            raise SwitchOverFailed(
+                "another_leader", 409, f"{name} has become the leader instead of {to}: try again"
+            )
         return SwitchedOver(
             leader=leader.name,
             term=view.term,
@@ -147,7 +151,7 @@ class SwitchOvers:
             call,
             timeout=LEADER_SECONDS,
             failure=SwitchOverFailed,
-            uncertain="whether the leader changes is unknown, look at its state",
+            uncertain="whether the leader will change is unknown: see `wolfscale status`",
         )
         return msgspec.msgpack.decode(response, type=Outcome)
 
@@ -171,7 +175,7 @@ class SwitchOvers:
         """
         if self._under_way:
             return Outcome(
-                word=UNDER_WAY, status=409, message="another switchover is under way, wait for its end"
+                word=UNDER_WAY, status=409, message="another switchover is under way: wait until it has ended"
             )
         self._under_way = True
         try:
@@ -216,7 +220,7 @@ class SwitchOvers:
             return Outcome(term=node.term, changed=False)
         term = node.term
         if lifecycle is None:
-            raise SwitchOverFailed("no_primary", 503, f"{node.name} leads and is a witness: try again")
+            raise SwitchOverFailed("no_primary", 503, f"the leader {node.name} is a witness: try again")
         with trio.move_on_after(CATCH_UP_SECONDS):
             await lifecycle.changes.wait_until(lambda: lifecycle.writable or node.term != term)
         if node.term != term:
@@ -234,9 +238,9 @@ class SwitchOvers:
             lifecycle.step_down(heir.id if heir is not None else None)
             await lifecycle.changes.wait_until(lambda: not lifecycle.stepping_down)
         if node.is_leader and node.term == term:
-            who = f"{heir.name} did not take" if heir is not None else "nobody took"
+            who = f"{heir.name} did not take" if heir is not None else "no member took"
             raise SwitchOverFailed(
-                "nobody_took_over", 503, f"{who} the leadership over: {node.name} goes on leading"
+                "nobody_took_over", 503, f"{who} over the leadership, so {node.name} remains the leader"
             )
         return Outcome(term=max(node.term, term + 1), running=running)
 
@@ -276,14 +280,18 @@ class SwitchOvers:
     def _check_writable(self, lifecycle: Lifecycle) -> None:
         if not lifecycle.writable:
             raise SwitchOverFailed(
-                "no_primary", 503, f"{self._node.name} leads, but its MariaDB takes no writes yet: try again"
+                "no_primary",
+                503,
+                f"{self._node.name} is the leader, but its MariaDB does not accept writes yet: try again",
             )
 
     async def _check_idle(self, lifecycle: Lifecycle, heir: Member | None) -> None:
         snapshots = await self._long_snapshots(lifecycle.long_work)
         found = await lifecycle.long_work.find()
         if found is None or snapshots is None:
-            raise SwitchOverFailed(BUSY, 409, f"the MariaDB of {self._node.name} does not say what it runs")
+            raise SwitchOverFailed(
+                BUSY, 409, f"the MariaDB of {self._node.name} does not report which statements are running"
+            )
         if running := self._in_words(found, snapshots, heir):
             raise SwitchOverFailed(BUSY, 409, f"a switchover now would end {names(running)}")
 
@@ -328,18 +336,20 @@ class SwitchOvers:
             peer = successor(peers)
             if peer is None:
                 return SwitchOverFailed(
-                    "no_successor", 409, "no other voter with a MariaDB that serves is up: start one"
+                    "no_successor", 409, "no other voter is up and has a MariaDB that is ready: start one"
                 )
             return self._left_behind(peer, peers) or _lag(peer, goal)
         peer = next((peer for peer in peers if peer.id == heir.id), None)
         if peer is None:
             return SwitchOverFailed(
-                "unreachable", 409, f"{heir.name} has not been heard from: start it, or mend the network"
+                "unreachable", 409, f"{heir.name} is not responding: start it, or check the network"
             )
         if peer.notice.state is not DatabaseState.REPLICA:
             state = peer.notice.state.value
             return SwitchOverFailed(
-                "not_ready", 409, f"{heir.name} cannot lead, its MariaDB is {state}: wait until it serves"
+                "not_ready",
+                409,
+                f"{heir.name} cannot lead while its MariaDB is {state}: wait until it is a replica",
             )
         if cause := peer.notice.slowness.cause:
             return SwitchOverFailed(
@@ -349,8 +359,8 @@ class SwitchOvers:
             return SwitchOverFailed(
                 NOT_SOUND,
                 409,
-                f"the data of {heir.name} is {peer.notice.soundness.name.lower()}, and its writes would pass "
-                "wrong values on: run `wolfscale verify --repair` first",
+                f"the data of {heir.name} is {peer.notice.soundness.name.lower()}, and its writes would "
+                "spread wrong values: run `wolfscale verify --repair` first",
             )
         return self._left_behind(peer, peers) or _lag(peer, goal)
 
@@ -367,8 +377,9 @@ class SwitchOvers:
         return SwitchOverFailed(
             "older_servers",
             409,
-            f"{heir.name} runs MariaDB {series_name(version)}, which {named} could not follow: upgrade "
-            "the packages there first. A leader that is stopped for that hands over by itself",
+            f"{heir.name} runs MariaDB {series_name(version)}, which {named} could not follow: upgrade the "
+            "packages there first. A leader that is stopped for its upgrade transfers its leadership by "
+            "itself",
         )
 
 
@@ -388,5 +399,5 @@ def _lag(peer: Peer, goal: int) -> SwitchOverFailed | None:
     return SwitchOverFailed(
         NOT_CAUGHT_UP,
         409,
-        f"{peer.name} is {missing} transactions behind: wait until it has caught up{estimate}",
+        f"{peer.name} is {counted(missing, 'transaction')} behind: wait until it has caught up{estimate}",
     )

@@ -89,7 +89,7 @@ class Verifications:
             _Accept(request.ids),
             timeout=CALL_SECONDS,
             failure=VerifyFailed,
-            uncertain="the leader did not respond, ask again",
+            uncertain="the leader did not respond: try again",
         )
         return _decoded(AcceptReport, response)
 
@@ -100,7 +100,7 @@ class Verifications:
             call,
             timeout=CALL_SECONDS,
             failure=VerifyFailed,
-            uncertain="the leader did not respond, begin again",
+            uncertain="the leader did not respond: start the comparison again",
         )
         return _decoded(VerifyReport, response)
 
@@ -108,13 +108,13 @@ class Verifications:
         member = named_member(self._node, name, VerifyFailed)
         if not self._node.connected(member.id):
             # The node at its address may belong to another cluster by now.
-            raise VerifyFailed("unreachable", 503, f"{name} cannot be asked: it is not connected")
+            raise VerifyFailed("unreachable", 503, f"{name} cannot be reached: it is not connected")
         try:
             response = await self._node.call(
                 member.address, VERIFY, msgspec.msgpack.encode(call), timeout=CALL_SECONDS
             )
         except (RpcUnavailable, RpcUncertain, RpcFailed) as error:
-            raise VerifyFailed("unreachable", 503, f"{name} cannot be asked: {error}") from error
+            raise VerifyFailed("unreachable", 503, f"{name} cannot be reached: {error}") from error
         return _decoded(RepairReport, response)
 
     async def _on_call(self, payload: bytes) -> bytes:
@@ -133,7 +133,7 @@ class Verifications:
     async def _on_accept(self, payload: bytes) -> bytes:
         lifecycle, call = self._lifecycle, msgspec.msgpack.decode(payload, type=_Accept)
         if lifecycle is None:
-            return msgspec.msgpack.encode("a witness leads for the moment: ask again")
+            return msgspec.msgpack.encode("the leader is a witness at the moment: try again")
         try:
             ended = await lifecycle.concerns.last_resorts.accept(call.ids)
         except OSError as error:
@@ -144,7 +144,7 @@ class Verifications:
     async def _respond(self, call: _Start | _Ask | _Repair) -> msgspec.Struct:
         lifecycle = self._lifecycle
         if lifecycle is None:
-            raise DatabaseUnavailable("a witness has none")
+            raise DatabaseUnavailable("a witness has no MariaDB")
         match call:
             case _Start():
                 return lifecycle.verifier.start(call.only, call.share)

@@ -25,9 +25,9 @@ class AccountsUnreadable(WolfScaleError):
 
     def __init__(self) -> None:
         super().__init__(
-            f"MariaDB did not let its accounts be read within {LOOK_UP_SECONDS:g} s: a CREATE USER, GRANT or "
-            "other account statement may wait for a majority of the nodes. See `wolfscale status`, then "
-            "try again"
+            f"MariaDB's accounts could not be read within {LOOK_UP_SECONDS:g} s: a CREATE USER, GRANT or "
+            "other account statement may be waiting for a majority of the nodes. See `wolfscale status`, "
+            "then try again"
         )
 
 

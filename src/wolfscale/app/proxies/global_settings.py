@@ -94,7 +94,7 @@ class GlobalSettingCalls:
             DatabaseUnavailable: MariaDB cannot be queried.
         """
         if self._lifecycle is None or not self._lifecycle.serving:
-            raise DatabaseUnavailable("it does not serve")
+            raise DatabaseUnavailable("it is not ready")
         try:
             return await self._lifecycle.settings.listed()
         except (ServerError, ConnectionLost) as error:
@@ -103,7 +103,7 @@ class GlobalSettingCalls:
     def _primary(self, term: int) -> Lifecycle:
         lifecycle = self._lifecycle
         if lifecycle is None or not lifecycle.writable or lifecycle.tenure != term:
-            raise DatabaseUnavailable("the leader has changed since")
+            raise DatabaseUnavailable("the leader has changed meanwhile")
         return lifecycle
 
     async def _on_change(self, payload: bytes) -> bytes:
@@ -149,7 +149,7 @@ class GlobalSettingCalls:
         call = msgspec.msgpack.decode(payload, type=ApplyCall)
         lifecycle = self._lifecycle
         if lifecycle is None or not lifecycle.serving:
-            raise DatabaseUnavailable("it does not serve")
+            raise DatabaseUnavailable("it is not ready")
         await lifecycle.applied_changes.wait_until(lambda: lifecycle.applied_sequence >= call.sequence)
         try:
             await lifecycle.settings.apply()

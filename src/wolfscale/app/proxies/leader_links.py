@@ -100,7 +100,7 @@ class LeaderLinks:
         """Ask the leader's node to log in to its MariaDB; see `Backends.request_login`."""
         leader = self._leader_of(view)
         if leader is None:
-            raise OSError("no leader takes writes now")
+            raise OSError("no leader accepts writes now")
         if not leader.logs_in:
             return None
         try:
@@ -190,7 +190,7 @@ async def _wait_for_response(link: SharedLink, address: str, stream: Nonblocking
             await stream.socket.wait(EPOLLIN)
             return stream
         link.retire()
-        raise Unreachable(address, f"no answer within {OPEN_TIMEOUT:g} s")
+        raise Unreachable(address, f"no response within {OPEN_TIMEOUT:g} s")
     except BaseException:
         stream.close()
         raise

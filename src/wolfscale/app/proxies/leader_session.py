@@ -24,7 +24,7 @@ async def open_leader_session(dialer: Dialer, view: View, proxy_header: bytes) -
     """
     address = view.leader_address
     if address is None or not view.writable:
-        raise OSError("no leader takes writes now")
+        raise OSError("no leader accepts writes now")
     try:
         return await dialer.open_nonblocking_stream(address, "session", proxy_header)
     except NodeError as error:

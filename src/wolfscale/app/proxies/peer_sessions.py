@@ -114,7 +114,7 @@ class PeerSessions:
         self, header: bytes, stream: NonblockingStream, confirm: Callable[[bytes], bytes] | None = None
     ) -> None:
         path = self._views.current.database_socket
-        assert path is not None, "a node without a MariaDB neither leads nor serves"
+        assert path is not None, "this node has no MariaDB, so it cannot run statements"
         self._count(1)
         try:
             await relay_session(self._loop, stream, path, header, confirm)

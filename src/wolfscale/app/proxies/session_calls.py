@@ -245,6 +245,6 @@ class SessionCalls:
     async def _on_interrupt(self, payload: bytes) -> bytes:
         call = msgspec.msgpack.decode(payload, type=InterruptCall)
         if self._lifecycle.tenure != call.term:
-            raise DatabaseUnavailable("the leader has changed since")
+            raise DatabaseUnavailable("the leader has changed meanwhile")
         done = await self._interrupt_here(call.connection_id, connection=call.connection)
         return b"\x01" if done else b"\x00"

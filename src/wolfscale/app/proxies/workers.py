@@ -65,7 +65,8 @@ def bind_clients(address: str) -> socket.socket:
     except OSError as error:
         listener.close()
         reason = (
-            f"cannot take MySQL clients at {address}: {error.strerror}. Choose another [proxy] bind_address"
+            f"cannot listen for MySQL clients at {address}: {error.strerror}. Choose another [proxy] "
+            "bind_address"
         )
         raise OSError(error.errno, reason) from error
     return listener

@@ -153,7 +153,7 @@ class WriteLockCalls:
     def _enter_term(self, term: int) -> trio.Nursery:
         """Check that this node leads in a term, and return the nursery for its calls."""
         if term != self._node.term or not self._node.is_leader or self._nursery is None:
-            raise DatabaseUnavailable("the leader has changed since")
+            raise DatabaseUnavailable("the leader has changed meanwhile")
         if term != self._term:
             self._term, self._holders, self._released, self._lapsed = term, {}, {}, set()
             self._forgotten = min(self._progress.locked_until, self._progress.committed_sequence)

@@ -76,7 +76,9 @@ async def plan_move(names: Sequence[str], rpc: RpcClient, address: str) -> Move:
     if survey.older:
         raise ChangeFailed(f"the node at {survey.older[0]} runs an older WolfScale", next_step="upgrade it")
     if leader is None:
-        raise ChangeFailed("no leader takes writes; nothing was changed", next_step="see `wolfscale status`")
+        raise ChangeFailed(
+            "no leader accepts writes; nothing was changed", next_step="see `wolfscale status`"
+        )
     membership = leader.membership
     gaining = [_new_voter(survey, membership, name) for name in names]
     losing = _former_voters(survey, membership, names)
@@ -99,7 +101,7 @@ async def move_votes(move: Move, say: Callable[[str], None], rpc: RpcClient) -> 
         except RpcError as error:
             raise ChangeFailed(
                 f"the move stopped at {member.name}: {error}",
-                next_step="the cluster is in order; run the command again, or name the former voters",
+                next_step="the cluster still works; run the command again, or name the former voters",
             ) from error
         say(f"{member.name} {done}")
 
@@ -114,7 +116,7 @@ def _new_voter(survey: Survey, membership: Membership, name: str) -> Report:
     member = membership.by_name(name)
     if member is None:
         known = ", ".join(sorted(member.name for member in membership.members))
-        raise ChangeFailed(f"no member is called {name}, only {known}")
+        raise ChangeFailed(f"no member is called {name}; the members are {known}")
     report = survey.of(member)
     if report is None:
         raise ChangeFailed(f"{name} does not respond; nothing was changed", next_step="start it")
@@ -124,7 +126,8 @@ def _new_voter(survey: Survey, membership: Membership, name: str) -> Report:
         )
     if report.state not in {state.value for state in SERVING}:
         raise ChangeFailed(
-            f"the MariaDB of {name} is {report.state}; nothing was changed", next_step="wait until it serves"
+            f"the MariaDB of {name} is {report.state}; nothing was changed",
+            next_step="wait until it is ready",
         )
     return report
 

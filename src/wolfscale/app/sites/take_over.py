@@ -67,8 +67,8 @@ async def take_over(plan: Plan, say: Callable[[str], None], rpc: RpcClient, addr
                     if report.writable and report.id in ids:
                         return report
     raise ChangeFailed(
-        f"the survivors have their orders, but none has taken writes for {WRITABLE_SECONDS:g} s",
-        next_step=f"see `wolfscale status`: they may still apply the log. If one is lost, {again}",
+        f"the survivors were told to take over, but none has accepted writes for {WRITABLE_SECONDS:g} s",
+        next_step=f"see `wolfscale status`: they may still be applying the log. If one is lost, {again}",
     )
 
 

@@ -94,7 +94,7 @@ def plan_takeover(survey: Survey) -> Plan:
     for report in survey.reports:
         if report.leader:
             raise TakeoverRefused(
-                f"{report.name} still hears the leader {report.leader}: see `wolfscale status` there"
+                f"{report.name} still hears from the leader {report.leader}: see `wolfscale status` there"
             )
         if report.restarting:
             raise TakeoverRefused(f"{report.name} is restarting for an earlier takeover: try again")

@@ -87,7 +87,7 @@ class FollowedControl(ControlClient):
                 if self._asked() is self:
                     raise
         if on_new_term is OnNewTerm.FAIL:
-            raise ControlLost(f"the leader changed before the node answered {name}")
+            raise ControlLost(f"the leader changed before the node responded to the request {name}")
         return await self._asked().request(name, **arguments)
 
 
@@ -228,7 +228,7 @@ class FollowedCluster:
             with trio.move_on_after(RESPONSE_SECONDS) as scope:
                 await nursery.start(control.run)
             if scope.cancelled_caught:
-                raise ControlLost(f"the node told nothing for {RESPONSE_SECONDS:g} s")
+                raise ControlLost(f"the node has sent nothing for {RESPONSE_SECONDS:g} s")
             other = self._nodes.get(node.id)
             if other is None:
                 await self._keep(node)
@@ -262,7 +262,7 @@ class FollowedCluster:
             with trio.move_on_after(RESPONSE_SECONDS) as scope:
                 await control.members()
             if scope.cancelled_caught:
-                raise ControlLost(f"the node did not answer for {RESPONSE_SECONDS:g} s")
+                raise ControlLost(f"the node did not respond for {RESPONSE_SECONDS:g} s")
 
     async def _poll_regularly(self) -> None:
         while True:

@@ -140,7 +140,7 @@ class SessionBackends:
         node = self._node
         address = self._cluster.views.current.leader_address if node is None else node.address
         if address is None:
-            raise OSError("no node of the cluster is there now")
+            raise OSError("no node of the cluster can be reached now")
         return await open_log(self._cluster.dialer, address, msgspec.msgpack.encode(request))
 
     async def request_login(self, request: bytes, *, pipelined: bool) -> trio.abc.Stream | None:

@@ -50,7 +50,7 @@ async def _keep_watcher(descriptor: int, address: str) -> None:
         try:
             child = spawn(command, stderr=None, pass_descriptors=[descriptor])
             try:
-                problem = f"it has ended with {await child.wait()}"
+                problem = f"it has exited with code {await child.wait()}"
             finally:
                 await child.end()
         except OSError as error:

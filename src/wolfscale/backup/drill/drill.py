@@ -32,6 +32,7 @@ from wolfscale.replication.mariadb.database import Database
 from wolfscale.replication.mariadb.server.managed import ManagedServer
 from wolfscale.replication.members.backups import ComparisonRequest, Drill, Outcome
 from wolfscale.replication.recovery.backup_programs import beside
+from wolfscale.wording import counted
 
 UPLOAD_SECONDS: Final = 30.0
 """The store gets this long beyond the time between two uploads, for the upload itself or a new keeper."""
@@ -203,7 +204,8 @@ class DrillRun:
         result.is_compared = not (report.error or report.left_out)
         if report.rows and not report.error:
             result.facts.append(
-                f"compared {report.objects} objects with {report.rows} rows with the leader's"
+                f"compared {counted(report.objects, 'object')} and {counted(report.rows, 'row')} with the "
+                "leader's"
             )
 
     async def _check(self, database: Database, result: Result) -> None:
@@ -215,7 +217,7 @@ class DrillRun:
             if errors := [text or "" for _, _, kind, text in rows if (kind or "").lower() == "error"]:
                 result.failures.append(f"CHECK TABLE {name}: {errors[0]}")
                 result.wrong.add(name)
-        result.facts.append(f"checked {len(names)} tables")
+        result.facts.append(f"checked {counted(len(names), 'table')}")
 
     async def _suspect_member(self, result: Result) -> None:
         """Suspect the member's backups so far, and all later ones until the members have been compared."""

@@ -184,4 +184,4 @@ async def _member(name: str, reader: Reader) -> Member:
 async def _check_cluster(comparison: Comparison, report: Report) -> None:
     """Tell clusters apart by the heartbeat row, since each counts its GTIDs from 1."""
     if not await comparison.compare(_HEARTBEAT) or report.differences:
-        raise NoCluster("the configuration names another cluster than the one that was backed up")
+        raise NoCluster("the configuration does not name the cluster that was backed up")

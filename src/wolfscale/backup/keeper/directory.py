@@ -116,7 +116,7 @@ class ClusterDirectory:
         """Return the directory, which another task's listing may have missed since the caller has seen it."""
         if self.remote is None:
             raise StoreFailed(
-                f"the cluster's directory has disappeared from {self._target.path}: is it mounted?"
+                f"the cluster's directory has disappeared from {self._target.path}: check that it is mounted"
             )
         return self.remote
 

@@ -302,8 +302,8 @@ class Keeper:
         ends = self._lost.intersection(span.last for span in self._directory.catalog.spans())
         if any(end.sequence >= orders.applied_sequence for end in ends):
             raise BackupNotWritten(
-                f"{directory.path} has transactions that this cluster lacks, whose disks may have been put "
-                "back: move that directory away"
+                f"{directory.path} has transactions that this cluster lacks, as after its disks were "
+                "restored from snapshots: move that directory away"
             )
         name = backup_name(began_at, self._node)
         patience = PART_PATIENCE_ROUNDS * self._schedule.archive_every

@@ -36,5 +36,5 @@ def run_as_owner(work: Callable[[], Awaitable[None]]) -> None:
         trio.run(work)
     except* NoLeader as group:
         raise CommandError(
-            str(first_leaf(group)), exit_code=Exit.UNREACHABLE, next_step="look with `wolfscale status`"
+            str(first_leaf(group)), exit_code=Exit.UNREACHABLE, next_step="see `wolfscale status`"
         ) from group

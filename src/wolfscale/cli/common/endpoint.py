@@ -155,7 +155,7 @@ def access(token_file: Path | None, ca_file: Path | None, *, right: str = "read"
             raise CommandError(f"{token_file} {error.reason}", exit_code=Exit.USAGE) from error
         if token is None:
             raise CommandError(
-                f"{token_file} holds no token: wanted is a file with a token alone, or one like a node's "
+                f"{token_file} holds no token: the file must have a token alone, or the format of a node's "
                 "api-tokens",
                 exit_code=Exit.USAGE,
                 next_step=_TOKENS,
@@ -164,7 +164,7 @@ def access(token_file: Path | None, ca_file: Path | None, *, right: str = "read"
         token = os.environ.get(TOKEN_VARIABLE, "").strip() or None
         if token is not None and not _is_token(token):
             raise CommandError(
-                f"the variable {TOKEN_VARIABLE} holds something else than a token",
+                f"the variable {TOKEN_VARIABLE} does not hold a valid token",
                 exit_code=Exit.USAGE,
                 next_step=_TOKENS,
             )
@@ -202,7 +202,7 @@ def ask_for_change(ask: Callable[[], Awaitable[_Answer]]) -> _Answer:
     try:
         return trio.run(ask)
     except ClusterChangeFailed as error:
-        raise CommandError(str(error), next_step="look with `wolfscale status`") from error
+        raise CommandError(str(error), next_step="see `wolfscale status`") from error
     except ApiError as error:
         raise no_response(error) from error
 
@@ -230,12 +230,16 @@ def no_response(error: ApiError) -> CommandError:
         return CommandError(
             str(error),
             exit_code=Exit.UNREACHABLE,
-            next_step="name the node's tls-authority.pem, a copy from its data directory, with --ca-file; a "
-            "name that the certificate lacks belongs into tls_names in [api]",
+            next_step=(
+                "name the node's tls-authority.pem, a copy from its data directory, with --ca-file; a name "
+                "that the certificate lacks belongs in tls_names in [api]"
+            ),
         )
     return CommandError(
         str(error),
         exit_code=Exit.UNREACHABLE,
-        next_step="is the node running (`wolfscale start`), and is this its [api] bind_address? "
-        "Name another node with --endpoint http://HOST:PORT",
+        next_step=(
+            "check that the node is running (`wolfscale start`), and that this is its [api] bind_address, "
+            "or name another node with --endpoint http://HOST:PORT"
+        ),
     )

@@ -34,7 +34,7 @@ LogLevelOption = Annotated[
         "--log-level",
         envvar="WOLFSCALE_LOG_LEVEL",
         case_sensitive=False,
-        help="The least important events written.",
+        help="The lowest level of events to write.",
     ),
 ]
 

@@ -42,7 +42,7 @@ class CommandError(WolfScaleError):
         super().__init__(message)
 
 
-_ANOTHER_USER: Final = "run it as a user who may, or give that user the file or directory"
+_ANOTHER_USER: Final = "run it as a user who has access, or give this user access to the file or directory"
 _FULL: Final = "make room on that file system; nothing that was acknowledged is lost"
 _SYSTEM_ERRORS: Final = {
     errno.EACCES: _ANOTHER_USER,
@@ -55,10 +55,10 @@ _SYSTEM_ERRORS: Final = {
     errno.EADDRNOTAVAIL: "choose an address of this machine (`ip address` lists them)",
     errno.EAFNOSUPPORT: "choose an address of this machine (`ip address` lists them)",
     errno.ENOENT: "check the path",
-    errno.ENOTDIR: "check the path: a part of it is no directory",
+    errno.ENOTDIR: "check the path: a part of it is not a directory",
     errno.EISDIR: "check the path: it is a directory",
     errno.EEXIST: "check the path: something else is there",
-    errno.ELOOP: "check the path: its links lead in a circle",
+    errno.ELOOP: "check the path: its symbolic links form a loop",
     errno.ENAMETOOLONG: "choose a shorter path",
     errno.EMFILE: "allow the process more open files (LimitNOFILE= in a unit, `ulimit -n` in a shell)",
     errno.ENFILE: "allow the system more open files (`sysctl fs.file-max`)",

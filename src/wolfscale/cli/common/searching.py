@@ -20,7 +20,9 @@ def unix_time(text: str) -> float:
         CommandError: the text is no time.
     """
     if (moment := read_time(text)) is None:
-        raise CommandError(f"{text!r} is no time", exit_code=Exit.USAGE, next_step='write "2026-12-21 14:03"')
+        raise CommandError(
+            f"{text!r} is not a valid time", exit_code=Exit.USAGE, next_step='write "2026-12-21 14:03"'
+        )
     return moment.timestamp()
 
 

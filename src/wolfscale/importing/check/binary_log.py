@@ -15,7 +15,7 @@ WEEK_SECONDS = 7 * 86400
 SAMPLED_EVENTS = 200
 """The sample is small, since SHOW BINLOG EVENTS may delay commits."""
 
-_RECONNECT = "open sessions keep the old value, so then let every application reconnect"
+_RECONNECT = "open sessions keep the old value, so let every application reconnect afterwards"
 # Each rule has a variable, the value that it needs if the source has it, the reason, and a further step.
 _REQUIRED = (
     ("binlog_format", "ROW", "statements could give other rows on the cluster", _RECONNECT),

@@ -26,7 +26,7 @@ _LACKS_ENGINE = Finding(
     "on the source, for each: ALTER TABLE ... ENGINE=InnoDB",
 )
 _KEYLESS = Finding(
-    "without a primary key, each changed row may need a scan of its table, so following is slow for",
+    "without a primary key, each changed row may need a scan of its table, so replication is slow for",
     "if they are large, add a primary key on the source first",
     blocks=False,
 )

@@ -57,7 +57,7 @@ def setting_differences(source: Server, cluster: Server) -> Iterator[Finding]:
         yield Finding(
             f"lower_case_table_names is {case} on the source and {ours['lower_case_table_names']} on the "
             "cluster, so a name could mean another table",
-            f'make the cluster anew with options = ["--lower-case-table-names={min(int(case), 1)}"] in '
+            f'create the cluster again with options = ["--lower-case-table-names={min(int(case), 1)}"] in '
             "[database] of every node",
             # With 2, which Linux lacks, names are compared as with 1.
             blocks=(case == "0") != (ours["lower_case_table_names"] == "0"),
@@ -133,7 +133,7 @@ def _of_variables(source: Server, cluster: Server) -> Iterator[tuple[str, str]]:
     if lacking:
         yield (
             f"the cluster lacks these variables of the source: {', '.join(lacking)}",
-            "load their plugins, if any, and check again; the others cannot be had here",
+            "load their plugins, if any, and check again; the cluster cannot have the others",
         )
 
 
@@ -177,7 +177,7 @@ def _shown(name: str, value: str) -> str:
 
 def _remedy(name: str, value: str, cluster: Server) -> str:
     if reason := _RULES["impossible"].get(name):
-        return f"that cannot be had here: {reason}"
+        return f"the cluster cannot have that value: {reason}"
     option = f"--{name.replace('_', '-')}"
     hidden = "<the source's value>" if _is_secret(name, value) else ""
     if f"{name}={value}" in _RULES["unset"].split():

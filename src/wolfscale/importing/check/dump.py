@@ -40,13 +40,13 @@ _OF_MYSQL = Finding(
     blocks=False,
 )
 _NO_DEFINER = Finding(
-    "views or stored programs have these definers, which are no accounts in the dump",
-    "they fail until the cluster has such an account, or you create them anew with another definer",
+    "views or stored programs have these definers, which are not among the dump's accounts",
+    "they fail until the cluster has such an account, or you create them again with another definer",
     blocks=False,
 )
 _NO_EVENTS = Finding(
     "the dump has no scheduled events; mariadb-dump leaves them out unless it has --events",
-    "if the old server had any, create them anew",
+    "if the old server had any, create them again",
     blocks=False,
 )
 _NO_ACCOUNTS = Finding(
@@ -56,7 +56,8 @@ _NO_ACCOUNTS = Finding(
 )
 _NO_SETTINGS = Finding(
     "a dump has none of its server's settings, such as sql_mode and time_zone",
-    "compare the old my.cnf with the cluster's settings",
+    "compare the old my.cnf with the cluster's settings before the import, since some of them shape tables "
+    "and indexes",
     blocks=False,
 )
 

@@ -14,7 +14,7 @@ COPIED_ENGINES = frozenset({"Aria", "CSV", "InnoDB", "MEMORY", "MyISAM"})
 TYPO_SIMILARITY = 0.8
 
 _MISTYPED = Finding(
-    "these names of --without-rows or --at-finish are no tables on the source",
+    "these names of --without-rows or --at-finish are not tables on the source",
     "write them as SHOW TABLES would show them there, and name no view or sequence",
 )
 _ABSENT = Finding(

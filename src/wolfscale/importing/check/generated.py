@@ -48,6 +48,7 @@ async def _difference(source: Connection, target: Target, variable: str, tables:
         "then restart the nodes one by one"
     )
     return Finding(
-        f"the cluster has another {variable} than the source, and could compute other generated columns in",
+        f"{variable} differs between the source and the cluster, which could compute other generated "
+        "columns in",
         f"{remedy}; or drop these columns on the source",
     ).about(tables)

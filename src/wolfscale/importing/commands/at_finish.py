@@ -91,7 +91,7 @@ async def copy_unfollowed(cluster: Cluster, plan: Plan, say: Callable[[str], Non
 def _failure(plan: Plan, table: TableName, error: BaseException) -> BaseException:
     if is_passing(error) or not isinstance(error, WolfScaleError):
         return error
-    advice = "The source is still followed: mend the cause, and run `wolfscale import finish` again"
+    advice = "The source is still followed: fix the cause, and run `wolfscale import finish` again"
     return ImportFailed(f"{table} was not copied: {error}" + ("" if plan.is_dump else f". {advice}"))
 
 
@@ -111,7 +111,7 @@ class _TableCopy:
             return
         [(engine, heap_bytes)] = status
         if has_rows and engine not in COPIED_ENGINES:
-            raise ImportFailed(f"it has got the engine {engine} on the source")
+            raise ImportFailed(f"its engine on the source has changed to {engine}")
         if engine == "MEMORY":
             # TRUNCATE and ALTER give the table this limit, and the cluster's own may be too low for its rows.
             limit = f"GREATEST(@@global.max_heap_table_size, {int(heap_bytes or 0)})"

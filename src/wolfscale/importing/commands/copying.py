@@ -184,7 +184,7 @@ class _Copy:
         await Definer(self._target, is_mysql=self._plan.is_mysql).create(definitions)
         # A statement has its object's name in a character set that may lack some of its characters.
         for name in {each.name for each in definitions}.difference(await listed()):
-            raise ImportFailed(f"{name} got another name on the cluster: create it anew on the source")
+            raise ImportFailed(f"{name} got another name on the cluster: create it again on the source")
 
     async def _refresh_accounts(self) -> None:
         plan = same(await self._cluster.state(), self._plan).plan

@@ -37,8 +37,8 @@ GRACE_SECONDS = 3.0
 
 IF_LOST = "if the source is lost for good, run `wolfscale import finish --without-source`"
 IF_LAGGING = (
-    "mend that, or wait; if the source has all that it will ever get, run "
-    "`wolfscale import finish --ignore-source-lag`"
+    "fix that, or wait; if the source has all that it will ever get, run `wolfscale import finish "
+    "--ignore-source-lag`"
 )
 
 
@@ -122,9 +122,8 @@ def _check_compared(state: State) -> None:
         )
     if comparison is None or comparison.ended_at is None:
         raise ImportFailed(
-            "the rows are not compared with the source's yet: let the writers run until "
-            "`wolfscale import status` says that the import is ready"
-            + (f"; {IF_LOST}" if state.trouble else "")
+            "the rows have not been compared with the source's yet: let the writers run until `wolfscale "
+            "import status` says that the import is ready" + (f"; {IF_LOST}" if state.trouble else "")
         )
 
 

@@ -51,7 +51,7 @@ async def possible_losses(cluster: Cluster, state: State, duration: Callable[[fl
     if plan.phase.is_closed:
         lines.append("AUTO_INCREMENT: values that the source issued for no row here may be issued again")
         lines += await on_leader(cluster.owner, lambda session: sequence_notes(session, plan.databases))
-        lines.append("way back: there will be none, and the import cannot go on if the source returns")
+        lines.append("way back: there will be none, and the import cannot continue if the source returns")
     return lines
 
 

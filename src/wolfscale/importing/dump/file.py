@@ -116,6 +116,6 @@ class DumpFile:
     def _check_tail(self, tail: bytes) -> None:
         if not _END.search(tail):
             raise ImportFailed(
-                f"{self.name} is cut short, or is no dump: it does not end with the line "
-                "`-- Dump completed`. If you know that it is whole, as with --compact, append that line"
+                f"{self.name} is truncated, or is not a dump: it does not end with the line `-- Dump "
+                "completed`. If you know that it is complete, as with --compact, append that line"
             )

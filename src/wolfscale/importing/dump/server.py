@@ -95,8 +95,9 @@ class DumpServer:
             await client.end()
         if code or not is_sent:
             raise ImportFailed(
-                f"MariaDB cannot load {dump.name}: {self._error or f'its client has ended with {code}'}. The "
-                "dump must name its databases, and be of MariaDB 10.6 or later but no newer than this one"
+                f"MariaDB cannot load {dump.name}: "
+                f"{self._error or f'its client has exited with code {code}'}. The dump must name its "
+                "databases, and be of MariaDB 10.6 or later but no newer than this one"
             )
         await self._admit_reader()
         like = self._like
@@ -184,4 +185,4 @@ async def _first_session(like: ManagedServer) -> Connection:
 async def _watch(child: Child, like: ManagedServer) -> None:
     code = await child.wait()
     text = await trio.to_thread.run_sync(lambda: LogTail(like.error_log, whole=True).read())
-    raise ImportFailed(f"the temporary MariaDB server has ended with {code}:\n{excerpt(text)}")
+    raise ImportFailed(f"the temporary MariaDB server has exited with code {code}:\n{excerpt(text)}")

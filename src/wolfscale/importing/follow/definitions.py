@@ -94,7 +94,8 @@ class Definitions:
             )
         if is_done is None:
             raise StatementStop(
-                "the source's DDL was interrupted on the cluster, and may have run: look there"
+                "the source's DDL was interrupted on the cluster, and may have run: check the cluster's "
+                "schema"
             )
         return is_done
 

@@ -57,7 +57,7 @@ class Dump:
         if payload[:1] == bytes((ERROR_HEADER,)):
             raise parse_error(payload)
         if payload[:1] != bytes((OK_HEADER,)):
-            raise SourceUnavailable("it shuts down")
+            raise SourceUnavailable("it is shutting down")
         self._events.append(payload[1:])
         self._bytes += len(payload)
 

@@ -180,12 +180,12 @@ def _obstacle(query: Query, scope: Scope) -> str:
     is_followed, *others = (table not in scope.choices.unfollowed for table in tables)
     has_other_engine = _OTHER_ENGINE.search(f" {' '.join(token.value.upper() for token in tokens)} ")
     if (is_followed and has_other_engine) or _VERSIONING.search(" ".join([*words, ""])):
-        return "the source has made a table that is not InnoDB, or has system versioning"
+        return "the source has created a table that is not InnoDB, or has system versioning"
     # CREATE ... LIKE moves no rows, but it takes over the engine.
     if (not is_followed) in others and (is_followed or words[0] != "CREATE"):
         return "the source has run DDL on both a followed table and one of --without-rows or --at-finish"
     if not all(scope.choices.may_refer(tables[0], parent) for parent in parents):
-        return "the source has made a foreign key with a table of --without-rows or --at-finish"
+        return "the source has created a foreign key with a table of --without-rows or --at-finish"
     return ""
 
 

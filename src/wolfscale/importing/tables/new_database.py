@@ -160,7 +160,8 @@ class NewDatabase:
         found = await on_leader(self._owner, lambda leader: leader.value(query.format(place.quoted)))
         if found != await source.value(query.format(table.source.quoted)):
             raise ImportFailed(
-                f"the leader takes the rows of {table.source} for history: run the command on its machine"
+                f"the leader would store the rows of {table.source} as history: run the command on its "
+                "machine"
             )
 
     async def _rename(self, places: dict[Name, Table], session: Connection) -> None:
@@ -184,7 +185,7 @@ class NewDatabase:
         comment = await on_leader(self._owner, self._comment) or ""
         if comment.startswith(USER_PREFIX) and await self._has_only(UNFINISHED):
             return ImportFailed(
-                f"the database {self.name} is that of another restore, and has no finished table: unless "
+                f"the database {self.name} belongs to another restore, and has no finished table: unless "
                 "that restore still runs, drop the database, and run the command again"
             )
         return ImportFailed(f"the database {self.name} exists: name a new one with --into")

@@ -155,7 +155,7 @@ class DumpDecoder:
             raise parse_error(payload)
         if payload[:1] != bytes((_EOF,)) or len(payload) >= 9:
             beginning = payload[:16].hex(" ")
-            raise BinlogError(f"a packet that begins with {beginning or 'nothing'} is no binlog event")
+            raise BinlogError(f"a packet that begins with {beginning or 'nothing'} is not a binlog event")
         self.ended = True
 
 

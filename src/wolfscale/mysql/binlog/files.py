@@ -93,7 +93,7 @@ class _Scan:
         if magic == ENCRYPTED_MAGIC:
             raise BinlogError(f"{self._name} is encrypted and cannot be read: set encrypt_binlog=OFF")
         if magic != MAGIC and magic != MAGIC[: len(magic)]:
-            raise BinlogError(f"{self._name} is no binlog: it begins with {magic.hex(' ')}")
+            raise BinlogError(f"{self._name} is not a binary log: it begins with {magic.hex(' ')}")
         damage: str | None = None
         try:
             while self._position < self._size:

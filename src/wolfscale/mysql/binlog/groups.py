@@ -286,8 +286,8 @@ class GroupAssembler:
         group = self._group
         if group is None:
             raise BinlogError(
-                f"an event of type {event_type} stands outside any GTID group: was it written by a server "
-                "that is no MariaDB?"
+                f"an event of type {event_type} is outside any GTID group, so it may not have been "
+                "written by MariaDB"
             )
         return group
 

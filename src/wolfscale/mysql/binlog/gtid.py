@@ -36,10 +36,12 @@ def parse_gtid(text: str) -> Gtid:
     """
     match = _GTID.fullmatch(text.strip())
     if match is None:
-        raise BinlogError(f"{text!r} is no GTID: three numbers joined by hyphens are, such as 0-7-1234")
+        raise BinlogError(
+            f"{text!r} is not a GTID, which has three numbers joined by hyphens, such as 0-7-1234"
+        )
     domain, server_id, sequence = (int(part) for part in match.groups())
     if domain > _UINT32_MAX or server_id > _UINT32_MAX or sequence > _UINT64_MAX:
-        raise BinlogError(f"{text!r} is no GTID: a number in it is too large")
+        raise BinlogError(f"{text!r} is not a GTID: a number in it is too large")
     return Gtid(domain=domain, server_id=server_id, sequence=sequence)
 
 

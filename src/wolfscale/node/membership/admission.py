@@ -151,8 +151,8 @@ class Admission:
                     return await self._change(build)
         except trio.TooSlowError:
             raise JoinRefused(
-                f"the change of the membership was not committed within {CHANGE_TIMEOUT:g} s: is a majority "
-                "of the members running?"
+                f"the change of the membership was not committed within {CHANGE_TIMEOUT:g} s: check that a "
+                "majority of the voters is running"
             ) from None
 
     async def _change(self, build: Callable[[Membership], Membership]) -> Index:
@@ -238,8 +238,8 @@ class Admission:
                 if namesake.id == raft.id or self._connected(namesake.id):
                     return self._answer(
                         Standing.NAME_TAKEN,
-                        f"a live member has that name: {namesake.name} at {namesake.address}; give this node "
-                        "another id in its configuration, or stop that one",
+                        f"a running member has that name: {namesake.name} at {namesake.address}; give this "
+                        "node another id in its configuration, or stop that one",
                     )
                 log.info("a new member takes the place of one that is gone", member=id, gone=namesake.id)
                 await self.change(lambda membership: membership.without(namesake.id))
@@ -284,7 +284,7 @@ def _decode(payload: bytes, type: type[RequestT]) -> RequestT:
     try:
         return msgspec.msgpack.decode(payload, type=type)
     except msgspec.MsgspecError as error:
-        raise JoinRefused(f"the request makes no sense: {error}") from error
+        raise JoinRefused(f"the request is invalid: {error}") from error
 
 
 def _with_joiner(membership: Membership, request: JoinRequest) -> Membership:
@@ -330,5 +330,5 @@ def next_number(membership: Membership) -> int:
 def _with_suffrage(membership: Membership, id: NodeId, suffrage: Suffrage) -> Membership:
     member = membership.get(id)
     if member is None:
-        raise JoinRefused(f"{id} is no member of the cluster")
+        raise JoinRefused(f"{id} is not a member of the cluster")
     return membership.with_member(replace(member, suffrage=suffrage))

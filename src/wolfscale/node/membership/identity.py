@@ -80,7 +80,7 @@ def load_or_create_identity(data_dir: Path, name: str) -> Identity:
         ) from error
     if identity.name != name:
         raise IdentityError(
-            path, f"this data directory belongs to {identity.name!r}, the configuration says {name!r}"
+            path, f"this data directory belongs to {identity.name!r}, but the configuration says {name!r}"
         )
     return identity
 

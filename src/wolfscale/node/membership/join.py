@@ -51,16 +51,16 @@ async def check_bootstrap(rpc: RpcClient, peers: Iterable[str], request: JoinReq
         if isinstance(response, RpcError):
             if isinstance(response.__cause__, SecretMismatch):
                 raise BootstrapRefused(
-                    f"the node at {address} runs with another cluster secret: a cluster lives there already. "
-                    "To join it, copy its file cluster-secret here and start without --bootstrap; to begin "
-                    "anew, take that address out of the peers"
+                    f"the node at {address} runs with another cluster secret: it already belongs to a "
+                    "cluster. To join it, copy its file cluster-secret here and start without --bootstrap; "
+                    "to create a new cluster, remove that address from the peers"
                 )
             continue
         if response.id == request.id:
             continue
         if response.standing is not Standing.EMPTY:
             raise BootstrapRefused(
-                f"{response.name} at {address} belongs to a living cluster that does not know this node: "
+                f"{response.name} at {address} belongs to a running cluster that does not know this node: "
                 "start without --bootstrap to join it"
             )
         if response.bootstrapping:
@@ -91,8 +91,8 @@ async def check_no_rival(
             continue
         if response.standing not in {Standing.EMPTY, Standing.MEMBER}:
             raise BootstrapRefused(
-                f"{response.name} at {address} belongs to a living cluster that does not know this node, "
-                "which was started with --bootstrap while its peers were down and founded a cluster of its "
+                f"{response.name} at {address} belongs to a running cluster that does not know this node, "
+                "which was started with --bootstrap while its peers were down and created a cluster of its "
                 "own. To let it join, start it without --bootstrap and with an empty data directory; "
                 "whatever was written to it alone is in that directory only"
             )
@@ -201,7 +201,7 @@ def _decode(payload: bytes, request: JoinRequest) -> JoinResponse:
     try:
         response = msgspec.msgpack.decode(payload, type=JoinResponse)
     except msgspec.MsgspecError as error:
-        raise RpcError(f"the answer to a request to join makes no sense: {error}") from error
+        raise RpcError(f"the response to a request to join is invalid: {error}") from error
     if response.standing is Standing.REMOVED and response.takeover_term < request.takeover_term:
         # The old cluster has removed the survivor that had this number.
         reason = f"{response.name} at {response.address} was left out of this cluster's takeover"

@@ -171,8 +171,8 @@ class MembershipKeeper:
                 and response.process not in ("", self._admission.process)
             ):
                 raise JoinRefused(
-                    f"{self.identity.name} runs at {address} already, so this data directory or that one "
-                    "is a copy: empty the copy, and give its node another id"
+                    f"{self.identity.name} is already running at {address}, so this data directory or that "
+                    "one is a copy: empty the copy, and give its node another id"
                 )
         return not any(isinstance(response, RpcError) for response in responses.values())
 
@@ -270,7 +270,7 @@ class MembershipKeeper:
         if response.standing is Standing.REMOVED:
             self._set_removed(response.reason)
             return
-        self._set_joining("taken in; waiting for the log")
+        self._set_joining("admitted; waiting for the log")
         with trio.move_on_after(2 * self._options.election_timeout):
             await self._changes.wait_until(self._is_known)
 

@@ -66,7 +66,7 @@ def parse_address(address: str) -> tuple[str, int]:
     if host.startswith("[") and host.endswith("]"):
         host = host[1:-1]
     elif ":" in host:
-        raise ValueError(f"{address!r}: an IPv6 address must stand in brackets, as in [::1]:7400")
+        raise ValueError(f"{address!r}: an IPv6 address must be in brackets, as in [::1]:7400")
     if not colon or not host or not port.isdecimal() or not 0 <= int(port) <= 65535:
         raise ValueError(f"{address!r} is not host:port")
     return host, int(port)
@@ -208,14 +208,15 @@ def _unreachable_after(address: str, seconds: float) -> Iterator[None]:
         with trio.fail_after(seconds):
             yield
     except trio.TooSlowError:
-        raise Unreachable(address, f"no answer within {seconds:g} s") from None
+        raise Unreachable(address, f"no response within {seconds:g} s") from None
 
 
 def _lost(address: str, error: trio.BrokenResourceError) -> Unreachable:
     cause = error.__cause__
     if isinstance(cause, ssl.SSLError) and cause.reason == "WRONG_VERSION_NUMBER":
         return Unreachable(
-            address, "no node's peer port: write the port of its [node] bind_address, 7400 by default"
+            address,
+            "it is not a node's peer port: write the port of its [node] bind_address, 7400 by default",
         )
     if problem := _out_of_date(cause):
         return Unreachable(address, problem)

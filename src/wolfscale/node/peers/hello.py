@@ -59,5 +59,5 @@ def decode_response(payload: bytes) -> str | None:
     if payload == b"\0":
         return None
     if payload[:1] != b"\1":
-        raise FrameError("the answer to the first frame makes no sense")
+        raise FrameError("the response to the first frame is invalid")
     return payload[1:].decode("utf-8", "replace")

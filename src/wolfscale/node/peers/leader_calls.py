@@ -62,7 +62,8 @@ class LeaderCalls:
                 return await self._call_once(address, name, payload, remaining, at_term_end)
             except trio.TooSlowError:
                 raise RpcUncertain(
-                    f"{name}: not done after {timeout:g} s; whether that call was executed is unknown"
+                    f"{name}: the call has not finished after {timeout:g} s; whether that call was executed "
+                    "is unknown"
                 ) from None
             except RpcFailed as error:
                 if error.kind != NotLeader.__name__:
@@ -93,7 +94,7 @@ class LeaderCalls:
                     return await self._server.run_here(name, payload)
             return await self._client.call(address, name, payload, timeout=timeout)
         raise RpcUncertain(
-            f"{name}: the leader ({address}) was lost before it answered; whether that call was executed "
+            f"{name}: the leader ({address}) was lost before it responded; whether that call was executed "
             "is unknown"
         )
 

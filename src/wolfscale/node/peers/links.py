@@ -54,7 +54,7 @@ STEADY_SECONDS = 10.0
 """A stream that stays open for this long shows that the network path works."""
 HEARD_MS = 1500
 """A peer counts as alive if it was heard within this time, since every peer sends something each second."""
-LOSES_PACKETS = "it answers, but large packets to it are lost: a network on the way has a smaller MTU"
+LOSES_PACKETS = "it responds, but large packets to it are lost: a network on the way has a smaller MTU"
 
 MAX_STRANGERS = 64
 """A node accepts Raft streams from at most this many non-members; its own membership may be out of date."""
@@ -345,14 +345,14 @@ class Links:
         try:
             hello = msgspec.msgpack.decode(header, type=RaftHello)
         except msgspec.MsgspecError:
-            return "the raft stream's header makes no sense"
+            return "the Raft stream's header is invalid"
         if hello.recipient != self._id:
             return f"this node is {self._id}, not {hello.recipient}{self.to_former_peers}"
         if hello.sender == self._id:
-            return f"{self._id} speaks to itself: check the peers' addresses"
+            return f"{self._id} has connected to itself: check the peers' addresses"
         strangers = len(self._links.keys() - self._members.keys())
         if NodeId(hello.sender) not in self._members and strangers >= MAX_STRANGERS:
-            return "too many nodes that are not members speak to this one"
+            return "too many nodes that are not members are connected to this one"
         return None
 
     async def serve(self, _kind: str, header: bytes, stream: NonblockingStream) -> None:

@@ -180,7 +180,9 @@ class RpcClient:
             with trio.move_on_at(deadline):
                 await call.ended.wait()
         if (response := call.response) is None:
-            reason = "the connection was lost" if call.ended.is_set() else f"no answer within {timeout:.3g} s"
+            reason = (
+                "the connection was lost" if call.ended.is_set() else f"no response within {timeout:.3g} s"
+            )
             raise RpcUncertain(f"{name}: {reason} ({address}); whether that call was executed is unknown")
         if response.error_kind:
             raise RpcFailed(name, response.error_kind, response.error_message)

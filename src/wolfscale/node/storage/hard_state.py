@@ -53,5 +53,5 @@ def _decode(payload: bytes, path: Path) -> HardState:
         term, voted = _TERM_AND_VOTED.unpack_from(payload)
         vote = payload[_TERM_AND_VOTED.size :].decode()
     except (struct.error, UnicodeDecodeError) as error:
-        raise WalCorrupt(path, 0, "this is no term and vote") from error
+        raise WalCorrupt(path, 0, "it does not hold a valid term and vote") from error
     return HardState(term=Term(term), vote=NodeId(vote) if voted else None)

@@ -253,7 +253,7 @@ class BackendConnection:
         else:
             if results[0]:
                 self.close()
-                raise ConnectionLost("a pooled connection has another account or other limits than a new one")
+                raise ConnectionLost("a pooled connection differs from a new one in its account or limits")
             if not self.reports_each_option:
                 self.variables |= misreported_variables(results[len(commands)][0])
         self.statement_ids.clear()

@@ -144,7 +144,7 @@ class StatementMeter:
         if self._node is None:
             return "the proxy responded itself"
         if chosen.target is FALLBACK:
-            return chosen.reason + chosen.remark.format(here="this node", lag="too many")
+            return chosen.reason + chosen.remark.format(here="this node", lag="too many transactions")
         if chosen.target is LOCAL and self._leader:
             return f"{chosen.reason}, but the local server lagged or could not run it"
         if chosen.target is LEADER and chosen.reason == NOT_A_PLAIN_READ:

@@ -222,9 +222,7 @@ async def relay_login(
                 server = await connect()
                 if greeting.capabilities & ~NOT_RELAYED & ~server.greeting.capabilities:
                     await abandon_login(server.packets)
-                    raise ConnectionLost(
-                        "the login reached another server than the one that greeted the client"
-                    )
+                    raise ConnectionLost("the login did not reach the server that greeted the client")
                 kept = KeptChallenge(greeting.salt, user, backends, server.leader)
                 response = replace(response, answer=await kept.answer(proof, server.greeting.salt))
 

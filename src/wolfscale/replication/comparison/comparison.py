@@ -288,7 +288,10 @@ class Comparison:
         if table is None:
             return True
         if not table.is_portable and not self._has_one_series:
-            self._report.leave_out("accounts, stored programs, sequences and history: the series differ")
+            self._report.leave_out(
+                "accounts, stored programs, sequences and history: the members run different series of "
+                "MariaDB"
+            )
             return False
         bookmark, all_equal = (name, table.key), True
         async for chunk, rest in table.chunks(guide, self.bookmarks.get(bookmark, "TRUE")):
@@ -320,7 +323,9 @@ class Comparison:
             found, rest = await self._query(table, index.checksum(cut.chunk)), cut.rest
             if not found.is_equal:
                 if not self._has_one_series:  # they may compute or sort a value in different ways
-                    self._report.leave_out(f"the index {index.name} of {table.name}: the series differ")
+                    self._report.leave_out(
+                        f"the index {index.name} of {table.name}: the members run different series of MariaDB"
+                    )
                     return False
                 difference = self._difference(table.name, "index", found)
                 difference.index, all_equal = index.name, False
@@ -385,7 +390,7 @@ class Comparison:
             locked: the tables to lock, if they have no snapshots.
             read: reads one member.
         """
-        disagreed, reason = False, "it is changed by DDL all the time"
+        disagreed, reason = False, "DDL keeps changing it"
         for attempt in range(ATTEMPTS):
             await self._pause((attempt - disagreed) * RETRY_SECONDS)
             try:

@@ -208,7 +208,7 @@ class LocalReader:
         position = await self._applied()
         self._end_hold()
         if position != sequence:
-            raise ReaderLost(f"it stands at sequence {position}, and not at {sequence}")
+            raise ReaderLost(f"it is at sequence {position} instead of {sequence}")
         return sequence
 
     async def _reaches(self, sequence: int) -> bool:

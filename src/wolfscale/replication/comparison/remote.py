@@ -188,7 +188,7 @@ class RemoteReader:
         except (trio.BrokenResourceError, trio.ClosedResourceError, FrameError) as error:
             raise ReaderLost("the connection to it broke, or its role changed") from error
         if scope.cancelled_caught:
-            raise ReaderLost("it is no longer heard from, or the leader changed")
+            raise ReaderLost("it no longer responds, or the leader changed")
 
 
 def _hears(cluster: Cluster, member: str, term: int) -> bool:

@@ -76,11 +76,11 @@ class Verifier:
             VerifyRefused: this member is not the primary, or another comparison is under way.
         """
         if not self._panels.is_primary():
-            raise VerifyRefused("the leader takes no writes yet: try again")
+            raise VerifyRefused("the leader does not accept writes yet: try again")
         if self._job is not None and self._job.report.running:
             raise VerifyRefused(
-                f"another comparison is under way: wait for its end, or {ABANDONED_SECONDS:g} s if it was "
-                "interrupted"
+                f"another comparison is under way: wait until it has ended, or {ABANDONED_SECONDS:g} s if "
+                "it was interrupted"
             )
         report = Report(id=secrets.token_hex(8))
         self._job = _Job(report=report, only=only, share=share, asked_at=trio.current_time())
@@ -95,7 +95,8 @@ class Verifier:
         """
         if self._job is None or self._job.report.id != job:
             raise VerifyRefused(
-                "the leader does not know this comparison, perhaps it has changed: begin again"
+                "the leader does not know this comparison, perhaps because the leader has changed: start it "
+                "again"
             )
         self._job.asked_at = trio.current_time()
         return self._job.report
@@ -113,7 +114,7 @@ class Verifier:
         """End a user's comparison with an error, after `run` has failed."""
         if self._job is not None and (report := self._job.report).running:
             report.running, report.current = False, ""
-            report.error = "the comparison has failed unexpectedly: see the leader's log, and begin again"
+            report.error = "the comparison has failed unexpectedly: see the leader's log, and start it again"
 
     async def _run_job(self, job: _Job) -> None:
         report, only, began, clones = job.report, job.only, time.time(), self._clones()

@@ -92,7 +92,7 @@ class OutsideReplicas:
         except WolfScaleError:
             if not reader.is_overtaken:
                 raise
-            await dump.end_with(refusal(f"it is slower than the log is dropped; {ADVICE}"))
+            await dump.end_with(refusal(f"the log was purged before the replica had read it; {ADVICE}"))
 
     def _dump(
         self, packets: PacketStream, reader: GroupReader, request: LogRequest, start: Start
@@ -144,6 +144,6 @@ def _check_server_id(server_id: int, term: int) -> None:
     """
     if server_id <= term + TERMS_TO_COME:
         raise refusal(
-            f"the cluster writes under the server ids up to {term + TERMS_TO_COME}, and a replica leaves out "
-            f"what has its own, {server_id}: set its server_id to a higher one, such as 1000001"
+            f"the cluster writes under the server ids up to {term + TERMS_TO_COME}, and a replica skips "
+            f"events with its own server id, {server_id}: set its server_id to a higher one, such as 1000001"
         )

@@ -176,7 +176,7 @@ class FeedSession:
         except ConnectionLost as error:
             raise ReplicaGone(str(error)) from error
         except RemoteProtocolError as error:
-            raise ReplicaGone(f"it sent nonsense: {error}") from error
+            raise ReplicaGone(f"it sent an invalid packet: {error}") from error
 
     async def refuse(self, error: ServerError) -> None:
         """Send the replica an error response.
@@ -215,7 +215,7 @@ class FeedSession:
                     "Access denied: this is the feed of a WolfScale node, for the MariaDB beside it only",
                 )
             )
-            raise ReplicaGone("it could not prove its password")
+            raise ReplicaGone("its password was wrong")
         await packets.write(build_ok(Ok(), self._capabilities))
 
     async def _respond_until_dump(self) -> BinlogDump:
@@ -226,7 +226,7 @@ class FeedSession:
             if command == Command.BINLOG_DUMP:
                 return BinlogDump.parse(payload)
             if command == Command.QUIT:
-                raise ReplicaGone("it said good-bye")
+                raise ReplicaGone("it closed the connection")
             if command == Command.QUERY:
                 try:
                     text = payload[1:].decode(errors="replace")

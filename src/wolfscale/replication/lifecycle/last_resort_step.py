@@ -56,7 +56,9 @@ class LastResortStep:
             await cluster.changes.wait_until(
                 lambda: not cluster.is_leader and any(peer.notice.writable for peer in cluster.peers())
             )
-            raise DatabaseUnavailable("another member leads with good data; the node copies that instead")
+            raise DatabaseUnavailable(
+                "another member with good data is the leader; the node clones that data instead"
+            )
 
         condition.replaying = True
         try:
@@ -76,7 +78,7 @@ class LastResortStep:
         )
         condition.become(
             DatabaseState.RECOVERING,
-            f"replaying what may have been half done, since nobody has better: {needed}",
+            f"reapplying changes that may be half done, since no member has better data: {needed}",
         )
         term, until = cluster.term, condition.committed.value
         owes_incident = (

@@ -104,7 +104,7 @@ class PrimaryStep:
         if drained is not None:
             await self._become_replica(role, drained, stepped_down)
         elif condition.tenure is not None:
-            await fence(context, condition, "it is no working primary any more")
+            await fence(context, condition, "it no longer works as the primary")
             await self._transfer.run_without_server()
 
     async def _promote(self, role: PrimaryRole, nursery: trio.Nursery) -> None:
@@ -145,7 +145,7 @@ class PrimaryStep:
         await database.applier.start()
         newest = newest_group(committed_log, committed_log.commit_index)
         if newest is not None:
-            with database.waits.on("it applies what was committed before it takes writes"):
+            with database.waits.on("it is applying the committed log before it accepts writes"):
                 await tracker.wait_applied(newest[0].sequence)
 
     async def _drain(self, role: PrimaryRole, transaction_seconds: float) -> Position | None:

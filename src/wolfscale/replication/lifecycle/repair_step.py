@@ -114,7 +114,7 @@ class RepairStep:
             raise DatabaseUnavailable(f"it is {self._condition.state.value}, and only a replica is repaired")
         if (leader := self._source.leader()) is None or leader.name != source:
             raise DatabaseUnavailable(
-                f"{source} does not lead, or has other versions of MariaDB or WolfScale"
+                f"{source} is not the leader, or has other versions of MariaDB or WolfScale"
             )
         self._orders.request(names)
         self._outcome = RepairOutcome()
@@ -263,7 +263,7 @@ class RepairStep:
         context, started = self._context, trio.current_time()
         await self._replica.start()
         if (leader := self._source.leader()) is None:
-            raise ReaderLost("the leader takes no writes any more")
+            raise ReaderLost("the leader no longer accepts writes")
 
         def may_replace(name: TableName) -> bool:
             return name in requested or self._orders.may_replace(name, leader)

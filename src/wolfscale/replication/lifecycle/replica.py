@@ -210,7 +210,7 @@ class ReplicaRole:
                     await self._cluster.report_ready()
                     return
                 except WolfScaleError as error:
-                    wait.say(f"the leader gives it no vote: {error}")
+                    wait.say(f"the leader has not made it a voter: {error}")
                     if times := refusals.times(str(error)):
                         log.info("not a voter yet", reason=str(error), times=times)
                 await trio.sleep(RETRY_SECONDS)

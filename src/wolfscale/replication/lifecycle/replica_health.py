@@ -49,7 +49,7 @@ async def watch_replica(
                 retries.on_progress(tracker.applied_sequence)
                 wait.say("")
             elif passes(status):
-                wait.say(f"its replica threads stopped and are tried again (error {errno}: {message})")
+                wait.say(f"its replica threads stopped and are being restarted (error {errno}: {message})")
                 if not await retries.retry(status, tracker.applied_sequence):
                     raise ReplicaBroken(errno, message)
             elif await pass_lost_rows(database.query, database.applier, status):
@@ -93,8 +93,8 @@ async def watch_process(database: Database) -> None:
         # This does not block on the disk: the path of a listening socket stays in the kernel's memory.
         missed = 0 if os.access(database.socket_path, os.F_OK) else missed + 1
     raise DatabaseUnavailable(
-        f"somebody has deleted its socket {database.socket_path}, without which nobody can connect to it; "
-        "the node kills it and starts it again"
+        f"its socket {database.socket_path} was deleted, so it accepts no connections; the node kills it "
+        "and starts it again"
     )
 
 
@@ -130,5 +130,5 @@ async def watch_responses(database: Database) -> None:
             await sleep_aligned(ASK_SECONDS)
             missed += waits
         raise DatabaseUnavailable(
-            f"it has not answered for {MISSES * ASK_SECONDS:.0f} s; the node kills it and starts it again"
+            f"it has not responded for {MISSES * ASK_SECONDS:.0f} s; the node kills it and starts it again"
         )

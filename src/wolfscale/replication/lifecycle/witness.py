@@ -33,7 +33,7 @@ async def _ask_for_vote(cluster: Cluster, waits: Waits) -> None:
             try:
                 await cluster.report_ready()
             except WolfScaleError as error:
-                wait.say(f"the leader gives it no vote: {error}")
+                wait.say(f"the leader has not made it a voter: {error}")
                 if times := refusals.times(str(error)):
                     log.info("not a witness yet", reason=str(error), times=times)
                 await trio.sleep(RETRY_SECONDS)

@@ -211,7 +211,7 @@ def decode_fragment(data: bytes, *, decompress: bool = True) -> Fragment:
         if version != COMPRESSED_VERSION:
             raise FragmentDamaged(
                 f"a fragment has version {version}, this node knows {VERSION} and {COMPRESSED_VERSION}: a "
-                "newer WolfScale wrote it, so update this node"
+                "newer WolfScale wrote it, so upgrade this node"
             )
         gtid = Gtid(domain=domain, server_id=server_id, sequence=sequence)
         name = f"the compressed fragment {number} of group {gtid}"
@@ -246,7 +246,9 @@ def _decompress(block: memoryview, name: str) -> memoryview:
     try:
         body = lz4.block.decompress(block, uncompressed_size=MAX_SLICE_BYTES)
     except lz4.block.LZ4BlockError as error:
-        raise FragmentDamaged(f"{name} is damaged: it is no LZ4 block of {MAX_SLICE_BYTES} bytes") from error
+        raise FragmentDamaged(
+            f"{name} is damaged: it is not an LZ4 block of {MAX_SLICE_BYTES} bytes"
+        ) from error
     if len(body) != MAX_SLICE_BYTES:
         raise FragmentDamaged(f"{name} is damaged: it holds {len(body)} bytes instead of {MAX_SLICE_BYTES}")
     return memoryview(body)

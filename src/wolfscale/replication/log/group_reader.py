@@ -228,8 +228,8 @@ class GroupReader:
 
 def _out_of_order(index: int, fragment: Fragment) -> InvariantError:
     return InvariantError(
-        f"log entry {index} is fragment {fragment.number} of group {fragment.gtid} and does not "
-        "continue what stands before it"
+        f"log entry {index} is fragment {fragment.number} of group {fragment.gtid} and does not continue "
+        "the entry before it"
     )
 
 

@@ -20,11 +20,11 @@ CLOCK_SECONDS = 0.05
 _FULL_BYTES = 1 << 30
 
 _ADVICE = {
-    errno.EACCES: "give it back to the user that runs this node (chown -R), the node then goes on by itself",
-    errno.ENOSPC: "free some space on this file system, the node then goes on by itself",
-    errno.EDQUOT: "raise the quota, the node then goes on by itself",
+    errno.EACCES: "give it back to the node's user (chown -R); the node then continues by itself",
+    errno.ENOSPC: "free some space on this file system; the node then continues by itself",
+    errno.EDQUOT: "raise the quota; the node then continues by itself",
     errno.EIO: "check the disk",
-    errno.EROFS: "check the disk, since its file system takes no writes any more",
+    errno.EROFS: "check the disk, since its file system no longer accepts writes",
 }
 
 

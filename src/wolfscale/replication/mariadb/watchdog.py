@@ -45,9 +45,9 @@ class NoProgress(WolfScaleError):
 
     def __init__(self, seconds: float) -> None:
         super().__init__(
-            f"MariaDB committed nothing for {seconds:.1f} s although asked to: it is stopped, or its disk "
-            "stalls or ran full. The node kills it and hands leadership over; look at the machine's disks "
-            "and load."
+            f"MariaDB committed nothing for {seconds:.1f} s although a commit was waiting: it hangs, or its "
+            "disk stalls or is full. The node kills it and transfers its leadership; check the machine's "
+            "disks and load."
         )
 
 

@@ -97,7 +97,7 @@ class DdlLog:
         for path, lsns in self._aria_files.items():
             if _lsns(path) not in (lsns, b""):
                 name = f"{path.parent.name}.{path.stem.partition('#')[0]}"
-                self.losses.setdefault(name, f"the Aria table {name} was truncated or filled anew")
+                self.losses.setdefault(name, f"the Aria table {name} was truncated or filled again")
 
     def finish(self) -> None:
         """Count the files at risk as losses; a scratch table that was dropped again in time is none."""

@@ -342,7 +342,7 @@ async def unpacking(program: Path, target: Path) -> AsyncIterator[trio.abc.SendS
 
 def cannot_unpack(target: Path) -> CloneFailed:
     """Return the error for an mbstream process that ended early, which itself gives no useful reason."""
-    return CloneFailed(f"mbstream could not unpack the data into {target}: is the disk full?")
+    return CloneFailed(f"mbstream could not unpack the data into {target}: check whether the disk is full")
 
 
 async def prepare_copy(program: Path, target: Path, *, memory_mb: int = 128) -> None:

@@ -115,7 +115,7 @@ async def receive_clone(
             await store.update(data=DataState.UNFINISHED, swap=Swap(settled=settled or Settled()))
             await put_in_place(database, store)
         except (OSError, trio.BrokenResourceError, trio.ClosedResourceError) as error:
-            raise CloneFailed(f"the copy of the donor's data failed: {error}") from error
+            raise CloneFailed(f"the clone of the donor's data failed: {error}") from error
         finally:
             if store.current.swap is None:
                 with trio.CancelScope(shield=True):

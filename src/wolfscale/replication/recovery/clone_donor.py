@@ -167,7 +167,7 @@ class _Clone:
         if self._database.process_id != self._process_id:
             return "the donor's MariaDB stopped while its data was copied"
         if self._tenure() != self._term:
-            return "the donor's role changed while its data was copied: the copy is tried again"
+            return "the donor's role changed while its data was copied: the clone is tried again"
         return ""
 
     async def _back_up(self, *, checkpoint: bool) -> None:

@@ -96,7 +96,8 @@ def position_in_backup(target: Path) -> str:
                 break
             return str(position)
     raise CloneFailed(
-        "the donor was primary but its copy does not say at which GTID: was its binlog switched off?"
+        "the donor was the primary, but its clone has no GTID position: check whether its binary log was "
+        "switched off"
     )
 
 
@@ -158,8 +159,8 @@ def set_aside(directory: Path) -> Path | None:
         return move_aside(directory)
     except OSError as error:
         raise CloneFailed(
-            f"{directory} holds databases that are not the cluster's ({', '.join(own)}), and cannot "
-            f"be moved to {directory}{ASIDE} to make room for a copy of the cluster's data "
+            f"{directory} holds databases that are not the cluster's ({', '.join(own)}), and cannot be "
+            f"moved to {directory}{ASIDE} to make room for a clone of the cluster's data "
             f"({error.strerror}): save what is needed of them, and empty the directory"
         ) from error
 

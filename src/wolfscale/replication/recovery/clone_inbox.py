@@ -114,7 +114,7 @@ class Inbox(trio.abc.AsyncResource):
             if limit.cancelled_caught:
                 raise trio.BrokenResourceError(f"nothing has arrived for {seconds:.0f} s")
             if not chunk:
-                raise trio.BrokenResourceError("the donor ended the copy early")
+                raise trio.BrokenResourceError("the donor ended the clone early")
             self._buffer += chunk
         result = bytes(self._buffer[:count])
         del self._buffer[:count]

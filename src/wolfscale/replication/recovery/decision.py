@@ -203,7 +203,7 @@ def _decide(recovery: Recovery, record: NodeRecord, log: LogEvidence) -> Outcome
     if recovery.data is not DataState.PRESENT:
         return CloneNeeded(reason=CloneReason.NO_DATA, detail=f"the data directory is {recovery.data}")
     if record.differs or record.taken:
-        taken = "it was given the log although it was in doubt, and ended before it had all of it"
+        taken = "it was applying the log while its data was in doubt, and stopped before the end"
         placed = _parse(record.placed.gtid) if record.placed else None
         is_known = record.placed is not None or recovery.replicated is not None
         return CloneNeeded(
@@ -254,14 +254,17 @@ def _decide(recovery: Recovery, record: NodeRecord, log: LogEvidence) -> Outcome
 
 def _doubt(recovery: Recovery, record: NodeRecord, groups: Sequence[LogGroup], *, exact: bool) -> str | None:
     if record.unsettled is not None:
-        return f"it was executing {record.unsettled.gtid}, which is no plain transaction"
+        return f"it was executing {record.unsettled.gtid}, which is DDL or another non-transactional change"
     if record.intent and not _left_no_trace(recovery, record):
-        return f"the intent mark stands: {record.intent}"
+        return f"a DDL-in-progress marker is set: {record.intent}"
     for group in groups:
         if not group.plain:
-            return f"{group.gtid} in the log is no plain transaction and not settled"
+            return f"{group.gtid} in the log is a non-transactional change after the last checkpoint"
     if recovery.tail.first_not_plain:
-        return f"{recovery.tail.first_not_plain} in its binlog is no plain transaction and not settled"
+        return (
+            f"{recovery.tail.first_not_plain} in its binlog is a non-transactional change after the last "
+            "checkpoint"
+        )
     if recovery.tail.half_changed:
         return (
             f"a statement may have changed a part of {recovery.tail.half_changed}, which has no transactions"
@@ -269,11 +272,11 @@ def _doubt(recovery: Recovery, record: NodeRecord, groups: Sequence[LogGroup], *
     if _lost_position(recovery, record, exact=exact):
         return "its replication position is gone: it ended while that was being set"
     if recovery.boot_group is not None:
-        return f"it finished something by itself while it booted ({recovery.boot_group})"
+        return f"it finished something by itself during its start ({recovery.boot_group})"
     if record.tenure is not None and any(
         each.xid or each.draft or each.may_drop for each in recovery.tail.interrupted
     ):
-        return "its boot has undone or finished a statement"
+        return "its crash recovery has undone or finished a statement"
     return None
 
 
@@ -323,8 +326,10 @@ def _engine_position(
         if groups or recovery.tail.groups:
             return CloneNeeded(
                 reason=CloneReason.UNSETTLED,
-                detail="InnoDB did not say how far it had committed, and it had written groups that are not "
-                "settled",
+                detail=(
+                    "InnoDB did not report its last commit, and the server had written transactions after "
+                    "the last checkpoint"
+                ),
             )
         return None
     if _key(last) <= _key(tenure.binlog):
@@ -353,7 +358,10 @@ def _engine_position(
 def _contradiction(last: BinlogPosition, record: NodeRecord) -> CloneNeeded:
     return CloneNeeded(
         reason=CloneReason.UNSETTLED,
-        detail=f"InnoDB says {last.file}:{last.offset}, which is before the settled {record.settled.gtid}",
+        detail=(
+            f"InnoDB reports {last.file}:{last.offset}, which is before the checkpoint at "
+            f"{record.settled.gtid}"
+        ),
     )
 
 
@@ -373,16 +381,16 @@ def _locate(gtid: Gtid | None, log: LogEvidence) -> Outcome:
         known = f"is confirmed up to sequence {newest}" if newest is not None else "is not confirmed yet"
         # A node forgets the commit index when it stops. But a replica is only given what is committed, and
         # only that is settled.
-        return LogBehind(detail=f"the data stands at {gtid}, and the log here {known}", committed=gtid)
+        return LogBehind(detail=f"the data is at {gtid}, and the log here {known}", committed=gtid)
     if log.first_index > 1 and (oldest is None or gtid.sequence < oldest):
         return CloneNeeded(
             reason=CloneReason.TOO_FAR_BEHIND,
-            detail=f"the data stands at {gtid}, the log begins at sequence {oldest}",
+            detail=f"the data is at {gtid}, and the log begins at sequence {oldest}",
             position=gtid,
         )
     return CloneNeeded(
         reason=CloneReason.DIVERGED,
-        detail=f"the data stands at {gtid}, which is not in the log",
+        detail=f"the data is at {gtid}, which is not in the log",
         position=gtid,
     )
 

@@ -74,7 +74,7 @@ class DurableIntentMark:
         try:
             # The lock waits for a `lift` in progress, after which the mark must be set again.
             async with self._lock:
-                await self._write(reason or "a statement that is no plain transaction")
+                await self._write(reason or "DDL or another non-transactional statement")
         except BaseException:
             self._intents.remove(intent)
             raise
@@ -104,7 +104,7 @@ class DurableIntentMark:
             settled = set(ticket)
             self._intents = [intent for intent in self._intents if intent not in settled]
             if self._intents:
-                await self._write("a statement that is no plain transaction")
+                await self._write("DDL or another non-transactional statement")
             else:
                 await self._store.update(intent="", intent_scope=None)
 

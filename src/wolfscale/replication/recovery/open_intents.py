@@ -55,7 +55,7 @@ class OpenIntents:
         await self._begin(connection_id, tables)
 
     async def _begin(self, connection_id: int, tables: Collection[TableName] | None) -> None:
-        reason = f"session {connection_id} runs a statement that is no plain transaction"
+        reason = f"session {connection_id} runs DDL or another non-transactional statement"
         await self._mark.begin(reason, session=connection_id, tables=tables)
         self._open[connection_id] = self._open.get(connection_id, 0) + 1
         self._named.setdefault(connection_id, set()).update(tables or ())

@@ -76,7 +76,9 @@ async def upgrade_tables(database: Database) -> None:
     log.info("upgrading MariaDB's tables", before=before or "unknown", now=database.version)
     started = trio.current_time()
     account = database.account
-    with database.waits.on(f"{program.name} brings MariaDB's tables to {series_name(database.version)}"):
+    with database.waits.on(
+        f"{program.name} is upgrading MariaDB's system tables to {series_name(database.version)}"
+    ):
         code, output = await run_to_end(
             [
                 str(program),
@@ -93,7 +95,7 @@ async def upgrade_tables(database: Database) -> None:
         )
     if code != 0:
         raise ServerStartFailed(
-            f"{program} could not bring the tables from {before or 'an unknown version'} to "
+            f"{program} could not upgrade the system tables from {before or 'an unknown version'} to "
             f"{database.version} (exit code {code}):\n{excerpt(output)}",
             output,
         )

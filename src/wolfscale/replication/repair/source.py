@@ -64,7 +64,7 @@ class RepairSource:
     def why_none(self) -> str:
         """Return why no member can be the source."""
         if primary_of(self._cluster) is not None:
-            return "no leader has its versions of MariaDB and WolfScale"
+            return "there is no leader with the same versions of MariaDB and WolfScale"
         if self._all_voters_lack_data():
             return "no voter has good data"
         return f"no voter with good data has returned within {VOTER_SECONDS:.0f} s"

@@ -129,7 +129,7 @@ async def test_server_that_should_not_be_taken_over_is_not_and_says_why() -> Non
         assert "Access denied" in refusal.what
         assert not any("another" in command for command in refusal.commands)
         await session.query(refusal.commands[1])
-        assert "may not do everything" in await whats(service)
+        assert "lacks privileges" in await whats(service)
         await session.query(refusal.commands[2])
         assert "privileges" not in await whats(service)
 
@@ -138,7 +138,7 @@ async def test_server_that_should_not_be_taken_over_is_not_and_says_why() -> Non
         assert found["database", "options"] == list(service.server.options)
 
         service.server.port = port
-        assert "works elsewhere" not in await whats(service)
+        assert "uses other paths" not in await whats(service)
         service.server.data_directory = service.directory
         assert f'data_dir = "{service.data}"' in await whats(service)
         service.server.data_directory = service.data

@@ -9,7 +9,7 @@ from wolfscale.replication.members.steps import DatabaseState
 UP = gauge("mariadb_up", "1 while the server's process runs.")
 STATE = states("mariadb_state", "What the server is doing.")
 VERSION = info("mariadb", "The server's version.")
-WRITABLE = gauge("mariadb_writable", "1 while the server takes writes.")
+WRITABLE = gauge("mariadb_writable", "1 while the server accepts writes.")
 APPLIED = gauge(
     "mariadb_applied_sequence", "GTID sequence of the newest transaction that the server has applied."
 )

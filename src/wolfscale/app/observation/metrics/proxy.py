@@ -91,7 +91,7 @@ COUNTERS: dict[str, tuple[Metric, tuple[str, ...]]] = {
         (),
     ),
     "outcomes_unknown": (
-        counter("proxy_outcomes_unknown", "Statements of which nobody knows whether they committed."),
+        counter("proxy_outcomes_unknown", "Statements whose outcome is unknown."),
         (),
     ),
     "outcomes_found": (

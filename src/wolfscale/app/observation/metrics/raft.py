@@ -10,7 +10,7 @@ from wolfscale.raft.types import Role, Suffrage
 
 TERM = gauge("raft_term", "The Raft term that this node is in.")
 ROLE = states("raft_role", "What this node does in its term.")
-HAS_LEADER = gauge("raft_has_leader", "1 while this node knows who leads.")
+HAS_LEADER = gauge("raft_has_leader", "1 while this node knows the leader.")
 LEASE = gauge("raft_read_lease", "1 while this node holds a read lease.")
 MEMBERS = gauge("raft_members", "Members of the cluster.", "suffrage")
 SPARE = gauge(

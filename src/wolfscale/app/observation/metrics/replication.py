@@ -5,9 +5,7 @@ from wolfscale.replication.capture.groups import CaptureStatistics
 from wolfscale.replication.feed.feed import Feed
 
 GROUPS = counter("capture_groups", "Transactions that were captured from the primary.")
-NOT_PLAIN = counter(
-    "capture_not_plain_groups", "Captured groups that are no plain transactions (DDL, accounts)."
-)
+NOT_PLAIN = counter("capture_not_plain_groups", "Captured groups that are non-transactional (DDL, accounts).")
 FRAGMENTS = counter("capture_fragments", "Log entries that captured transactions became.")
 BYTES = counter("capture_bytes", "Bytes of binlog events in captured transactions.")
 RESENT = counter("capture_resent_groups", "Transactions that the primary sent again after a reconnect.")
@@ -22,7 +20,7 @@ ACK_SECONDS = histogram(
 )
 
 FED_GROUPS = counter("feed_groups", "Transactions that were served to this node's MariaDB.")
-FED_NOT_PLAIN = counter("feed_not_plain_groups", "Groups served apart, as they are no plain transactions.")
+FED_NOT_PLAIN = counter("feed_not_plain_groups", "Groups served apart, as they are non-transactional.")
 FED_BYTES = counter("feed_bytes", "Bytes that were sent to this node's MariaDB.")
 FEED_CONNECTED = gauge("feed_connected", "1 while MariaDB's replica threads are connected.")
 FEED_CONNECTIONS = counter("feed_connections", "Connections of MariaDB's replica threads.")

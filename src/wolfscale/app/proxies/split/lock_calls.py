@@ -245,4 +245,4 @@ class LockCalls:
 
     def _check_leads(self, term: int) -> None:
         if term != self._node.term or not self._node.is_leader:
-            raise DatabaseUnavailable("the leader has changed since")
+            raise DatabaseUnavailable("the leader has changed meanwhile")

@@ -30,6 +30,7 @@ from wolfscale.proxy.session.admin.proxy_statements import (
 )
 from wolfscale.proxy.session.admin.session_list import SESSION_COLUMNS
 from wolfscale.proxy.statistics import Statistics
+from wolfscale.wording import counted
 
 Rows = tuple[Sequence[str], list[Sequence[str]]]
 """A result consists of column names, and of rows with one value per column."""
@@ -147,7 +148,7 @@ class ProxyResponses:
             return "both" if statement.kind is Kind.SETTINGS else "either", chosen.reason
         remark = chosen.remark.format(
             here=self._here,
-            lag=view.committed_sequence - view.applied_sequence,
+            lag=counted(view.committed_sequence - view.applied_sequence, "transaction"),
             required=self._context.consistency.bound,
         )
         is_here = chosen.target is Target.LOCAL or chosen.awaits_replica

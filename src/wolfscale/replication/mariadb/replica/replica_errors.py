@@ -61,7 +61,7 @@ class ReplicaBroken(WolfScaleError):
         self.message = message
         super().__init__(
             f"MariaDB could not apply the log (error {errno}: {message}). Its data differs from the "
-            "cluster's and is repaired from the leader's; nothing is to be done."
+            "cluster's and is repaired from the leader's; no action is needed."
         )
 
     @property

@@ -141,7 +141,10 @@ async def _obstacles(candidate: Candidate, adopts: bool) -> AsyncIterator[Obstac
     if lines:
         yield _more_lines(files.place_for_more, "[mariadbd]", lines, "its option files lack")
     if adopts and _refuses_hashes(files.values):
-        line = ("strict_password_validation = OFF", "else it refuses accounts that are made with a hash")
+        line = (
+            "strict_password_validation = OFF",
+            "otherwise it refuses accounts that are created with a password hash",
+        )
         found = _more_lines(
             files.place_for_more, "[mariadbd]", [line], "it checks passwords by a plugin, and lacks"
         )
@@ -183,10 +186,10 @@ def _unit_obstacle(unit: str, refused: SettingsRefused) -> Obstacle:
         _more_lines(directory / "wolfscale.conf", "[Service]", settings, "").commands if settings else ()
     )
     return Obstacle(
-        what=f"its unit {unit} starts it when nobody but the node may, or does more than that",
+        what=f"its unit {unit} may start it without the node, or runs further commands at its start",
         commands=(
             *((f"mkdir -p {directory}", *drop_in, "systemctl daemon-reload") if settings else ()),
-            f"systemctl disable {unit}  # the node starts it from now on; it runs on now",
+            f"systemctl disable {unit}  # the node starts it from now on; this does not stop it",
         ),
     )
 
@@ -222,8 +225,10 @@ def _at_port(
 def _elsewhere(candidate: Candidate, meant: RunningServer) -> Obstacle:
     keys = (f"{key} = {json.dumps(value, ensure_ascii=False)}" for key, value in found_keys(meant).items())
     return Obstacle(
-        what=f"the server at port {candidate.port or 3306} works elsewhere. If it is meant, write into "
-        f"[database]: {', '.join(keys)}; if not, correct or remove port"
+        what=(
+            f"the server at port {candidate.port or 3306} uses other paths. If it is the right server, add "
+            f"to [database]: {', '.join(keys)}; if not, correct or remove port"
+        )
     )
 
 
@@ -268,16 +273,16 @@ async def _check_running(candidate: Candidate, running: RunningServer) -> None:
     except ServerError as error:
         raise access_denied(socket_path, candidate.account, error) from error
     except ConnectionLost as error:
-        raise TakeOverRefused(f"the MariaDB server does not answer at {socket_path}: {error}") from error
+        raise TakeOverRefused(f"the MariaDB server does not respond at {socket_path}: {error}") from error
     if connection is None:
-        raise TakeOverRefused(f"the MariaDB server does not answer at {socket_path}")
+        raise TakeOverRefused(f"the MariaDB server does not respond at {socket_path}")
     async with connection:
         check_version(connection.server_version, f"the server at {socket_path}")
         grants = (await connection.query("SHOW GRANTS")).value or ""
         if not grants.startswith("GRANT ALL PRIVILEGES ON *.*") or "WITH GRANT OPTION" not in grants:
             raise AccountRefused(
-                f"the node's account {candidate.account.user!r} may not do everything on the MariaDB server "
-                f"at {socket_path}: it must have all privileges, and be able to grant them"
+                f"the node's account {candidate.account.user!r} lacks privileges on the MariaDB server at "
+                f"{socket_path}: it must have all privileges, and be able to grant them"
             )
         await _check_no_replica(connection)
         await _check_no_galera(connection)
@@ -298,6 +303,7 @@ async def _check_no_galera(connection: Connection) -> None:
     size = int(rows[0][1] or 0) if rows else 0
     if size > 1:
         raise TakeOverRefused(
-            f"the MariaDB server is one of {size} in a Galera cluster, which would go on without it. Stop "
-            "the applications and the other servers first; their machines can join this cluster afterwards"
+            f"the MariaDB server is one of {size} in a Galera cluster, which would continue without it. "
+            "Stop the applications and the other servers first; their machines can join this cluster "
+            "afterwards"
         )

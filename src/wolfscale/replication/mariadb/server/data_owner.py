@@ -37,9 +37,8 @@ def claim_data(directory: Path, owner: Owner | None) -> None:
         return
     if (closed := _closed(directory)) is not None:
         raise DataDirectoryUnusable(
-            f"{closed} belongs to somebody else than this node's user, as after a copy by root. As "
-            f"root run `chown -R {os.geteuid()}:{os.getegid()} {directory.parent}`; the node then goes on by "
-            "itself"
+            f"{closed} does not belong to this node's user, as after a copy by root. As root run `chown -R "
+            f"{os.geteuid()}:{os.getegid()} {directory.parent}`; the node then continues by itself"
         )
 
 

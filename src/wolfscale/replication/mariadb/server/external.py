@@ -192,8 +192,8 @@ class ExternalServer:
             connection = await self._wait_until_open(wait, tail)
         if connection is None:
             raise await self._start_failed(
-                f"the MariaDB server did not answer at {self.socket_path} within {START_SECONDS:.0f} s "
-                f"of {shlex.join(self.commands.start)}",
+                f"the MariaDB server did not respond at {self.socket_path} within {START_SECONDS:.0f} s of "
+                f"{shlex.join(self.commands.start)}",
                 tail,
             )
         return connection
@@ -224,7 +224,7 @@ class ExternalServer:
             await self.kill()
             return False
         # The command may only have asked the server to stop.
-        with trio.move_on_after(STOP_SECONDS), self.waits.on("MariaDB stops in good order"):
+        with trio.move_on_after(STOP_SECONDS), self.waits.on("MariaDB is shutting down"):
             while await trio.to_thread.run_sync(servers_on, self.data_directory):
                 await trio.sleep(POLL_SECONDS)
         left = await trio.to_thread.run_sync(kill_servers_on, self.data_directory)
@@ -251,7 +251,8 @@ class ExternalServer:
                 await trio.to_thread.run_sync(kill_servers_on, self.data_directory)
             except (PermissionError, TimeoutError) as error:
                 raise DataDirectoryUnusable(
-                    f"a server that runs on {self.data_directory} cannot be ended ({error}): end it by hand"
+                    f"a server that runs on {self.data_directory} cannot be stopped ({error}): stop it by "
+                    "hand"
                 ) from error
             self.process_id = 0
 
@@ -326,12 +327,12 @@ class ExternalServer:
             for statement in (*schema_statements(), *([] if restored else [KEEP_SETTINGS])):
                 await connection.query(statement)
         if not await self.stop():
-            raise DataDirectoryUnusable(f"the server on {self.data_directory} did not stop in good order")
+            raise DataDirectoryUnusable(f"the server on {self.data_directory} did not shut down cleanly")
 
     async def _wait_until_open(self, wait: Wait, tail: LogTail | None) -> Connection:
         started = seen = trio.current_time()
         for header in itertools.cycle((PROXY_HEADER, b"")):
-            why = "it does not greet"
+            why = "it sends no greeting"
             try:
                 # Only the server's response shows whether it expects the PROXY protocol.
                 with trio.move_on_after(RESPONSE_SECONDS):
@@ -344,7 +345,7 @@ class ExternalServer:
                 if error.errno in ACCESS_DENIED:
                     raise access_denied(self.socket_path, self.account, error) from error
                 why = str(error)
-            wait.say(f"the MariaDB server does not let the node in at {self.socket_path} ({why})")
+            wait.say(f"the MariaDB server refuses the node's login at {self.socket_path} ({why})")
             if await trio.to_thread.run_sync(servers_on, self.data_directory):
                 seen = trio.current_time()
                 if seen > started + GRACE_SECONDS:
@@ -372,7 +373,7 @@ class ExternalServer:
         elif unit is not None:
             text = await trio.to_thread.run_sync(journal, unit)
         if not text:
-            return ServerStartFailed(f"{what}: look at its error log")
+            return ServerStartFailed(f"{what}: see its error log")
         where = self.error_log if tail is not None else f"journalctl --unit {unit}"
         return start_failure(f"{what}; its error log ({where}) says:", text)
 
@@ -393,8 +394,8 @@ class ExternalServer:
         found = await trio.to_thread.run_sync(servers_on, self.data_directory)
         if not found:
             raise ServerElsewhere(
-                f"a server answers at {self.socket_path}, but none runs on {self.data_directory}: "
-                "`[database] data_dir` and `socket` must be of the same server"
+                f"a server responds at {self.socket_path}, but none runs on {self.data_directory}: "
+                "`[database] data_dir` and `socket` must belong to the same server"
             )
         return found[0]
 

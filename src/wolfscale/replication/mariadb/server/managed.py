@@ -223,7 +223,7 @@ class ManagedServer:
             return False
         tail = await trio.to_thread.run_sync(LogTail, self.error_log, abandon_on_cancel=True)
         child.send_signal(signal.SIGTERM)
-        with trio.move_on_after(STOP_SECONDS), self.waits.on("MariaDB stops in good order", tail.last_line):
+        with trio.move_on_after(STOP_SECONDS), self.waits.on("MariaDB is shutting down", tail.last_line):
             await child.wait()
         orderly = child.exit_code == 0
         await child.end()
@@ -246,8 +246,8 @@ class ManagedServer:
                     killed = await trio.to_thread.run_sync(kill_servers_on, self.data_directory)
             except (PermissionError, TimeoutError) as error:
                 raise DataDirectoryUnusable(
-                    f"a server left running on {self.data_directory} cannot be ended ({error}): end it by "
-                    "hand"
+                    f"a server left running on {self.data_directory} cannot be stopped ({error}): stop it "
+                    "by hand"
                 ) from error
         if killed:
             log.warning("killed a MariaDB server that an earlier run left behind", pids=killed)
@@ -351,7 +351,7 @@ class ManagedServer:
         refused: ServerStartFailed | None = None
         with (
             trio.move_on_after(START_SECONDS),
-            self.waits.on(f"MariaDB lets nobody in at {self.socket_path} yet", tail.last_line),
+            self.waits.on(f"MariaDB accepts no logins at {self.socket_path} yet", tail.last_line),
         ):
             async with trio.open_nursery() as nursery:
 
@@ -385,7 +385,7 @@ class ManagedServer:
     async def _start_failed(self, child: Child, tail: LogTail) -> ServerStartFailed:
         text = await trio.to_thread.run_sync(tail.read)
         how = (
-            f"did not answer within {START_SECONDS:.0f} s"
+            f"did not respond within {START_SECONDS:.0f} s"
             if child.exit_code is None
             else f"ended at once (exit code {child.exit_code})"
         )
@@ -420,7 +420,8 @@ class ManagedServer:
                 if not parent.stat().st_mode & 0o001:
                     raise DataDirectoryUnusable(
                         f"the user {self.owner.name!r}, which runs MariaDB, cannot reach {self.directory}: "
-                        f"{parent} lets nobody else through. Move `[node] data_dir`, or `chmod o+x {parent}`."
+                        f"it has no permission to enter {parent}. Move `[node] data_dir`, or `chmod o+x "
+                        f"{parent}`."
                     )
         claim_data(self.data_directory, self.owner)
         socket = Path(self.socket_path)
@@ -447,6 +448,6 @@ def _make_socket_directory(path: Path, owner: Owner | None) -> None:
     status = path.lstat()
     expected = {os.geteuid()} | ({owner.uid} if owner else set())
     if not path.is_dir() or path.is_symlink() or status.st_uid not in expected:
-        raise DataDirectoryUnusable(f"{path} was made by somebody else: remove it")
+        raise DataDirectoryUnusable(f"{path} was created by another user: remove it")
     if owner:
         os.chown(path, owner.uid, owner.gid)

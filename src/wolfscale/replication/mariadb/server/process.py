@@ -250,8 +250,8 @@ async def run_once(
 def access_denied(socket_path: str, account: Account, error: ServerError, log: str = "") -> AccountRefused:
     """Return the error for a server that does not know the node's account or its password."""
     return AccountRefused(
-        f"the MariaDB server at {socket_path} does not let the node's account '{account.user}'@'localhost' "
-        f"in ({error}): it must exist with all privileges, and have the same password on every node",
+        f"the MariaDB server at {socket_path} refuses the node's account '{account.user}'@'localhost' "
+        f"({error}): it must exist with all privileges, and have the same password on every node",
         log,
     )
 
@@ -317,8 +317,8 @@ def excerpt(log: str) -> str:
     text = "\n".join(re.sub(r"^(\S+ +\S+) \d+ ", r"\1 ", line) for line in chosen)
     if UPGRADE_AFTER_CRASH in text:
         text += (
-            "\nA copy of another member's data takes its place. If none can give one, install the older "
-            "packages again, start the node until its MariaDB is a replica, stop it, and upgrade then."
+            "\nA clone of another member's data replaces it. If no member can be the donor, install the "
+            "older packages again, start the node until its MariaDB is a replica, stop it, and upgrade then."
         )
     return text
 

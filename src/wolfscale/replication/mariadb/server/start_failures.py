@@ -12,7 +12,10 @@ _OPTIONS: Final = (
     "Its options are wrong: correct `[database] options`, or its option files, and restart the node."
 )
 _HINDRANCES: Final = (
-    (re.compile(r"Can't start server ?:"), "End what uses its port or socket, or give it another one."),
+    (
+        re.compile(r"Can't start server ?:"),
+        "Stop the program that uses its port or socket, or give it another one.",
+    ),
     (
         re.compile(r"Out of memory|Cannot (map|allocate memory for) .*buffer.?pool"),
         "Free some memory, or give it a smaller buffer pool.",
