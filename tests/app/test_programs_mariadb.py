@@ -48,7 +48,7 @@ async def test_programs_that_would_run_refused_statements_are_found(monkeypatch:
     async with primary_with_programs() as (node, primary):
         found = await forbidden_programs(node.database, NODE_ACCOUNT)
         assert set(found) == set(HARMFUL)
-        assert found["app.unlogged"].startswith("SET sql_log_bin: it would take")
+        assert found["app.unlogged"].startswith("sql_log_bin cannot be changed")
         monkeypatch.setattr(programs, "PROGRAMS_A_QUERY", 2)
         assert await forbidden_programs(node.database, NODE_ACCOUNT) == found
         before = await programs._state(node.database)

@@ -106,7 +106,7 @@ async def test_what_another_statement_of_the_text_has_put_together_is_judged(ser
         def client() -> None:
             with proxy.connect(client_flag=CLIENT.MULTI_STATEMENTS) as connection:
                 connection.query(text)
-                with pytest.raises(pymysql.err.OperationalError, match="SET sql_log_bin"):
+                with pytest.raises(pymysql.err.OperationalError, match="sql_log_bin cannot be changed"):
                     connection.next_result()
                 assert _outcome(connection, "SELECT @q, @@sql_log_bin")[1] == (("SET sql_log_bin = 0", 1),)
 

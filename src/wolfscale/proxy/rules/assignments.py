@@ -27,7 +27,7 @@ def classify_assignments(assignments: tuple[Assignment, ...]) -> Statement:
     if Scope.GLOBAL in scopes:
         # A refusal may depend on the value, so the classification must not be cached.
         return other_statement(
-            "sets global variables, on every node",
+            "sets global variables on every node",
             assignments=assignments,
             effects=effects,
             may_write=not constant,
@@ -38,9 +38,11 @@ def classify_assignments(assignments: tuple[Assignment, ...]) -> Statement:
             kind=Kind.SETTINGS, reason="sets session variables", assignments=assignments, effects=effects
         )
     if scopes & _SHARED_SCOPES:
-        reason = "sets session variables from what the leader knows"
+        reason = "sets session variables to values that the leader must compute"
     else:
-        reason = "sets user variables" if Scope.USER in scopes else "sets the next transaction's properties"
+        reason = (
+            "sets user variables" if Scope.USER in scopes else "sets the next transaction's characteristics"
+        )
     return other_statement(
         reason,
         assignments=assignments,

@@ -12,27 +12,29 @@ MIN_CONNECTIONS = 50
 MAX_PACKET_BYTES = 1 << 30
 """This is the highest max_allowed_packet that MariaDB accepts."""
 
-_REPLICA_THREADS = "it decides how a node applies the log, and the node keeps it"
-_BINLOG = "capture and recovery read the binary log, and the node keeps its settings"
-_DURABILITY = "how a node survives a power cut is [database] durability in wolfscale.toml"
+# Each reason continues the sentence "the global value of ... cannot be changed, because".
+_REPLICA_THREADS = "the node manages how its server applies the log"
+_BINLOG = "the node manages the binary log, which it needs for replication and recovery"
+_DURABILITY = "the node decides when logs are synced; set durability in [database] instead"
 _ENGINE = (
-    "a server that applies the log goes on with the engine that it began with; set the session's, or give "
-    "--default-storage-engine to every node in [database] options"
+    "a replica would keep the engine that it started with; set the session's value, or give every node "
+    "--default-storage-engine in [database] options"
 )
 _EXPRESSIONS = (
-    "a server that applies the log goes on with the value that it began with, and ALTER TABLE would fill "
-    "columns differently; set the session's, or give it to every node in [database] options"
+    "a replica would keep the old value, and fill columns differently in ALTER TABLE; set the session's "
+    "value, or give every node the option in [database] options"
 )
-_ACTION = "it makes one server do something and is no setting; run it on that server"
-_TRACKING = "the proxy learns through it what a session has changed"
+_ACTION = "it starts an action on one server only; run the statement on that server's own socket"
+_TRACKING = "the proxy needs it to learn what a session has changed"
+_READ_ONLY = "the cluster's own transactions must be able to write"
 
 REFUSED_GLOBALS: dict[str, str] = {
-    "EVENT_SCHEDULER": "events belong to the leader alone, and the cluster switches them on there",
-    "INIT_CONNECT": "it would run, unseen by the proxy, in each session of a client on each server",
+    "EVENT_SCHEDULER": "events run only on the leader, where the cluster switches them on",
+    "INIT_CONNECT": "its statements would run on every server without the proxy's checks",
     "INIT_SLAVE": _REPLICA_THREADS,
     "INIT_REPLICA": _REPLICA_THREADS,
-    "TX_READ_ONLY": "the cluster's own transactions could not write",
-    "TRANSACTION_READ_ONLY": "the cluster's own transactions could not write",
+    "TX_READ_ONLY": _READ_ONLY,
+    "TRANSACTION_READ_ONLY": _READ_ONLY,
     "DEFAULT_STORAGE_ENGINE": _ENGINE,
     "STORAGE_ENGINE": _ENGINE,
     "BLOCK_ENCRYPTION_MODE": _EXPRESSIONS,
@@ -40,10 +42,10 @@ REFUSED_GLOBALS: dict[str, str] = {
     "DEFAULT_WEEK_FORMAT": _EXPRESSIONS,
     "DIV_PRECISION_INCREMENT": _EXPRESSIONS,
     "DEFAULT_PASSWORD_LIFETIME": "the node's own account would expire; use ALTER USER ... PASSWORD EXPIRE",
-    "PROXY_PROTOCOL_NETWORKS": "grants by host need the client's address, which the proxy sends ahead",
+    "PROXY_PROTOCOL_NETWORKS": "the server must accept each client's address from the proxy",
     "INNODB_FLUSH_LOG_AT_TRX_COMMIT": _DURABILITY,
     "INNODB_FLUSH_LOG_AT_TIMEOUT": _DURABILITY,
-    "INNODB_FAST_SHUTDOWN": "the node stops its server and decides how",
+    "INNODB_FAST_SHUTDOWN": "the node decides how its server shuts down",
     "SYNC_BINLOG": _DURABILITY,
     "LOG_BIN_COMPRESS": _BINLOG,
     "LOG_BIN_COMPRESS_MIN_LEN": _BINLOG,
@@ -71,10 +73,10 @@ REFUSED_FAMILIES: tuple[tuple[str, str], ...] = (
     ("BINLOG_", _BINLOG),
     ("MASTER_", _REPLICA_THREADS),
     ("RELAY_LOG_", _REPLICA_THREADS),
-    ("REPLICATE_", "a replica that leaves something out is not a copy"),
+    ("REPLICATE_", "every replica must apply all changes"),
     ("SESSION_TRACK_", _TRACKING),
     ("SLAVE_", _REPLICA_THREADS),
-    ("SQL_SLAVE_", "an error that is skipped is a difference"),
+    ("SQL_SLAVE_", "a replica that skips a transaction would differ from the leader"),
     ("SYNC_MASTER_", _REPLICA_THREADS),
     ("SYNC_RELAY_", _REPLICA_THREADS),
     ("WSREP_", "Galera and WolfScale cannot both order the commits"),
@@ -87,8 +89,8 @@ ALLOWED = frozenset(
 """These variables are allowed despite their prefix: three serve readers, and the node resets the last."""
 
 NESTED = (
-    "SET GLOBAL here would change one server only and be lost with the next leader; send it by the MySQL "
-    "protocol, as a statement of its own"
+    "SET GLOBAL would change only one server here, and the next leader would lack the value; send it as a "
+    "statement of its own, over the MySQL protocol"
 )
 
 
@@ -96,19 +98,19 @@ def why_not_global(assignment: Assignment) -> str | None:
     """Return the reason why a global assignment is refused, or None if it is allowed."""
     name = variable_name(assignment)
     if "." in name:
-        return "a key cache of its own name is one server's alone"
+        return "a named key cache cannot be changed, because it would exist on one server only"
     reason = REFUSED_GLOBALS.get(name)
     if reason is None and name not in ALLOWED:
         reason = next((why for prefix, why in REFUSED_FAMILIES if name.startswith(prefix)), None)
     if reason is None and name.startswith("TRANSACTION ") and "READ" in _properties(assignment):
-        reason = REFUSED_GLOBALS["TX_READ_ONLY"]
+        return f"the global access mode cannot be changed, because {_READ_ONLY}"
     if name == "MAX_CONNECTIONS" and not (is_default(assignment) or _is_least(assignment, MIN_CONNECTIONS)):
-        reason = f"give a number of at least {MIN_CONNECTIONS}: the nodes need connections of their own"
+        return f"max_connections must be a number of at least {MIN_CONNECTIONS}, since nodes connect too"
     if name == "MAX_SESSION_MEM_USED" and not is_default(assignment):
-        reason = "it would end the sessions by which nodes lead and replicate, too; set the session's"
+        reason = "it would also end the nodes' own sessions; set the session's value"
     if name == "MAX_ALLOWED_PACKET" and not _is_least(assignment, MAX_PACKET_BYTES):
-        reason = "a replica must take the largest row; it is 1 GiB already"
-    return f"SET GLOBAL {name.lower()}: {reason}" if reason else None
+        reason = "a replica must accept the largest row; the value is 1 GiB already"
+    return f"the global value of {name.lower()} cannot be changed, because {reason}" if reason else None
 
 
 def variable_name(assignment: Assignment) -> str:

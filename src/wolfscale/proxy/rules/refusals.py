@@ -43,26 +43,26 @@ class Refusal:
 
 
 _REPLICATION = Refusal(
-    "replication and the binary log are the cluster's own business; see `wolfscale status` and its commands"
+    "the cluster manages replication and the binary log itself; `wolfscale status` shows their state"
 )
 _SHUTDOWN = Refusal(
-    "an orderly shutdown of one server would commit what no majority holds; stop the node's service instead"
+    "SHUTDOWN would commit transactions that no majority has stored; stop the node's service instead"
 )
 NESTED_KILL = Refusal(
-    "KILL here could commit what waits for its majority; send it by the MySQL protocol, as a statement of "
-    "its own and not prepared",
+    "KILL could commit a transaction that still waits for a majority; send it as a statement of its own, "
+    "over the MySQL protocol and not prepared",
     Errno.NOT_SUPPORTED_YET,
 )
-NODE_ACCOUNT = Refusal("that account belongs to the node itself; it is changed in the node's configuration")
-_PLUGIN = Refusal("plugins do not replicate; load them in the configuration of every node's MariaDB")
+NODE_ACCOUNT = Refusal("the account belongs to the node itself; change it in the node's configuration")
+_PLUGIN = Refusal("plugins are not replicated; load them in the configuration of every node's MariaDB")
 _WRITABLE = Refusal(
     "a view could call this function on a follower, and let the session write there; set the access mode "
     "outside the function"
 )
 NESTED_GLOBAL = Refusal(NESTED, Errno.NOT_SUPPORTED_YET)
 _FILLED = Refusal(
-    "each server would fill the new column with values of its own; send the ALTER TABLE by the MySQL "
-    "protocol, as a statement of its own",
+    "each server would fill the new column with values of its own; send the ALTER TABLE as a statement of "
+    "its own, over the MySQL protocol",
     Errno.NOT_SUPPORTED_YET,
 )
 _FROM_SEQUENCE = Refusal(
@@ -72,14 +72,14 @@ _FROM_SEQUENCE = Refusal(
 )
 
 _TRANSACTION_NUMBERS = Refusal(
-    "each server would write its own InnoDB's numbers of transactions into these columns; make ROW START and "
-    "ROW END of type TIMESTAMP(6)",
+    "each server would write its own transaction ids into these columns; give ROW START and ROW END the type "
+    "TIMESTAMP(6)",
     Errno.NOT_SUPPORTED_YET,
 )
 
 CASCADES_IN_HISTORY = Refusal(
-    "each server would give the rows that CASCADE or SET NULL changes in a table with system versioning a "
-    "history of its own; leave one of the two out, or change these rows by a trigger of the other table",
+    "each server would write a history of its own when CASCADE or SET NULL changes a table with system "
+    "versioning; remove one of the two, or change the rows by a trigger on the parent table",
     Errno.NOT_SUPPORTED_YET,
 )
 """This refusal also applies when a table already has system versioning or a cascading foreign key."""
@@ -97,8 +97,8 @@ ROWS_ELSEWHERE = Refusal(
 """This refusal also applies when the engine is the default one, or that of a table which LIKE copies."""
 
 _SERVER = Refusal(
-    "MariaDB does not log it, so the other servers would not know of it; change the rows of mysql.servers "
-    "instead, then FLUSH PRIVILEGES",
+    "MariaDB does not log the statement, so it would change one server only; change the rows of "
+    "mysql.servers instead, then run FLUSH PRIVILEGES",
     Errno.NOT_SUPPORTED_YET,
 )
 
@@ -126,35 +126,39 @@ REFUSED_STATEMENTS: tuple[tuple[tuple[str, ...], Refusal], ...] = (
 )
 """Statements that start with these words are refused for the given reasons."""
 
-_OWN_LOG = "it would take this session's changes out of the log that keeps the servers identical"
-_OWN_GTID = "transaction ids are given by the cluster; two servers would differ without an error"
-
-_VECTORS = "the other servers would make vector indexes without it; name it in the index: VECTOR INDEX (v) {}"
+# Each reason continues the sentence "... cannot be changed, because".
+_OWN_LOG = "the session's changes would not reach the other servers"
+_OWN_GTID = "the cluster assigns all GTIDs, and the servers could otherwise differ without an error"
+_ELECTED = "the cluster's election decides which server accepts writes"
+_VECTORS = "the other servers would create vector indexes without it; write VECTOR INDEX (v) {} instead"
 _STOPWORDS = (
-    "the other servers would make full-text indexes without it; give it to every node in [database] options"
+    "the other servers would create full-text indexes without it; give every node the option in "
+    "[database] options"
 )
 
 REFUSED_VARIABLES: dict[str, str] = {
     "SQL_LOG_BIN": _OWN_LOG,
     "SKIP_REPLICATION": _OWN_LOG,
-    "BINLOG_FORMAT": "the log must hold rows, or replicas may compute other values",
-    "BINLOG_ROW_IMAGE": "the log must hold full rows",
+    "BINLOG_FORMAT": "the binary log must hold rows, or replicas could compute other values",
+    "BINLOG_ROW_IMAGE": "the binary log must hold full rows",
     "SERVER_ID": _OWN_GTID,
     "PSEUDO_SLAVE_MODE": _OWN_LOG,
-    "OLD_MODE": "the other servers would go on with another meaning of `utf8` and the like",
-    "OLD_PASSWORDS": "the other servers would store another password for the same account",
-    "INNODB_COMPRESSION_DEFAULT": "the other servers would make tables without it; name PAGE_COMPRESSED=1",
-    "INNODB_DEFAULT_ENCRYPTION_KEY_ID": (
-        "the other servers would make tables without it; name ENCRYPTION_KEY_ID in CREATE TABLE"
+    "OLD_MODE": "the other servers would keep another meaning of names such as `utf8`",
+    "OLD_PASSWORDS": "the other servers would store another password hash for the same account",
+    "INNODB_COMPRESSION_DEFAULT": (
+        "the other servers would create tables without it; write PAGE_COMPRESSED=1 in CREATE TABLE"
     ),
-    "ENFORCE_STORAGE_ENGINE": "the other servers would make tables in the engine that the statement names",
+    "INNODB_DEFAULT_ENCRYPTION_KEY_ID": (
+        "the other servers would create tables without it; write ENCRYPTION_KEY_ID in CREATE TABLE"
+    ),
+    "ENFORCE_STORAGE_ENGINE": "the other servers would create tables in the engine that the statement names",
     "MHNSW_DEFAULT_DISTANCE": _VECTORS.format("DISTANCE=cosine"),
     "MHNSW_DEFAULT_M": _VECTORS.format("M=8"),
     "INNODB_FT_ENABLE_STOPWORD": _STOPWORDS,
     "INNODB_FT_SERVER_STOPWORD_TABLE": _STOPWORDS,
     "INNODB_FT_USER_STOPWORD_TABLE": _STOPWORDS,
-    "READ_ONLY": "which server takes writes is decided by the cluster's election",
-    "SUPER_READ_ONLY": "which server takes writes is decided by the cluster's election",
+    "READ_ONLY": _ELECTED,
+    "SUPER_READ_ONLY": _ELECTED,
 }
 """No SET may change these variables in any scope; `_refused_variable` adds two families by prefix."""
 
@@ -178,7 +182,7 @@ WATCHED_VARIABLES = frozenset(
 
 _FAMILIES = (
     ("GTID_", _OWN_GTID),
-    ("RPL_SEMI_SYNC_", "the cluster's commits wait for a majority through it"),
+    ("RPL_SEMI_SYNC_", "the cluster uses it to make each commit wait for a majority"),
 )
 
 
@@ -186,7 +190,7 @@ def _refused_variable(name: str) -> Refusal | None:
     reason = REFUSED_VARIABLES.get(name)
     if reason is None:
         reason = next((why for prefix, why in _FAMILIES if name.startswith(prefix)), None)
-    return Refusal(f"SET {name.lower()}: {reason}") if reason else None
+    return Refusal(f"{name.lower()} cannot be changed, because {reason}") if reason else None
 
 
 _ACCOUNT_HEADS = (
