@@ -198,7 +198,7 @@ def test_validate_tries_a_write_and_leaves_nothing(store, tmp_path, capsys, monk
     assert validate().endswith("can be read and written\n")
     assert store.names() == []
     monkeypatch.setattr(Remote, "delete", deny)
-    assert "note: nothing can be deleted there" in validate()
+    assert "note: the node cannot delete files there" in validate()
     monkeypatch.setattr(Remote, "put", deny)
     assert "warning: the target of backups cannot be read and written: access denied" in validate()
 

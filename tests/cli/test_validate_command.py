@@ -7,8 +7,10 @@ from pathlib import Path
 import pytest
 
 from tests.support.dated_certificates import ENDS, certificate
+from tests.support.mariadb import ScratchMariaDB, ScratchMariaDBError
 from wolfscale.cli import main
 from wolfscale.cli.common.exits import Exit
+from wolfscale.replication.mariadb.server.managed import DATA_NAME
 
 
 def validate(directory: Path, certificate: Path, key: Path) -> object:
@@ -26,7 +28,7 @@ def test_certificate_that_ends_soon_is_named_with_its_end(
     ends = datetime.datetime.now(datetime.UTC) + datetime.timedelta(days=5)
     due, fine = certificate(tmp_path / "due.pem", ends=ends), certificate(tmp_path / "fine.pem", ends=ENDS)
     assert not validate(tmp_path, due, due)
-    assert f"warning: the certificate {due} ends at {ends:%Y-%m-%d}" in capsys.readouterr().out
+    assert f"warning: the certificate {due} expires at {ends:%Y-%m-%d}" in capsys.readouterr().out
     assert not validate(tmp_path, fine, fine)
     assert "warning" not in capsys.readouterr().out
 
@@ -53,19 +55,65 @@ def named_options(directory: Path, capsys: pytest.CaptureFixture[str], keys: str
 @pytest.mark.parametrize(
     ("options", "keys", "named"),
     [
-        ("--local-infile=0 --max-connect-errors=3 --skip-name-resolve", "", []),
+        ("--local-infile=0 --wait-timeout=60 --skip-name-resolve", "", []),
         ("--require-secure-transport", "[api]\ntls = true", []),
         ("--require_secure_transport=1", "[proxy]\ntls = false", ["warning: require_secure_transport"] * 2),
         ("--tls-version=TLSv1.3", "[api]\ntls = true", ["note: tls_version"]),
-        ("--secure-timestamp=yes --skip-networking", "", ["note: secure_timestamp", "note: skip_networking"]),
-        ("--max-connect-errors=3", "", []),
-        ("--sql-mode=WRONG", "", ["warning: MariaDB's options were not checked"]),
+        ("--secure-timestamp=yes --skip-networking", "", ["note: skip_networking", "note: secure_timestamp"]),
+        ("--max-connect-errors=3 --connect-timeout=10", "", ["note: max_connect_errors"]),
+        ("--skip-ssl --ssl-crl=/dev/null", "", ["note: ssl", "warning: ssl_crl"]),
+        ("--proxy-protocol-networks=10.0.0.0/8", "", ["note: proxy_protocol_networks"]),
+        ("--max-allowed-packet=16M", "", ["note: max_allowed_packet"]),
+        ("--max-allowed-packet=1G", "", []),
+        ("--skip-session-track-schema", "", ["note: session_track_schema"]),
     ],
 )
 def test_options_that_act_otherwise_in_a_cluster_are_named(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], options: str, keys: str, named: list[str]
 ) -> None:
     assert named_options(tmp_path, capsys, f"[database]\noptions = {options.split()}\n{keys}") == named
+
+
+@pytest.mark.mariadb
+@pytest.mark.parametrize(
+    ("option", "said"),
+    [
+        ("--innodb-bufer-pool-size=1G", "bufer"),
+        ("--sql-mode=WRONG", "WRONG"),
+        ("--innodb-flush-method=wrong", "innodb-flush-method"),
+        ("--default-storage-engine=Missing", "Missing"),
+        ("--init-file=/missing/init.sql", "/missing/init.sql"),
+        ("--ssl-cert=/missing/server.pem", "/missing/server.pem"),
+    ],
+)
+def test_option_with_which_mariadb_does_not_start_is_an_error(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str], option: str, said: str
+) -> None:
+    with pytest.raises(ScratchMariaDBError), ScratchMariaDB(arguments=[option]):
+        pass
+    config = tmp_path / "wolfscale.toml"
+    config.write_text(f'[node]\nid = "db1"\ndata_dir = "{tmp_path}"\n[database]\noptions = ["{option}"]\n')
+    with pytest.raises(SystemExit) as ended:
+        main(["validate", "--config", str(config)])
+    output = capsys.readouterr()
+    assert ended.value.code == Exit.USAGE
+    assert said in output.err
+    assert "is valid" not in output.out
+    assert list(tmp_path.iterdir()) == [config]
+
+
+@pytest.mark.mariadb
+def test_option_of_a_plugin_that_is_installed_in_the_data_is_no_error(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    keys = '[database]\noptions = ["--server-audit-logging=OFF"]\n'
+    with ScratchMariaDB() as server:
+        (tmp_path / DATA_NAME).symlink_to(server.execute("SELECT @@datadir")[0][0])
+        server.execute("INSTALL SONAME 'server_audit'")
+        # No other process can read mysql.plugin until the server has closed the changed table.
+        assert named_options(tmp_path, capsys, keys) == ["warning: MariaDB's options were not checked"]
+        server.execute("FLUSH TABLES")
+        assert named_options(tmp_path, capsys, keys) == []
 
 
 @pytest.mark.mariadb
@@ -93,7 +141,7 @@ def clear_places(directory: Path, capsys: pytest.CaptureFixture[str], keys: str)
     listed = (
         capsys.readouterr()
         .out.partition("hold rows of encrypted tables in clear:\n")[2]
-        .partition("so do")[0]
+        .partition("a witness's log")[0]
     )
     return {line.strip().partition(": ")[0].removeprefix(f"{directory}/") for line in listed.splitlines()}
 
@@ -121,7 +169,8 @@ def test_files_in_clear_are_listed_unless_an_option_encrypts_them(
 def test_files_in_clear_of_an_external_server_are_where_its_options_put_them(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    (tmp_path / "data").mkdir()
+    for name in ("data", "a", "b"):
+        (tmp_path / name).mkdir()
     lines = [f"datadir={tmp_path}/data", f"tmpdir={tmp_path}/a:{tmp_path}/b", f"log_error={tmp_path}/errors"]
     lines += ["slow_query_log", "slow_query_log_file=slow.log", "log_output=FILE,TABLE"]
     file = tmp_path / "my.cnf"

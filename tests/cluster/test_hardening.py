@@ -3,6 +3,7 @@
 import functools
 import ssl
 from collections.abc import Callable
+from pathlib import Path
 from typing import Any
 
 import pymysql
@@ -79,6 +80,18 @@ async def test_data_stays_equal_and_status_names_the_options(cluster: ClusterUnd
     _, output, _ = await wolfscale("status", *endpoint)
     for option in ("password_reuse_check", "max_password_errors", "secure_timestamp", "encrypt_binlog"):
         assert f"the option {option} is set" in output.decode()
+
+
+async def test_validate_beside_a_running_server_finds_a_mistyped_option(
+    cluster: ClusterUnderTest, tmp_path: Path
+) -> None:
+    for number in cluster.numbers:
+        text = cluster.node(number).config_path.read_text()
+        config = tmp_path / "wolfscale.toml"
+        for option, expected in (("--local-infile", Exit.OK), ("--local-infiel", Exit.USAGE)):
+            config.write_text(text.replace("--local-infile", option))
+            code, output, errors = await wolfscale("validate", "--config", str(config))
+            assert code == expected, (output, errors)
 
 
 async def test_old_passwords_expire_for_clients_only(cluster: ClusterUnderTest) -> None:

@@ -1,6 +1,5 @@
 """`wolfscale validate` checks a configuration, and any external MariaDB that the node is to take over."""
 
-import tempfile
 import time
 from collections.abc import Mapping, Sequence
 from pathlib import Path
@@ -9,9 +8,8 @@ import trio
 import typer
 
 from wolfscale.app.commands.clear_files import clear_files
-from wolfscale.app.node.database import build_external_server
+from wolfscale.app.node.database import build_external_server, configured_effects
 from wolfscale.app.node.identity import certificate_files, given_certificates, node_account
-from wolfscale.app.node.option_effects import option_effects
 from wolfscale.backup.errors import StoreFailed
 from wolfscale.backup.store.rclone import Remote
 from wolfscale.cli.common.configuration import ConfigOption, locate, read
@@ -22,11 +20,11 @@ from wolfscale.errors import WolfScaleError
 from wolfscale.node.peers.tls import Credentials
 from wolfscale.replication.mariadb.hardening import encryption_option, hardening_of
 from wolfscale.replication.mariadb.server.adoption import Obstacle
-from wolfscale.replication.mariadb.server.managed import find_program
-from wolfscale.replication.mariadb.server.server_files import read_server_files
-from wolfscale.replication.mariadb.settings import ServerOptions, managed_arguments
+from wolfscale.replication.mariadb.server.managed import DATA_NAME, find_program
+from wolfscale.replication.mariadb.server.server_files import ServerFiles, read_server_files
+from wolfscale.replication.mariadb.settings import Boot, ServerOptions, boot_arguments, managed_arguments
 from wolfscale.replication.recovery.node_record import RECORD_FILE, DataState, RecordStore
-from wolfscale.replication.server_errors import RecordDamaged
+from wolfscale.replication.server_errors import OptionsRejected, RecordDamaged
 from wolfscale.security.certificates import GivenCertificate
 from wolfscale.security.expiry import expiries, shown_time
 
@@ -34,10 +32,11 @@ from wolfscale.security.expiry import expiries, shown_time
 def command(config: ConfigOption = None) -> None:
     """Check the configuration and list all that is wrong with it, with line and likely intended key.
 
-    Certificates that it names are loaded, and a warning tells which of them expires soon. Options
-    of MariaDB that act otherwise in a cluster are named with their effect. If tables can be encrypted, it
-    lists the files that hold their rows in clear. It shows the numbers that "auto" stands for within the
-    limits of this shell; a service may have other limits.
+    The exit code is 2 if the file is wrong, if a certificate cannot be loaded, or if MariaDB could
+    not start with its options. The command names certificates that expire soon, and the options of
+    MariaDB that act otherwise in a cluster, each with what to use instead. If tables can be
+    encrypted, it lists the files that hold their rows in clear. It shows the numbers that "auto"
+    stands for within the limits of this shell; a service may have other limits.
 
     With an external MariaDB server that the node has not taken over yet, also show what the server lacks,
     as commands for root; the exit code is 1 as long as it cannot be taken over. Nothing is started,
@@ -46,10 +45,11 @@ def command(config: ConfigOption = None) -> None:
     path = locate(config)
     settings = read(path)
     _check_certificates(settings)
+    files = _check_options(settings, path)
     typer.echo(f"{path} is valid: node {settings.node.id}, {settings.database_mode.value} MariaDB")
     if not settings.node.witness:
         typer.echo(f"a node started here runs {sizes_of(settings)}")
-    _show_options(settings)
+    _show_options(settings, files)
     _show_store(settings)
     if (
         settings.database_mode is DatabaseMode.EXTERNAL
@@ -75,18 +75,35 @@ def _check_certificates(settings: Config) -> None:
         raise CommandError(str(error), exit_code=Exit.USAGE) from error
     for expiry in expiries(given_certificates(settings)):
         if time.time() >= expiry.due:
-            typer.echo(f"warning: the certificate {expiry.path} ends at {shown_time(expiry.ends)}")
+            typer.echo(f"warning: the certificate {expiry.path} expires at {shown_time(expiry.ends)}")
 
 
-def _show_options(settings: Config) -> None:
-    """Print the options of MariaDB that the cluster does not fully honour."""
+def _check_options(settings: Config, path: Path) -> ServerFiles | None:
+    """Return the settings that MariaDB would start with, or None if they are all defaults or unknown.
+
+    Raises:
+        CommandError: MariaDB would not start.
+    """
+    place = f"[database] options in {path}" if settings.database.is_managed else "MariaDB's option files"
+    next_step = f"correct {place} before you start or restart the node"
     try:
-        variables = server_variables(settings)
+        files = _server_files(settings)
+    except OptionsRejected as error:
+        raise CommandError(str(error), exit_code=Exit.USAGE, next_step=next_step) from error
     except (WolfScaleError, OSError) as error:
         typer.echo(f"warning: MariaDB's options were not checked: {error}")
-        variables = {}
+        return None
+    if files is not None and files.faults:
+        message = f"MariaDB could not start with its options: {'; '.join(files.faults)}"
+        raise CommandError(message, exit_code=Exit.USAGE, next_step=next_step)
+    return files
+
+
+def _show_options(settings: Config, files: ServerFiles | None) -> None:
+    """Print the options of MariaDB that the cluster does not fully honour."""
+    variables = files.values if files else {}
     hardening = hardening_of(variables)
-    for found in option_effects(settings, hardening):
+    for found in configured_effects(settings, hardening, files.given if files else ()):
         typer.echo(f"{'warning' if found.harmful else 'note'}: {found.option}: {found.effect}")
         typer.echo(f"  next: {found.remedy}")
     if encryption_option(hardening):
@@ -98,7 +115,10 @@ def _show_clear_files(settings: Config, variables: Mapping[str, str]) -> None:
     for files in clear_files(settings, variables):
         options = f"; to encrypt, set {', '.join(files.encrypted_by)}" if files.encrypted_by else ""
         typer.echo(f"  {files.place}: {files.content}{options}")
-    typer.echo("so do a witness's log, and backups and archives outside an rclone remote of type crypt")
+    typer.echo(
+        "a witness's log holds them in clear too, as do backups and archives outside an rclone remote "
+        "of type crypt"
+    )
 
 
 def _show_store(settings: Config) -> None:
@@ -113,21 +133,29 @@ def _show_store(settings: Config) -> None:
         return
     typer.echo(f"the target of backups, {backup.target}, can be read and written")
     if undeleted:
-        typer.echo(f"note: nothing can be deleted there, so the store's own rules must do that: {undeleted}")
+        typer.echo(
+            f"note: the node cannot delete files there, so the store must expire old backups: {undeleted}"
+        )
 
 
 def server_variables(settings: Config) -> Mapping[str, str]:
     """Ask mariadbd for the variables that it would start with, unless they are all defaults."""
+    files = _server_files(settings)
+    return files.values if files else {}
+
+
+def _server_files(settings: Config) -> ServerFiles | None:
     database, mode = settings.database, settings.database_mode
     if mode is DatabaseMode.NONE or (mode is DatabaseMode.MANAGED and not database.options):
-        return {}
+        return None
     program = database.mariadbd or find_program("mariadbd")
     if mode is DatabaseMode.EXTERNAL:
-        return read_server_files(program, database.options).values
-    arguments = managed_arguments(ServerOptions(extra=database.options))
-    # The program would load the plugins that are installed in its default data directory.
-    with tempfile.TemporaryDirectory() as empty:
-        return read_server_files(program, ["--no-defaults", *arguments, f"--datadir={empty}"]).values
+        return read_server_files(program, database.options)
+    arguments = [*managed_arguments(ServerOptions(extra=database.options)), *boot_arguments(Boot())]
+    # The program loads the plugins that are installed in the data, and so knows their options.
+    return read_server_files(
+        program, ["--no-defaults", *arguments, f"--datadir={settings.data_dir / DATA_NAME}"]
+    )
 
 
 def _is_taken_over(record: Path) -> bool:
@@ -144,15 +172,17 @@ def _show_server(settings: Config) -> bool:
         server = build_external_server(settings, node_account(settings, b""))
         obstacles = trio.run(lambda: server.obstacles(adopts=True))
     except WolfScaleError as error:
-        typer.echo(f"the MariaDB server cannot be looked at: {error}")
+        typer.echo(f"the MariaDB server cannot be examined: {error}")
         return False
     always = [obstacle for obstacle in obstacles if not obstacle.of_its_data]
-    able = "cannot be taken over yet; as root:" if always else "can be taken over"
+    able = "cannot be taken over yet; run these commands as root:" if always else "can be taken over"
     typer.echo(f"the MariaDB server on {server.data_directory} {able}")
     _show(always)
     at_first = [obstacle for obstacle in obstacles if obstacle.of_its_data]
     if at_first:
-        typer.echo("\non the cluster's first machine, with whose data and accounts the cluster begins, also:")
+        typer.echo(
+            "\nif the cluster is to begin with this server's data and accounts, run these commands too:"
+        )
     _show(at_first)
     return not always
 

@@ -47,6 +47,10 @@ class ServerFilesRefused(ReplicationError):
     """The server's program rejects its option files."""
 
 
+class OptionsRejected(ServerFilesRefused):
+    """The server would certainly not start with its options, whichever user has asked."""
+
+
 class TakeOverRefused(ReplicationError):
     """The node cannot take an external server over yet; the server keeps running as before."""
 

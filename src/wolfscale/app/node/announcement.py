@@ -10,8 +10,8 @@ import msgspec
 import trio
 
 from wolfscale import __version__
+from wolfscale.app.node.database import configured_effects
 from wolfscale.app.node.identity import given_certificates
-from wolfscale.app.node.option_effects import option_effects
 from wolfscale.config import Config
 from wolfscale.locked_slots import LockedSlots
 from wolfscale.net.timers import sleep_aligned
@@ -125,7 +125,7 @@ class Announcement:
             self._mysql_address = self._config.mysql_address(address)
         if notice.hardening is not None and notice.hardening != self._hardening:
             self._hardening = notice.hardening
-            self._option_effects = tuple(option_effects(self._config, notice.hardening))
+            self._option_effects = configured_effects(self._config, notice.hardening)
         locked = self.locked_slots.get(notice.term)
         host = msgspec.structs.replace(
             self._host,

@@ -1,10 +1,12 @@
-"""The node watches these security variables of its MariaDB, since they act differently in a cluster.
+"""The node watches these variables of its MariaDB, since they act differently in a cluster.
 
 MariaDB sees every client on its unix socket, which it counts as secure, so the proxies enforce its rules for
 TLS. docs/security.md describes each variable.
 """
 
 from collections.abc import Mapping
+
+from wolfscale.mysql.connection_options import UNHONOURED
 
 _KEY_SOURCES = (
     "aws_key_management_master_key_id",
@@ -14,17 +16,13 @@ _KEY_SOURCES = (
 """A key management plugin alone lets a table be made with `ENCRYPTED=YES`."""
 _ENCRYPTION = ("innodb_encrypt_tables", "innodb_encrypt_log", "aria_encrypt_tables", *_KEY_SOURCES)
 _NEUTRAL = {
+    **{name: option.default for name, option in UNHONOURED.items() if option.default is not None},
     **dict.fromkeys(_KEY_SOURCES, ""),
     "aria_encrypt_tables": "OFF",
-    "init_connect": "",
     "innodb_encrypt_log": "OFF",
     "innodb_encrypt_tables": "OFF",
-    "max_password_errors": "4294967295",
-    "max_user_connections": "0",
     "require_secure_transport": "OFF",
     "secure_timestamp": "NO",
-    "ssl_cipher": "",
-    "tls_version": "TLSv1.2,TLSv1.3",
 }
 """With these values the variables demand nothing of the cluster."""
 _PASSWORD_RULES = (
@@ -36,7 +34,9 @@ _PASSWORD_RULES = (
     "simple_password_check_other_characters",
 )
 """These variables exist only while their plugins are loaded."""
-_FREE_TEXT = frozenset({"cracklib_password_check_dictionary", "init_connect", "ssl_cipher", *_KEY_SOURCES})
+_FREE_TEXT = frozenset(
+    {"cracklib_password_check_dictionary", *(name for name, neutral in _NEUTRAL.items() if not neutral)}
+)
 """Peers learn only that these variables are set."""
 
 WATCHED = (*_NEUTRAL, *_PASSWORD_RULES)

@@ -196,6 +196,7 @@ SETTINGS: tuple[Setting, ...] = (
         ),
         reason="each OK carries the GTID of its commit, so that a session sees its own writes",
     ),
+    _on("session_track_schema", "a session's servers would have different default databases after a USE"),
     Setting(
         name="proxy_protocol_networks",
         value="localhost,127.0.0.1/32",
@@ -379,7 +380,7 @@ def managed_arguments(options: ServerOptions) -> list[str]:
         arguments.append("--skip-networking")
     else:
         arguments += ["--bind-address=127.0.0.1", f"--port={options.port}"]
-    needed = dict.fromkeys([*_needed(), *(setting for _, setting in overruled(options.extra))])
+    needed = dict.fromkeys([*needed_settings(), *(setting for _, setting in overruled(options.extra))])
     # The last argument wins, so the required ones come last: with another binlog_format, say, the servers'
     # data would differ.
     return [*arguments, *options.extra, *(setting.argument for setting in needed)]
@@ -387,11 +388,14 @@ def managed_arguments(options: ServerOptions) -> list[str]:
 
 def overruled(extra: Sequence[str]) -> list[tuple[str, Setting]]:
     """Return the extra arguments that have no effect, each with the setting that overrides it."""
-    needed = {setting.name: setting for setting in (*_needed(), _SECURE_TIMESTAMP)}
+    needed = {setting.name: setting for setting in (*needed_settings(), _SECURE_TIMESTAMP)}
     found = []
     for argument in extra:
-        setting = needed.get(variable_of(argument))
-        if setting is not None and not setting.holds(argument.partition("=")[2] or "ON"):
+        name, value = variable_of(argument), argument.partition("=")[2] or "ON"
+        if name not in needed and name.startswith(("skip_", "disable_")):
+            name, value = name.partition("_")[2], "OFF"
+        setting = needed.get(name)
+        if setting is not None and not setting.holds(value) and value.upper() != setting.value.upper():
             found.append((argument, setting))
     return found
 
@@ -401,7 +405,7 @@ def variable_of(argument: str) -> str:
     return argument.lstrip("-").partition("=")[0].replace("-", "_").removeprefix("loose_")
 
 
-def _needed() -> list[Setting]:
+def needed_settings() -> list[Setting]:
     """Return the settings that a managed server must get, whatever the configuration says."""
     return [s for s in SETTINGS if s.applies is Applies.ALWAYS and s.name not in _ONLY_CHECKED]
 
