@@ -110,7 +110,7 @@ async def test_largest_packet_may_be_set_to_what_it_is(servers: Pair) -> None:
 
         def use(connection: Any) -> None:
             rows(connection, "SET GLOBAL max_allowed_packet = 1073741824")
-            for value in ("1073741823", "DEFAULT", "@a", "1 << 30", "'1073741824'"):
+            for value in ("1073741823", "DEFAULT", "@a", "1 << 29"):
                 assert _refusal(connection, f"SET GLOBAL max_allowed_packet = {value}") == 1227
 
         try:

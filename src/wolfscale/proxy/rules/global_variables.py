@@ -113,6 +113,11 @@ def why_not_global(assignment: Assignment) -> str | None:
     return f"the global value of {name.lower()} cannot be changed, because {reason}" if reason else None
 
 
+def starts_action(assignment: Assignment) -> bool:
+    """Return whether a global assignment makes the server do something, whatever value the variable shows."""
+    return REFUSED_GLOBALS.get(assignment.name) is _ACTION
+
+
 def variable_name(assignment: Assignment) -> str:
     """Return the name of the global variable that an assignment sets, in upper case."""
     if assignment.name.startswith("TRANSACTION ISOLATION"):

@@ -17,7 +17,7 @@ from wolfscale.mysql.changed_tables import without_settings
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.lexer import LexerMode, Token, TokenKind, starts_with, tokenize, words_of
 from wolfscale.proxy.errors import RefusedStatement
-from wolfscale.proxy.rules.global_variables import NESTED, why_not_global
+from wolfscale.proxy.rules.global_variables import NESTED, starts_action, why_not_global
 from wolfscale.proxy.rules.system_grants import why_not_granted
 from wolfscale.proxy.rules.table_changes import (
     counts_transactions,
@@ -32,10 +32,14 @@ from wolfscale.proxy.sql.set_statement import Assignment, Scope, parse_assignmen
 
 @dataclass(frozen=True, slots=True)
 class Refusal:
-    """A refusal holds the reason and the error number with which a statement is refused."""
+    """A refusal holds the reason and the error number with which a statement is refused.
+
+    `is_of_setting` says that it protects a variable's value, so that `present_values` may lift it.
+    """
 
     reason: str
     errno: int = Errno.SPECIFIC_ACCESS_DENIED_ERROR
+    is_of_setting: bool = False
 
     def error(self) -> RefusedStatement:
         """Return the error that the client gets for the refused statement."""
@@ -190,7 +194,9 @@ def _refused_variable(name: str) -> Refusal | None:
     reason = REFUSED_VARIABLES.get(name)
     if reason is None:
         reason = next((why for prefix, why in _FAMILIES if name.startswith(prefix)), None)
-    return Refusal(f"{name.lower()} cannot be changed, because {reason}") if reason else None
+    return (
+        Refusal(f"{name.lower()} cannot be changed, because {reason}", is_of_setting=True) if reason else None
+    )
 
 
 _ACCOUNT_HEADS = (
@@ -388,11 +394,12 @@ def _assignments_refusal(tokens: Sequence[Token], node_account: str, *, nested: 
                 if refusal is not None:
                     return refusal
         return None
-    refusals = (_assignment_refusal(item, node_account, nested=nested) for item in assignments)
+    refusals = (assignment_refusal(item, node_account, nested=nested) for item in assignments)
     return next((refusal for refusal in refusals if refusal is not None), None)
 
 
-def _assignment_refusal(assignment: Assignment, node_account: str, *, nested: bool) -> Refusal | None:
+def assignment_refusal(assignment: Assignment, node_account: str, *, nested: bool) -> Refusal | None:
+    """Return the refusal for one item of a SET, if any; the other arguments are those of `refusal_of`."""
     if assignment.scope in (Scope.SESSION, Scope.GLOBAL):
         refusal = _refused_variable(assignment.name)
         if refusal is not None and not _passes(assignment):
@@ -400,7 +407,7 @@ def _assignment_refusal(assignment: Assignment, node_account: str, *, nested: bo
     if assignment.scope is Scope.GLOBAL:
         reason = why_not_global(assignment)
         if reason is not None:
-            return Refusal(reason)
+            return Refusal(reason, is_of_setting=not starts_action(assignment))
         return NESTED_GLOBAL if nested else None
     if assignment.scope is Scope.ACCOUNT and node_account and _names_account(assignment.tokens, node_account):
         return NODE_ACCOUNT

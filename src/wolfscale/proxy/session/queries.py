@@ -71,6 +71,7 @@ from wolfscale.proxy.session.ids import with_session_id
 from wolfscale.proxy.session.one_by_one import can_run_one_by_one, run_one_by_one, run_texts, texts_of
 from wolfscale.proxy.session.own_results import own_result
 from wolfscale.proxy.session.stream_status import asked_stream_status, stream_status
+from wolfscale.proxy.session.unchanged_settings import skip_unchanged, unchanged_set
 from wolfscale.proxy.sql.digest_text import DigestText
 from wolfscale.proxy.sql.kill_statement import first_kill
 from wolfscale.proxy.sql.node_choice import hinted_node
@@ -196,6 +197,8 @@ class QueryHandler:
                 await run_one_by_one(self._client, asked, context, self._run_one)
                 return
         if statement.refusal is not None:
+            if statement.refusal.is_of_setting and await self._run_unchanged(statement, asked):
+                return
             self._statistics.refused_statements += 1
             raise statement.refusal.error()
         await check_limits(context, statement, read, short)
@@ -230,6 +233,31 @@ class QueryHandler:
                 self._statistics.refused_statements += 1
                 raise
             await run_one_by_one(self._client, asked, context, self._run_one)
+
+    async def _run_unchanged(self, query: Statement, sql: bytes) -> bool:
+        """Run a query whose refused assignments change nothing; return false if nothing has run."""
+        context, settings = self._context, self._context.settings
+        if (divided := await unchanged_set(context, sql)) is not None:
+            if rest := await skip_unchanged(context, divided):
+                await self._run_one(rest)
+            else:
+                await self._send_ok()
+            return True
+        may_split = context.connections.credentials.response.capabilities & Capability.MULTI_STATEMENTS
+        if query.one_result or not may_split or settings.character_set:
+            return False
+        if not await can_run_one_by_one(sql, settings.mode):
+            return False
+        # No statement of a refused query may run. Each is checked again in its turn, with the values of then.
+        texts = await texts_of(sql, settings.mode)
+        refused = [text for text in texts if (await self._classify(text)).refusal is not None]
+        if not refused:
+            return False  # The refused SET shows only in the sql_mode that the query sets.
+        for text in refused:
+            if await unchanged_set(context, text) is None:
+                return False
+        await run_one_by_one(self._client, sql, context, self._run_one)
+        return True
 
     async def _run_divided(self, query: Statement, sql: bytes) -> bool:
         """Run a query's statements one at a time if a replay needs that; return false if none has run."""
