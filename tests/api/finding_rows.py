@@ -33,7 +33,7 @@ from wolfscale.api.models import (
 
 ROWS: list[Row] = [
     ("first backup", backed_up(restorable_to=None), INFO, "no backup is known yet", "wait"),
-    ("no backup", backed_up(restorable_to=None, problem="x"), ERROR, "no backup is known:", "store"),
+    ("no backup", backed_up(restorable_to=None, problem="x"), ERROR, "no backup is known, so", "store"),
     ("stale log", backed_up(log_stale_at=NOW - 1), ERROR, "lacks the last 15 minutes", "store"),
     ("stopped import", importing(problem="x", stopped=True), ERROR, "has stopped: x", "import resume"),
     ("differing import", importing(differing=("shop.t",)), ERROR, "source: shop.t", "import compare"),
@@ -82,7 +82,7 @@ ROWS: list[Row] = [
         "renames are not synced",
         with_member(2, database=DatabaseStatus(state=DatabaseState.REPLICA, unsynced_file_system="xfs")),
         INFO,
-        "node-2: a power cut during DDL can damage that statement's tables on xfs",
+        "MariaDB's data is on xfs on node-2, where a power cut during DDL can damage",
         "dirsync",
     ),
     (
@@ -119,7 +119,7 @@ ROWS: list[Row] = [
         "quorum lost",
         node(leader=None, members=down(2, 3)),
         ERROR,
-        "no leader: 1 of 3 voters are up, 2 are needed",
+        "nothing can be written: 1 of 3 voters is up, and an election needs 2",
         "start node-2 and node-3",
     ),
     (
@@ -128,7 +128,7 @@ ROWS: list[Row] = [
             update={"leader": None, "members": (*down(1)[:2], member(3).model_copy(update={"leader": LED}))}
         ),
         ERROR,
-        "node-2 does not hear from node-1, which leads node-3: clients of node-2 cannot write, others can",
+        "node-2 does not hear from node-1, which leads node-3, so only the clients of node-2 cannot write",
         "the network between node-2 and node-1",
     ),
     ("election", node(leader=None), ERROR, "no leader is known", "an election takes a second or two"),
@@ -136,15 +136,15 @@ ROWS: list[Row] = [
         "leader cannot write",
         with_member(1, writable=False, database=database(DatabaseState.STOPPED, "it crashed")),
         ERROR,
-        "node-1 leads, but its MariaDB is stopped",
-        "hands leadership",
+        "node-1 leads, but its MariaDB is in state 'stopped'",
+        "transfers leadership",
     ),
     (
         "leader silent",
         node(members=down(1)),
         ERROR,
-        "node-1 leads, but is not heard from",
-        "election",
+        "node-1 leads, but is not responding",
+        "elect a new leader",
     ),
     (
         "failed",
@@ -205,7 +205,7 @@ ROWS: list[Row] = [
         without_successor(*HEALTHY[1:]),
         ERROR,
         "no other member could take over from node-1",
-        "do not stop node-1",
+        "Do not stop node-1",
     ),
     (
         "witnesses only",
@@ -246,7 +246,7 @@ ROWS: list[Row] = [
         "untried version",
         with_version("99.1.2-MariaDB"),
         INFO,
-        "the newest that WolfScale was tried with: node-2 99.1.2-MariaDB",
+        "the newest that WolfScale was tried with: 99.1.2-MariaDB on node-2",
         "docs/upgrades.md",
     ),
     (
@@ -271,19 +271,19 @@ ROWS: list[Row] = [
         "in a: 1 on node-1 and node-2, 2 on node-3; and in b: 1 on",
         "finish the upgrade",
     ),
-    ("alone", node(members=HEALTHY[:1]), INFO, "one voter holds everything", "start two more nodes"),
+    ("alone", node(members=HEALTHY[:1]), INFO, "has only one voter", "start two more nodes"),
     (
         "two",
         node(members=HEALTHY[:2]),
         INFO,
-        "2 voters survive the loss of none, the same as 1 would",
+        "tolerates no failure with 2 voters, just as it would with 1",
         "witness",
     ),
     (
         "four",
         node(members=(*HEALTHY, member(4))),
         INFO,
-        "4 voters survive the loss of 1, the same as 3 would",
+        "tolerates 1 failure with 4 voters, just as it would with 3",
         "witness",
     ),
     *WARNING_ROWS,

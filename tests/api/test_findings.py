@@ -98,7 +98,8 @@ def test_word_of_a_silent_member_is_not_judged() -> None:
     )
     assert [finding.what for finding in seen(silent)] == [
         "node-3 (127.0.0.1:7402) has not been heard from",
-        "one more voter lost and nothing can be written: 2 of 3 are up",
+        "the cluster has a majority, but would stop taking writes if another voter failed: "
+        "2 of 3 voters are up",
     ]
 
 
@@ -146,7 +147,7 @@ def test_slow_commits_are_told_when_most_of_the_last_minute_was_slow() -> None:
     assert seen(node(), series=HistorySeries(commit_p50_ms=slow * 5 + none * 55)) == ()
     assert seen(node(), series=HistorySeries(commit_p50_ms=slow * 20 + quick * 40)) == ()
     (finding,) = seen(node(), series=HistorySeries(commit_p50_ms=quick * 100 + slow * 40 + none * 20))
-    assert finding.what == "commits take 300 ms or so"
+    assert finding.what == "commits are slow, and take about 300 ms"
 
 
 def test_refused_statements_are_counted() -> None:
@@ -155,14 +156,17 @@ def test_refused_statements_are_counted() -> None:
         for age in (1.0, 2.0, 5000.0)
     )
     (finding,) = seen(node(), events=events)
-    assert (finding.severity, finding.what) == (INFO, "4 statements were refused within 10 minutes")
+    assert (finding.severity, finding.what) == (
+        INFO,
+        "this node has refused 4 statements in the last 10 minutes",
+    )
 
 
 def test_stored_program_that_set_what_no_session_may_is_an_error() -> None:
     event = Event(time=NOW - 5000.0, kind="divergence", text="a stored program has set what no session may")
     (finding,) = seen(node(), events=(event,))
     assert finding.severity is Severity.ERROR
-    assert finding.what == "a stored program has set sql_log_bin or the like: the servers' data may differ"
+    assert finding.what.startswith("a stored program has set a protected variable such as sql_log_bin")
 
 
 def test_stored_program_that_would_run_what_is_refused_is_told_until_it_is_gone() -> None:
@@ -172,7 +176,7 @@ def test_stored_program_that_would_run_what_is_refused_is_told_until_it_is_gone(
     events = (event(3.0, "a.q"), event(5.0, "a.p", reason="SET x: why"), event(9.0, "a.q", reason="why"))
     (finding,) = seen(node(), events=events)
     assert finding.severity is Severity.WARNING
-    assert finding.what == "the stored program a.p would run what no session may: SET x: why"
+    assert finding.what == "the stored program a.p has a statement that is unsafe in a cluster: SET x: why"
 
 
 def test_every_check_is_tried_here() -> None:

@@ -53,7 +53,7 @@ async def test_findings_are_those_of_the_dashboard() -> None:
         assert diagnosis.status == node(leader=None)
         [first, *_others] = diagnosis.findings
         assert first.severity is Severity.ERROR
-        assert "nothing can be written" in first.what
+        assert "no leader is known" in first.what
 
 
 async def test_health_that_prefers_followers_is_404_on_a_healthy_leader() -> None:

@@ -52,12 +52,12 @@ WARNING_ROWS: list[Row] = [
     ),
     ("silent copy", importing(copy_silent_seconds=61.0), WARNING, "reported for 61 s", "import resume"),
     ("failed copy", importing(phase="copying", problem="x"), WARNING, "interrupted: x", "import resume"),
-    ("two targets", backed_up(targets={"a": "/b", "b": ""}), WARNING, "a /b, b none", "[backup]"),
+    ("two targets", backed_up(targets={"a": "/b", "b": ""}), WARNING, "/b on a, none on b", "[backup]"),
     (
         "another member is cut off from the leader",
         with_member(2, leader="", applied=AppliedStatus(sequence=1, lag_groups=5000)),
         WARNING,
-        "node-2 does not hear from node-1, which leads",
+        "node-2 does not hear from the leader node-1",
         "the network between node-2 and node-1",
     ),
     (
@@ -78,7 +78,7 @@ WARNING_ROWS: list[Row] = [
         with_member(3, cannot_reach=(HEALTHY[1].id,)),
         WARNING,
         "node-3 is up, but its connections to node-2 fail",
-        "node-3 connect to 127.0.0.1:7401",
+        "node-3 can connect to 127.0.0.1:7401",
     ),
     (
         "joining",
@@ -105,15 +105,15 @@ WARNING_ROWS: list[Row] = [
             )
         ),
         WARNING,
-        "node-1 leads, and its MariaDB is promoting",
+        "node-1 leads, but its MariaDB is still promoting",
         "wait",
     ),
     (
         "witness leads",
         with_member(1, writable=False, suffrage="witness", database=database(DatabaseState.NONE)),
         WARNING,
-        "node-1 leads and is a witness",
-        "start one that is down",
+        "node-1 leads, but is a witness",
+        "start any voter that is down",
     ),
     (
         "member down",
@@ -126,7 +126,7 @@ WARNING_ROWS: list[Row] = [
         "member's port closed",
         with_member(3, unreachable="connection refused"),
         WARNING,
-        "node-1 cannot reach node-3 (127.0.0.1:7402): connection refused; it does not get the log",
+        "node-1 cannot reach node-3 (127.0.0.1:7402): connection refused. So node-3 does not get the log",
         "connect to its peer port",
     ),
     (
@@ -134,14 +134,21 @@ WARNING_ROWS: list[Row] = [
         with_member(3, unreachable=LOSES_PACKETS),
         WARNING,
         "node-1 cannot reach node-3 (127.0.0.1:7402): it responds, but large packets to it are lost",
-        "mend the network",
+        "repair the network",
     ),
     (
         "no margin",
         node(members=down(3)),
         WARNING,
-        "one more voter lost and nothing can be written: 2 of 3",
+        "has a majority, but would stop taking writes if another voter failed: 2 of 3 voters are up",
         "start node-3",
+    ),
+    (
+        "leader without a majority",
+        node(members=down(2, 3)),
+        WARNING,
+        "the leader lacks a majority, so commits wait: 1 of 3 voters is up",
+        "start node-2 and node-3",
     ),
     (
         "clone needed",
@@ -167,14 +174,15 @@ WARNING_ROWS: list[Row] = [
             ),
         ),
         WARNING,
-        "writes wait for a lock of connection 7 (backup@localhost) on the MariaDB of node-1, for 90 s",
+        "writes wait for a lock of connection 7 (backup@localhost) on the MariaDB of node-1; the wait has "
+        "lasted 90 s",
         "KILL",
     ),
     (
         "backup on a follower",
         with_member(2, database=DatabaseStatus(state=DatabaseState.REPLICA, lock=LockStatus())),
         WARNING,
-        "what node-2 applies waits for a lock of a session on the MariaDB of node-2",
+        "replication waits for a lock of a session on the MariaDB of node-2",
         "the Id in SHOW WOLFSCALE SESSIONS",
     ),
     (
@@ -209,7 +217,7 @@ WARNING_ROWS: list[Row] = [
         "flow control",
         node().model_copy(update={"flow_control_share": 0.8}),
         WARNING,
-        "flow control slows commits, since every follower is behind: they are held 80% of the time",
+        "flow control delays commits for 80% of the time, since every follower is behind",
         "flow_control_lag_ms",
     ),
     (
@@ -239,35 +247,35 @@ WARNING_ROWS: list[Row] = [
         "slow member",
         with_member(2, slow="disk", delay_seconds={"disk": 0.3}),
         WARNING,
-        "node-2 is slow because of its disk; syncs now take: node-2 300 ms",
+        "node-2 is slow because of its disk; a sync now takes 300 ms on node-2",
         "throttled disk",
     ),
     (
         "saturated process",
         with_member(2, host=HostStatus(process_load=LoadStatus(busy=0.97))),
         WARNING,
-        "the process of node-2 is saturated: busy for 97 % of the time",
+        "the process of node-2 is saturated: it is busy for 97% of the time",
         "more rows in each transaction",
     ),
     (
         "saturated workers",
         with_member(2, host=HostStatus(worker_loads=(LoadStatus(busy=0.9), LoadStatus(busy=0.8)))),
         WARNING,
-        "node-2 has saturated proxy workers, 1 of 2: busy for 90 % of the time",
+        "node-2 has 1 saturated proxy worker out of 2, so statements queue: the busiest is busy for 90%",
         "raise workers",
     ),
     (
         "one worker of many saturated",
         with_member(2, host=HostStatus(worker_loads=(LoadStatus(busy=1.0), LoadStatus(), LoadStatus()))),
         WARNING,
-        "node-2 has saturated proxy workers, 1 of 3",
+        "node-2 has 1 saturated proxy worker out of 3",
         "use more connections",
     ),
     (
         "worker without a core",
         with_member(2, host=HostStatus(worker_loads=(LoadStatus(busy=1.0, waiting=0.5),))),
         WARNING,
-        "1 of 1: busy for 100 % of the time, and waiting for a core for 50 %",
+        "busy for 100% of the time, and waiting for a core for 50%",
         "raise its CPU limit",
     ),
     (
@@ -281,7 +289,7 @@ WARNING_ROWS: list[Row] = [
         "not synced",
         with_member(2, host=HostStatus(fsync=False)),
         WARNING,
-        "node-2: the log is not synced",
+        "the log is not synced on node-2",
         "fsync = true",
     ),
     (
@@ -306,7 +314,7 @@ WARNING_ROWS: list[Row] = [
             )
         ),
         WARNING,
-        "MariaDB: node-1 10.11.0, node-2 10.11.1, node-3 10.11.1",
+        "MariaDB: 10.11.0 on node-1, 10.11.1 on node-2, 10.11.1 on node-3",
         "leader last",
     ),
     (
@@ -355,7 +363,7 @@ WARNING_ROWS: list[Row] = [
             )
         ),
         WARNING,
-        "such as digits: node-1 not loaded, node-3 1",
+        "such as digits: not loaded on node-1, 1 on node-3",
         "the same plugins",
     ),
     (
@@ -394,7 +402,7 @@ WARNING_ROWS: list[Row] = [
             )
         ),
         WARNING,
-        "time zones: node-1 UTC+00:00, node-2 UTC+01:00, node-3 UTC+01:00",
+        "time zones: UTC+00:00 on node-1, UTC+01:00 on node-2, UTC+01:00 on node-3",
         "one time zone",
     ),
     (
@@ -405,7 +413,7 @@ WARNING_ROWS: list[Row] = [
             )
         ),
         WARNING,
-        "WolfScale: node-1 0.0, node-2 0.0, node-3 0.1",
+        "WolfScale: 0.0 on node-1, 0.0 on node-2, 0.1 on node-3",
         "leader last",
     ),
     (

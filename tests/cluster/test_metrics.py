@@ -131,7 +131,7 @@ async def test_killed_leader_shows_in_counters_events_and_findings(cluster: Clus
         assert after[new][name] > before[new][name], name
     whats = [finding.what for finding in seen.findings]
     assert any(what.startswith(f"node-{old} (") and "not been heard from" in what for what in whats), whats
-    assert any("one more voter lost" in what for what in whats), whats
+    assert any("if another voter failed" in what for what in whats), whats
     assert {"leader", "promotion", "member"} <= {event.kind for event in seen.events}
     times = [event.time for event in seen.events]
     assert times == sorted(times, reverse=True)

@@ -227,7 +227,7 @@ def _why_not_as(status: NodeStatus, wanted: WantedRole) -> str:
             else _LEADS_UNREADY
         )
     if wanted is WantedRole.REPLICA and status.role is RaftRole.LEADER:
-        return "this node leads"
+        return "this node is the leader"
     return ""
 
 

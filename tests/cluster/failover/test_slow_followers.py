@@ -89,7 +89,7 @@ async def test_leader_slows_down_until_the_lag_falls_and_its_death_loses_nothing
 
     async with writers_running(cluster, flat_out=True) as writers:
         async with churning(cluster, leader), slowed(cluster, followers):
-            await wait_finding(cluster, followers[0], "flow control slows commits")
+            await wait_finding(cluster, followers[0], "flow control delays commits")
             await cluster.wait_for(lag_has_fallen, "the best follower's lag to fall")
             assert (await cluster.status_of(followers[0])).applied.lag_seconds
             await writers.wait_acknowledged(10)

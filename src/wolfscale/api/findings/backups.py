@@ -7,7 +7,7 @@ from wolfscale.api.findings.seen import Seen
 from wolfscale.api.findings.wording import duration, error, info, listed, warning
 from wolfscale.security.expiry import shown_time
 
-_LOOK = "look at the store, and at the log of the member that uploads"
+_LOOK = "check the store, and read the messages of the member that uploads"
 
 
 def unrestorable(seen: Seen) -> Iterator[Finding]:
@@ -17,15 +17,19 @@ def unrestorable(seen: Seen) -> Iterator[Finding]:
         return
     if backup.restorable_to is None:
         if backup.problem:
-            yield error("no backup is known: the loss of all machines may lose all data", _LOOK)
+            yield error("no backup is known, so all data may be lost if all machines are", _LOOK)
         else:
             yield info("no backup is known yet", "wait: a sound member takes the first one at once")
     elif now > backup.log_stale_at:
-        yield error(f"the store lacks the last {duration(now - backup.restorable_to)} of the log", _LOOK)
+        yield error(
+            f"the store lacks the last {duration(now - backup.restorable_to)} of the log, so a restore would "
+            "lack these commits",
+            _LOOK,
+        )
     if backup.backup_at is not None and now > backup.backup_stale_at:
         yield warning(
-            f"the newest backup is {duration(now - backup.backup_at)} old: a restore has much log to apply",
-            f"a backup needs a member with sound data that no other is cloning; {_LOOK}",
+            f"the newest backup is {duration(now - backup.backup_at)} old, so a restore would take longer",
+            f"{_LOOK}. A backup needs a member with sound data that no other is cloning",
         )
 
 
@@ -34,7 +38,7 @@ def failing_uploads(seen: Seen) -> Iterator[Finding]:
     if (backup := seen.status.backup) is not None and backup.problem:
         yield warning(
             f"backups fail on {backup.keeper}: {backup.problem}",
-            "mend the cause; the upload is tried again, also by other followers",
+            "remove the cause. The upload is tried again, also by other followers",
         )
 
 
@@ -43,7 +47,8 @@ def gaps(seen: Seen) -> Iterator[Finding]:
     if (backup := seen.status.backup) is not None and backup.gaps:
         yield info(
             "the archive of the log has a gap, since the members had purged their logs before an upload",
-            "`wolfscale backup list` shows which times are restorable; raise [wal] retention_hours",
+            "run `wolfscale backup list` to see which times are restorable. Raise retention_hours in [wal] "
+            "to outlast a longer outage of the store",
         )
 
 
@@ -62,7 +67,7 @@ def suspect_times(seen: Seen) -> Iterator[Finding]:
         if backup.reaches_the_end(each):
             yield warning(
                 f"a restore to any time since {shown_time(each.first)} {what}",
-                f"wait for the next backup by a sound member; after a drill, {after_drill}",
+                f"wait for the next backup by a sound member. After a drill, {after_drill}",
             )
         else:
             yield info(
@@ -76,7 +81,7 @@ def failed_drill(seen: Seen) -> Iterator[Finding]:
     if (backup := seen.status.backup) is not None and backup.failed_drill is not None:
         yield warning(
             f"the drill of a restore failed {duration(max(0.0, seen.now - backup.failed_drill.at))} ago",
-            f"read its report in {backup.place}/drills, mend the cause, and repeat the drill",
+            f"read its report in {backup.place}/drills, remove the cause, and repeat the drill",
         )
 
 
@@ -85,7 +90,8 @@ def undeleted(seen: Seen) -> Iterator[Finding]:
     if (backup := seen.status.backup) is not None and backup.undeleted:
         yield info(
             f"expired backups are not deleted: {backup.undeleted}",
-            "let the key delete, or have the store's own rules delete old files (docs/backup.md)",
+            "allow the nodes' key to delete, or let the store's own rules delete old files. See "
+            "docs/backup.md",
         )
 
 
@@ -95,5 +101,5 @@ def mixed_targets(seen: Seen) -> Iterator[Finding]:
         targets = {name: target or "none" for name, target in backup.targets.items()}
         yield warning(
             f"the members have different targets for backups: {listed(targets)}",
-            "give all the same [backup] section, since the job passes from one member to another",
+            "give all nodes the same [backup] section, since uploading passes from one member to another",
         )

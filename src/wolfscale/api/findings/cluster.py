@@ -7,7 +7,8 @@ from wolfscale.api.dashboard_models import Finding
 from wolfscale.api.findings.seen import RECENT_SECONDS, Seen
 from wolfscale.api.findings.wording import duration, error, info, names, warning
 from wolfscale.api.health import blocked_voters, spare_voters
-from wolfscale.api.models import DatabaseState, RaftRole
+from wolfscale.api.models import ClusterStatus, DatabaseState, RaftRole
+from wolfscale.wording import counted
 
 SLOW_COMMIT_MS = 250.0
 SLOW_SAMPLES = 30
@@ -21,8 +22,9 @@ def replaced(seen: Seen) -> Iterator[Finding]:
     if seen.status.replaced:
         yield error(
             f"{seen.status.name} was replaced, and serves no clients: {seen.status.replaced}",
-            "point clients at the new cluster. Run `wolfscale backup` here if you need the lost commits; "
-            "then empty this node and let it join: see docs/second-site.md, When old members return",
+            "point clients at the new cluster. If you need the commits that only this node has, run "
+            "`wolfscale backup` here. Then empty the node and let it join again, as docs/second-site.md "
+            "describes",
         )
 
 
@@ -32,8 +34,8 @@ def joining(seen: Seen) -> Iterator[Finding]:
         because = f": {seen.status.joining}" if seen.status.joining else ""
         yield warning(
             f"{seen.status.name} is not a member of a cluster yet{because}",
-            "wait while it asks its peers; if this lasts, check [cluster] peers and the secret in its "
-            "configuration, and its log for the reason",
+            "wait while it asks its peers to let it join. If this lasts, check [cluster] peers and the "
+            "secret in its configuration, and read the node's messages",
         )
 
 
@@ -51,22 +53,22 @@ def no_leader(seen: Seen) -> Iterator[Finding]:
     if leader is not None:
         name, followers = seen.status.name, [one.name for one in seen.alive if one.leader == leader.id]
         yield error(
-            f"{name} does not hear from {leader.name}, which leads {names(followers)}: "
-            f"clients of {name} cannot write, others can",
-            f"mend the network between {name} and {leader.name}: each must reach the other's peer port; let "
-            "clients connect to another member until then",
+            f"{name} does not hear from {leader.name}, which leads {names(followers)}, so only "
+            f"the clients of {name} cannot write",
+            f"send these clients to another member, and repair the network between {name} and {leader.name}. "
+            "Each must reach the other's peer port",
         )
     elif cluster.alive_voters < needed:
         yield error(
-            f"no leader: {cluster.alive_voters} of {cluster.voters} voters are up, {needed} are needed; "
-            "nothing can be written",
-            f"start {seen.missing_voters}, or mend the network between the members; when their machines are "
-            "lost for good, see docs/troubleshooting.md, Disasters",
+            f"there is no leader, so nothing can be written: {_voters_up(cluster)}, and an election needs "
+            f"{needed}",
+            f"start {seen.missing_voters}, or repair the network between the members. If a majority of the "
+            "machines is lost for good, see Disasters in docs/troubleshooting.md",
         )
     else:
         yield error(
-            "no leader is known; nothing can be written",
-            "an election takes a second or two; if this lasts, check that the members reach each other's "
+            "no leader is known, so writes wait for an election",
+            "an election takes a second or two. If this lasts, check that the members reach each other's "
             "peer ports",
         )
 
@@ -81,23 +83,26 @@ def leader_takes_no_writes(seen: Seen) -> Iterator[Finding]:
     if member is not None and member.alive and member.database.needs_version:
         return  # `databases.outdated_servers` reports it
     if state is None:
-        yield error(f"{leader.name} leads, but is not heard from", "an election follows by itself; wait")
+        yield error(
+            f"{leader.name} leads, but is not responding", "wait: the other voters elect a new leader"
+        )
     elif state in _TRANSIENT_STATES or state is DatabaseState.REPLICA:
-        what = "is becoming ready" if state is DatabaseState.REPLICA else f"is {state.value}"
+        what = "becoming ready" if state is DatabaseState.REPLICA else state.value
         yield warning(
-            f"{leader.name} leads, and its MariaDB {what}: writes wait",
-            "wait; it takes writes once its MariaDB has applied the log, seconds after a failover",
+            f"{leader.name} leads, but its MariaDB is still {what}, so writes wait",
+            "wait until its MariaDB has applied the log, which normally takes a few seconds at most",
         )
     elif state is DatabaseState.NONE:
         yield warning(
-            f"{leader.name} leads and is a witness: writes wait",
-            "it hands leadership on as soon as a member with a MariaDB has caught up; start one that is down",
+            f"{leader.name} leads, but is a witness, so writes wait",
+            "start any voter that is down. The witness transfers leadership as soon as a voter with a "
+            "MariaDB has caught up",
         )
     else:
         yield error(
-            f"{leader.name} leads, but its MariaDB is {state.value}: nothing can be written",
-            "it hands leadership to a member whose MariaDB serves; start one, or mend this one (its finding "
-            "says how)",
+            f"{leader.name} leads, but its MariaDB is in state '{state.value}', so nothing can be written",
+            f"start any voter that is down, since {leader.name} transfers leadership to one whose MariaDB "
+            f"serves. Otherwise remove what keeps MariaDB on {leader.name} from serving",
         )
 
 
@@ -107,7 +112,7 @@ def members_cut_apart(seen: Seen) -> Iterator[Finding]:
         if other.id in one.cannot_reach and one.id in other.cannot_reach:
             yield warning(
                 f"{one.name} and {other.name} are up, but cannot reach each other",
-                f"mend the network between {one.address} and {other.address}; while one of the two leads, "
+                f"repair the network between {one.address} and {other.address}. While one of the two leads, "
                 "the other does not get the log",
             )
             continue
@@ -116,8 +121,7 @@ def members_cut_apart(seen: Seen) -> Iterator[Finding]:
             if target.id in source.cannot_reach and not (source.id == seen.status.id and target.alive):
                 yield warning(
                     f"{source.name} is up, but its connections to {target.name} fail",
-                    f"let the machine of {source.name} connect to {target.address}: check the firewalls and "
-                    "the routes between the two",
+                    f"check the firewalls and routes, so that {source.name} can connect to {target.address}",
                 )
 
 
@@ -131,9 +135,9 @@ def members_down(seen: Seen) -> Iterator[Finding]:
             because = f": {member.unreachable}" if member.unreachable else ""
             yield warning(
                 f"{member.name} ({member.address}) has not been heard from{silence}{because}",
-                f"start WolfScale on {member.name}, or mend the network to it"
+                f"start WolfScale on {member.name}, or repair the network to it"
                 + (
-                    "; when its machine is lost for good, start a new node under the same id, or "
+                    ". If its machine is lost for good, start a new node with the same id, or run "
                     f"`wolfscale remove {member.name}`"
                     if can_change
                     else ""
@@ -148,9 +152,9 @@ def members_unreachable(seen: Seen) -> Iterator[Finding]:
             leads = seen.status.role is RaftRole.LEADER
             yield warning(
                 f"{seen.status.name} cannot reach {member.name} ({member.address}): {member.unreachable}"
-                + ("; it does not get the log, and no commit can count on it" if leads else ""),
-                f"{member.name} is up: mend the network between the two; the other machines must be able to "
-                "connect to its peer port, under the advertise_address in its configuration",
+                + (f". So {member.name} does not get the log, and acknowledges no commit" if leads else ""),
+                f"repair the network to {member.name}, which is running. The other machines must be able to "
+                "connect to its peer port, at the advertise_address in its configuration",
             )
 
 
@@ -162,10 +166,10 @@ def members_without_leader(seen: Seen) -> Iterator[Finding]:
             continue  # the leader's own report may date from before its election
         if member.leader == "" and not member.unreachable:
             yield warning(
-                f"{member.name} does not hear from {leader.name}, which leads: it does not get the log, and "
+                f"{member.name} does not hear from the leader {leader.name}, so it does not get the log, and "
                 "its clients cannot write",
-                f"mend the network between {member.name} and {leader.name}: each must reach the other's peer "
-                "port",
+                f"repair the network between {member.name} and {leader.name}. Each must reach the other's "
+                "peer port",
             )
 
 
@@ -175,11 +179,24 @@ def no_margin(seen: Seen) -> Iterator[Finding]:
     if cluster.leader is None or cluster.voters < 3 or spare_voters(cluster) > 0:
         return
     blocked = names([member.name for member in blocked_voters(seen.status)])
-    steps = {"start": seen.missing_voters, "mend the disk or the network of": blocked}
+    # A leader that has just lost its majority is still known for an election timeout.
+    margin = (
+        "the cluster has a majority, but would stop taking writes if another voter failed"
+        if spare_voters(cluster) == 0
+        else "the leader lacks a majority, so commits wait"
+    )
+    steps = {"start": seen.missing_voters, "repair the disk or the network of": blocked}
     yield warning(
-        f"one more voter lost and nothing can be written: {cluster.alive_voters} of {cluster.voters} are up"
+        f"{margin}: {_voters_up(cluster)}"
         + (f", but {blocked} cannot acknowledge commits" if blocked else ""),
-        "; ".join(f"{step} {members}" for step, members in steps.items() if members),
+        ", and ".join(f"{step} {members}" for step, members in steps.items() if members)
+        + ". Stop no other voter until then",
+    )
+
+
+def _voters_up(cluster: ClusterStatus) -> str:
+    return (
+        f"{cluster.alive_voters} of {cluster.voters} voters {'is' if cluster.alive_voters == 1 else 'are'} up"
     )
 
 
@@ -188,14 +205,14 @@ def few_or_even_voters(seen: Seen) -> Iterator[Finding]:
     voters = seen.cluster.voters
     if voters == 1:
         yield info(
-            "one voter holds everything: the data is lost if its machine is",
-            "start two more nodes with this one in their [cluster] peers; they join and copy the data",
+            "the cluster has only one voter, so it cannot fail over, and depends on that machine's disk",
+            "start two more nodes with this one in their [cluster] peers. They join and clone the data",
         )
     elif voters and voters % 2 == 0:
-        tolerated = voters // 2 - 1
+        tolerated = counted(voters // 2 - 1, "failure") if voters > 2 else "no failure"
         yield info(
-            f"{voters} voters survive the loss of {tolerated or 'none'}, the same as {voters - 1} would",
-            "add one more node; a witness (witness = true) is enough, it needs no MariaDB",
+            f"the cluster tolerates {tolerated} with {voters} voters, just as it would with {voters - 1}",
+            "add one more voter. A witness (witness = true in [node]) is enough, and needs no MariaDB",
         )
 
 
@@ -209,8 +226,8 @@ def unstable_leadership(seen: Seen) -> Iterator[Finding]:
     if len(changes) >= UNSTABLE_CHANGES:
         yield warning(
             f"leadership changed {len(changes)} times within {duration(RECENT_SECONDS)}",
-            "look at load, disks and network of the members; on slow machines raise election_timeout_ms in "
-            "[cluster]",
+            "writes pause at each change. Unless these were switchovers, check the members' load, disks and "
+            "network. On slow machines, raise election_timeout_ms in [cluster]",
         )
 
 
@@ -220,7 +237,7 @@ def slow_commits(seen: Seen) -> Iterator[Finding]:
     slow = [value for value in recent if value > SLOW_COMMIT_MS]
     if len(recent) >= SLOW_SAMPLES // 3 and 2 * len(slow) > len(recent):
         yield warning(
-            f"commits take {sorted(slow)[len(slow) // 2]:.0f} ms or so",
-            "each waits for the disks of a majority and the network between: look at fsync times "
-            "(wolfscale_wal_fsync_seconds) and at the machines' load",
+            f"commits are slow, and take about {sorted(slow)[len(slow) // 2]:.0f} ms",
+            "each commit waits for the disks of a majority, and for the network. Check the metric "
+            "wolfscale_wal_fsync_seconds, the round trips between the machines, and their load",
         )

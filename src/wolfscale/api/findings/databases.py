@@ -17,6 +17,7 @@ from wolfscale.api.findings.wording import (
 )
 from wolfscale.api.models import DatabaseState, MemberStatus
 from wolfscale.mariadb_versions import series_name
+from wolfscale.wording import counted
 
 LAG_GROUPS = 1000
 LAG_SECONDS = 10.0
@@ -41,19 +42,20 @@ def _database(member: MemberStatus) -> Finding | None:
         case DatabaseState.FAILED:
             return error(
                 f"MariaDB on {name} failed{because}",
-                f"look at the node's log and at MariaDB's error log on {name}",
+                f"read the node's messages and MariaDB's error log on {name}, remove the cause, and restart "
+                "the node",
             )
         case DatabaseState.STOPPED if database.reason:
             return error(
                 f"MariaDB on {name} is stopped{because}",
-                f"{name} starts it again by itself; if this comes back, look at the node's log and at "
-                f"MariaDB's error log (server/mysql.err in its data directory) on {name}",
+                f"wait: {name} starts it again. If this repeats, read the node's messages and MariaDB's "
+                "error log, which is server/mysql.err in the data directory of a managed server",
             )
         case DatabaseState.CLONE_NEEDED:
             return warning(
                 f"{name} needs a copy of another member's data{because}",
-                "it fetches the tables in doubt, or a clone, by itself from a member whose MariaDB serves; "
-                "start one if none is up, and remove the cause of a failed attempt",
+                "it fetches the tables in doubt, or a clone, by itself. If no other member's MariaDB serves, "
+                "start one. If an attempt has failed, remove the cause",
             )
         case DatabaseState.CLONING:
             clone = database.clone
@@ -62,26 +64,26 @@ def _database(member: MemberStatus) -> Finding | None:
                 if clone
                 else ""
             )
-            return info(f"{name} copies its data{progress}", "wait; it serves again when the copy is whole")
+            return info(f"{name} is cloning the data{progress}", "wait: it serves when the clone is complete")
         case DatabaseState.RECOVERING if member.database.reason:
             return info(
                 f"MariaDB on {name} is recovering{because}",
-                "wait, or do what the reason says. What it lacks of the log it gets when a majority is up",
+                "wait, or do what the reason says. It gets the rest of the log only while a majority is up",
             )
         case DatabaseState.REPLICA if database.apply_retries >= STUCK_RETRIES:
             return error(
                 f"MariaDB on {name} keeps failing to apply a transaction{because}",
-                "free the disk space, memory or lock that it lacks; a table that is the cause is repaired "
+                "free the disk space, memory or lock that it needs. If a table is the cause, it is repaired "
                 "automatically",
             )
         case _ if member.suffrage == "learner" and member.wants_vote:
             return info(
-                f"{name} has no vote yet{because}", "wait; it gets its vote when its MariaDB has caught up"
+                f"{name} has no vote yet{because}", "wait: it gets its vote when its MariaDB has caught up"
             )
         case _ if database.reason:
             return warning(
                 f"MariaDB on {name} waits{because}",
-                "it goes on by itself when that is over; see to it if it lasts",
+                "it continues by itself when that is over. If this lasts, remove the cause",
             )
     return None
 
@@ -91,8 +93,8 @@ def skipped_changes(seen: Seen) -> Iterator[Finding]:
     for skipped in seen.status.verification.skipped if seen.status.verification else ():
         yield error(
             printable(str(skipped)),
-            "check that data; any other member keeps its copy, which `wolfscale verify --repair --from "
-            "MEMBER` gives to all. Then clear this with `wolfscale accept-skipped`",
+            "check that data. Any other member keeps its own copy, which `wolfscale verify --repair --from "
+            "MEMBER` gives to all. Then clear this error with `wolfscale accept-skipped`",
         )
 
 
@@ -101,9 +103,9 @@ def differing_data(seen: Seen) -> Iterator[Finding]:
     for differing in seen.status.verification.differing if seen.status.verification else ():
         yield error(
             f"{differing.name} differs on {names(differing.members)}",
-            "`wolfscale verify DATABASE.TABLE` shows the rows, and with `--repair` it makes them equal"
+            "run `wolfscale verify DATABASE.TABLE` to see the rows, and add `--repair` to make them equal"
             if differing.sound
-            else "nobody can tell which copy is right, so all are kept: start any member that is down, or "
+            else "nobody can tell which copy is right, so all are kept. Start any member that is down, or "
             "decide with `wolfscale verify --repair --from MEMBER`",
         )
 
@@ -112,21 +114,21 @@ def damaged_tables(seen: Seen) -> Iterator[Finding]:
     """Report the tables that are corrupt on a member, or that a change of the log did not fit."""
     for member in seen.alive:
         concerns = member.database.concerns
-        if corrupt := {each.name or "more" for each in concerns if each.cause == "corruption"}:
+        if corrupt := {each.name or "further tables" for each in concerns if each.cause == "corruption"}:
             yield error(
                 f"{member.name} has corrupt files of {names(sorted(corrupt))}",
-                "it fetches these tables once a member with a sound copy leads; check its disk and memory",
+                "check its disk and memory. It fetches these tables once a member with a sound copy leads",
             )
         elif failed := {each.name or "the definitions" for each in concerns if not each.kept}:
             yield error(
                 f"a change of {names(sorted(failed))} did not fit the data on {member.name}",
-                "the leader compares all copies, and a member that is shown to be wrong is repaired; start "
-                "any member that is down",
+                "start any member that is down. The leader compares all copies, and a member that is shown "
+                "to be wrong is repaired",
             )
-        elif kept := {each.name or "more" for each in concerns}:
+        elif kept := {each.name or "further tables" for each in concerns}:
             yield error(
                 f"{member.name} keeps its own copy of {names(sorted(kept))}, since the leader's may be wrong",
-                "the leader compares all copies; start any member that is down, or decide with "
+                "start any member that is down, so that the leader compares all copies. Or decide with "
                 "`wolfscale verify --repair --from MEMBER`",
             )
 
@@ -141,7 +143,7 @@ def outdated_servers(seen: Seen) -> Iterator[Finding]:
         version = series_name(member.database.version)
         if leader is not None and leader.id == member.id:
             yield error(
-                f"{member.name} leads with MariaDB {version} and cannot apply what {needed} wrote: "
+                f"{member.name} leads with MariaDB {version} and cannot apply what {needed} wrote, so "
                 "nothing can be written",
                 f"start a member with MariaDB {needed}, or upgrade the packages of {member.name} and restart "
                 "its node",
@@ -150,8 +152,8 @@ def outdated_servers(seen: Seen) -> Iterator[Finding]:
             whose = f"{leader.name}'s" if leader is not None else "the cluster's"
             yield warning(
                 f"{member.name} runs MariaDB {version} and cannot follow {whose} {needed}",
-                f"upgrade the packages of {member.name} and restart its node; until then it keeps the log, "
-                "votes and serves no reads",
+                f"upgrade the packages of {member.name} and restart its node. Until then it stores the log "
+                "and keeps its vote, but its MariaDB serves no reads",
             )
 
 
@@ -166,7 +168,7 @@ def waiting_for_locks(seen: Seen) -> Iterator[Finding]:
             if lock.connection_id
             else "a session"
         )
-        waiting = "writes wait" if member.writable else f"what {member.name} applies waits"
+        waiting = "writes wait" if member.writable else "replication waits"
         # A proxy takes MariaDB's own id for the leader's, where a follower's id may be another client's.
         kill = (
             "KILL its connection"
@@ -174,9 +176,10 @@ def waiting_for_locks(seen: Seen) -> Iterator[Finding]:
             else "KILL its session by the Id in SHOW WOLFSCALE SESSIONS, not by the connection id"
         )
         yield warning(
-            f"{waiting} for a lock of {whose} on the MariaDB of {member.name}, for {duration(lock.seconds)}",
-            "a backup or a long statement gives it up at its end, and everything goes on; to end it now, end "
-            f"that program, or {kill}",
+            f"{waiting} for a lock of {whose} on the MariaDB of {member.name}; the wait has lasted "
+            f"{duration(lock.seconds)}",
+            "a backup or a long statement releases the lock when it ends. To end the wait now, stop that "
+            f"program, or {kill}",
         )
 
 
@@ -191,12 +194,12 @@ def lagging_replicas(seen: Seen) -> Iterator[Finding]:
         is_far = lag > LAG_GROUPS or (seconds or 0.0) > LAG_SECONDS
         if member.database.state is DatabaseState.REPLICA and is_far:
             age = "" if seconds is None else f"{duration(seconds)} and "
-            count = "1 transaction" if lag == 1 else f"{lag} transactions"
+            count = counted(lag, "transaction")
             if tables := _being_changed(seen, member):
                 yield warning(
                     f"MariaDB on {member.name} is {age}{count} behind while it changes the schema of "
                     f"{tables}",
-                    "wait: it catches up afterwards. Reads there wait or go to the leader meanwhile",
+                    "wait: it catches up afterwards. Meanwhile its clients' reads wait, or run on the leader",
                 )
                 continue
             trend = ""
@@ -204,8 +207,8 @@ def lagging_replicas(seen: Seen) -> Iterator[Finding]:
                 trend = _trend(seen.history.series.lag_groups)
             yield warning(
                 f"MariaDB on {member.name} is {age}{count} behind{trend}",
-                "reads there wait or go to the leader meanwhile; look for long-running statements that hold "
-                "locks, for tables without a primary key, and at the disk",
+                "its clients' reads wait, or run on the leader. Look there for long-running statements that "
+                "hold locks, for tables without a primary key, and for a slow disk",
             )
 
 
@@ -234,8 +237,8 @@ def refused_statements(seen: Seen) -> Iterator[Finding]:
     )
     if count:
         yield info(
-            f"{count} statements were refused within {duration(RECENT_SECONDS)}",
-            "their error said why; docs/refused.md lists what a cluster cannot let through",
+            f"this node has refused {counted(count, 'statement')} in the last {duration(RECENT_SECONDS)}",
+            "read the reason in the client's error. docs/refused.md lists what a cluster refuses",
         )
 
 
@@ -243,9 +246,10 @@ def diverged_by_program(seen: Seen) -> Iterator[Finding]:
     """Report that a stored program may have made the servers' data diverge."""
     if any(event.kind == "divergence" for event in seen.events):
         yield error(
-            "a stored program has set sql_log_bin or the like: the servers' data may differ",
-            "the log names the account and the variables; take the SET out of the program, and run "
-            "`wolfscale verify` (docs/refused.md, inside a stored program)",
+            "a stored program has set a protected variable such as sql_log_bin, so the members' data may "
+            "differ",
+            "find the account and the variables in the node's messages, remove the SET from the program, and "
+            "run `wolfscale verify`. See docs/refused.md",
         )
 
 
@@ -259,7 +263,7 @@ def forbidden_in_programs(seen: Seen) -> Iterator[Finding]:
     standing = {name: event for name, event in newest.items() if "reason" in event.fields}
     for name, event in sorted(standing.items()):
         yield warning(
-            f"the stored program {name} would run what no session may: {event.fields['reason']}",
-            "take it out of the program, or drop it; docs/refused.md, inside a stored program, says what "
-            "comes of it when it runs",
+            f"the stored program {name} has a statement that is unsafe in a cluster: "
+            f"{event.fields['reason']}",
+            "remove that statement, or drop the program. docs/refused.md says what happens if it runs",
         )

@@ -23,8 +23,8 @@ def no_successor(seen: Seen) -> Iterator[Finding]:
     if not has_had_one and (grows or seen.cluster.voters == 1):
         return  # a single node, or a cluster in bootstrap: `cluster.few_or_even_voters` reports it
     yield error(
-        f"no other member could take over from {leader.name}: if it fails, nothing can be written",
-        "start another voter that has a MariaDB, or let one finish its recovery or clone; do not stop "
+        f"no other member could take over from {leader.name}, so writes would stop if it failed",
+        "start another voter that has a MariaDB, or let one finish its recovery or clone. Do not stop "
         f"{leader.name} until then",
     )
 
@@ -36,8 +36,8 @@ def slow_failover(seen: Seen) -> Iterator[Finding]:
         yield warning(
             f"a failover would take about {duration(failover.seconds)} now: {failover.successor} is the "
             f"least behind{_cause(seen.author)}",
-            "wait if the followers apply a long statement; otherwise look at their disks and load. Do not "
-            "stop the leader until then",
+            "wait if the followers are applying a long statement. Otherwise check their disks and load. Do "
+            "not stop the leader until they have caught up",
         )
 
 
@@ -60,8 +60,7 @@ def slowed_commits(seen: Seen) -> Iterator[Finding]:
     """Report that flow control is throttling commits."""
     if share := seen.status.flow_control_share:
         yield warning(
-            f"flow control slows commits, since every follower is behind: they are held {share:.0%} of the "
-            "time",
-            "the followers apply more slowly than clients write: look at their disks and load, or write "
+            f"flow control delays commits for {share:.0%} of the time, since every follower is behind",
+            "the followers apply more slowly than clients write. Check their disks and load, or write "
             "less. flow_control_lag_ms in [cluster] sets the limit",
         )

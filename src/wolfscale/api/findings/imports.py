@@ -1,4 +1,4 @@
-"""This module describes an import in words, and checks whether it gets on."""
+"""This module describes an import in words, and checks whether it makes progress."""
 
 from collections.abc import Iterator
 
@@ -51,17 +51,19 @@ def troubled_import(seen: Seen) -> Iterator[Finding]:
         )
     elif status.problem and status.phase == "copying":
         yield warning(
-            f"the import's copy is interrupted: {printable(status.problem)}", f"mend the cause; {RESUME_COPY}"
+            f"the import's copy is interrupted: {printable(status.problem)}",
+            f"remove the cause; {RESUME_COPY}",
         )
     elif status.problem:
         yield warning(
             f"the import cannot follow {status.source}: {printable(status.problem)}",
-            "mend the cause; the import keeps trying",
+            "remove the cause. The import keeps trying",
         )
     if status.differing:
         yield error(
             f"the imported data differs from the source: {printable(status.differing[0])}",
-            "run `wolfscale import compare`; if it stays, `wolfscale import cancel` and start again",
+            "run `wolfscale import compare`. If the difference stays, run `wolfscale import cancel` and "
+            "start again",
         )
     if (silent := status.copy_silent_seconds or 0) > SILENT_SECONDS and not status.problem:
         yield warning(f"the import's copy has not reported for {duration(silent)}", RESUME_COPY)

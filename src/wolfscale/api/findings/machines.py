@@ -43,7 +43,8 @@ def log_cannot_be_written(seen: Seen) -> Iterator[Finding]:
         if problem:
             yield error(
                 f"{name} cannot write its log: {problem}",
-                "make room on that disk, or mend it; it tries again every second",
+                "make room on that disk, or repair it. The member acknowledges no commit until then, and "
+                "tries again every second",
             )
 
 
@@ -58,17 +59,17 @@ def slow_members(seen: Seen) -> Iterator[Finding]:
             if cause in one.delay_seconds
         }
         what, suspects = (
-            ("syncs now take", "a failing or throttled disk, or other programs that use it")
+            ("a sync now takes", "a failing or throttled disk, or other programs that use it")
             if cause == "disk"
-            else ("processes now run late by", "swapping, a CPU limit, or other programs on the machine")
+            else ("a process now runs late by", "swapping, a CPU limit, or other programs on the machine")
         )
         yield warning(
-            f"{member.name} is slow because of its {cause}; {what}: {listed(delays)}",
+            f"{member.name} is slow because of its {cause}; {what} {listed(delays)}",
             f"look for {suspects}"
             + (
-                "; if it goes on leading, its log says why: run `wolfscale switch-over`"
+                ". If it keeps leading, its messages say why; then run `wolfscale switch-over`"
                 if member.writable
-                else "; it is avoided until it has recovered"
+                else ". The cluster avoids the member until it has recovered"
             ),
         )
 
@@ -84,8 +85,8 @@ def full_disks(seen: Seen) -> Iterator[Finding]:
             severity=severity,
             what=f"the disk of {member.name} is nearly full: {free // _MEBIBYTE} MiB of "
             f"{total // _MEBIBYTE} MiB are left",
-            next_step="make room, enlarge it, or lower retention_hours or max_size_mb in [wal]; a full "
-            "disk stops this member",
+            next_step="make room, enlarge the disk, or lower retention_hours or max_size_mb in [wal]. With "
+            "a full disk this member would store no commits",
         )
 
 
@@ -95,7 +96,7 @@ def held_logs(seen: Seen) -> Iterator[Finding]:
         where = [member.name for member in seen.alive if holder in member.host.log_held_for]
         yield warning(
             f"{holder} holds the log beyond its limits on {names(where)}",
-            f"wait if {holder} is being cloned or repaired, or catches up; otherwise get its MariaDB to "
+            f"wait if {holder} is being cloned or repaired, or catches up. Otherwise get its MariaDB to "
             "apply the log, or remove the member. Lower limits in [wal] free nothing meanwhile",
         )
 
@@ -107,8 +108,8 @@ def no_room_for_clone(seen: Seen) -> Iterator[Finding]:
         if (missing := member.host.clone_missing_bytes) and member.database.clone is None:
             yield warning(
                 f"the disk of {member.name} has no room for a clone: it lacks {missing // _MEBIBYTE + 1} MiB",
-                "make room, enlarge it, or set max_size_mb in [wal]; a member that needs a clone keeps its "
-                "old data until the clone is complete",
+                "make room, enlarge the disk, or set max_size_mb in [wal]. A member that needs a clone keeps "
+                "its old data until the clone is complete",
             )
 
 
@@ -117,8 +118,8 @@ def unsynced_logs(seen: Seen) -> Iterator[Finding]:
     unsynced = [member.name for member in seen.alive if not member.host.fsync]
     if unsynced:
         yield warning(
-            f"{names(unsynced)}: the log is not synced, a power cut loses acknowledged transactions",
-            "set fsync = true in [wal] and restart, one node after the other",
+            f"the log is not synced on {names(unsynced)}, so a power cut can lose acknowledged commits",
+            "set fsync = true in [wal], and restart these nodes one at a time",
         )
 
 
@@ -127,7 +128,8 @@ def unsynced_renames(seen: Seen) -> Iterator[Finding]:
     for kind in sorted({member.database.unsynced_file_system for member in seen.alive} - {""}):
         members = [member.name for member in seen.alive if member.database.unsynced_file_system == kind]
         yield info(
-            f"{names(members)}: a power cut during DDL can damage that statement's tables on {kind}",
+            f"MariaDB's data is on {kind} on {names(members)}, where a power cut during DDL can damage that "
+            "statement's tables",
             "keep MariaDB's data on ext4, or on XFS with the mount option dirsync",
         )
 
@@ -139,8 +141,8 @@ def failed_tasks(seen: Seen) -> Iterator[Finding]:
             times = "once" if task.times == 1 else f"{task.times} times"
             yield warning(
                 f"a task of {member.name} has failed {times}: {task.name} ({task.error})",
-                "it starts again by itself, and its work waits meanwhile; the node's log has the error and "
-                "its traceback: remove the cause, or report it as a bug",
+                "the task starts again by itself, and its work waits meanwhile. Find the traceback in the "
+                "node's messages, and remove the cause or report a bug",
             )
 
 
@@ -159,8 +161,8 @@ def expiring_certificates(seen: Seen) -> Iterator[Finding]:
         yield Finding(
             severity=severity,
             what=f"{what}: {file}, {shown_time(ends)}" if file else f"{what}: {shown_time(ends)}",
-            next_step="replace that file, which tls_cert or tls_ca names, and its key: the node reads them "
-            "without a restart (docs/operations.md, Certificates of your own)",
+            next_step="replace that file, which tls_cert or tls_ca names, and its key. The node reads them "
+            "without a restart",
         )
 
 
@@ -169,8 +171,8 @@ def mixed_versions(seen: Seen) -> Iterator[Finding]:
     ours = {member.name: member.host.version for member in seen.alive if member.host.version}
     if len(set(ours.values())) > 1:
         yield warning(
-            f"members run different versions of WolfScale: {listed(ours)}",
-            "finish the upgrade: one node at a time, the leader last",
+            f"the members run different versions of WolfScale: {listed(ours)}",
+            "upgrade the remaining nodes one at a time, and the leader last",
         )
     servers = {
         member.name: member.database.version.removesuffix("-log")  # only a running server adds "-log"
@@ -179,14 +181,14 @@ def mixed_versions(seen: Seen) -> Iterator[Finding]:
     }
     if len(set(servers.values())) > 1:
         yield warning(
-            f"members run different versions of MariaDB: {listed(servers)}",
-            "finish the upgrade: one node at a time, the leader last (docs/upgrades.md)",
+            f"the members run different versions of MariaDB: {listed(servers)}",
+            "upgrade the remaining machines one at a time, and the leader last. See docs/upgrades.md",
         )
     if untried := {name: version for name, version in servers.items() if is_untried(version)}:
         yield info(
             f"MariaDB is newer than {shown(NEWEST_TRIED)}, the newest that WolfScale was tried with: "
             f"{listed(untried)}",
-            "look at docs/upgrades.md for what is known of that version, and at WolfScale's newer releases",
+            "read in docs/upgrades.md what is known of that version, and look for a newer WolfScale",
         )
 
 
@@ -210,8 +212,8 @@ def mixed_time_zones(seen: Seen) -> Iterator[Finding]:
     if len(set(zones.values())) > 1:
         yield warning(
             f"the members' MariaDB servers are in different time zones: {listed(zones)}",
-            "NOW() depends on where a statement runs, and ALTER TABLE may convert times differently: set "
-            "the machines to one time zone and restart MariaDB there, or SET GLOBAL time_zone = '+00:00'",
+            "NOW() depends on where a statement runs, and ALTER TABLE may convert times differently. Give "
+            "all machines one time zone and restart their nodes, or run SET GLOBAL time_zone = '+00:00'",
         )
 
 
@@ -224,6 +226,6 @@ def differing_clocks(seen: Seen) -> Iterator[Finding]:
             yield warning(
                 f"the clock of {member.name} is {duration(abs(offset))} {direction} that of "
                 f"{seen.status.name}",
-                "run a time service on every machine (chrony, systemd-timesyncd): NOW() and ids come from "
-                "the leader's clock, whoever leads",
+                "run chrony or systemd-timesyncd on every machine. NOW() follows the leader's clock, so it "
+                "would jump at a failover",
             )

@@ -28,7 +28,7 @@ def mixed_password_rules(seen: Seen) -> Iterator[Finding]:
         if len(set(values.values())) > 1:
             yield warning(
                 f"the members have different rules for passwords, such as {variable}: {listed(values)}",
-                "give all servers the same plugins and values: a follower needs a repair if it "
+                "give all servers the same plugins and values. A follower needs a repair if it "
                 "refuses a password that the leader has accepted",
             )
             return
@@ -43,7 +43,7 @@ def differing_settings(seen: Seen) -> Iterator[Finding]:
             f"the members differ in {_values(setting)}",
             "the cluster's behaviour depends on which member leads or serves a client. "
             + (
-                "Give the key one value in every node's wolfscale.toml, and reload or restart the nodes"
+                "Give the key one value in every node's wolfscale.toml, and run `wolfscale reload` there"
                 if setting.name.startswith("[")
                 else "Give the variable one value in [database] options of every node, or in the option "
                 "files of external servers, and restart the nodes in turn. SET GLOBAL through a node sets "

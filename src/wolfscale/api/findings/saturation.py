@@ -6,6 +6,7 @@ from wolfscale.api.dashboard_models import Finding
 from wolfscale.api.findings.seen import Seen
 from wolfscale.api.findings.wording import warning
 from wolfscale.api.models import LoadStatus
+from wolfscale.wording import counted
 
 SATURATED_SHARE = 0.9
 WAITING_SHARE = 0.3
@@ -19,10 +20,10 @@ def saturated_processes(seen: Seen) -> Iterator[Finding]:
     for member in seen.alive:
         if (load := member.host.process_load).busy >= SATURATED_SHARE:
             yield warning(
-                f"the process of {member.name} is saturated: {_shown(load)}",
+                f"the process of {member.name} is saturated: it is {_shown(load)}",
                 _MORE_CORES
                 if load.waiting >= WAITING_SHARE
-                else "it handles every commit and HTTP request on one core: write more rows in each "
+                else "it handles every commit and HTTP request on one core. Write more rows in each "
                 "transaction, send HTTP requests to other nodes, or use faster cores",
             )
 
@@ -38,18 +39,19 @@ def saturated_workers(seen: Seen) -> Iterator[Finding]:
         if busiest.waiting >= WAITING_SHARE:
             next_step = _MORE_CORES
         elif 2 * len(saturated) < len(loads):
-            next_step = "a session stays with its worker: let the busiest clients use more connections"
+            next_step = "let the busiest clients use more connections, since a session stays with its worker"
         else:
             next_step = (
-                "raise workers in [proxy] and restart the node if it has idle cores; else give it more "
-                "cores, or send clients to other nodes"
+                "if the machine has idle cores, raise workers in [proxy] and restart the node. Otherwise "
+                "give it more cores, or send clients to other nodes"
             )
         yield warning(
-            f"{member.name} has saturated proxy workers, {len(saturated)} of {len(loads)}: {_shown(busiest)}",
+            f"{member.name} has {counted(len(saturated), 'saturated proxy worker')} out of {len(loads)}, so "
+            f"statements queue: the busiest is {_shown(busiest)}",
             next_step,
         )
 
 
 def _shown(load: LoadStatus) -> str:
     waits = f", and waiting for a core for {load.waiting:.0%}" if load.waiting >= WAITING_SHARE else ""
-    return f"busy for {load.busy:.0%} of the time{waits}".replace("%", " %")
+    return f"busy for {load.busy:.0%} of the time{waits}"

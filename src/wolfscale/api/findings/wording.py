@@ -27,8 +27,8 @@ def names(members: Sequence[str]) -> str:
 
 
 def listed(values: dict[str, str]) -> str:
-    """Format names with their values, sorted by name."""
-    return ", ".join(f"{name} {value}" for name, value in sorted(values.items()))
+    """Format names with their values, sorted by name: `1 on a, 2 on b`."""
+    return ", ".join(f"{value} on {name}" for name, value in sorted(values.items()))
 
 
 def clone_amount(clone: CloneStatus) -> str:
