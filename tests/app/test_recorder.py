@@ -93,7 +93,7 @@ async def test_leader_takes_down_rates_and_tells_the_pace_of_its_commits(tmp_pat
         await recorded.node.wait_committed(index, recorded.node.term)
         await until(lambda: any(recorded.recorder.history().series.commit_p99_ms))
         series = recorded.recorder.history().series
-        assert recorded.announcement.pace.commit_p99_ms is not None
+        assert recorded.announcement.complete(MemberNotice()).pace.commit_p99_ms is not None
         assert max(value or 0.0 for value in series.commit_p99_ms) < PATIENCE * 1000
         assert any(series.commits_per_second)
         assert any(series.local_per_second)
@@ -164,9 +164,11 @@ def test_rates_are_unknown_without_an_earlier_value_and_never_negative() -> None
 
 def test_announcement_adds_machine_and_pace_to_a_notice(tmp_path: Path) -> None:
     announced = announcement(tmp_path)
-    announced.pace = Pace(commit_p50_ms=1.0, commit_p99_ms=2.0)
+    pace = Pace(commit_p50_ms=1.0, commit_p99_ms=2.0)
+    announced.show(pace=pace)
+    announced.show_of_host(log_held_for=("db2",))
     notice = announced.complete(MemberNotice(applied_sequence=7))
-    assert (notice.applied_sequence, notice.pace) == (7, announced.pace)
+    assert (notice.applied_sequence, notice.pace, notice.host.log_held_for) == (7, pace, ("db2",))
     assert notice.host.disk_total_bytes >= notice.host.disk_free_bytes > 0
     assert notice.host.version
     assert not notice.host.fsync

@@ -4,32 +4,29 @@ import os
 import time
 from collections.abc import Callable, Collection, Mapping, Sequence
 from pathlib import Path
+from typing import TypeVar
 
+from msgspec import Struct
 from msgspec.structs import asdict
 
 from wolfscale import __version__
 from wolfscale.api.health import can_acknowledge
 from wolfscale.api.models import (
     AppliedStatus,
-    CloneStatus,
     ConcernStatus,
-    DatabaseState,
     DatabaseStatus,
     DifferingStatus,
-    FailedTaskStatus,
     FailoverStatus,
     HostStatus,
     LeaderStatus,
-    LoadStatus,
-    LockStatus,
     LogStatus,
     MemberStatus,
     NodeStatus,
-    OptionStatus,
     ProcessStatus,
     ProxyStatus,
     RaftRole,
     SettingStatus,
+    Shown,
     SkippedStatus,
     VerificationStatus,
 )
@@ -52,6 +49,7 @@ from wolfscale.replication.members.slowness import SlownessNotice
 MAX_DIFFERING = 20
 """A status names no more objects that differ than this."""
 _PAGE_BYTES = os.sysconf("SC_PAGE_SIZE")
+_Model = TypeVar("_Model", bound=Shown)
 _ROLES = {
     Role.FOLLOWER: RaftRole.FOLLOWER,
     Role.PRE_CANDIDATE: RaftRole.CANDIDATE,
@@ -160,7 +158,7 @@ class NodeStatusSource:
             schema_changes=schema_changes(members, notices),
             backup=backup_status(own, {one.name: notices[NodeId(one.id)] for one in members if one.alive}),
             importing=announced_import(leading),
-            differing_settings=tuple(SettingStatus(**asdict(each)) for each in self._settings.differences),
+            differing_settings=tuple(_shown(SettingStatus, each) for each in self._settings.differences),
             read_lease=seen.has_lease,
             reads_unconfirmed=self._is_cut_off(),
         )
@@ -184,7 +182,7 @@ def failover_status(
         spare_leaders=len(able),
         successor=able[0].name,
         seconds=_rounded(seconds),
-        slowest_sequence=able[0].notice.slowest_sequence,
+        slowest_sequence=notices[NodeId(able[0].id)].slowest_sequence,
     )
 
 
@@ -216,22 +214,7 @@ def _skipped(choice: ChosenData) -> SkippedStatus:
 
 def _host(host: HostNotice, age: float | None) -> HostStatus:
     offset = host.clock_offset(time.time() - age) if age is not None else 0.0
-    return HostStatus(
-        version=host.version,
-        disk_total_bytes=host.disk_total_bytes,
-        disk_free_bytes=host.disk_free_bytes,
-        clone_missing_bytes=host.clone_missing_bytes,
-        log_problem=host.log_problem,
-        log_held_for=host.log_held_for,
-        fsync=host.fsync,
-        certificate_ends=host.certificate_ends,
-        certificate_due=host.certificate_due,
-        certificate_file=host.certificate_file,
-        clock_offset_seconds=round(offset, 3),
-        process_load=LoadStatus(**asdict(host.process_load)),
-        worker_loads=tuple(LoadStatus(**asdict(load)) for load in host.worker_loads),
-        failed_tasks=tuple(FailedTaskStatus(**asdict(task)) for task in host.failed_tasks),
-    )
+    return _shown(HostStatus, host, clock_offset_seconds=round(offset, 3))
 
 
 def _rounded(seconds: float | None) -> float | None:
@@ -251,39 +234,23 @@ def _role(node: Node, own: MemberNotice) -> RaftRole:
 
 
 def _database(notice: MemberNotice) -> DatabaseStatus:
-    clone, lock = notice.clone, notice.lock
-    return DatabaseStatus(
-        state=DatabaseState(notice.state.value),
-        reason=notice.reason,
-        clone=CloneStatus(
-            donor=clone.donor,
-            phase=clone.phase,
-            received_bytes=clone.received_bytes,
-            total_bytes=clone.total_bytes,
-            seconds_left=clone.seconds_left,
-        )
-        if clone
-        else None,
+    return _shown(
+        DatabaseStatus,
+        notice,
         version=notice.server_version,
-        needs_version=notice.needs_version,
-        option_effects=tuple(OptionStatus(**asdict(each)) for each in notice.option_effects),
         password_rules=None if notice.hardening is None else password_rules(notice.hardening),
-        time_zone=notice.time_zone,
-        process_id=notice.process_id,
-        unsynced_file_system=notice.unsynced_file_system,
-        apply_retries=notice.apply_retries,
         data=notice.soundness.name.lower(),
         concerns=tuple(
             ConcernStatus(name=str(each.table or ""), cause=each.cause, kept=each.is_kept)
             for each in notice.concerns
             if each.cause in INCOMPLETE | UNEXPLAINED
         ),
-        lock=LockStatus(
-            connection_id=lock.connection_id, user=lock.user, host=lock.host, seconds=lock.seconds
-        )
-        if lock
-        else None,
     )
+
+
+def _shown(model: type[_Model], source: Struct, **derived: object) -> _Model:
+    """Return a model with the derived values, and otherwise the source's fields of the same names."""
+    return model.model_validate(asdict(source) | derived, from_attributes=True)
 
 
 def _misses_commits(notice: MemberNotice) -> bool:

@@ -17,7 +17,7 @@ from wolfscale.locked_slots import LockedSlots
 from wolfscale.net.timers import sleep_aligned
 from wolfscale.node.storage.raft_storage import WAL_NAME
 from wolfscale.replication.members.backups import BackupNotice
-from wolfscale.replication.members.notice import HostNotice, Load, MemberNotice, OptionEffect, Pace
+from wolfscale.replication.members.notice import HostNotice, MemberNotice, OptionEffect
 from wolfscale.replication.members.slowness import SlownessNotice
 from wolfscale.replication.recovery.clone_space import measure_data, missing_bytes
 from wolfscale.security.expiry import ExpiryWatch
@@ -39,12 +39,7 @@ class Announcement:
         address: a function that returns the address at which peers reach the node.
 
     Attributes:
-        pace: the node's commit latency, updated by the `Recorder`.
         log_problem: why the node cannot write its log now, or empty; updated by the `Recorder`.
-        log_held_for: the members for which the log is kept beyond its limits; updated by `Retention`.
-        process_load: the load of the node's process, updated by the `Recorder`.
-        worker_loads: the load of each proxy worker, updated by the `Recorder`.
-        sessions: the number of client sessions, or None without a proxy; updated by the `Recorder`.
         settings_digest: the digest of the node's settings; updated by `SettingsWatch`.
         slowness: the node's delays, and whether it is slow; updated by `SlowMember`.
         hears: whether the node hears from each other member, by id; updated by `Partitions`.
@@ -59,12 +54,7 @@ class Announcement:
 
     def __init__(self, config: Config, *, leader: Callable[[], str], address: Callable[[], str]) -> None:
         self.side_tasks = SideTasks()
-        self.pace = Pace()
         self.log_problem = ""
-        self.log_held_for: tuple[str, ...] = ()
-        self.process_load = Load()
-        self.worker_loads: tuple[Load, ...] = ()
-        self.sessions: int | None = None
         self.settings_digest = ""
         self.slowness = SlownessNotice()
         self.hears: dict[str, bool] = {}
@@ -86,12 +76,21 @@ class Announcement:
         self._poll = Refresh(self._look)
         self._hardening: dict[str, str] | None = None
         self._option_effects: tuple[OptionEffect, ...] = ()
-        self._clone_missing_bytes = 0
+        self._shown: dict[str, object] = {}
+        self._shown_of_host: dict[str, object] = {}
         self._look()
 
     def configure(self, config: Config) -> None:
         """Announce what follows from a reloaded configuration."""
         self._config, self._hardening = config, None
+
+    def show(self, **fields: object) -> None:
+        """Give new values to fields of `MemberNotice` that are only for display."""
+        self._shown.update(fields)
+
+    def show_of_host(self, **fields: object) -> None:
+        """Give new values to fields of `HostNotice` that are only for display."""
+        self._shown_of_host.update(fields)
 
     def add_directory(self, directory: Path) -> None:
         """Add a directory that must not run out of disk space; this blocks, so call it only at startup."""
@@ -108,9 +107,8 @@ class Announcement:
             return missing, time.thread_time() - started
 
         while True:
-            self._clone_missing_bytes, seconds = await trio.to_thread.run_sync(
-                measure, abandon_on_cancel=True
-            )
+            missing, seconds = await trio.to_thread.run_sync(measure, abandon_on_cancel=True)
+            self.show_of_host(clone_missing_bytes=missing)
             await sleep_aligned(max(MEASURE_SECONDS, seconds // MEASURE_SHARE))
 
     def complete(self, notice: MemberNotice) -> MemberNotice:
@@ -131,11 +129,8 @@ class Announcement:
             self._host,
             clock=time.time(),
             log_problem=self.log_problem,
-            log_held_for=self.log_held_for,
-            clone_missing_bytes=self._clone_missing_bytes,
-            process_load=self.process_load,
-            worker_loads=self.worker_loads,
             failed_tasks=self.side_tasks.failed,
+            **self._shown_of_host,
         )
         return msgspec.structs.replace(
             notice,
@@ -144,8 +139,6 @@ class Announcement:
             mysql_address=self._mysql_address,
             host=host,
             option_effects=self._option_effects,
-            pace=self.pace,
-            sessions=self.sessions,
             settings_digest=self.settings_digest,
             slowness=self.slowness,
             hears=self.hears,
@@ -158,6 +151,7 @@ class Announcement:
             locks_first=self.locks_first,
             priority=self._config.node.priority,
             wants_vote=self.wants_vote,
+            **self._shown,
         )
 
     def _look(self) -> None:

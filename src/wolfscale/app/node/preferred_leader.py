@@ -10,7 +10,7 @@ from wolfscale.app.node.switch_over import SwitchOvers
 from wolfscale.net.timers import sleep_aligned
 from wolfscale.node.node import Node
 from wolfscale.replication.lifecycle.lifecycle import Lifecycle
-from wolfscale.replication.members.notice import MemberNotice, Soundness
+from wolfscale.replication.members.notice import MemberFacts, Soundness
 from wolfscale.replication.members.ranking import CURRENT_SECONDS, seconds_to_writable, successor
 
 log = logs.logger("wolfscale.app.preferred_leader")
@@ -58,7 +58,7 @@ async def keep_preferred_leader(
         since, told = trio.current_time(), outcome.message
 
 
-def _should_lead(notice: MemberNotice, soundness: Soundness, priority: int) -> bool:
+def _should_lead(notice: MemberFacts, soundness: Soundness, priority: int) -> bool:
     """Return whether a member should replace a leader with this grade of data and this priority."""
     if notice.soundness > soundness is Soundness.DAMAGED:
         return True

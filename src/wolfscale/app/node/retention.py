@@ -17,7 +17,7 @@ from wolfscale.errors import WolfScaleError
 from wolfscale.node.node import Node
 from wolfscale.node.storage.raft_storage import RaftStorage
 from wolfscale.replication.lifecycle.log_need import LogNeed
-from wolfscale.replication.members.notice import MemberNotice
+from wolfscale.replication.members.notice import MemberFacts
 from wolfscale.wal.retention import SegmentInfo
 
 log = logs.logger("wolfscale.app.retention")
@@ -45,7 +45,7 @@ class Retention:
         storage: RaftStorage,
         config: Callable[[], WalConfig],
         announcement: Announcement,
-        own_notice: Callable[[], MemberNotice],
+        own_notice: Callable[[], MemberFacts],
         need: LogNeed | None,
     ) -> None:
         self._node = node
@@ -73,7 +73,7 @@ class Retention:
                 return 0
             limits = await trio.to_thread.run_sync(self._limits, segments, abandon_on_cancel=True)
         finally:
-            self._announcement.log_held_for = ()
+            self._announcement.show_of_host(log_held_for=())
         # A clone may have replaced the log meanwhile.
         return self._decide(self._storage.segments(), limits)
 
@@ -92,9 +92,8 @@ class Retention:
         if not (index and self._need is not None and self._need.can_spare(index)):
             holds = self._holds(accepts_clone=False)
         holders = holds.holders(limits, end_up_to(self._overdue))
-        self._announcement.log_held_for = tuple(
-            sorted(each.name for each in node.membership.members if each.id in holders)
-        )
+        names = sorted(each.name for each in node.membership.members if each.id in holders)
+        self._announcement.show_of_host(log_held_for=tuple(names))
         # Healthy members hold the newest entries too, so one segment and one check are allowed for.
         self._overdue = max(limits) - 1
         return end_up_to(holds.last_to_purge(limits))

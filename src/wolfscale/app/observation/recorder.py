@@ -143,20 +143,19 @@ class Recorder:
         await take_regularly(self._take, self._samples.add_gap)
 
     def _withdraw(self) -> None:
-        announcement = self._announcement
-        announcement.pace, announcement.process_load, announcement.worker_loads = Pace(), Load(), ()
-        announcement.sessions = None
+        self._announcement.show(pace=Pace(), sessions=None)
+        self._announcement.show_of_host(process_load=Load(), worker_loads=())
 
     def _take(self) -> None:
         node, lifecycle = self._node, self._lifecycle
         pace = self._commit_latency()
-        self._announcement.pace = pace if node.is_leader else Pace()
         proxy = self._proxy()
-        self._announcement.sessions = sessions = proxy.sessions if proxy is not None else None
+        sessions = proxy.sessions if proxy is not None else None
+        self._announcement.show(pace=pace if node.is_leader else Pace(), sessions=sessions)
         counters = proxy.counters if proxy is not None else {}
         now = time.monotonic()
         own, *workers = self._loads.measure(now, [os.getpid(), *self._worker_ids()])
-        self._announcement.process_load, self._announcement.worker_loads = own, tuple(workers)
+        self._announcement.show_of_host(process_load=own, worker_loads=tuple(workers))
         committed = lifecycle.committed_sequence if lifecycle is not None else node.commit_index
         rates = self._rates.since(
             now,

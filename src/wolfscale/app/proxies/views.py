@@ -33,7 +33,7 @@ from wolfscale.replication.log.positions import CommittedSequence
 from wolfscale.replication.log.recent_changes import RecentStatements
 from wolfscale.replication.mariadb.database import Database
 from wolfscale.replication.mariadb.hardening import requires_tls, tls_1_3_only
-from wolfscale.replication.members.notice import MemberNotice, decode_notice
+from wolfscale.replication.members.orders import Orders, decode_orders
 
 POLL_SECONDS = 0.5
 """The node checks this often whether it is cut off from the leader."""
@@ -80,7 +80,7 @@ class ViewPublisher:
         self._locks_first = False
         self._is_stopping = False
         self._locks: LockedSlots | None = None
-        self._decode_notice = lru_cache(maxsize=1)(decode_notice)
+        self._decode_orders = lru_cache(maxsize=1)(decode_orders)
         self._election_seconds = config.cluster.election_timeout_ms / 1000
         self.leases = ReadLeases(
             node,
@@ -189,10 +189,10 @@ class ViewPublisher:
         node = self._node
         if node.is_leader:
             return self._announcement.locked_slots.get(node.term)
-        notice = self._leader_notice()
-        if not notice.locked_until or notice.term != node.term:
+        orders = self._leader_orders()
+        if not orders.locked_until or orders.term != node.term:
             return None
-        return notice.locked_slots or LockedSlots.unknown(notice.term, notice.locked_until)
+        return orders.locked_slots or LockedSlots.unknown(orders.term, orders.locked_until)
 
     def _update_followers(self, view: View) -> None:
         view = msgspec.structs.replace(
@@ -216,10 +216,10 @@ class ViewPublisher:
     def _view(self) -> View:
         node, database, lifecycle = self._node, self._database, self._lifecycle
         leader, member = node.leader, node.member
-        notice = self._leader_notice()
-        writable, ending = self._leadership(notice)
+        orders = self._leader_orders()
+        writable, ending = self._leadership(orders)
         own = lifecycle.settings.hardening if lifecycle is not None else None
-        hardenings = own or {}, notice.hardening or {}
+        hardenings = own or {}, orders.hardening or {}
         view = View(
             node=node.id,
             address=member.address if member is not None else "",
@@ -230,9 +230,9 @@ class ViewPublisher:
             leader_address=leader.address if leader else None,
             writable=writable,
             ending=ending,
-            pacing=self._pacing(notice),
-            holds_alters=notice.holds_alters or (lifecycle is not None and lifecycle.long_work.holds_alters),
-            closed=self._closed(notice) if writable else self.views.current.closed,
+            pacing=self._pacing(orders),
+            holds_alters=orders.holds_alters or (lifecycle is not None and lifecycle.long_work.holds_alters),
+            closed=self._closed(orders) if writable else self.views.current.closed,
             requires_tls=any(map(requires_tls, hardenings)),
             tls_1_3_only=any(map(tls_1_3_only, hardenings)),
             peers=tuple(member.address for member in node.membership.members),
@@ -269,23 +269,23 @@ class ViewPublisher:
             )
         return self.isolation.note(contact, trio.current_time())
 
-    def _leadership(self, notice: MemberNotice) -> tuple[bool, bool]:
+    def _leadership(self, orders: Orders) -> tuple[bool, bool]:
         """Return whether the leader has announced itself writable in this term, and whether that will end."""
         if self._lifecycle is not None and self._lifecycle.writable:
             return True, self._lifecycle.ending
-        return notice.writable and notice.term == self._node.term, notice.ending
+        return orders.writable and orders.term == self._node.term, orders.ending
 
-    def _closed(self, notice: MemberNotice) -> tuple[str, ...]:
+    def _closed(self, orders: Orders) -> tuple[str, ...]:
         """Return the databases that the writable leader closes."""
         is_own = self._lifecycle is not None and self._lifecycle.writable
-        return self._announcement.closed if is_own else notice.closed
+        return self._announcement.closed if is_own else orders.closed
 
-    def _pacing(self, notice: MemberNotice) -> Pacing:
+    def _pacing(self, orders: Orders) -> Pacing:
         """Return which sessions the leader makes wait for the followers."""
         lifecycle = self._lifecycle
-        return lifecycle.pacing if lifecycle is not None and lifecycle.writable else notice.pacing
+        return lifecycle.pacing if lifecycle is not None and lifecycle.writable else orders.pacing
 
-    def _leader_notice(self) -> MemberNotice:
-        """Return the leader's latest notice; it is empty if this node leads, or has none."""
+    def _leader_orders(self) -> Orders:
+        """Return the leader's latest orders, which are empty if this node leads or has heard none."""
         published = self._node.leader_notice
-        return MemberNotice() if published is None else self._decode_notice(published.data)
+        return Orders() if published is None else self._decode_orders(published.data)

@@ -3,11 +3,11 @@
 from collections.abc import Iterable
 
 from wolfscale.replication.members.cluster import Peer
-from wolfscale.replication.members.notice import MemberNotice, Soundness
+from wolfscale.replication.members.notice import MemberFacts, Soundness
 from wolfscale.replication.members.steps import SERVING, DatabaseState
 
 
-def is_fit(notice: MemberNotice) -> bool:
+def is_fit(notice: MemberFacts) -> bool:
     """Return whether a member's server serves data that nothing is known against."""
     return notice.state in SERVING and notice.soundness is Soundness.SOUND and not notice.retiring
 

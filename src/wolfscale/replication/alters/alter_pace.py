@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from itertools import pairwise
 
 from wolfscale.replication.log.heavy_groups import HeavyGroup
-from wolfscale.replication.members.notice import MemberNotice, SchemaChange
+from wolfscale.replication.members.notice import MemberFacts, SchemaChange
 
 MAX_RUNS = 20
 STEP_PERCENT = 0.5
@@ -51,7 +51,7 @@ class AlterPace:
         self._first = (0.0, 0.0)
         self._reached = 0.0
 
-    def note_leader(self, notice: MemberNotice) -> None:
+    def note_leader(self, notice: MemberFacts) -> None:
         """Note the schema changes in the primary's notice."""
         # Of several statements for one table, the others wait for the oldest.
         for change in {each.tables: each for each in reversed(notice.schema_changes or ())}.values():

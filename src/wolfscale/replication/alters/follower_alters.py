@@ -32,7 +32,7 @@ from wolfscale.replication.mariadb.lock_waits import backups
 from wolfscale.replication.mariadb.replica.replica_threads import BESIDE
 from wolfscale.replication.mariadb.server.process import Account
 from wolfscale.replication.members.cluster import Cluster, primary_of
-from wolfscale.replication.members.notice import MemberNotice
+from wolfscale.replication.members.notice import MemberFacts
 
 log = logs.logger("wolfscale.replication.alter")
 
@@ -177,7 +177,7 @@ class FollowerAlters:
             self._is_attended = False
             self._changes.notify()
 
-    def _primary(self) -> MemberNotice | None:
+    def _primary(self) -> MemberFacts | None:
         primary = primary_of(self._cluster)
         return primary.notice if primary is not None else None
 

@@ -28,7 +28,7 @@ from wolfscale.pacing import Pacing
 from wolfscale.replication.capture.groups import CaptureStatistics
 from wolfscale.replication.capture.pacer import Pacer
 from wolfscale.replication.capture.work_history import GROUP_WORK, LARGE_BYTES, WorkHistory
-from wolfscale.replication.members.notice import MemberNotice
+from wolfscale.replication.members.notice import MemberFacts
 
 POLL_SECONDS = 0.1
 """Flow control polls the follower's position this often while groups arrive."""
@@ -78,7 +78,7 @@ class FlowControl:
     def __init__(
         self,
         limit_seconds: Callable[[], float],
-        best_follower: Callable[[], MemberNotice | None],
+        best_follower: Callable[[], MemberFacts | None],
         *,
         now: float,
         sequence: int,
@@ -137,7 +137,7 @@ class FlowControl:
         self.rate, self._limit_seconds, self._free_at = math.inf, math.inf, -math.inf
         self._has_ended = True
 
-    def _observe(self, now: float, follower: MemberNotice | None) -> None:
+    def _observe(self, now: float, follower: MemberFacts | None) -> None:
         if not self._has_ended:
             self._limit_seconds = self.pacer.limit_seconds = self._configured_limit()
         self.pacer.observe(now, follower)
@@ -166,7 +166,7 @@ class FlowControl:
         slowest, fastest = self.rate / SLOWER_PER_SECOND**steps, self.rate * FASTER_PER_SECOND**steps
         self.rate = min(max(self._wanted_rate(), slowest), fastest)
 
-    def _weigh_backlog(self, now: float, follower: MemberNotice | None) -> None:
+    def _weigh_backlog(self, now: float, follower: MemberFacts | None) -> None:
         if follower is not None and follower.applied_sequence != self._applied:
             history, self._applied, self._advanced_at = self._history, follower.applied_sequence, now
             self._apply_rate, done = history.apply_rate(follower), history.up_to(self._applied).work

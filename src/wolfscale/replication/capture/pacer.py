@@ -13,7 +13,7 @@ from typing import NamedTuple
 
 from wolfscale.pacing import Pacing
 from wolfscale.replication.capture.work_history import WorkHistory
-from wolfscale.replication.members.notice import MemberNotice
+from wolfscale.replication.members.notice import MemberFacts
 
 SECONDS_PER_BYTE = 4 / (1 << 20)
 """A writer waits at most this long for each byte of its group, and so not for long behind a larger job."""
@@ -58,7 +58,7 @@ class Pacer:
         self.limit_seconds = limit_seconds
         self._history = history
         self._announce = announce
-        self._follower: MemberNotice | None = None
+        self._follower: MemberFacts | None = None
         self._backlog: deque[_Group] = deque()
         self._due: dict[int, _Group] = {}
         """These groups of the backlog have not reached their deadline."""
@@ -97,7 +97,7 @@ class Pacer:
             self._paused_until = min(paused_until, now + MAX_DDL_WAIT_SECONDS)
         self._decide(now)
 
-    def observe(self, now: float, follower: MemberNotice | None) -> None:
+    def observe(self, now: float, follower: MemberFacts | None) -> None:
         """Take the best follower's newest notice, or None if there is no follower."""
         self._follower, backlog = follower, self._backlog
         applied = follower.applied_sequence if follower is not None else 0

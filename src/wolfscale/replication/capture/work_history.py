@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 from wolfscale.replication.log.fragments import MAX_SLICE_BYTES
 from wolfscale.replication.members.backlog import RATE_SECONDS
-from wolfscale.replication.members.notice import ApplyRates, MemberNotice
+from wolfscale.replication.members.notice import ApplyRates, MemberFacts
 
 GROUP_WORK = 1024
 """Each group costs a follower this much work in addition to its bytes."""
@@ -77,7 +77,7 @@ class WorkHistory:
             before.heavy_bytes + share * (after.heavy_bytes - before.heavy_bytes),
         )
 
-    def apply_rate(self, follower: MemberNotice) -> float:
+    def apply_rate(self, follower: MemberFacts) -> float:
         """Return the work of its backlog that a follower applies per second; infinite if it keeps up.
 
         The time of DDL is left out, since no writer has caused it.

@@ -34,7 +34,7 @@ from wolfscale.replication.mariadb.primary_position import EngineCommits
 from wolfscale.replication.mariadb.scheduled_events import ScheduledEvents
 from wolfscale.replication.mariadb.watchdog import Progress
 from wolfscale.replication.members.cluster import Peer, all_accept_compressed
-from wolfscale.replication.members.notice import MemberNotice
+from wolfscale.replication.members.notice import MemberFacts
 from wolfscale.replication.members.ranking import ranked
 from wolfscale.replication.recovery.boot import end_tenure
 from wolfscale.replication.recovery.decision import Position
@@ -87,7 +87,7 @@ class EnabledEvents:
         self._over = True
 
 
-def best_follower(peers: Iterable[Peer]) -> MemberNotice | None:
+def best_follower(peers: Iterable[Peer]) -> MemberFacts | None:
     """Return the notice of the replica that has applied the most among those that could be elected."""
     notices = [peer.notice for peer in ranked(peers)]
     return max(notices, key=lambda notice: (notice.applied_sequence, notice.settled_index), default=None)

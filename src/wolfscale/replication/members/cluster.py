@@ -9,7 +9,7 @@ import trio
 from wolfscale.changes import Changes
 from wolfscale.replication.log.interface import ReplicatedLog
 from wolfscale.replication.members.last_resorts import LastResorts, merged
-from wolfscale.replication.members.notice import MemberNotice
+from wolfscale.replication.members.notice import MemberFacts, MemberNotice
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -28,7 +28,7 @@ class Peer:
     name: str
     address: str
     votes: bool
-    notice: MemberNotice
+    notice: MemberFacts
 
 
 class Cluster(Protocol):

@@ -5,12 +5,11 @@ from enum import IntEnum, StrEnum
 
 import msgspec
 
-from wolfscale.locked_slots import LockedSlots
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.redaction import shorten
-from wolfscale.pacing import Pacing
 from wolfscale.replication.members.backups import BackupNotice, WrongData
 from wolfscale.replication.members.last_resorts import LastResorts
+from wolfscale.replication.members.orders import Orders
 from wolfscale.replication.members.slowness import SlownessNotice
 from wolfscale.replication.members.steps import DatabaseState
 from wolfscale.side_tasks import FailedTask
@@ -322,19 +321,11 @@ class ApplyRates(msgspec.Struct, frozen=True, kw_only=True):
     bytes_per_second: float
 
 
-class MemberNotice(msgspec.Struct, frozen=True, kw_only=True):
-    """A notice is the status of one member's database, as its peers see it.
-
-    The node adds the fields from `api_url` on; the database's lifecycle does not know them.
+class MemberFacts(Orders, frozen=True, kw_only=True):
+    """Members decide by these fields of each other's notices, for example who leads and who is a donor.
 
     Attributes:
         state: a `DatabaseState` value.
-        writable: whether the server is the primary of `term` and accepts writes.
-        term: the term to which `writable` refers.
-        ending: whether the primary is about to stop accepting writes as planned, so that no transaction
-            should begin on it.
-        pacing: the sessions that the primary makes wait for the followers.
-        holds_alters: whether the primary prepares a switchover, for which it may interrupt ALTER statements.
         applied_sequence: the GTID sequence number that the server has applied; 0 when it has applied nothing.
         applied_index: the log index of that group.
         committed_sequence: the GTID sequence number of the newest group that the member knows to be
@@ -344,11 +335,8 @@ class MemberNotice(msgspec.Struct, frozen=True, kw_only=True):
         catch_up_seconds: the estimated time to apply everything committed if writes stopped now; None in the
             same cases as `lag_seconds`.
         apply_rates: the rates on which that estimate rests; None if an old version does not report them.
-        slowest_sequence: the GTID sequence number of the large transaction or DDL that has the greatest part
-            in that time; 0 unless such groups account for most of it.
         settled_index: the log index up to which the server's data survives a power cut.
         repair_applies_ddl: whether a repair is applying non-transactional groups, to reach the leader.
-        reason: the reason why the server is not serving; empty when it is.
         doubt: the grade of data that needs a clone, in case no member has better data.
         salvage: the `Salvage` grade of that data, in case every member's data is hopeless.
         lineage: the latest term in which data that this member descends from was chosen as a last resort; 0
@@ -360,14 +348,8 @@ class MemberNotice(msgspec.Struct, frozen=True, kw_only=True):
         retiring: whether the member is about to stop and does not want to lead.
         priority: the member's priority; among the members that can lead, the highest is preferred.
         wants_vote: whether the member should become a voter once its data is complete.
-        hardening: the server's security variables that are in effect; None when unknown.
-        time_zone: the server's global time zone, in words; empty when unknown.
-        process_id: MariaDB's process id; 0 when it does not run.
         lock: the session whose lock blocks the server's writes, or on a replica its applier; None if no
             session does.
-        unsynced_file_system: the type of the file system with MariaDB's data, if a power cut may take
-            renames from it; otherwise empty.
-        apply_retries: the times in a row that the replica has failed to apply the same group.
         schema_changes: the running schema changes, oldest first; None if an old version does not report them.
         verification: the findings of the comparisons; None for a witness, and for an old version, which
             cannot be compared.
@@ -376,46 +358,29 @@ class MemberNotice(msgspec.Struct, frozen=True, kw_only=True):
         heir: the id of a member that is not sound, and that a switchover has named to lead nevertheless.
         two_phase_alter: whether the member can and may run an ALTER beside the leader.
         open_alters: the GTID sequence numbers of the START ALTER of each long ALTER that the primary runs.
-        api_url: the URL of the member's HTTP API; empty when it has none.
         leader: the id of the leader; empty when the member knows none; None if an old version does not report
             it.
-        mysql_address: the address at which applications can connect.
         host: the facts about the member's machine.
         slowness: the delays of the member's machine, and whether they make it slow.
-        option_effects: the server's options that the cluster does not fully honour.
-        pace: the member's commit latency while it leads.
         hears: whether the member receives each other member's notices, by id; empty for an old version.
         backups: the member's part in the automatic backups.
-        closed: the databases that an import closes to clients' writes; valid only if `writable`.
-        import_state: the state of that import as JSON; empty without one.
-        locked_until: the GTID sequence that a replica must have applied to show no half-done work of
-            `LOCK TABLES ... WRITE` in `term`; beyond any while such a lock is held.
-        locked_slots: the tables that this work may change; None for any table.
         accepts_compressed: whether the member reads compressed fragments, and wants its log compressed.
         locks_first: whether the member's transactions owe the leader no metadata locks, and incur none.
         is_awaited: whether clients or tasks have lately waited for the member's replica; None for a witness,
             and for a release that announces commits before its primary shows them.
         last_resorts: what the member knows of last resorts; None for a witness, and for an old version.
-        sessions: the number of client sessions on the member's proxy; None without one, or if unknown.
         settings_digest: the digest of the member's settings, for `SettingsWatch`; empty when unknown.
     """
 
     state: DatabaseState = DatabaseState.STOPPED
-    writable: bool = False
-    term: int = 0
-    ending: bool = False
-    pacing: Pacing = Pacing()
-    holds_alters: bool = False
     applied_sequence: int = 0
     applied_index: int = 0
     committed_sequence: int = 0
     lag_seconds: float | None = None
     catch_up_seconds: float | None = None
     apply_rates: ApplyRates | None = None
-    slowest_sequence: int = 0
     settled_index: int = 0
     repair_applies_ddl: bool = False
-    reason: str = ""
     doubt: Doubt = Doubt.HOPELESS
     salvage: int = Salvage.NOTHING
     lineage: int | None = None
@@ -425,12 +390,7 @@ class MemberNotice(msgspec.Struct, frozen=True, kw_only=True):
     retiring: bool = False
     priority: int = 1
     wants_vote: bool = True
-    hardening: dict[str, str] | None = None
-    time_zone: str = ""
-    process_id: int = 0
     lock: LockNotice | None = None
-    unsynced_file_system: str = ""
-    apply_retries: int = 0
     schema_changes: tuple[SchemaChange, ...] | None = None
     verification: Verification | None = None
     concerns: tuple[Concern, ...] = ()
@@ -438,25 +398,53 @@ class MemberNotice(msgspec.Struct, frozen=True, kw_only=True):
     heir: str = ""
     two_phase_alter: bool = False
     open_alters: tuple[int, ...] = ()
-    api_url: str = ""
     leader: str | None = None
-    mysql_address: str = ""
     host: HostNotice = HostNotice()
     slowness: SlownessNotice = SlownessNotice()
-    option_effects: tuple[OptionEffect, ...] = ()
-    pace: Pace = Pace()
-    hears: dict[str, bool] = {}
+    hears: dict[str, bool] = msgspec.field(default_factory=dict)
     backups: BackupNotice = BackupNotice()
-    closed: tuple[str, ...] = ()
-    import_state: bytes = b""
-    locked_until: int = 0
-    locked_slots: LockedSlots | None = None
     accepts_compressed: bool = False
     locks_first: bool = False
     is_awaited: bool | None = None
     last_resorts: LastResorts | None = None
-    sessions: int | None = None
     settings_digest: str = ""
+
+
+class MemberNotice(MemberFacts, frozen=True, kw_only=True):
+    """A whole notice adds the fields that only status and metrics show, and by which nothing is decided.
+
+    All fields travel in one flat map, so a field may move between the three classes, but must keep its name.
+    The database's lifecycle fills in what it knows, and the node's `Announcement` the rest.
+
+    Attributes:
+        slowest_sequence: the GTID sequence number of the large transaction or DDL that has the greatest part
+            in `catch_up_seconds`; 0 unless such groups account for most of it.
+        reason: the reason why the server is not serving; empty when it is.
+        time_zone: the server's global time zone, in words; empty when unknown.
+        process_id: MariaDB's process id; 0 when it does not run.
+        unsynced_file_system: the type of the file system with MariaDB's data, if a power cut may take
+            renames from it; otherwise empty.
+        apply_retries: the times in a row that the replica has failed to apply the same group.
+        api_url: the URL of the member's HTTP API; empty when it has none.
+        mysql_address: the address at which applications can connect.
+        option_effects: the server's options that the cluster does not fully honour.
+        pace: the member's commit latency while it leads.
+        sessions: the number of client sessions on the member's proxy; None without one, or if unknown.
+        import_state: the state of that import as JSON; empty without one.
+    """
+
+    slowest_sequence: int = 0
+    reason: str = ""
+    time_zone: str = ""
+    process_id: int = 0
+    unsynced_file_system: str = ""
+    apply_retries: int = 0
+    api_url: str = ""
+    mysql_address: str = ""
+    option_effects: tuple[OptionEffect, ...] = ()
+    pace: Pace = Pace()
+    sessions: int | None = None
+    import_state: bytes = b""
 
 
 _MAX_BYTES = 64 * 1024

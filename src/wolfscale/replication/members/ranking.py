@@ -12,7 +12,7 @@ from wolfscale.mariadb_versions import is_newer
 from wolfscale.replication.members.backlog import USUAL_ENTRIES_PER_SECOND
 from wolfscale.replication.members.candidates import newest_lineage
 from wolfscale.replication.members.cluster import Peer
-from wolfscale.replication.members.notice import MemberNotice
+from wolfscale.replication.members.notice import MemberFacts
 from wolfscale.replication.members.steps import DatabaseState
 
 CURRENT_SECONDS = 0.5
@@ -23,7 +23,7 @@ SLOW_SECONDS = 5.0
 """A slow member ranks after all that are writable within this time. Slow writes are better than none."""
 
 
-def seconds_to_writable(notice: MemberNotice) -> float:
+def seconds_to_writable(notice: MemberFacts) -> float:
     """Return how long a member would take to accept writes if it were elected now.
 
     The time is infinite for a member that cannot lead or is not a replica, because the duration of a recovery
