@@ -58,6 +58,7 @@ def check_diagnostics(port, cluster, commit):
 
 async def warns_of_versions(cluster, number):
     diagnosis = await fetch_diagnosis(cluster.node(number).endpoint)
+    assert diagnosis.status.differing_settings == ()
     return any("different versions of WolfScale" in finding.what for finding in diagnosis.findings)
 
 
