@@ -165,7 +165,7 @@ async def test_connection_lost_before_the_commit_is_no_matter(
 async def test_commit_without_an_answer_is_unknown_without_a_key(
     server: ScratchMariaDB, fault: tuple[str, bool] | str
 ) -> None:
-    with pytest.raises(Problem, match="send an Idempotency-Key") as unknown:
+    with pytest.raises(Problem, match="an Idempotency-Key would") as unknown:
         await insert(OneServer(server, fault))
     assert (unknown.value.status, unknown.value.body.error) == (504, "outcome_unknown")
     assert rows(server) == ([] if fault == ("COMMIT", False) else [1])
