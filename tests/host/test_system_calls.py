@@ -1,10 +1,14 @@
-"""The system calls work in a Python that was built without them."""
+"""The system calls and constants work in a Python that was built without them."""
 
+import ast
+import importlib
 import os
 import re
+import runpy
 import select
 import signal
 import subprocess
+import sys
 from pathlib import Path
 
 import pytest
@@ -13,6 +17,21 @@ import wolfscale
 from wolfscale.errors import WolfScaleError
 from wolfscale.host import system_calls
 from wolfscale.host.system_calls import memfd_create, pidfd_open, pidfd_send_signal
+
+# Debian's Python 3.11 has these names, but one that was built with other headers of Linux may lack them, as
+# conda-forge's do. mypy finds the names that came after Python 3.11.
+OPTIONAL = {
+    "fcntl": r"F_(\w+_SEALS|[GS]ETPIPE_SZ|OFD_\w+|SEAL_\w+)",
+    "mmap": r"MADV_(FREE|HUGEPAGE|NOHUGEPAGE)",
+    "os": r"(GRND|MFD|RWF)_\w+|O_PATH|O_TMPFILE|P_PIDFD|SEEK_DATA|SEEK_HOLE"
+    r"|copy_file_range|getrandom|memfd_create|pidfd_open",
+    "resource": r"RLIMIT_RTTIME|prlimit",
+    "select": r"EPOLLEXCLUSIVE",
+    "signal": r"pidfd_send_signal",
+    "socket": r"AF_(ALG|VSOCK)|IPPROTO_MPTCP|IPV6_(DONTFRAG|PATHMTU|RECVPATHMTU)|IP_BIND_ADDRESS_NO_PORT"
+    r"|MSG_FASTOPEN|SO_(INCOMING_CPU|PEERCRED)|TCP_(FASTOPEN|NOTSENT_LOWAT|USER_TIMEOUT)",
+    "time": r"CLOCK_(BOOTTIME|TAI)",
+}
 
 
 @pytest.fixture(autouse=True)
@@ -49,7 +68,39 @@ def test_process_is_killed_and_awaited_by_its_descriptor() -> None:
     os.close(descriptor)
 
 
-def test_no_other_module_takes_them_from_python() -> None:
-    use = re.compile(r"(os|signal)\.(memfd|pidfd)_")
-    files = Path(wolfscale.__file__).parent.rglob("*.py")
-    assert [file.name for file in files if use.search(file.read_text())] == ["system_calls.py"]
+def optional_names(source: str) -> set[str]:
+    """Return the names of `OPTIONAL` that a module's source takes from Python."""
+    taken = set()
+    for node in ast.walk(ast.parse(source)):
+        if isinstance(node, ast.ImportFrom):
+            taken |= {(node.module or "", each.name) for each in node.names}
+        elif isinstance(node, ast.Attribute) and isinstance(node.value, ast.Name | ast.Attribute):
+            taken.add((ast.unparse(node.value), node.attr))
+    # trio.socket has the constants that socket has.
+    return {
+        name for module, name in taken if re.fullmatch(OPTIONAL.get(module.removeprefix("trio."), ""), name)
+    }
+
+
+def test_search_finds_each_way_to_take_an_optional_name() -> None:
+    source = "from time import CLOCK_TAI, time\nos.getrandom(os.O_RDWR, trio.socket.TCP_FASTOPEN, own.O_PATH)"
+    assert optional_names(source) == {"CLOCK_TAI", "getrandom", "TCP_FASTOPEN"}
+
+
+def test_no_other_module_takes_an_optional_name_from_python() -> None:
+    files = set(Path(wolfscale.__file__).parent.rglob("*.py")) - {Path(system_calls.__file__)}
+    any_name = re.compile("|".join(OPTIONAL.values()))
+    sources = {file: text for file in files if any_name.search(text := file.read_text())}
+    assert {file: names for file, text in sources.items() if (names := optional_names(text))} == {}
+
+
+def test_constants_are_pythons_own_in_a_python_without_them(monkeypatch: pytest.MonkeyPatch) -> None:
+    own = {}
+    for module, pattern in OPTIONAL.items():
+        for name in filter(re.compile(pattern).fullmatch, dir(importlib.import_module(module))):
+            own[name] = getattr(sys.modules[module], name)
+            monkeypatch.delattr(f"{module}.{name}")
+    without = runpy.run_path(system_calls.__file__)
+    constants = [name for name in without if name.isupper() and not name.startswith("_")]
+    assert "TCP_NOTSENT_LOWAT" in constants
+    assert [name for name in constants if without[name] != own.get(name, without[name])] == []

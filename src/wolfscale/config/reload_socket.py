@@ -17,6 +17,7 @@ import msgspec
 import trio
 
 from wolfscale.errors import WolfScaleError
+from wolfscale.host.system_calls import SO_PEERCRED
 
 SLOTS = 64
 """This many processes may run with one file, as standalone proxies on several ports do."""
@@ -94,9 +95,7 @@ def request_reloads(path: Path, timeout_seconds: float) -> Iterator[Outcome]:
 
 def _peer(connection: socket.socket | trio.socket.SocketType) -> tuple[int, ...]:
     """Return the ids of the process at the other end, of its user and of its group."""
-    return _CREDENTIALS.unpack(
-        connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, _CREDENTIALS.size)
-    )
+    return _CREDENTIALS.unpack(connection.getsockopt(socket.SOL_SOCKET, SO_PEERCRED, _CREDENTIALS.size))
 
 
 def _link_steps(path: Path) -> list[Path]:

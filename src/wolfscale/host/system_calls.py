@@ -1,13 +1,27 @@
-"""These system calls of Linux work even if Python was built without them, as conda-forge's is.
+"""These system calls and constants of Linux work even if Python was built without them, as conda-forge's is.
 
-Python has only the calls that the C library and the kernel's headers knew where it was built.
+Python has only those that the C library and the kernel's headers knew where it was built. Whatever is newer
+than Linux 2.6.32 or glibc 2.12 belongs here.
 """
 
 import ctypes
+import fcntl
 import os
 import signal
+import socket
+import time
+from typing import Final
 
 from wolfscale.errors import WolfScaleError
+
+# The numbers are those of Linux's generic headers, which x86, Arm, RISC-V and s390 use.
+CLOCK_BOOTTIME: Final[int] = getattr(time, "CLOCK_BOOTTIME", 7)
+F_SETPIPE_SZ: Final[int] = getattr(fcntl, "F_SETPIPE_SZ", 1031)
+O_PATH: Final[int] = getattr(os, "O_PATH", 0o10000000)
+O_TMPFILE: Final[int] = getattr(os, "O_TMPFILE", 0o20000000 | os.O_DIRECTORY)
+SO_PEERCRED: Final[int] = getattr(socket, "SO_PEERCRED", 17)
+TCP_NOTSENT_LOWAT: Final[int] = getattr(socket, "TCP_NOTSENT_LOWAT", 25)
+TCP_USER_TIMEOUT: Final[int] = getattr(socket, "TCP_USER_TIMEOUT", 18)
 
 _libc = ctypes.CDLL(None, use_errno=True)
 _MFD_CLOEXEC = 1

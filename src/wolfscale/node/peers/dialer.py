@@ -12,6 +12,7 @@ from typing import TypeVar
 import trio
 
 from wolfscale.errors import first_leaf
+from wolfscale.host.system_calls import TCP_USER_TIMEOUT
 from wolfscale.net.frames import FrameError, build_frame, read_frame
 from wolfscale.net.host_names import HostNames
 from wolfscale.net.streams import NonblockingStream, over_tls
@@ -84,7 +85,7 @@ def tune(sock: socket.socket | trio.socket.SocketType, kind: str) -> None:
     sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, KEEPALIVE_INTERVAL_S)
     sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPCNT, KEEPALIVE_PROBES)
     if kind in USER_TIMEOUTS_MS:
-        sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, USER_TIMEOUTS_MS[kind])
+        sock.setsockopt(socket.IPPROTO_TCP, TCP_USER_TIMEOUT, USER_TIMEOUTS_MS[kind])
 
 
 @dataclass(frozen=True, slots=True)

@@ -18,6 +18,7 @@ import trio
 from wolfscale import logs
 from wolfscale.changes import Changes
 from wolfscale.errors import WolfScaleError, first_leaf
+from wolfscale.host.system_calls import TCP_NOTSENT_LOWAT
 from wolfscale.mysql.auth import double_sha1, sha1_of_password
 from wolfscale.mysql.binlog.errors import BinlogError
 from wolfscale.mysql.binlog.gtid import Gtid, parse_gtid_position
@@ -161,7 +162,7 @@ class Feed:
 
     async def _handle(self, accepted: trio.SocketStream) -> None:
         # With trio's limit of 16 KiB, the dump would be woken many times for each fragment.
-        accepted.setsockopt(socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT, MAX_SLICE_BYTES)
+        accepted.setsockopt(socket.IPPROTO_TCP, TCP_NOTSENT_LOWAT, MAX_SLICE_BYTES)
         # Trio's own stream would cost one iteration of the event loop for each send.
         stream = NonblockingStream(socket.socket(fileno=accepted.socket.detach()))
         self.statistics.connections += 1

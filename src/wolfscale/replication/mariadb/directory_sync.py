@@ -11,6 +11,7 @@ from pathlib import Path
 import trio
 
 from wolfscale.host.durability import sync_directory
+from wolfscale.host.system_calls import O_PATH
 from wolfscale.replication.mariadb.filesystem import CLOCK_SECONDS
 
 SCHEMA_OPTIONS = "db.opt"
@@ -94,7 +95,7 @@ def _set_flag(directory: Path, value: int) -> None:
 
 def _mount_of(directory: Path) -> tuple[str, set[str]]:
     """Return the type and the options of a directory's file system."""
-    descriptor = os.open(directory, os.O_PATH)
+    descriptor = os.open(directory, O_PATH)
     try:
         ids = re.findall(r"mnt_id:\s*(\d+)", Path(f"/proc/self/fdinfo/{descriptor}").read_text())
     finally:

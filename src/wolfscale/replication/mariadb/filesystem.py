@@ -11,6 +11,7 @@ from pathlib import Path
 import trio
 
 from wolfscale.host.durability import sync_directory, sync_file
+from wolfscale.host.system_calls import O_TMPFILE
 
 _libc = ctypes.CDLL(None, use_errno=True)
 
@@ -81,7 +82,7 @@ async def write_unnamed_file(directory: Path) -> None:
 
     def write() -> None:
         with contextlib.suppress(OSError):
-            descriptor = os.open(directory, os.O_TMPFILE | os.O_WRONLY, 0o600)
+            descriptor = os.open(directory, O_TMPFILE | os.O_WRONLY, 0o600)
             try:
                 os.write(descriptor, b"wolfscale")
             finally:

@@ -15,6 +15,7 @@ from typing import IO
 
 import trio
 
+from wolfscale.host.system_calls import F_SETPIPE_SZ
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.replication.mariadb.server.children import Owner, in_own_thread, run_to_end, spawn
@@ -296,7 +297,7 @@ def _enlarge(pipe: IO[bytes]) -> None:
     """Enlarge a pipe, so that the child keeps working while this process is busy; 64 KiB fill quickly."""
     # An unprivileged user with many open pipes may be refused.
     with contextlib.suppress(OSError):
-        fcntl.fcntl(pipe, fcntl.F_SETPIPE_SZ, PIPE_BYTES)
+        fcntl.fcntl(pipe, F_SETPIPE_SZ, PIPE_BYTES)
 
 
 def _reported_position(directory: Path) -> str:
