@@ -16,6 +16,8 @@
 
 # shellcheck source=packaging/unit.sh
 . "$(dirname "${BASH_SOURCE[0]}")/unit.sh"
+# shellcheck source=packaging/apparmor.sh
+. "$(dirname "${BASH_SOURCE[0]}")/apparmor.sh"
 
 kind=
 config=/etc/wolfscale/wolfscale.toml
@@ -320,6 +322,7 @@ set_up() { # the command line
   give_access
   check_configuration
   install_unit
+  extend_apparmor_profile
   if [ -n "$bootstrap" ]; then
     if is_running; then
       fail "$name runs already: it is a member of a cluster, or is trying to become one" "leave --bootstrap out"

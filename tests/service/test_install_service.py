@@ -13,6 +13,7 @@ import pytest
 from tests.support.paths import ROOT
 from tests.support.requirements import Requirement
 from wolfscale.app.member import STOP_SECONDS
+from wolfscale.backup.drill.scratch import PREFIX
 from wolfscale.host.heartbeat import STACK_SIGNAL
 from wolfscale.host.priority import NICE
 
@@ -23,6 +24,13 @@ MANAGED = '[node]\nid = "db1"\ndata_dir = "{dir}/data"\n[api]\nbind_address = "1
 EXTERNAL = '[node]\nid = "db1"\n[database]\nhost = "127.0.0.1"\npassword = "${{PASSWORD}}"\n'
 
 needs_root = pytest.mark.requires(Requirement.ROOT)
+
+
+@pytest.fixture(autouse=True)
+def profiles(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    """Return the place of AppArmor's profiles, which does not exist yet: the machine's own stay untouched."""
+    monkeypatch.setenv("APPARMOR_DIR", str(tmp_path / "apparmor.d"))
+    return tmp_path / "apparmor.d"
 
 
 def run(*arguments: str, check: bool = True) -> subprocess.CompletedProcess[str]:
@@ -204,6 +212,58 @@ def test_installing_twice_changes_nothing_and_keeps_the_configuration(tmp_path: 
     assert "stays as it is" in second
     assert "is as it should be" in second
     assert not (tmp_path / "data" / "identity.json").exists()
+
+
+def set_up(config: Path, *, check: bool = True) -> subprocess.CompletedProcess[str]:
+    places = ("--config", str(config), "--unit-dir", str(config.parent / "units"))
+    return run("node", "--in-place", *places, "--user", "root", "--no-start", check=check)
+
+
+@needs_root
+def test_apparmor_rules_follow_the_data_and_keep_the_administrators(config: Path, profiles: Path) -> None:
+    additions, rules = profiles / "local/mariadbd", profiles / "local/mariadbd-wolfscale"
+    additions.parent.mkdir(parents=True)
+    additions.write_text("/srv/keys/* r,")
+    set_up(config)
+    assert f'"{config.parent}/data/*/**" rwk,' in rules.read_text()
+    assert f"/{{,**/}}{PREFIX}" in rules.read_text().replace("{drill,restore}", "drill")
+
+    (config.parent / "link").symlink_to("disk [1]*")
+    (config.parent / "disk [1]*").mkdir()
+    config.write_text(MANAGED.format(dir=config.parent / "link"))
+    set_up(config)
+    moved = rules.read_text()
+    assert rf'"{config.parent}/disk \[1\]\*/data/*/**" rwk,' in moved
+    assert f"{config.parent}/data" not in moved
+    assert additions.read_text() == "/srv/keys/* r,\ninclude if exists <local/mariadbd-wolfscale>\n"
+
+    config.write_text("[node]\n")
+    assert set_up(config, check=False).returncode == 2
+    assert rules.read_text() == moved
+
+
+@needs_root
+def test_apparmor_profile_that_does_not_load_ends_the_set_up(
+    config: Path, profiles: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    # These stand in for AppArmor's programs, which would change this machine's kernel.
+    profiles.mkdir()
+    for name, script in (("aa-enabled", "true"), ("apparmor_parser", 'echo "parsed $*" >&2; false')):
+        (profiles / name).write_text(f"#!/bin/sh\n{script}\n")
+        (profiles / name).chmod(0o755)
+    monkeypatch.setenv("PATH", str(profiles), prepend=os.pathsep)
+    assert "parsed" not in set_up(config).stderr
+    (profiles / "mariadbd").touch()
+    done = set_up(config, check=False)
+    assert done.returncode == 1
+    assert re.search(rf"parsed --replace .* {profiles}/mariadbd\n.*AppArmor did not load", done.stderr)
+
+
+def test_dry_run_shows_the_apparmor_rules_of_a_node_only(config: Path, profiles: Path) -> None:
+    profiles.mkdir()
+    assert f"would add to {profiles}/local/mariadbd: include" in dry("node", config)
+    assert "mariadbd" not in dry("proxy", config)
+    assert list(profiles.iterdir()) == []
 
 
 @needs_root

@@ -80,10 +80,21 @@ def test_package_passes_lintian_and_needs_each_override(package: Path) -> None:
     assert "libc6 (>= " in subprocess.check_output(["dpkg-deb", "--field", package, "Depends"], text=True)
 
 
+def test_package_built_on_ubuntu_is_named_after_its_release(package: Path, tmp_path: Path) -> None:
+    (tmp_path / "os-release").write_text('ID=ubuntu\nVERSION_ID="24.04"\nVERSION_CODENAME=noble\n')
+    script = 'mount --bind "$1/os-release" /etc/os-release && "$0" "$1"'
+    offline = {"PIP_NO_INDEX": "1", "PIP_FIND_LINKS": WHEELS.as_uri(), "TMPDIR": str(tmp_path)}
+    command = ["unshare", "--mount", "sh", "-c", script, ROOT / "packaging" / "build-deb", tmp_path]
+    built = Path(subprocess.check_output(command, env=os.environ | offline, text=True).strip())
+    assert built.name.startswith(f"{package.name.partition('+')[0]}+ubuntu24.04")
+    assert built.exists()
+
+
 def test_node_goes_from_the_script_to_the_package_through_an_upgrade_and_a_purge(
     machine: Machine, package: Path
 ) -> None:
     machine.shell(
+        "mkdir -p /etc/apparmor.d/local; echo '/srv/keys/* r,' >/etc/apparmor.d/local/mariadbd\n"
         "cp -r install_service.sh docker packaging src pyproject.toml requirements.txt README.md /tmp\n"
         "PIP_NO_INDEX=1 PIP_FIND_LINKS=.venv/wheels /tmp/install_service.sh node --bootstrap --"
         " --yes --id db1 --secret-file /etc/wolfscale/secret --make-secret --set proxy.workers=1"
@@ -127,7 +138,9 @@ def test_node_goes_from_the_script_to_the_package_through_an_upgrade_and_a_purge
     data = machine.shell(list_data)
     assert "/etc/wolfscale/secret root" in data
     assert "/mysql/shop/t.ibd wolfscale" in data
+    assert '"/var/lib/wolfscale/node/*/**" rwk,' in machine.shell("cat /etc/apparmor.d/local/mariadbd*")
     machine.shell("dpkg --purge wolfscale")
+    assert machine.shell("cat /etc/apparmor.d/local/mariadbd*") == "/srv/keys/* r,\n"
     assert machine.shell("find /usr/lib /etc/systemd -maxdepth 3 -name 'wolfscale*'") == ""
     assert machine.shell(list_data) == data
 
