@@ -14,14 +14,14 @@ APART := --ignore=tests/compat --ignore=tests/kubernetes
 PYTEST := $(BIN)/pytest -q -n 3 --dist loadfile --no-loadscope-reorder $(APART)
 SOAK_SECONDS ?= 3600
 RELEASE = $$($(BIN)/python -c 'from tests.support.releases import RELEASED; print(RELEASED[-1])')
-PARTS = gate test-all compat debian13 mysql-test image-test kubernetes-test
+PARTS = gate test-all compat debian13 newest-python mysql-test image-test kubernetes-test
 
-.PHONY: help setup packages browser-packages container-packages fault-packages test-packages older-mariadb newer-rclone fmt lint types imports check gate test test-all test-fast upgrade-test soak crash-points release-check durations deb docs image-test kubernetes-test compat mysql-test chaos debian12 debian13 lowest fuzz fuzz-api bench demo tour screenshots reference clean
+.PHONY: help setup packages browser-packages container-packages fault-packages test-packages older-mariadb newer-rclone fmt lint types imports check gate test test-all test-fast upgrade-test soak crash-points release-check durations deb docs image-test kubernetes-test compat mysql-test chaos debian12 debian13 lowest newest-python fuzz fuzz-api bench demo tour screenshots reference clean
 
 help: ## Show this list
 	@grep -hE '^[a-z0-9-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 17
 
-packages: ## Install what Debian gives: MariaDB server, client and backup tool, Python's venv
+packages: ## Install MariaDB's server, client and backup tool, and Python's venv; without apt, name what is missing
 	@docker/install-packages
 
 browser-packages:
@@ -37,6 +37,8 @@ older-mariadb:
 	@docker/older-mariadb
 
 .venv/installed: pyproject.toml requirements.txt
+	@test -x $(BIN)/python || $(PYTHON) -c 'import sys, ensurepip; sys.exit(sys.version_info < (3, 11))' 2>/dev/null || \
+		{ echo "Python 3.11 or later with its module venv is needed, and $(PYTHON) is not; name one with PYTHON=/path/to/python" >&2; exit 1; }
 	@test -x $(BIN)/python || $(PYTHON) -m venv .venv
 	@$(BIN)/pip install --quiet --disable-pip-version-check -c requirements.txt -e '.[dev]'
 	@touch $@
@@ -104,7 +106,7 @@ test-all: setup test-packages build/compiled ## After a large change: the tests 
 		--record-passed=build/test-all.passed $(if $(filter-out 0,$(RESUME)),--resume) $(ARGS)
 	@$(if $(ARGS),,$(BIN)/pytest -q --tb=short tests/soak/test_without_replay.py)
 
-release-check: ## For each release: gate, test-all, compat, debian13, mysql-test, image-test, kubernetes-test (or PARTS)
+release-check: ## For each release: gate, test-all, compat, debian13, newest-python, mysql-test, image-test, kubernetes-test (or PARTS)
 	@.ci/steps --keep-going $(PARTS)
 
 upgrade-test: setup ## A rolling upgrade under writers from the last release (RELEASE=c7305a32: from another)
@@ -124,7 +126,7 @@ crash-points: fault-packages setup ## Crash at every rename, unlink and sync of 
 durations: setup test-packages build/compiled ## Run the tests of test and test-all, and merge their times into tests/durations.json (ARGS)
 	@$(PYTEST) --durations=10 -m "($(SLOW) or not (image or compat)) and not soak" --store-durations $(ARGS)
 
-deb: ## Build the package for this machine's Debian, 12 or 13, into dist/ (needs dpkg-dev and python3-venv)
+deb: ## Build the package for this machine's Debian or Ubuntu into dist/ (needs dpkg-dev and python3-venv)
 	@packaging/build-deb dist
 
 image-test: setup container-packages ## Build the container image and try the compose file (podman, debootstrap; minutes)
@@ -156,6 +158,16 @@ lowest: setup ## The fast tests and the tour with the lowest versions of depende
 		--deselect tests/test_imports.py::test_import_contracts_hold \
 		--deselect tests/cli/test_commands.py::test_page_of_the_command_line_is_up_to_date
 	@build/lowest/bin/wolfscale demo --tour
+
+# conda-forge builds with old headers of Linux, so its Python lacks calls and constants that Debian's has.
+newest-python: packages ## The tour on conda-forge's newest Python, which is installed with micromamba (CONDA_PYTHON=python=3.11: on another)
+	@command -v micromamba >/dev/null || { echo "micromamba is missing: install it, and run this again" >&2; exit 1; }
+	@rm -rf build/newest-python
+	@micromamba create --yes --quiet --prefix "$$PWD/build/newest-python" --override-channels --channel conda-forge \
+		'$(or $(CONDA_PYTHON),python)' pip
+	@build/newest-python/bin/python --version
+	@build/newest-python/bin/python -m pip install --quiet --disable-pip-version-check --root-user-action=ignore -c requirements.txt -e .
+	@build/newest-python/bin/wolfscale demo --tour $(ARGS)
 
 chaos: setup ## Random seeds, longer runs
 	@docker/install-packages nftables
