@@ -94,7 +94,8 @@ def _by_faults(error: Sequence, attempt: Attempt, risks: Risks, faults: Injectio
         "the proxy of 0.5.0 replays and looks up less": on_leader
         and faults.shape.has_0_5_0
         and node == faults.shape.released,
-        "not replayed beside a write to Aria": number == 1213
+        "not replayed beside a write to Aria": number in {1180, 1213}
+        and not is_looked_up
         and on_leader
         and any(map(attempt.overlaps, faults.aria_writes)),
         "the server of a read was lost": number in risks.lost_reader and (on_reader or on_leader),

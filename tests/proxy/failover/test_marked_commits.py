@@ -15,7 +15,7 @@ from wolfscale.mariadb_versions import LOGS_CONNECTION_ID, parse_version
 from wolfscale.mysql.binlog.commit_marker import SET_MARKER
 from wolfscale.mysql.binlog.rows import WrittenGroup
 from wolfscale.mysql.binlog.selection import split_events
-from wolfscale.mysql.constants import Capability
+from wolfscale.mysql.constants import Capability, Status
 from wolfscale.mysql.results import parse_error
 from wolfscale.replication.log.written_groups import groups_written
 
@@ -189,3 +189,51 @@ async def test_only_a_transaction_that_changed_rows_is_marked(servers: Pair, mor
             ):
                 await run(client, begin, *statements, "COMMIT")
                 assert servers.primary.execute("SELECT @@gtid_binlog_pos") == position, statements
+
+
+@either_path
+@pytest.mark.parametrize("arrived", [True, False], ids=["arrived", "not arrived"])
+async def test_first_write_without_autocommit_runs_again_whatever_others_have_committed(
+    servers: Pair, monkeypatch: pytest.MonkeyPatch, arrived: bool, relayed: bool
+) -> None:
+    async with ledger(servers, monkeypatch, relayed=False) as (leader, client):
+        await run(client, "SET autocommit = 0", *((INSERT, "ROLLBACK") if relayed else ()))
+        response = await leader.die(client, b"\x03" + INSERT.encode(), committed=arrived, at=INSERT.encode())
+        assert told(response, client) == (1, 0, Status.IN_TRANS)
+        assert entries(servers) == 1
+        await run(client, "COMMIT")
+        assert entries(servers) == 2
+
+
+@pytest.mark.parametrize("engine", ["Aria", "MyISAM"])
+@pytest.mark.parametrize("table", ["notes", "noted"], ids=["directly", "by a trigger"])
+async def test_first_write_without_autocommit_changes_a_non_transactional_table_once(
+    servers: Pair, monkeypatch: pytest.MonkeyPatch, table: str, engine: str
+) -> None:
+    definitions = (
+        f"CREATE OR REPLACE TABLE notes (i INT) ENGINE = {engine}",
+        "CREATE OR REPLACE TABLE noted (i INT)",
+        "CREATE TRIGGER noting AFTER INSERT ON noted FOR EACH ROW INSERT INTO notes VALUES (1)",
+    )
+    sql = f"INSERT INTO demo.{table} VALUES (1)".encode()
+    async with ledger(servers, monkeypatch, *definitions) as (leader, client):
+        await run(client, "SET autocommit = 0")
+        [response] = await leader.die(client, b"\x03" + sql, at=sql)
+        assert parse_error(response).errno == 1180
+        assert servers.primary.execute("SELECT COUNT(*) FROM demo.notes") == ((1,),)
+
+
+@pytest.mark.parametrize("before", ["SET autocommit = 1", "CALL demo.automatic()"])
+async def test_write_that_commits_after_autocommit_was_off_runs_once(
+    servers: Pair, monkeypatch: pytest.MonkeyPatch, before: str
+) -> None:
+    procedure = (
+        "CREATE OR REPLACE PROCEDURE automatic() BEGIN SET autocommit = 1; SIGNAL SQLSTATE '45000'; END"
+    )
+    async with ledger(servers, monkeypatch, procedure) as (leader, client):
+        await run(client, "SET autocommit = 0", INSERT, "ROLLBACK")
+        await client.query(before)
+        [response] = await leader.die(client, b"\x03" + INSERT.encode(), at=INSERT.encode())
+        assert response[0] == 0 or parse_error(response).errno == 1180
+        await run(client, "COMMIT")
+        assert entries(servers) == 2

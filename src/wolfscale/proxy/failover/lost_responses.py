@@ -6,7 +6,8 @@ index DDL carries it in every version, as does the marker before a COMMIT (`comm
 after `BackendConnection.committed_before` count.
 
 * If the connection has no group, DML outside a transaction runs again, and an open transaction is lost.
-* If it has one group, `failover.logged_responses` reconstructs the response from the row events.
+* DML without autocommit has committed no transaction, so only non-transactional groups can be its own.
+* If the connection has one group, `logged_responses` reconstructs the response from the row events.
 * The outcome is unknown if it has several groups, or if an earlier failed statement may have logged one.
 * A group without a connection id may be the connection's own, and leaves the outcome unknown, unless the
   server has confirmed the marker or the log holds it. If the login got no response, any group may be.
@@ -21,7 +22,7 @@ from msgspec.structs import replace
 
 from wolfscale.mysql.binlog.errors import BinlogError
 from wolfscale.mysql.binlog.rows import ChangedRows, WrittenGroup, changed_rows
-from wolfscale.mysql.constants import Capability, Command
+from wolfscale.mysql.constants import Capability, Command, Status
 from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.mysql.lexer import Token, decode_sql, tokenize
 from wolfscale.mysql.literals import literal
@@ -46,6 +47,7 @@ from wolfscale.proxy.failover.logged_responses import (
     own_changes,
 )
 from wolfscale.proxy.failover.remedies import Loss
+from wolfscale.proxy.rules.statement import Kind, Statement
 from wolfscale.proxy.state.tracking import SettingsTracker
 from wolfscale.proxy.state.transaction.states import Committing
 
@@ -86,6 +88,10 @@ class LostResponses:
             ClientGone: the client has disconnected.
         """
         statement, state, alone = loss.statement, loss.state, loss.is_alone
+        if alone and self._cannot_commit(writer, statement):
+            if await self._find(writer, definition=True) is not None:
+                raise Undecidable  # It has changed a non-transactional table or a sequence.
+            return False
         transaction = self._settings.facts.transaction
         marker = state if statement.commit and isinstance(state, Committing) else None
         group = await self._find(writer, definition=statement.defines, marker=marker)
@@ -118,6 +124,14 @@ class LostResponses:
         except ConnectionLost as lost:
             raise ClientGone from lost
         return True
+
+    def _cannot_commit(self, writer: BackendConnection, statement: Statement) -> bool:
+        """Return whether a statement is DML that has run without autocommit.
+
+        The server must have said so itself, since its default may differ from that of the session's login.
+        """
+        autocommit = self._settings.facts.autocommit or writer.tracker.status & Status.AUTOCOMMIT
+        return statement.kind is Kind.WRITE and statement.one_result and not autocommit
 
     async def _find(
         self, writer: BackendConnection, *, definition: bool, marker: Committing | None = None

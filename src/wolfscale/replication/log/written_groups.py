@@ -43,8 +43,8 @@ async def groups_written(
         thread_id: the connection's id on the primary; 0 if unknown, so that any group may be the
             connection's.
         after: a committed GTID sequence; only later groups count.
-        definition: true if the connection can only have written DDL, which names its connection in any
-            version.
+        definition: true if the connection can only have written non-transactional groups. Of these, DDL
+            names its connection in any version.
         marked: true if the group in question has a commit marker, so that groups which name no connection do
             not count.
 
