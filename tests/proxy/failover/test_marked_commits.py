@@ -237,3 +237,17 @@ async def test_write_that_commits_after_autocommit_was_off_runs_once(
         assert response[0] == 0 or parse_error(response).errno == 1180
         await run(client, "COMMIT")
         assert entries(servers) == 2
+
+
+@pytest.mark.parametrize(("engine", "kept"), [("InnoDB", 0), ("Aria", 1)])
+async def test_transaction_that_is_logged_under_another_id_is_not_replayed(
+    servers: Pair, monkeypatch: pytest.MonkeyPatch, engine: str, kept: int
+) -> None:
+    definition = f"CREATE OR REPLACE TABLE notes (i INT) ENGINE = {engine}"
+    sql = b"INSERT INTO demo.notes VALUES (1)"
+    async with ledger(servers, monkeypatch, definition) as (leader, client):
+        await run(client, "SET pseudo_thread_id = 123456789", "BEGIN")
+        [response] = await leader.die(client, b"\x03" + sql, at=sql)
+        assert response[0] == 0xFF
+        assert parse_error(response).errno == 1213
+        assert servers.primary.execute("SELECT COUNT(*) FROM demo.notes") == ((kept,),)

@@ -154,6 +154,8 @@ class TransactionReplay:
 
     async def _check_nothing_logged(self, record: Record) -> None:
         """Check that the log has no non-transactional group of the transaction, which would run twice."""
+        if b"pseudo_thread_id" in record.writer.variables:
+            raise ReplayFailed("the log has another id for its connection (pseudo_thread_id)")
         groups = await self._connections.backends.node.groups_written(
             term=record.writer.term,
             thread_id=record.writer.connection_id,
