@@ -82,8 +82,8 @@ class StatementRecovery:
         if statement.kind is Kind.DIAGNOSTICS:
             raise DiagnosticsLost
         raise OutcomeUnknown(
-            "The connection to the cluster's leader broke before it answered: whether the statement was "
-            "carried out is unknown; look before trying again"
+            "The connection to the cluster's leader broke before it responded, so it is unknown whether the "
+            "statement was executed. Check the data before you run it again"
         ) from error
 
     async def check_nothing_committed(
