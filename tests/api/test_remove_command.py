@@ -1,10 +1,15 @@
 """`wolfscale remove` and `leave` against a served HTTP side: what they ask for, say and end with."""
 
+import io
+import sys
+
 import pytest
 
 from tests.api.api_serving import Source, serving
+from tests.support.statuses import member, node
 from wolfscale.api import client
 from wolfscale.api.client import remove_member
+from wolfscale.api.models import NodeStatus
 from wolfscale.api.removal import MemberRemoved, RemovalFailed
 from wolfscale.api.services import Services
 from wolfscale.cli import main, remove
@@ -84,3 +89,41 @@ def test_command_that_is_refused_ends_with_one_and_a_next_step(
     assert ended.value.code == 1
     said = capsys.readouterr().err.splitlines()
     assert said == ["wolfscale: node-1 is the only voter", "  next: see `wolfscale status`"]
+
+
+@pytest.mark.parametrize(
+    ("words", "typed", "is_asked", "is_removed"),
+    [
+        (["remove", "node-2"], "y\n", True, True),
+        (["remove", "node-2"], "\n", True, False),
+        (["remove", "node-2.aa"], "", True, False),
+        (["leave"], "n\n", True, False),
+        (["remove", "node-2", "--yes"], "", False, True),
+        (["leave", "--yes"], "", False, True),
+        (["remove", "node-3"], "", False, True),
+        (["remove", "node-2"], None, False, True),
+        (["leave"], None, False, True),
+    ],
+)
+def test_command_on_a_terminal_asks_before_it_removes_a_member_that_is_up(
+    monkeypatch: pytest.MonkeyPatch,
+    capsys: pytest.CaptureFixture[str],
+    words: list[str],
+    typed: str | None,
+    is_asked: bool,
+    is_removed: bool,
+) -> None:
+    cluster = Cluster()
+
+    async def fetch(*_: object, **__: object) -> NodeStatus:
+        return node(members=(member(1, writable=True), member(2), member(3, alive=False)))
+
+    monkeypatch.setattr(remove, "fetch_status", fetch)
+    monkeypatch.setattr(remove, "remove_member", lambda _url, name, **_: cluster.remove(name))
+    monkeypatch.setattr(sys, "stdin", io.StringIO(typed))
+    monkeypatch.setattr(sys.stdin, "isatty", lambda: typed is not None)
+    monkeypatch.setattr(sys.stdout, "isatty", lambda: True)
+    with pytest.raises(SystemExit) as ended:
+        main([*words, "--endpoint", "http://127.0.0.1:1"])
+    assert ("from the cluster? [y/N]" in capsys.readouterr().out) == is_asked
+    assert (bool(cluster.asked), not ended.value.code) == (is_removed, is_removed)

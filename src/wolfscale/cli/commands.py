@@ -19,37 +19,48 @@ from wolfscale import __version__, logs
 from wolfscale.cli.common.exits import Exit, expected_errors, is_interrupt, leave
 from wolfscale.errors import WolfScaleError
 
-COMMANDS: Final = {
-    "init": "Write a commented configuration.",
-    "validate": "Check a configuration.",
-    "start": "Run a node.",
-    "proxy": "Run a proxy where there is no node.",
-    "reload": "Apply a changed configuration without a restart.",
-    "status": "Show the cluster's members.",
-    "top": "Show the statements that load the cluster.",
-    "verify": "Compare the members' data, and repair it.",
-    "accept-skipped": "Clear the error about what a last resort has skipped.",
-    "accept-data": "Accept a single node's data after a failed drill.",
-    "switch-over": "Hand leadership to another member.",
-    "move-votes": "Make other members the voters.",
-    "take-over": "Make the survivors a cluster, after a majority is lost.",
-    "remove": "Remove a member from the cluster.",
-    "leave": "Remove this machine's node from its cluster.",
-    "undo": "Find a wrong transaction, and take it back.",
-    "backup": "Back up all of the cluster's data, or verify a backup.",
-    "archive": "Keep the committed log as files, for a restore up to any moment.",
-    "restore": "Make a new cluster's first node from a backup.",
-    "restore-tables": "Bring tables as they were into a new database.",
-    "import": "Move databases in from a running MariaDB, Galera or MySQL.",
-    "account": "Create an account for clients, or change its password.",
-    "time-zones": "Load time zones into MariaDB.",
-    "info": "Show versions and what is configured.",
-    "wal": "Look into a node's log.",
-    "demo": "Run a whole cluster on this machine.",
-    "reference": "Print a page of the documentation.",
+GROUPS: Final = {
+    "Set up and run": {
+        "demo": "Run a whole cluster on this machine.",
+        "init": "Write a commented configuration.",
+        "validate": "Check a configuration.",
+        "start": "Run a node.",
+        "proxy": "Run a proxy where there is no node.",
+        "reload": "Apply a changed configuration without a restart.",
+        "account": "Create an account for clients, or change its password.",
+        "time-zones": "Load time zones into MariaDB.",
+        "import": "Move databases in from a running MariaDB, Galera or MySQL.",
+    },
+    "Inspect": {
+        "status": "Show the cluster's members, and what is wrong.",
+        "top": "Show the statements that load the cluster.",
+        "info": "Show versions and what is configured.",
+        "wal": "Look into a node's log.",
+    },
+    "Change the members": {
+        "switch-over": "Transfer leadership to another member.",
+        "move-votes": "Make other members the voters.",
+        "remove": "Remove a member from the cluster.",
+        "leave": "Remove this machine's node from its cluster.",
+    },
+    "Back up and restore": {
+        "backup": "Back up all data; show, list or verify the backups.",
+        "archive": "Keep the log as files, for a restore to any moment.",
+        "restore": "Make a new cluster's first node from a backup.",
+        "restore-tables": "Bring tables as they were into a new database.",
+        "undo": "Find a wrong transaction, and take it back.",
+    },
+    "Repair": {
+        "verify": "Compare the members' data, and repair it.",
+        "take-over": "Make the survivors a cluster, after a majority is lost.",
+        "accept-skipped": "Clear the error about what a last resort has skipped.",
+        "accept-data": "Accept a single node's data after a failed drill.",
+    },
 }
-"""This table maps each command to its one-line summary in the command list."""
-HIDDEN: Final = frozenset({"reference"})
+"""The help text lists the commands under these headings, each with its summary."""
+HIDDEN: Final = {"reference": "Print a page of the documentation."}
+COMMANDS: Final = {name: text for group in (*GROUPS.values(), HIDDEN) for name, text in group.items()}
+"""This table maps each command to its summary."""
 
 HELP: Final = (
     "MariaDB on several machines: commits by quorum, automatic failover, any node takes any statement."
@@ -93,9 +104,11 @@ class CommandGroup(typer.core.TyperGroup):
         return build_command(cmd_name)
 
     def format_commands(self, ctx: Any, formatter: Any) -> None:
-        """Write the list of commands for the help text, without importing them."""
-        with self._listing():
-            super().format_commands(ctx, formatter)
+        """Write the groups of commands for the help text, without importing them."""
+        width = max(map(len, COMMANDS))
+        for heading, group in GROUPS.items():
+            with formatter.section(heading):
+                formatter.write_dl([(name.ljust(width), text) for name, text in group.items()])
 
     def shell_complete(self, ctx: Any, incomplete: str) -> Any:
         """Return the shell completions for a partly typed command name or option."""

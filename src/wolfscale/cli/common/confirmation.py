@@ -8,6 +8,11 @@ import typer
 from wolfscale.cli.common.exits import CommandError, Exit
 
 
+def is_interactive() -> bool:
+    """Return whether a person could see a question and answer it."""
+    return all(stream is not None and stream.isatty() for stream in (sys.stdin, sys.stdout))
+
+
 def confirm(question: str) -> None:
     """Ask on the terminal, and return if the answer is yes.
 
