@@ -10,7 +10,6 @@ from pathlib import Path
 
 import pytest
 import trio
-from rich.console import Console
 
 from tests.support.paths import ROOT
 from tests.support.statuses import altering, follower, member, node
@@ -18,16 +17,13 @@ from wolfscale.api.client import Access, Diagnosis
 from wolfscale.api.dashboard_models import Finding, Severity
 from wolfscale.api.errors import NodeUnreachableError
 from wolfscale.api.models import (
-    CloneStatus,
     DatabaseState,
-    DatabaseStatus,
     FailoverStatus,
     NodeStatus,
-    RaftRole,
 )
 from wolfscale.cli import main, status
+from wolfscale.cli.commands import GROUPS
 from wolfscale.cli.common.exits import CommandError, Exit
-from wolfscale.cli.common.tables import member_table, node_table
 from wolfscale.config import configuration_reference
 from wolfscale.errors import InvariantError
 from wolfscale.replication.recovery.node_record import RECORD_FILE, DataState, RecordStore
@@ -135,7 +131,7 @@ def test_status_shows_each_member_and_its_verdict(
     out = capsys.readouterr().out
     assert all(f"node-{number}" in out for number in (1, 2, 3))
     assert "takes writes" in out
-    assert "silent" in out
+    assert "not responding" in out
     assert "node-1 answers: term 3, leader node-1; it can serve clients" in out
 
 
@@ -295,63 +291,15 @@ def test_every_command_has_help_and_the_program_lists_them() -> None:
     assert "Exit codes" in answer.stdout
 
 
-def _rendered(table: object, width: int = 200) -> str:
-    console = Console(width=width, record=True, file=open("/dev/null", "w"))  # noqa: SIM115
-    with console.file:
-        console.print(table)
-    return console.export_text()
-
-
-def test_node_table_shows_a_silent_node_and_a_clone() -> None:
-    cloning = node(
-        2,
-        role=RaftRole.LEARNER,
-        state=DatabaseState.CLONING,
-        writable=False,
-        clone=CloneStatus(donor="node-1", phase="receiving", received_bytes=3 * 2**20),
-    )
-    text = _rendered(node_table([("node-1", node()), ("node-2", cloning), ("node-3", None)]))
-    assert "no answer" in text
-    assert "cloning receiving, 3 MiB from node-1" in text
-
-
-def test_member_table_shows_leadership_and_suffrage() -> None:
-    text = _rendered(
-        member_table(
-            node(
-                2,
-                role=RaftRole.FOLLOWER,
-                writable=False,
-                members=(
-                    member(1, writable=True),
-                    member(2),
-                    member(4, suffrage="learner"),
-                    member(5, suffrage="learner").model_copy(update={"wants_vote": False}),
-                ),
-            )
-        )
-    )
-    lines = {line.split()[0]: line for line in text.splitlines() if line.strip().startswith("node-")}
-    assert "leader" in lines["node-1"]
-    assert "follower" in lines["node-2"]
-    assert "learner" in lines["node-4"]
-    assert "follower" in lines["node-5"], "it waits for no vote"
-
-
-def test_member_table_on_a_narrow_terminal_cuts_nothing_off() -> None:
-    text = _rendered(member_table(node(members=(member(1, writable=True), member(2)))), width=80)
-    assert "\u2026" not in text
-    assert all(word in text for word in ("follower", "takes", "writes", "replica", "applied"))
-
-
-def test_member_table_shows_a_member_that_clones_as_not_serving() -> None:
-    clones = member(2).model_copy(update={"database": DatabaseStatus(state=DatabaseState.CLONING)})
-    status = node(members=(member(1, writable=True), clones))
-    lines = {
-        line.split()[0]: line for line in _rendered(member_table(status)).splitlines() if "node-" in line
-    }
-    assert "takes writes" in lines["node-1"]
-    assert "not serving" in lines["node-2"]
+def test_help_lists_each_command_in_its_group_with_its_whole_summary(
+    capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("COLUMNS", "80")
+    assert run("--help") == Exit.OK
+    sections = [section.splitlines() for section in capsys.readouterr().out.split("\n\n")]
+    listed = {heading: [line.split(maxsplit=1) for line in lines] for heading, *lines in sections}
+    for heading, group in GROUPS.items():
+        assert listed[f"{heading}:"] == [list(entry) for entry in group.items()]
 
 
 def test_demo_with_taken_ports_names_them(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:

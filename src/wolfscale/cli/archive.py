@@ -38,6 +38,7 @@ RETRY_SECONDS: Final = 1.0
 
 class _ArchiveGroup(DefaultCommandGroup):
     default = "run"
+    directory = "directory"
 
 
 command = typer.Typer(

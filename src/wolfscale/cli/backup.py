@@ -20,7 +20,7 @@ from wolfscale.backup.store.suspects import suspect_ranges
 from wolfscale.backup.take import OPEN_FILES, Taken, take
 from wolfscale.backup.times import shown_time
 from wolfscale.backup.writer import BackupWriter
-from wolfscale.cli import drill
+from wolfscale.cli import backup_status, drill
 from wolfscale.cli.backup_source import Source, find_server
 from wolfscale.cli.common.configuration import ConfigOption, read
 from wolfscale.cli.common.default_command import DefaultCommandGroup
@@ -40,12 +40,13 @@ from wolfscale.host.process import allow_open_files
 
 class _BackupGroup(DefaultCommandGroup):
     default = "create"
+    directory = "destination"
 
 
 command = typer.Typer(
     cls=_BackupGroup,
-    help="Back up all of the cluster's data, list the automatic backups, verify one, or try a restore. "
-    "`wolfscale backup DIR` is short for `wolfscale backup create DIR`.",
+    help="Back up all of the cluster's data, show or list the automatic backups, verify one, or try a "
+    "restore. `wolfscale backup DIR` is short for `wolfscale backup create DIR`.",
     no_args_is_help=True,
     add_completion=False,
     rich_markup_mode=None,
@@ -113,6 +114,9 @@ def _take(source: Source, file: BinaryIO, node: str) -> Taken:
 
 def _tell(line: str) -> None:
     typer.echo(line, err=True)
+
+
+command.command("status", short_help="Show the status of the automatic backups.")(backup_status.command)
 
 
 @command.command("list", short_help="List the automatic backups, and the restorable times.")

@@ -8,6 +8,7 @@ from typing import Annotated
 
 import trio
 import typer
+from rich.console import Group
 from rich.live import Live
 
 from wolfscale.app.admin import admin_connection_info
@@ -168,7 +169,7 @@ class _Show:
                 statuses = await cluster.statuses()
                 rows = [(cluster.node(number).name, status) for number, status in statuses.items()]
                 if is_terminal:
-                    live.update(node_table(rows, title="Ctrl-C stops everything"), refresh=True)
+                    live.update(Group("Ctrl-C stops everything", node_table(rows)), refresh=True)
                 await trio.sleep(_REFRESH_SECONDS)
 
 

@@ -7,18 +7,16 @@ from typing import Annotated
 
 import trio
 import typer
-from rich.console import Group
+from rich.console import Console, Group
 from rich.live import Live
-from rich.text import Text
 
 from wolfscale.api.client import Access, Diagnosis, fetch_diagnosis, fetch_status
-from wolfscale.api.dashboard_models import Severity
 from wolfscale.api.errors import ApiError
 from wolfscale.api.findings.imports import import_lines
 from wolfscale.api.findings.wording import duration, schema_progress, schema_tables
 from wolfscale.api.health import cluster_summary, health, spare_voters
 from wolfscale.api.models import NodeStatus
-from wolfscale.backup.times import shown_time
+from wolfscale.cli.backup_status import backup_lines
 from wolfscale.cli.common.configuration import ConfigOption
 from wolfscale.cli.common.endpoint import (
     AuthorityOption,
@@ -27,15 +25,18 @@ from wolfscale.cli.common.endpoint import (
     no_response,
     target,
 )
-from wolfscale.cli.common.exits import Exit, is_interrupt
-from wolfscale.cli.common.tables import member_table, wide_console
-from wolfscale.cli.common.transfer import shown_duration, shown_size
+from wolfscale.cli.common.exits import CommandError, Exit, is_interrupt
+from wolfscale.cli.common.paragraphs import Paragraph, finding_paragraphs
+from wolfscale.cli.common.tables import member_table
+from wolfscale.cli.status_check import CheckCommand, run_check
 
 _WATCH_SECONDS = 1.0
-_STYLES = {Severity.ERROR: "bold red", Severity.WARNING: "yellow", Severity.INFO: ""}
+
+command = typer.Typer(add_completion=False, rich_markup_mode=None)
 
 
-def command(
+@command.command(cls=CheckCommand, context_settings={"help_option_names": ["-h", "--help"]})
+def show(
     endpoint: EndpointOption = None,
     as_json: Annotated[bool, typer.Option("--json", help="Print what the node answers as JSON.")] = False,
     watch: Annotated[
@@ -44,18 +45,34 @@ def command(
             "--watch", "-w", help="Show it again each second until Ctrl-C; with --json, one line each time."
         ),
     ] = False,
+    check: Annotated[
+        bool,
+        typer.Option("--check", help="Print one line and the findings, and exit as monitoring plugins do."),
+    ] = False,
     token_file: TokenFileOption = None,
     ca_file: AuthorityOption = None,
     config: ConfigOption = None,
 ) -> None:
-    """Show the cluster's members: role, state, term, log, commit, applied, lag and MariaDB's state.
+    """Show the cluster's members: role, state, MariaDB's state, lag, and the address for clients.
 
     Below them it says how long a failover would take, how far each member is with a running schema change,
     to which times the cluster can be restored, what is wrong, if anything, and what to do.
 
     Exits with 0 when the node that answers can serve clients, 1 when it cannot, 3 when none answers, 4 when
     it wants a token.
+
+    With --check it exits with 0 (OK), 1 (WARNING) for a warning or a node that should get no clients, 2
+    (CRITICAL) for an error, a cluster without writes or a node that does not respond, and 3 (UNKNOWN) if the
+    check itself fails, as with a wrong option or token.
     """
+    if check:
+
+        def diagnose() -> Diagnosis:
+            if watch or as_json:
+                raise CommandError("--check cannot be combined with --watch or --json")
+            return trio.run(_diagnose, *target(endpoint, config, token_file, ca_file))
+
+        run_check(diagnose)
     url, credentials = target(endpoint, config, token_file, ca_file)
     if watch:
         try:
@@ -71,7 +88,7 @@ def command(
         else:
             diagnosis = trio.run(_diagnose, url, credentials)
             status = diagnosis.status
-            wide_console().print(_shown(diagnosis))
+            Console(highlight=False).print(_shown(diagnosis))
     except ApiError as error:
         raise no_response(error) from error
     raise typer.Exit(int(Exit.OK if health(status).healthy else Exit.FAILED))
@@ -86,32 +103,36 @@ async def _diagnose(endpoint: str, credentials: Access) -> Diagnosis:
 
 
 def _shown(diagnosis: Diagnosis) -> Group:
-    lines = [
-        line
-        for finding in diagnosis.findings
-        for line in (
-            Text(f"{finding.severity.value}: {finding.what}", style=_STYLES[finding.severity]),
-            Text(f"  next: {finding.next_step}"),
-        )
-    ]
     status = diagnosis.status
-    importing = map(Text, import_lines(status.importing) if status.importing else ())
-    return Group(member_table(status), Text(_summary(status)), *_schema_changes(status), *importing, *lines)
+    lines = (
+        _summary(status),
+        _failover(status),
+        _verification(status),
+        *(backup_lines(status.backup) if status.backup else ()),
+    )
+    importing = import_lines(status.importing) if status.importing else ()
+    return Group(
+        member_table(status),
+        "",
+        *map(Paragraph, lines),
+        *_schema_changes(status),
+        *map(Paragraph, importing),
+        *finding_paragraphs(diagnosis.findings),
+    )
 
 
-def _schema_changes(status: NodeStatus) -> Iterator[Text]:
+def _schema_changes(status: NodeStatus) -> Iterator[Paragraph]:
     for change in status.schema_changes:
-        yield Text(f"schema change of {schema_tables(change)}", style="bold")
+        yield Paragraph(f"schema change of {schema_tables(change)}", style="bold")
         for member in change.members:
-            yield Text(f"  {member.name}: {schema_progress(member)}")
+            yield Paragraph(f"{member.name}: {schema_progress(member)}", indent=2)
 
 
 def _summary(status: NodeStatus) -> str:
     result = health(status)
     leader = f"leader {status.leader.name}" if status.leader else "no leader"
     verdict = "can serve clients" if result.healthy else f"cannot serve clients: {result.reason}"
-    rest = _failover(status) + _verification(status) + _backup(status)
-    return f"{status.name} answers: term {status.term}, {leader}; it {verdict}{rest}"
+    return f"{status.name} answers: term {status.term}, {leader}; it {verdict}"
 
 
 def _verification(status: NodeStatus) -> str:
@@ -119,27 +140,8 @@ def _verification(status: NodeStatus) -> str:
     if found is None or len(status.members) < 2:
         return ""
     if found.equal_at is None:
-        return "\nthe members' data has not been found equal yet"
-    return f"\nall data was last found equal {duration(max(0.0, time.time() - found.equal_at))} ago"
-
-
-def _backup(status: NodeStatus) -> str:
-    backup = status.backup
-    if backup is None:
-        return ""
-    line = "no restorable time is known yet"
-    if backup.restorable_from is not None and backup.restorable_to is not None:
-        times = f"from {shown_time(backup.restorable_from)} to {shown_time(backup.restorable_to)}"
-        line = f"restorable {times}, in {backup.place}"
-    work = f"{backup.keeper or 'no member'} uploads"
-    if backup.copied_bytes is not None:
-        work = f"{backup.keeper} is taking a backup, {shown_size(backup.copied_bytes)} so far"
-    proof = "no restore has been proven yet: `wolfscale backup drill`"
-    if (drill := backup.proof) is not None:
-        compared = "" if drill.outcome == "compared" else ", without a comparison of all data"
-        ago = duration(max(0.0, time.time() - drill.at))
-        proof = f"a restore was last proven {ago} ago{compared}, and took {shown_duration(drill.seconds)}"
-    return f"\n{line}; {work}\n{proof}"
+        return "no comparison has confirmed yet that the members hold the same data"
+    return f"all data was last found equal {duration(max(0.0, time.time() - found.equal_at))} ago"
 
 
 def _failover(status: NodeStatus) -> str:
@@ -148,20 +150,20 @@ def _failover(status: NodeStatus) -> str:
     if failover is None:
         return ""
     if failover.seconds is None:
-        return "\nno failover is possible now"
+        return "no failover is possible now"
     may_fail = min(spare_voters(cluster_summary(status)), failover.spare_leaders)
     about = duration(failover.seconds) if failover.seconds >= 10 else f"{max(1, failover.seconds):.0f} s"
-    return f"\na failover would take about {about} now, to {failover.successor}; {may_fail} more may fail"
+    return f"a failover would take about {about} now, to {failover.successor}; {may_fail} more may fail"
 
 
 async def _watch(endpoint: str, credentials: Access) -> None:
-    console = wide_console()
+    console = Console(highlight=False)
     with Live(console=console, auto_refresh=False) if console.is_terminal else nullcontext() as live:
         while True:
             try:
                 shown = _shown(await _diagnose(endpoint, credentials))
             except ApiError as error:
-                shown = Group(Text(_unless_final(error), style="red"))
+                shown = Group(Paragraph(_unless_final(error), style="red"))
             if live is None:  # Output to a pipe or a file cannot be redrawn.
                 console.print(shown)
             else:

@@ -1,15 +1,23 @@
 """`wolfscale status` and `wolfscale demo` show the status of the nodes in these tables."""
 
-from collections.abc import Iterable
+import re
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass
 
-from rich import box
-from rich.console import Console
-from rich.table import Table
+from rich.console import Console, ConsoleOptions, RenderableType
 from rich.text import Text
 
 from wolfscale.api.findings.wording import clone_amount, clone_time_left, duration
 from wolfscale.api.health import member_role
-from wolfscale.api.models import AppliedStatus, DatabaseState, DatabaseStatus, MemberStatus, NodeStatus
+from wolfscale.api.models import (
+    AppliedStatus,
+    DatabaseState,
+    DatabaseStatus,
+    MemberStatus,
+    NodeStatus,
+    RaftRole,
+)
+from wolfscale.cli.common.paragraphs import Paragraph
 
 _STATE_STYLES = {
     DatabaseState.PRIMARY: "bold green",
@@ -25,6 +33,10 @@ _STATE_STYLES = {
 _SERVING = frozenset({DatabaseState.REPLICA, DatabaseState.NONE})
 """A member in one of these states is healthy, although it does not accept writes."""
 _PIPE_WIDTH = 160
+_HEADINGS = ("node", "role", "state", "MariaDB", "lag", "applied", "clients")
+_NUMBERS = frozenset({"lag", "applied"})
+_GAP = "  "
+_NOT_RESPONDING = Text("not responding", style="red")
 
 
 def wide_console() -> Console:
@@ -33,63 +45,123 @@ def wide_console() -> Console:
     return console if console.is_terminal else Console(highlight=False, width=_PIPE_WIDTH)
 
 
-def _table(title: str | None = None) -> Table:
-    """Return an empty table with the common status columns, which wrap on a narrow terminal."""
-    table = Table(
-        title=title, title_justify="left", box=box.SIMPLE_HEAD, pad_edge=False, collapse_padding=True
-    )
-    table.add_column("node", no_wrap=True)
-    table.add_column("role", no_wrap=True)
-    table.add_column("state", overflow="fold")
-    for heading in ("term", "log", "commit", "applied"):
-        table.add_column(heading, justify="right", no_wrap=True)
-    table.add_column("lag", justify="right", overflow="fold")
-    table.add_column("MariaDB", overflow="fold")
-    return table
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _Row:
+    """A row has a cell for each column that applies to its node, and a note that is too long for a cell."""
+
+    cells: dict[str, Text]
+    note: str = ""
 
 
-def node_table(nodes: Iterable[tuple[str, NodeStatus | None]], *, title: str | None = None) -> Table:
+@dataclass(frozen=True, slots=True)
+class StatusTable:
+    """Rich prints this table without wrapping a cell: what does not fit goes on a line below its row."""
+
+    rows: Sequence[_Row]
+
+    def __rich_console__(self, console: Console, options: ConsoleOptions) -> Iterator[RenderableType]:
+        """Yield the table's lines, without the columns that no row fills."""
+        widths = {
+            heading: max(len(heading), *lengths)
+            for heading in _HEADINGS
+            if (lengths := [row.cells[heading].cell_len for row in self.rows if heading in row.cells])
+        }
+        moved: list[str] = []
+        while len(widths) > 1 and _width(widths) > options.max_width:
+            moved.insert(0, widths.popitem()[0])
+        yield _line({heading: Text(heading, style="bold") for heading in widths}, widths)
+        yield Text(("-" if options.ascii_only else "\u2500") * min(_width(widths), options.max_width))
+        for row in self.rows:
+            yield _line(row.cells, widths)
+            rest = ", ".join(f"{heading}: {row.cells[heading]}" for heading in moved if heading in row.cells)
+            yield from (Paragraph(text, indent=2) for text in (rest, row.note))
+
+
+def _width(widths: dict[str, int]) -> int:
+    return sum(widths.values()) + len(_GAP) * (len(widths) - 1)
+
+
+def _line(cells: dict[str, Text], widths: dict[str, int]) -> Text:
+    padded = [cells.get(heading, Text("-")).copy() for heading in widths]
+    for cell, (heading, width) in zip(padded, widths.items(), strict=True):
+        cell.align("right" if heading in _NUMBERS else "left", width)
+    line = Text(_GAP).join(padded)
+    line.rstrip()
+    return line
+
+
+def node_table(nodes: Iterable[tuple[str, NodeStatus | None]]) -> StatusTable:
     """Return a table with a row for each node from its own status, marking nodes that do not respond."""
-    table = _table(title=title)
-    for name, status in nodes:
-        if status is None:
-            table.add_row(name, "", Text("no answer", style="red"), *[""] * 6)
-            continue
-        table.add_row(
-            status.name,
-            Text(status.role.value, style="bold" if status.writable else ""),
-            node_state(status),
-            str(status.term),
-            str(status.log.last_index),
-            str(status.log.commit_index),
-            str(status.applied.sequence),
-            _lag(status.applied),
-            database_text(status.database),
-        )
-    return table
+    return StatusTable(
+        [
+            _own_row(status) if status else _Row(cells={"node": Text(name), "state": _NOT_RESPONDING})
+            for name, status in nodes
+        ]
+    )
 
 
-def member_table(status: NodeStatus) -> Table:
-    """Return a table with a row for each member, as one node sees the cluster."""
-    table = _table()
-    table.add_column("address", overflow="fold")
-    for member in status.members:
-        is_self = member.id == status.id
-        log = status.log.last_index if is_self else member.match_index
-        state = node_state(status) if is_self else _member_state(member)
-        table.add_row(
-            Text(member.name, style="bold" if is_self else ""),
-            member_role(member, status).value,
-            state,
-            str(status.term) if is_self or member.alive else "",
-            str(log) if log else "",
-            str(status.log.commit_index) if is_self else "",
-            str(member.applied.sequence),
-            _lag(member.applied),
-            database_text(member.database),
-            member.address,
-        )
-    return table
+def member_table(status: NodeStatus) -> StatusTable:
+    """Return a table with a row for each member, as one node sees the cluster, sorted by name."""
+    return StatusTable(
+        [
+            _own_row(status, style="bold") if member.id == status.id else _member_row(member, status)
+            for member in sorted(status.members, key=_name_order)
+        ]
+    )
+
+
+def _name_order(member: MemberStatus) -> str:
+    """Return a key that sorts db2 before db10."""
+    return re.sub(r"\d+", lambda digits: digits[0].zfill(20), member.name.casefold())
+
+
+def _own_row(status: NodeStatus, *, style: str = "") -> _Row:
+    published = next((member.mysql_address for member in status.members if member.id == status.id), "")
+    cells = {
+        "node": Text(status.name, style=style),
+        "role": Text(status.role.value),
+        "state": _node_state(status),
+        **_database_cells(status.database, status.applied),
+        # A proxy for local clients publishes no address.
+        **_clients_cell(published or (status.proxy.address if status.proxy else "")),
+    }
+    return _Row(cells=cells, note=_database_note(status.database))
+
+
+def _member_row(member: MemberStatus, seen_by: NodeStatus) -> _Row:
+    role, database = member_role(member, seen_by), member.database
+    # A frozen leader counts as alive for some seconds after another has taken its place.
+    is_former_primary = database.state is DatabaseState.PRIMARY and role is not RaftRole.LEADER
+    is_current = member.alive and not is_former_primary
+    cells = {
+        "node": Text(member.name),
+        "role": Text(role.value if is_current else member.suffrage),
+        "state": _member_state(member),
+        **_clients_cell(member.mysql_address),
+    }
+    if is_current:
+        return _Row(cells=cells | _database_cells(database, member.applied), note=_database_note(database))
+    if member.silent_seconds is None or database.state is DatabaseState.NONE:
+        return _Row(cells=cells)
+    return _Row(
+        cells=cells,
+        note=f"when last heard, {duration(member.silent_seconds)} ago: MariaDB {database.state.value}, "
+        f"applied {member.applied.sequence}",
+    )
+
+
+def _clients_cell(address: str) -> dict[str, Text]:
+    return {"clients": Text(address)} if address else {}
+
+
+def _database_cells(database: DatabaseStatus, applied: AppliedStatus) -> dict[str, Text]:
+    if database.state is DatabaseState.NONE:
+        return {}
+    return {
+        "MariaDB": Text(database.state.value, style=_STATE_STYLES.get(database.state, "")),
+        "lag": Text(_lag(applied)),
+        "applied": Text(str(applied.sequence)),
+    }
 
 
 def _lag(applied: AppliedStatus) -> str:
@@ -100,7 +172,7 @@ def _lag(applied: AppliedStatus) -> str:
 
 def _member_state(member: MemberStatus) -> Text:
     if not member.alive:
-        return Text("silent", style="red")
+        return _NOT_RESPONDING
     if member.unreachable:
         return Text("unreachable", style="red")
     if member.writable:
@@ -110,7 +182,7 @@ def _member_state(member: MemberStatus) -> Text:
     return Text("not serving", style="yellow")
 
 
-def node_state(status: NodeStatus) -> Text:
+def _node_state(status: NodeStatus) -> Text:
     """Return a short, colored label that says whether a node accepts writes, is up, or cannot serve."""
     if status.writable:
         return Text("takes writes", style="bold green")
@@ -121,14 +193,8 @@ def node_state(status: NodeStatus) -> Text:
     return Text("not serving", style="yellow")
 
 
-def database_text(database: DatabaseStatus) -> Text:
-    """Format MariaDB's state with the clone's progress or the first line of a failure's reason.
-
-    The finding (alert) about a failure has the full text.
-    """
-    text = Text(database.state.value, style=_STATE_STYLES.get(database.state, ""))
+def _database_note(database: DatabaseStatus) -> str:
+    """Return a clone's progress, or the first line of a failure's reason; a finding has the full text."""
     if (clone := database.clone) is not None:
-        text.append(f" {clone.phase}, {clone_amount(clone)} from {clone.donor}{clone_time_left(clone)}")
-    elif database.reason:
-        text.append(f": {database.reason.splitlines()[0]}")
-    return text
+        return f"{clone.phase}, {clone_amount(clone)} from {clone.donor}{clone_time_left(clone)}"
+    return database.reason.partition("\n")[0]

@@ -1,0 +1,82 @@
+"""`wolfscale backup status` shows the part of the cluster's status that concerns the automatic backups."""
+
+import time
+from collections.abc import Iterator
+from functools import partial
+
+import trio
+import typer
+from rich.console import Console, Group
+
+from wolfscale.api.client import fetch_status
+from wolfscale.api.dashboard_models import History, Severity
+from wolfscale.api.errors import ApiError
+from wolfscale.api.findings import backups
+from wolfscale.api.findings.checks import CHECKS
+from wolfscale.api.findings.seen import Seen
+from wolfscale.api.findings.wording import duration
+from wolfscale.api.health import cluster_summary
+from wolfscale.api.models import BackupStatus
+from wolfscale.backup.times import shown_time
+from wolfscale.cli.common.configuration import ConfigOption
+from wolfscale.cli.common.endpoint import (
+    AuthorityOption,
+    EndpointOption,
+    TokenFileOption,
+    no_response,
+    target,
+)
+from wolfscale.cli.common.exits import CommandError, Exit
+from wolfscale.cli.common.paragraphs import Paragraph, finding_paragraphs
+from wolfscale.cli.common.transfer import shown_duration, shown_size
+
+
+def command(
+    endpoint: EndpointOption = None,
+    token_file: TokenFileOption = None,
+    ca_file: AuthorityOption = None,
+    config: ConfigOption = None,
+) -> None:
+    """Show to which times the cluster can be restored, and what is wrong with its automatic backups.
+
+    Exits with 1 when there are no automatic backups, or they have an error.
+    """
+    url, credentials = target(endpoint, config, token_file, ca_file)
+    try:
+        status = trio.run(partial(fetch_status, url, access=credentials))
+    except ApiError as error:
+        raise no_response(error) from error
+    if status.backup is None:
+        raise CommandError(
+            "no member that is up takes automatic backups",
+            next_step="set target in [backup] on all members, or take one backup with `wolfscale backup DIR`",
+        )
+    now = time.time()
+    seen = Seen(status=status, cluster=cluster_summary(status), history=History(end_time=now), events=())
+    found = tuple(each for check in CHECKS if check.__module__ == backups.__name__ for each in check(seen))
+    lines = list(backup_lines(status.backup))
+    if status.backup.backup_at is not None:
+        lines.insert(0, f"the newest backup ended at {shown_time(status.backup.backup_at)}")
+    Console(highlight=False).print(Group(*map(Paragraph, lines), *finding_paragraphs(found)))
+    if any(finding.severity is Severity.ERROR for finding in found):
+        raise typer.Exit(int(Exit.FAILED))
+
+
+def backup_lines(backup: BackupStatus) -> Iterator[str]:
+    """Yield the restorable times, the member that uploads, and the last proven restore, in words."""
+    place = ""
+    if backup.restorable_from is None or backup.restorable_to is None:
+        yield "no restorable time is known yet"
+    else:
+        yield f"restorable from {shown_time(backup.restorable_from)} to {shown_time(backup.restorable_to)}"
+        place = f" to {backup.place}"
+    if backup.copied_bytes is not None:
+        yield f"{backup.keeper} is uploading a backup{place}, {shown_size(backup.copied_bytes)} so far"
+    else:
+        yield f"{backup.keeper or 'no member'} uploads{place}"
+    if (drill := backup.proof) is None:
+        yield "no restore has been proven yet: `wolfscale backup drill`"
+    else:
+        compared = "" if drill.outcome == "compared" else ", without a comparison of all data"
+        ago = duration(max(0.0, time.time() - drill.at))
+        yield f"a restore was last proven {ago} ago{compared}, and took {shown_duration(drill.seconds)}"
