@@ -41,7 +41,7 @@ async def test_contrast_is_enough_in_every_state(chromium: Chromium, node: FakeN
         assert (await contrasts(page)).too_low == []
 
 
-@pytest.mark.parametrize("width", [320, 360, 600, 768, 1024, 1920])
+@pytest.mark.parametrize("width", [320, 360, 600, 768, 1024, 1160, 1920])
 async def test_nothing_sticks_out_at_any_width(chromium: Chromium, node: FakeNode, width: int) -> None:
     members = tuple(
         member.model_copy(update={"name": f"{LONG}-{member.number}", "address": f"{LONG}:7400"})
@@ -80,9 +80,9 @@ async def test_page_has_landmarks_headings_and_a_table_that_can_be_read_out(
         assert {"main", "banner", "navigation", "contentinfo", "status"} <= set(roles)
         # The phone's cards are a table to whoever listens.
         assert roles.count("table") == 2
-        assert roles.count("columnheader") == 8 + 8
+        assert roles.count("columnheader") == 11 + 8
         assert roles.count("rowheader") == 3
-        assert roles.count("cell") == 21
+        assert roles.count("cell") == 30
         levels = await page.evaluate(
             "Array.from(document.querySelectorAll('h1, h2, h3')).filter((one) => one.checkVisibility())"
             ".map((one) => Number(one.tagName[1]))"

@@ -19,6 +19,7 @@ from wolfscale.api.models import (
     DatabaseStatus,
     DrillStatus,
     FailoverStatus,
+    HostStatus,
     ImportStatus,
     RaftRole,
 )
@@ -57,7 +58,7 @@ async def test_healthy_cluster_shows_first_that_it_takes_writes(chromium: Chromi
         ]
         assert await page.evaluate("document.title") == "node-1: takes writes – WolfScale"
         rows = [row.split("\t") for row in await page.texts("#members tbody tr")]
-        assert [[cell.strip() for cell in row] for row in rows] == [
+        assert [[cell.strip() for cell in (*row[:7], row[-1])] for row in rows] == [
             [
                 "node-1 (this node)",
                 "leader, takes writes",
@@ -201,7 +202,44 @@ async def test_members_show_silence_clones_learners_and_witnesses(chromium: Chro
         assert rows[2][1:3] == ["learner", "cloning: receiving 1.5 GiB of 4 GiB from node-1, 3 min left"]
         assert rows[3][1:6] == ["witness", "none", "–", "–", "–"]
         # Who holds what of the log is known by the leader only.
-        assert {len(row) for row in rows} == {7}
+        assert {len(row) for row in rows} == {10}
+
+
+async def test_members_show_sessions_disk_space_and_versions_while_they_are_heard(
+    chromium: Chromium, node: FakeNode
+) -> None:
+    one, two, three = healthy_members()
+    reported = {
+        "sessions": 1200,
+        "host": HostStatus(version="0.6.0", disk_total_bytes=8 << 30, disk_free_bytes=2 << 30),
+        "database": DatabaseStatus(state=DatabaseState.REPLICA, version="10.11.15-MariaDB-0+deb12u1"),
+    }
+    members = (
+        one.model_copy(update=reported),
+        two.model_copy(update={**reported, "alive": False}),
+        three.model_copy(update={"host": HostStatus(version="0.5.0")}),
+    )
+    node.data = data(healthy_node().model_copy(update={"members": members}))
+    async with shown(chromium, node) as page:
+        assert await page.texts("#members td.sessions") == ["1,200", "–", "–"]
+        assert await page.texts("#members td.disk") == ["2\u00a0GiB (25%)", "–", "–"]
+        assert await page.texts("#members td.versions") == [
+            "WolfScale 0.6.0\nMariaDB 10.11.15",
+            "–",
+            "WolfScale 0.5.0",
+        ]
+
+
+async def test_banner_is_amber_while_no_voter_may_fail(chromium: Chromium, node: FakeNode) -> None:
+    look = "document.querySelector('#verdict').dataset.look"
+    one, two, three = healthy_members()
+    async with shown(chromium, node) as page:
+        assert await page.evaluate(look) == "good"
+        members = (one, two, three.model_copy(update={"alive": False}))
+        node.data = data(healthy_node().model_copy(update={"members": members}))
+        await page.wait_until(f"{look} === 'warning'")
+        assert await page.text("#verdict-headline") == "The cluster takes writes, node-1 leads"
+        assert "Writes can stop if a voter fails now." in await page.text("#verdict-detail")
 
 
 async def test_schema_change_is_shown_while_it_runs(chromium: Chromium, node: FakeNode) -> None:

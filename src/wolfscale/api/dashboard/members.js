@@ -4,7 +4,6 @@ import { element, setAttribute, setText, shape, showList } from "./dom.js";
 import { bytes, duration, lag, whole } from "./format.js";
 import { memberLink } from "./summary.js";
 
-const COLUMNS = ["name", "role", "database", "lag", "behind", "applied", "missing", "address"];
 const LABELS = {
   role: "Role",
   database: "MariaDB",
@@ -12,9 +11,13 @@ const LABELS = {
   behind: "Behind",
   applied: "Applied",
   missing: "Log missing",
+  sessions: "Sessions",
+  disk: "Disk free",
+  versions: "Versions",
   address: "Peer",
 };
-const NUMBERS = new Set(["lag", "behind", "applied", "missing"]);
+const COLUMNS = ["name", ...Object.keys(LABELS)];
+const NUMBERS = new Set(["lag", "behind", "applied", "missing", "sessions", "disk"]);
 const UNKNOWN = "–";
 
 /** node-2 comes before node-10. */
@@ -59,7 +62,21 @@ function updateRow(row, member, status) {
   setText(cell.behind, applies && member.alive && seconds !== null ? lag(seconds) : UNKNOWN);
   setText(cell.applied, applies ? whole(member.applied.sequence) : UNKNOWN);
   setText(cell.missing, whole(Math.max(0, status.log.last_index - member.match_index)));
+  const { alive, host, sessions } = member;
+  setText(cell.sessions, alive && Number.isInteger(sessions) ? whole(sessions) : UNKNOWN);
+  setText(cell.disk, alive && host.disk_total_bytes ? diskText(host) : UNKNOWN);
+  setText(cell.versions, alive ? versionsText(member) : UNKNOWN);
   setText(cell.address, member.address);
+}
+
+function diskText(host) {
+  const percent = Math.floor((100 * host.disk_free_bytes) / host.disk_total_bytes);
+  return `${bytes(host.disk_free_bytes).replace(" ", "\u00a0")} (${percent}%)`;
+}
+
+function versionsText(member) {
+  const [server] = member.database.version.split("-"); // the rest names the build
+  return `WolfScale ${member.host.version || UNKNOWN}${server ? `\nMariaDB ${server}` : ""}`;
 }
 
 function roleOf(member, leads, own, status) {

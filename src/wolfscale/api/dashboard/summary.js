@@ -10,10 +10,12 @@ export function showVerdict(data) {
   const { cluster } = data;
   const majority = Math.floor(cluster.voters / 2) + 1;
   const [look, headline] = verdict(cluster, majority);
-  present(look, headline, `As ${data.node} sees it.`);
   const { failover, importing } = data.status;
   const acknowledging = cluster.alive_voters - cluster.blocked_voters;
   const spare = Math.min(acknowledging - majority, failover?.spare_leaders ?? Infinity);
+  const isFragile = look === "good" && spare <= 0;
+  const warning = isFragile ? " Writes can stop if a voter fails now." : "";
+  present(isFragile ? "warning" : look, headline, `As ${data.node} sees it.${warning}`);
   showPairs(document.getElementById("verdict-facts"), [
     ["Leader", cluster.leader?.name ?? "none"],
     ["Term", whole(cluster.term)],
