@@ -136,6 +136,7 @@ async def test_request_from_outside_needs_a_token_that_every_node_knows(opened: 
             "/cluster",
             "/cluster/nodes",
             "/cluster/statements",
+            "/cluster/history",
             "/metrics",
             "/ids",
             "/openapi.json",

@@ -242,7 +242,7 @@ class Member:
     def peers(self) -> Sequence[Peer]:
         return [other.own for other in self.rig.alive if other is not self]
 
-    def transfer_leadership(self, to: str | None = None) -> None:
+    def transfer_leadership(self, to: str | None, reason: str) -> None:
         able = [other.number for other in self.rig.alive if other is not self]
         if self.is_leader and able and self.rig.started:
             self.rig.log.elect(int(to) if to is not None else able[0])

@@ -23,6 +23,7 @@ from wolfscale.api.errors import (
     NodeUnreachableError,
     TokenRefusedError,
 )
+from wolfscale.api.leader_changes import LeaderChanges
 from wolfscale.api.models import ClusterStatus, NodeStatus, Shown
 from wolfscale.api.removal import MemberRemoved, RemovalFailed
 from wolfscale.api.switching import ClusterChangeFailed, SwitchedOver, SwitchOverFailed
@@ -204,6 +205,12 @@ async def fetch_statements(
     path = f"/cluster/statements?sort={order}&limit={limit}"
     response = await ask(endpoint, path, access=access, timeout_seconds=_STATEMENTS_SECONDS)
     return _changed(RootModel[StatementReport], ClusterChangeFailed, endpoint, response, access).root
+
+
+async def fetch_leader_changes(endpoint: str, *, access: Access = Access()) -> LeaderChanges:
+    """Fetch the changes of leader; raise the errors of `ask`, or `TokenRefusedError`."""
+    response = await ask(endpoint, "/cluster/history", access=access)
+    return _changed(LeaderChanges, ClusterChangeFailed, endpoint, response, access)
 
 
 async def fetch_cluster(

@@ -1,6 +1,6 @@
 """The HTTP API reaches its node through these narrow interfaces, one for each group of routes."""
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
 from typing import Protocol
 
@@ -78,6 +78,7 @@ class Services:
         requests: the counters of HTTP requests.
         sql: the gateway to this node's and the leader's MariaDB; None if there is no database.
         leader: performs switchovers; None if there is no cluster.
+        leader_changes: returns objects with the fields of `LeaderChange`; None if there is no cluster.
         members: removes members; None if there is no cluster.
         verifier: compares and repairs the members' data; None if there is no cluster.
         statements: the source of the statistics by digest; None if there is no cluster.
@@ -98,6 +99,7 @@ class Services:
     members: MemberRemover | None = None
     verifier: DataVerifier | None = None
     statements: StatementSource | None = None
+    leader_changes: Callable[[], Awaitable[Sequence[object]]] | None = None
     refusal: Callable[[], Awaitable[str | None]] | None = None
 
     def count_clients(self, status: NodeStatus) -> None:

@@ -392,6 +392,7 @@ class _Member:
                 requests=requests,
                 sql=self._gateway,
                 leader=self._switch_overs,
+                leader_changes=self._node.leader_history.changes,
                 members=self._removals,
                 verifier=self._verifications,
                 statements=self._statements,
@@ -451,6 +452,7 @@ class _Member:
     def _start_side_tasks(self, nursery: trio.Nursery) -> None:
         node, start = self._node, partial(self._side_tasks.start, nursery)
         start("log of long waits", self._waits.watch)
+        start("history of leaders", node.leader_history.run)
         start("lease on ids", self._ids.run)
         start("search for partitions", self._partitions.run, after_failure=self._partitions.forget)
         start("comparison of settings", self._settings_watch.run, after_failure=self._settings_watch.forget)
@@ -557,7 +559,7 @@ class _Member:
             return
         has_heirs = NodeCluster(self._node).votes_elsewhere > 0
         async with self._switch_overs.prepared_to_stop(lifecycle):
-            lifecycle.step_down()
+            lifecycle.step_down(reason="it was stopping")
             with trio.move_on_after(STEP_DOWN_SECONDS):
                 await lifecycle.changes.wait_until(
                     lambda: (

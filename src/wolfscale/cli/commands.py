@@ -33,6 +33,7 @@ GROUPS: Final = {
     },
     "Inspect": {
         "status": "Show the cluster's members, and what is wrong.",
+        "history": "List the changes of leader, with their times and causes.",
         "top": "Show the statements that load the cluster.",
         "info": "Show versions and what is configured.",
         "wal": "Look into a node's log.",

@@ -89,6 +89,8 @@ class Driver:
         self.commit_index = storage.base.index
         """All entries up to this index are committed, and durable on this node."""
         self.failure: WolfScaleError | OSError | None = None
+        self.transfer_reason = ""
+        """The latest leadership transfer was started for this reason, if one was given."""
         self.statistics = RaftStatistics()
         self._elections = Elections(self.statistics)
         self._pending = PendingCommits(self.statistics.commit_seconds)
@@ -192,11 +194,12 @@ class Driver:
         self._mark()
         return index
 
-    def transfer_leadership(self, to: NodeId | None) -> None:
-        """Start a leadership transfer; see `Raft.transfer_leadership`."""
+    def transfer_leadership(self, to: NodeId | None, reason: str) -> None:
+        """Start a leadership transfer for a reason in words; see `Raft.transfer_leadership`."""
         self.check_running()
         self._tick()
         self.raft.transfer_leadership(to)
+        self.transfer_reason = reason
         self._mark()
 
     async def wait_committed(self, index: int, term: int) -> None:
@@ -482,6 +485,7 @@ class Driver:
             self._transfer_started_at = now
             with contextlib.suppress(RaftError):
                 self.raft.transfer_leadership(None)
+                self.transfer_reason = "it could not write its log"
             self._mark()
 
     def _send_after(self, ready: Ready) -> None:

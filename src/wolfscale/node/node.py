@@ -13,6 +13,7 @@ from wolfscale.changes import Changes
 from wolfscale.net.reactor import EventLoop
 from wolfscale.node.driver import Driver
 from wolfscale.node.errors import NodeError, only_error
+from wolfscale.node.leader_history import EXCHANGE, LeaderHistory
 from wolfscale.node.log import CommittedLog
 from wolfscale.node.membership.admission import (
     PROMOTE,
@@ -125,6 +126,10 @@ class Node:
             client=self._rpc,
             role_changes=self.role_changes,
         )
+        self.leader_history = LeaderHistory(
+            driver=self._driver, rpc=self._rpc, connected=self._links.connected, data_dir=options.data_dir
+        )
+        """The node records the changes of leader here; its owner runs the task that stores them."""
         self._read_index = ReadIndex(self._leader_calls)
         self._admission = Admission(
             driver=self._driver, id=identity.id, name=identity.name, connected=self._links.connected
@@ -145,6 +150,7 @@ class Node:
             self._rpc_server.handle(name, handler)
         self._rpc_server.handle(READ_INDEX, self._on_read_index)
         self._rpc_server.handle(REMOVED, self._on_removed)
+        self._rpc_server.handle(EXCHANGE, self.leader_history.on_exchange)
 
     @classmethod
     async def create(cls, options: NodeOptions, *, storage: RaftStorage) -> "Node":
@@ -167,6 +173,7 @@ class Node:
             identity = await trio.to_thread.run_sync(new_identity, options.data_dir, options.name)
             node = cls(options=options, identity=identity, storage=storage, dialer=node.dialer)
         node.replaced = await trio.to_thread.run_sync(load_replacement, options.data_dir, identity.id)
+        await trio.to_thread.run_sync(node.leader_history.load)
         return node
 
     # Identity and role
@@ -298,14 +305,16 @@ class Node:
         """Change the membership and wait until the change is committed; see `Admission.change`."""
         return await self._admission.change(lambda _: membership)
 
-    def transfer_leadership(self, to: NodeId | None = None) -> None:
+    def transfer_leadership(self, to: NodeId | None = None, *, reason: str = "") -> None:
         """Start a leadership transfer to the given voter, or by default to the most up-to-date voter.
+
+        If the transfer succeeds, the history of leaders shows the reason, such as "it was stopping".
 
         Raises:
             NotLeader: this node does not lead.
             TransferRefused: there is no such voter.
         """
-        self._driver.transfer_leadership(to)
+        self._driver.transfer_leadership(to, reason)
 
     def campaign_late(self, late: bool) -> None:
         """Set whether this node lets other nodes campaign first; see `Raft.campaign_late`."""
@@ -540,6 +549,7 @@ class Node:
         for id in self._notices.keys() - {member.id for member in membership.members}:
             if not self.connected(id):
                 del self._notices[id]
+        self.leader_history.observe()
         self.role_changes.notify()
 
     def history(self) -> History:

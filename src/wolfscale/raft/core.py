@@ -34,6 +34,7 @@ from wolfscale.raft.state import State
 from wolfscale.raft.types import (
     HardState,
     Index,
+    LeaderLoss,
     Membership,
     NodeId,
     RaftConfig,
@@ -338,6 +339,16 @@ class Raft:
     def leader(self) -> NodeId | None:
         """Return the leader of the current term, or None if this member knows of no leader."""
         return self._state.leader
+
+    @property
+    def vote(self) -> NodeId | None:
+        """Return the candidate that this member has voted for in the current term, if any."""
+        return self._state.vote
+
+    @property
+    def leader_loss(self) -> tuple[Term, LeaderLoss] | None:
+        """Return the latest term whose leader this member has given up, and the reason, if there is one."""
+        return self._election.loss
 
     @property
     def is_leader(self) -> bool:

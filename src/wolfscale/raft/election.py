@@ -21,7 +21,7 @@ from wolfscale.raft.messages import (
 )
 from wolfscale.raft.quorum import Tally, tally
 from wolfscale.raft.state import State
-from wolfscale.raft.types import NodeId, Role, Suffrage, Term
+from wolfscale.raft.types import LeaderLoss, NodeId, Role, Suffrage, Term
 
 TURN_TICKS = 2
 """The election timeouts of successive voters are staggered by this many ticks."""
@@ -52,11 +52,14 @@ class Election:
         "_waits_long",
         "_won",
         "is_late",
+        "loss",
     )
 
     def __init__(self, state: State, won: Callable[[], None]) -> None:
         self.is_late = False
         """When this flag is set, the member campaigns late so that another member wins."""
+        self.loss: tuple[Term, LeaderLoss] | None = None
+        """This voter has given up the leader of that term for that reason, and has not heard it since."""
         self._state = state
         self._won = won
         self._votes: dict[NodeId, bool] = {}
@@ -95,10 +98,15 @@ class Election:
         """Advance the election timer of a non-leader by one tick, and campaign when it expires."""
         self._elapsed += 1
         if self._elapsed >= self._timeout + self._lateness():
+            self._forget_leader(LeaderLoss.TIMEOUT)
             if self._state.may_stand:
                 self.ask()
-            else:
-                self._state.leader = None
+
+    def _forget_leader(self, loss: LeaderLoss) -> None:
+        state = self._state
+        if state.leader is not None and state.may_stand:
+            self.loss = state.term, loss
+        state.leader = None
 
     def _lateness(self) -> int:
         if not self.is_late:
@@ -142,6 +150,8 @@ class Election:
         self._failures = 0
         self._elapsed = 0
         if not self._waits_long or self._silent != self._state.leader:
+            if self.loss is not None and self.loss[0] == self._state.term:
+                self.loss = None
             self.wait_long()
 
     def stepped_down(self, *, stood: bool) -> None:
@@ -154,7 +164,7 @@ class Election:
     def leader_lost(self) -> None:
         """Forget the leader after its link is lost, and start a pre-vote now or at the next tick."""
         state = self._state
-        state.leader = None
+        self._forget_leader(LeaderLoss.DISCONNECTION)
         self._failures = 0
         delay = state.random.randrange(2) + (WITNESS_DELAY_TICKS if state.is_witness else 0)
         if not state.may_stand:
@@ -238,7 +248,7 @@ class Election:
         ):
             state.role = Role.FOLLOWER
             # Otherwise this member would ignore the vote request that it has just promised to grant.
-            state.leader = None
+            self._forget_leader(LeaderLoss.TIMEOUT)
             self._wait_briefly()
 
     def _expect_to_be_better(self) -> None:
@@ -269,6 +279,8 @@ class Election:
     def on_request_vote(self, sender: NodeId, request: RequestVote) -> None:
         """Grant or refuse a vote request of the current term."""
         state = self._state
+        if request.transfer:
+            self.loss = Term(request.term - 1), LeaderLoss.TRANSFER
         free = state.vote == sender or (state.vote is None and state.leader is None)
         covered = state.is_covered_by(request.last_term, request.last_index)
         granted = free and covered
@@ -300,4 +312,5 @@ class Election:
         """Start an election at once, because the leader is transferring leadership to this member."""
         state = self._state
         if state.may_stand and state.role is not Role.LEADER and state.leader in {None, sender}:
+            self.loss = state.term, LeaderLoss.TRANSFER
             self.stand(transfer=True)

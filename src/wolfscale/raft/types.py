@@ -51,6 +51,14 @@ class Role(Enum):
     LEADER = "leader"
 
 
+class LeaderLoss(Enum):
+    """A member gives its leader up, and so can take part in an election, for one of these reasons."""
+
+    TRANSFER = "transfer"
+    DISCONNECTION = "disconnection"
+    TIMEOUT = "timeout"
+
+
 class Entry(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     """A Raft log entry holds data, together with its index, term and kind."""
 

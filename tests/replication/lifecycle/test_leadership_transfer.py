@@ -27,7 +27,7 @@ class LedCluster:
     def peers(self) -> list[Peer]:
         return self._peers
 
-    def transfer_leadership(self, to: str | None = None) -> None:
+    def transfer_leadership(self, to: str | None, reason: str) -> None:
         self.heir, self.is_leader = to, False
         self.changes.notify()
 
@@ -46,7 +46,7 @@ async def test_hand_over_without_a_server_goes_to_whoever_can_lead(
 ) -> None:
     cluster = LedCluster(*states)
     hand_over = LeadershipTransfer(cluster, Changes())  # type: ignore[arg-type]
-    hand_over.plan(wanted)
+    hand_over.plan(wanted, "a test")
     await hand_over.run_without_server()
     assert not hand_over.planned
     assert cluster.heir == heir
@@ -61,6 +61,6 @@ async def test_only_a_named_successor_that_lags_is_waited_for(wanted, applied, w
     [peer] = cluster.peers()
     cluster.peers()[0] = replace(peer, notice=MemberNotice(state=peer.notice.state, applied_sequence=applied))
     hand_over = LeadershipTransfer(cluster, Changes())  # type: ignore[arg-type]
-    hand_over.plan(wanted)
+    hand_over.plan(wanted, "a test")
     await hand_over.wait_caught_up(7)
     assert (trio.current_time() > 0) is waits

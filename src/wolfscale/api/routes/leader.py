@@ -1,10 +1,11 @@
-"""`POST /cluster/leader` performs a switchover, a planned change of leader for maintenance."""
+"""`POST /cluster/leader` performs a switchover, and `GET /cluster/history` lists the changes of leader."""
 
 from typing import Annotated
 
 from fastapi import APIRouter
 from pydantic import BaseModel, ConfigDict, Field
 
+from wolfscale.api.leader_changes import LeaderChanges
 from wolfscale.api.problems import Problem, ProblemBody, change_problem
 from wolfscale.api.services import Services
 from wolfscale.api.serving.json_body import StrictJsonRoute
@@ -43,7 +44,7 @@ class LeaderRequest(BaseModel):
 
 
 def router(services: Services) -> APIRouter:
-    """Return the route that performs a switchover."""
+    """Return the routes that change the leader and list its changes."""
     routes = APIRouter(tags=["cluster"], route_class=StrictJsonRoute)
 
     @routes.post("/cluster/leader", responses=_RESPONSES)
@@ -57,5 +58,13 @@ def router(services: Services) -> APIRouter:
             )
         except SwitchOverFailed as error:
             raise change_problem(error, "to") from error
+
+    @routes.get("/cluster/history", responses={503: {"model": ProblemBody, "description": "Starting."}})
+    async def history() -> LeaderChanges:
+        """Return the newest changes of leader with their times and causes; this needs no leader."""
+        if services.leader_changes is None:
+            raise Problem(503, "starting", "this node is starting, ask again")
+        changes = await services.leader_changes()
+        return LeaderChanges.model_validate({"changes": changes}, from_attributes=True)
 
     return routes

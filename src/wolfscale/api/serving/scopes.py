@@ -62,7 +62,7 @@ RULES: Final = (
     # These pages hold no data: their scripts fetch it with the token that the user enters.
     *_rules(Scope.NOTHING, "GET", "/", "/dashboard/assets/*", "/docs", "/docs/*", "/favicon.ico"),
     *_rules(Scope.READ, "GET", "/status", "/cluster", "/cluster/nodes", "/dashboard/data", "/metrics"),
-    *_rules(Scope.READ, "GET", "/cluster/statements", "/ids", "/openapi.json"),
+    *_rules(Scope.READ, "GET", "/cluster/statements", "/cluster/history", "/ids", "/openapi.json"),
     *_rules(Scope.READ, "POST", "/query"),
     *_rules(Scope.WRITE, "POST", "/write/insert", "/write/update", "/write/delete", "/write/batch"),
     *_rules(Scope.ADMIN, "POST", "/write/ddl", "/cluster/leader", "/cluster/remove"),

@@ -154,10 +154,10 @@ class NodeCluster:
             notice = self._decoded[data] = decode_notice(data)
         return notice
 
-    def transfer_leadership(self, to: str | None = None) -> None:
+    def transfer_leadership(self, to: str | None, reason: str) -> None:
         """Ask Raft to transfer leadership; if that is not possible now, leave it to the next attempt."""
         try:
-            self._node.transfer_leadership(NodeId(to) if to is not None else None)
+            self._node.transfer_leadership(NodeId(to) if to is not None else None, reason=reason)
         except (RaftError, NodeError):
             return
 

@@ -21,6 +21,7 @@ STARVED_SECONDS = 0.15
 """A drain takes dozens of turns of the loop, so a leader that runs this late is fenced instead."""
 RETRY_SECONDS, MAX_RETRY_SECONDS = 5.0, 300.0
 """A failed transfer is tried again after this time. It doubles, since an attempt may interrupt the writes."""
+_REASON = "it was slow because of its {}"
 
 
 class SlowMember:
@@ -102,13 +103,13 @@ class SlowMember:
             self._retry_seconds = min(2 * self._retry_seconds, MAX_RETRY_SECONDS)
             if slowness.notice(now).measured[Resource.PROCESSOR].delay_seconds < STARVED_SECONDS:
                 nursery.start_soon(self._switch_over, heir, cause)
-            elif reason := self._switch_overs.hand_over_at_once(heir):
+            elif reason := self._switch_overs.hand_over_at_once(heir, _REASON.format(cause)):
                 self._report(reason)
             else:
                 slowness.note_transfer(now, cause)
 
     async def _switch_over(self, heir: Peer, cause: Resource) -> None:
-        outcome = await self._switch_overs.hand_over(heir.id)
+        outcome = await self._switch_overs.hand_over(heir.id, _REASON.format(cause))
         if not outcome.word:
             self._slowness.note_transfer(trio.current_time(), cause)
         elif outcome.word != UNDER_WAY:

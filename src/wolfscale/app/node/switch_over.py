@@ -162,16 +162,18 @@ class SwitchOvers:
 
     async def _on_call(self, payload: bytes, *, when_idle: bool = False) -> bytes:
         call = msgspec.msgpack.decode(payload, type=Call)
+        reason = "a switchover was requested"
         return msgspec.msgpack.encode(
-            await self.hand_over(call.to, accept_damage=call.accept_damage, when_idle=when_idle)
+            await self.hand_over(call.to, reason, accept_damage=call.accept_damage, when_idle=when_idle)
         )
 
     async def hand_over(
-        self, to: str | None, *, accept_damage: bool = False, when_idle: bool = False
+        self, to: str | None, reason: str, *, accept_damage: bool = False, when_idle: bool = False
     ) -> Outcome:
         """Transfer this node's leadership to the member `to`, or to the best successor if `to` is None.
 
         With `when_idle`, the outcome is `BUSY` if the switchover would end long work, a dump or a backup.
+        The history of leaders shows the reason.
         """
         if self._under_way:
             return Outcome(
@@ -179,13 +181,15 @@ class SwitchOvers:
             )
         self._under_way = True
         try:
-            return await self._transfer_leadership(to, accept_damage=accept_damage, when_idle=when_idle)
+            return await self._transfer_leadership(
+                to, reason, accept_damage=accept_damage, when_idle=when_idle
+            )
         except SwitchOverFailed as error:
             return Outcome(word=error.word, status=error.status, message=str(error))
         finally:
             self._under_way = False
 
-    def hand_over_at_once(self, heir: Peer) -> str:
+    def hand_over_at_once(self, heir: Peer, reason: str) -> str:
         """Begin a transfer without a drain, which ends the primary's work as a failover does.
 
         Returns:
@@ -196,7 +200,7 @@ class SwitchOvers:
             if obstacle := self._obstacle(member, 0, self._lifecycle.concerns.soundness):
                 return str(obstacle)
         log.info("handing over without a drain", to=heir.name, term=self._node.term)
-        self._cluster.transfer_leadership(heir.id)
+        self._cluster.transfer_leadership(heir.id, reason)
         return ""
 
     @asynccontextmanager
@@ -213,7 +217,9 @@ class SwitchOvers:
                     await self._node.changes.wait_until(lambda: self._is_quick(None, goal))
             yield
 
-    async def _transfer_leadership(self, to: str | None, *, accept_damage: bool, when_idle: bool) -> Outcome:
+    async def _transfer_leadership(
+        self, to: str | None, reason: str, *, accept_damage: bool, when_idle: bool
+    ) -> Outcome:
         node, lifecycle = self._node, self._lifecycle
         heir = self._named(to) if to is not None else None
         if heir is not None and heir.id == node.id:
@@ -235,7 +241,7 @@ class SwitchOvers:
                 return Outcome(term=node.term)
             self._check_writable(lifecycle)
             log.info("switching over", to=heir.name if heir is not None else None, term=term)
-            lifecycle.step_down(heir.id if heir is not None else None)
+            lifecycle.step_down(heir.id if heir is not None else None, reason=reason)
             await lifecycle.changes.wait_until(lambda: not lifecycle.stepping_down)
         if node.is_leader and node.term == term:
             who = f"{heir.name} did not take" if heir is not None else "no member took"

@@ -139,7 +139,9 @@ class CloneStep:
                     condition.become(DatabaseState.STOPPED, condition.reported_reason)
             case LastResort.YIELD:
                 best = best_placed(cluster.peers())
-                cluster.transfer_leadership(best.id if best else None)
+                cluster.transfer_leadership(
+                    best.id if best else None, "it needed a clone, and found no donor"
+                )
                 await self._pause(RETRY_SECONDS)
             case LastResort.REPLAY if needed is not None:
                 doubt = await doubt_of_chosen(needed, self._context.records.current, cluster.log)

@@ -75,7 +75,7 @@ class LeaderChoice:
                 state=outlook.own.notice.state.value,
                 catch_up_seconds=outlook.own.notice.catch_up_seconds,
             )
-            cluster.transfer_leadership(choice.heir.id)
+            cluster.transfer_leadership(choice.heir.id, "another member was better placed to take writes")
         return choice.may_promote
 
     def _publish(self, *, is_ready: bool = False) -> Outlook:

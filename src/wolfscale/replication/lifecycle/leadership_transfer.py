@@ -28,6 +28,7 @@ class LeadershipTransfer:
         self._cluster = cluster
         self._changes = changes
         self._heir: str | None = None
+        self._reason = ""
         self._unsound_heir, self._planned_in = "", 0
 
     @property
@@ -40,15 +41,16 @@ class LeadershipTransfer:
         """Return whether this member was named to lead, although its data is not sound."""
         return any(peer.notice.heir == self._cluster.own.id for peer in self._cluster.peers())
 
-    def plan(self, heir: str | None) -> None:
+    def plan(self, heir: str | None, reason: str) -> None:
         """Request that the primary be drained and the leadership transferred.
 
         Args:
             heir: the id of the member that should lead; None for the best-placed member.
+            reason: why, for the history of leaders.
         """
         unsound = {peer.id for peer in self._cluster.peers() if peer.notice.soundness < Soundness.SOUND}
         self._unsound_heir, self._planned_in = heir if heir and heir in unsound else "", self._cluster.term
-        self._heir = heir
+        self._heir, self._reason = heir, reason
         self.planned = True
         self._changes.notify()
 
@@ -68,7 +70,7 @@ class LeadershipTransfer:
     def begin_now(self) -> None:
         """Ask Raft to transfer leadership before the server is a replica again; `run` still follows."""
         if (heir := successor(self._cluster.peers(), self._heir)) is not None:
-            self._cluster.transfer_leadership(heir.id)
+            self._cluster.transfer_leadership(heir.id, self._reason)
 
     async def run(self) -> None:
         """Ask Raft to transfer leadership, and clear the plan whether or not the transfer succeeds."""
@@ -77,7 +79,7 @@ class LeadershipTransfer:
         # Do not wait for a named successor that disappeared during the drain: no client can write meanwhile.
         timeout = TRANSFER_SECONDS if heir is not None or wanted is None else 0.0
         if timeout:
-            cluster.transfer_leadership(heir.id if heir else None)
+            cluster.transfer_leadership(heir.id if heir else None, self._reason)
         with trio.move_on_after(timeout):
             await cluster.changes.wait_until(lambda: not cluster.is_leader)
             self.end()

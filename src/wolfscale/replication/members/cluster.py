@@ -92,8 +92,11 @@ class Cluster(Protocol):
     def peers(self) -> Sequence[Peer]:
         """Return the other members whose status was received recently."""
 
-    def transfer_leadership(self, to: str | None = None) -> None:
-        """Ask Raft to transfer leadership to a member, by default the most up-to-date voter."""
+    def transfer_leadership(self, to: str | None, reason: str) -> None:
+        """Ask Raft to transfer leadership to a member, or with None to the most up-to-date voter.
+
+        `wolfscale history` shows the reason after the words "db1 transferred leadership:".
+        """
 
     def campaign_late(self, late: bool) -> None:
         """Set whether this member lets the others campaign first in an election."""
