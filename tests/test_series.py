@@ -1,6 +1,6 @@
 import pytest
 
-from wolfscale.mariadb_versions import is_newer, series_name
+from wolfscale.mysql.mariadb_versions import is_newer, series_name
 
 
 @pytest.mark.parametrize(

@@ -5,8 +5,8 @@ import pytest
 import trio
 
 from wolfscale.app.observation.delays import DelayMeter, loop_delay
-from wolfscale.histogram import Histogram
 from wolfscale.replication.members.slowness import Resource
+from wolfscale.reports.histogram import Histogram
 
 
 async def test_meter_reports_the_mean_sync_since_its_last_sample_and_none_without_syncs(monkeypatch):

@@ -9,7 +9,7 @@ from wolfscale.api.models import FailoverStatus, MemberStatus
 from wolfscale.app.http.status import failover_status
 from wolfscale.replication.members.notice import MemberNotice
 from wolfscale.replication.members.steps import DatabaseState
-from wolfscale.statement_report import Author
+from wolfscale.reports.statements import Author
 
 CLONING = MemberNotice(state=DatabaseState.CLONING)
 

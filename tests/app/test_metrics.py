@@ -22,12 +22,12 @@ from wolfscale.app.observation.metrics.metric import Kind, Metric, Sample
 from wolfscale.app.observation.metrics.page import metrics_page
 from wolfscale.app.observation.metrics.registry import registry_of
 from wolfscale.app.observation.metrics.table import METRICS
-from wolfscale.histogram import Histogram
 from wolfscale.proxy.statistics import Statistics
 from wolfscale.replication.capture.groups import CaptureStatistics
 from wolfscale.replication.lifecycle.statistics import LifecycleStatistics
 from wolfscale.replication.members.notice import HostNotice, Load, MemberNotice
 from wolfscale.replication.members.steps import DatabaseState
+from wolfscale.reports.histogram import Histogram
 
 DOCUMENT = ROOT / "docs" / "metrics.md"
 

@@ -14,9 +14,9 @@ from tests.support.mariadb import ScratchMariaDB
 from tests.support.proxy.pair import Pair
 from wolfscale.app.primary.zoned_programs import zoned_programs
 from wolfscale.app.proxies.zone_search import ZoneSearch
-from wolfscale.mariadb_versions import COMPUTES_ALL_COLUMNS, parse_version
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.lexer import LexerMode, tokenize
+from wolfscale.mysql.mariadb_versions import COMPUTES_ALL_COLUMNS, parse_version
 from wolfscale.mysql.writes import Write, WriteFinder
 from wolfscale.mysql.zoned_tables import declared, zoned_table
 

@@ -15,7 +15,7 @@ from wolfscale.api.problems import ProblemBody
 from wolfscale.api.routes import dashboard, statements
 from wolfscale.api.services import Services
 from wolfscale.demo.plan import free_ports
-from wolfscale.statement_report import StatementReport
+from wolfscale.reports.statements import StatementReport
 
 
 class FakeNode:

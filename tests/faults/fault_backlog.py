@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable, Sequence
 import pytest
 import trio
 
-from wolfscale.mariadb_versions import can_apply_in_parallel
+from wolfscale.mysql.mariadb_versions import can_apply_in_parallel
 
 _VERSION = subprocess.getoutput("PATH=$PATH:/usr/sbin mariadbd --version")
 NEEDS_WORKERS = pytest.mark.skipif(

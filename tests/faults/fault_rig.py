@@ -25,7 +25,6 @@ from tests.support.side_tasks import FatalSideTasks
 from tests.support.single_server import ACCOUNT as NODE_ACCOUNT
 from tests.support.single_server import OPTIONS, copy_new_data, scratch
 from tests.support.waiting import until
-from wolfscale.changes import Changes
 from wolfscale.demo.accounts import ACCOUNT, DATABASE, PASSWORD, account_statements, database_statement
 from wolfscale.errors import InvariantError, WolfScaleError
 from wolfscale.mysql.binlog.gtid import Gtid
@@ -43,6 +42,7 @@ from wolfscale.replication.recovery.clone_donor import Donor
 from wolfscale.replication.recovery.clone_frames import Request, decode
 from wolfscale.replication.recovery.durable_intent_mark import DurableIntentMark
 from wolfscale.replication.recovery.node_record import RecordStore
+from wolfscale.tasks.changes import Changes
 
 LIMIT_SECONDS = 180.0
 POLL_SECONDS = 0.005

@@ -12,8 +12,8 @@ import pytest
 import trio
 
 from wolfscale.app.node.ids import MARK_FILE, Mark, NodeIds
-from wolfscale.changes import Changes
 from wolfscale.ids import EPOCH_MS, LEASE_MS, MAX_COUNT, QUARANTINE_MS, IdError, IdsUnavailable, parse_id
+from wolfscale.tasks.changes import Changes
 
 NOW_MS = EPOCH_MS + 28_000_000_000
 

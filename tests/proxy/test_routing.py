@@ -5,7 +5,7 @@ import pytest
 
 from tests.support.proxy.fast_path_session import PLAIN_READ, PLAIN_WRITE
 from wolfscale.mysql.lexer import LexerMode
-from wolfscale.pacing import Pacing
+from wolfscale.orders.pacing import Pacing
 from wolfscale.proxy.cluster.consistency import Level, SessionConsistency
 from wolfscale.proxy.cluster.limits import SessionLimits
 from wolfscale.proxy.cluster.view import View, Views

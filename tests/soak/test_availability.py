@@ -9,7 +9,7 @@ from tests.soak.injections import Harm, Period
 from tests.soak.made_up import FOLLOWER, LEADER, OTHER, faults_of
 from tests.soak.slow_members import SlowMembers
 from tests.soak.timeline import Event, Timeline
-from wolfscale import side_tasks
+from wolfscale.tasks import side_tasks
 
 ERRORS = NOT_RUN | IN_DOUBT
 

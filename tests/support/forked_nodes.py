@@ -15,13 +15,13 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 
 from tests.support.forked_worker import PR_SET_PDEATHSIG, keep_workers_ready
-from wolfscale import side_tasks
 from wolfscale.app.admin import admin_connection_info
 from wolfscale.app.node import retention
 from wolfscale.cli import main
 from wolfscale.demo.cluster import DemoCluster
 from wolfscale.demo.plan import ClusterPlan, NodePlan
 from wolfscale.demo.processes import is_alive, wait_ended
+from wolfscale.tasks import side_tasks
 
 CHECK_SECONDS = 5.0
 """So often such a node looks for what its log no longer needs; a test cannot wait for the usual minute."""

@@ -11,9 +11,9 @@ from tests.support.waiting import until
 from wolfscale.app.admin import admin_connection_info
 from wolfscale.demo.accounts import ACCOUNT, PASSWORD
 from wolfscale.demo.conditions import level
-from wolfscale.mariadb_versions import can_alter_in_two_phases
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.errors import ConnectionLost, ServerError
+from wolfscale.mysql.mariadb_versions import can_alter_in_two_phases
 from wolfscale.replication.mariadb.replica.replica_threads import BESIDE
 
 HAS_TWO_PHASES = can_alter_in_two_phases(subprocess.getoutput("PATH=$PATH:/usr/sbin mariadbd --version"))

@@ -10,7 +10,6 @@ from enum import Enum
 
 import trio
 
-from wolfscale.changes import Changes
 from wolfscale.errors import WolfScaleError
 from wolfscale.mysql.client import Connection
 from wolfscale.net.streams import NonblockingStream
@@ -18,6 +17,7 @@ from wolfscale.replication.log.fragments import decode_fragment, sequence_of
 from wolfscale.replication.log.interface import EVENTS
 from wolfscale.replication.mariadb.database import Database
 from wolfscale.replication.mariadb.server.process import Server
+from wolfscale.tasks.changes import Changes
 
 NOOP = 0
 """The kind of the entry that begins a leader's term."""

@@ -13,7 +13,6 @@ import trio
 
 from tests.support.places import roomy_place
 from tests.support.waiting import until
-from wolfscale.changes import Changes
 from wolfscale.errors import WolfScaleError
 from wolfscale.mysql.binlog.gtid import Gtid
 from wolfscale.mysql.client import Connection
@@ -35,6 +34,7 @@ from wolfscale.replication.recovery.durable_intent_mark import DurableIntentMark
 from wolfscale.replication.recovery.log_evidence import CommittedLog
 from wolfscale.replication.recovery.node_record import RecordStore, Settled
 from wolfscale.replication.recovery.settler import Settler, primary_position
+from wolfscale.tasks.changes import Changes
 
 ACCOUNT = Account(password='a node\'s "password"')
 OPTIONS = ServerOptions(

@@ -29,7 +29,7 @@ from wolfscale.api.removal import MemberRemoved, RemovalFailed
 from wolfscale.api.switching import ClusterChangeFailed, SwitchedOver, SwitchOverFailed
 from wolfscale.api.verification import VerifyFailed
 from wolfscale.errors import first_leaf
-from wolfscale.statement_report import StatementOrder, StatementReport
+from wolfscale.reports.statements import StatementOrder, StatementReport
 
 _STATEMENTS_SECONDS = 10.0
 _MAXIMUM_BODY_BYTES = 4 * 1024 * 1024

@@ -16,8 +16,8 @@ from wolfscale.api.serving.data_requests import DataRequests
 from wolfscale.api.serving.requests import RequestCounts
 from wolfscale.api.switching import LeaderSwitch
 from wolfscale.api.verification import DataVerifier
-from wolfscale.side_tasks import SideTasks
-from wolfscale.statement_report import StatementSource
+from wolfscale.reports.statements import StatementSource
+from wolfscale.tasks.side_tasks import SideTasks
 
 
 class StatusSource(Protocol):

@@ -12,8 +12,8 @@ from wolfscale.app.node.database import build_server
 from wolfscale.config import Config
 from wolfscale.config.reloader import Reloader
 from wolfscale.config.sizes import Sizes
-from wolfscale.mariadb_versions import is_newer
 from wolfscale.mysql.binlog.gtid import Gtid
+from wolfscale.mysql.mariadb_versions import is_newer
 from wolfscale.node.node import Node
 from wolfscale.replication.comparison.verifier import Background
 from wolfscale.replication.feed.feed import Feed

@@ -9,12 +9,12 @@ from wolfscale import logs
 from wolfscale.api.services import Services
 from wolfscale.app.database_parts import DatabaseParts
 from wolfscale.app.proxies.workers import Workers
-from wolfscale.changes import Changes
 from wolfscale.errors import WolfScaleError
 from wolfscale.proxy.cluster.control_stream import Caller
 from wolfscale.proxy.cluster.limits import DRAIN_SECONDS
 from wolfscale.proxy.errors import ControlLost
 from wolfscale.replication.lifecycle.promotion import end_transactions
+from wolfscale.tasks.changes import Changes
 
 log = logs.logger("wolfscale.app.drain")
 

@@ -18,9 +18,9 @@ from wolfscale.backup.selection import Selection, Until
 from wolfscale.backup.surprises import surprises
 from wolfscale.backup.times import shown_time
 from wolfscale.host.durability import sync_directory
-from wolfscale.mariadb_versions import is_newer, series_name
 from wolfscale.mysql.binlog.gtid import Gtid, parse_gtid
 from wolfscale.mysql.literals import identifier
+from wolfscale.mysql.mariadb_versions import is_newer, series_name
 from wolfscale.replication.mariadb.filesystem import has_room, sync_file_system_now
 from wolfscale.replication.mariadb.incident import LAST_RESORT
 from wolfscale.replication.mariadb.replica.replica_errors import ReplicaBroken

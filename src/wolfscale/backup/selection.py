@@ -7,13 +7,13 @@ from typing import BinaryIO, Final
 
 from wolfscale.backup.archive import position_before, reading
 from wolfscale.backup.errors import ArchiveUnusable, LogBroken
-from wolfscale.mariadb_versions import is_newer, series_name
 from wolfscale.mysql.binlog.files import MAGIC
 from wolfscale.mysql.binlog.groups import GroupAssembler, GroupSlice
 from wolfscale.mysql.binlog.gtid import Gtid
 from wolfscale.mysql.binlog.header import HEADER_BYTES, EventType, parse_header
 from wolfscale.mysql.binlog.rows import changed_rows
 from wolfscale.mysql.binlog.small_transactions import small_transactions
+from wolfscale.mysql.mariadb_versions import is_newer, series_name
 from wolfscale.replication.log.fragments import Fragment, encode_fragment, fragment_of
 from wolfscale.replication.mariadb.incident import INCIDENT
 from wolfscale.replication.mariadb.schema import MARKER_TABLE, SCHEMA

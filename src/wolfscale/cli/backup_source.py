@@ -24,7 +24,7 @@ from wolfscale.replication.members.damage import soundness
 from wolfscale.replication.members.notice import Soundness, Verification
 from wolfscale.replication.recovery.backup_programs import RunningServer
 from wolfscale.replication.recovery.node_record import RECORD_FILE, RecordStore
-from wolfscale.wording import counted
+from wolfscale.reports.wording import counted
 
 _RESPONSE_SECONDS = 10.0
 

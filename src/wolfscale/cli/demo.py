@@ -20,7 +20,7 @@ from wolfscale.demo.errors import DemoError
 from wolfscale.demo.plan import HTTP_PORT, LOOPBACK, MYSQL_PORT, PEER_PORT, ClusterPlan, taken_ports
 from wolfscale.demo.restarts import keep_running
 from wolfscale.demo.tour import Tour
-from wolfscale.wording import counted
+from wolfscale.reports.wording import counted
 
 _REFRESH_SECONDS = 0.5
 _TOUR_NODES = 3

@@ -41,7 +41,7 @@ from wolfscale.importing.commands.without_source import finish_without_source
 from wolfscale.importing.errors import DUMP_AGAIN, ImportFailed
 from wolfscale.importing.records import NO_CHOICES, Choices, Copying, Phase, Plan
 from wolfscale.importing.source import Source
-from wolfscale.wording import counted
+from wolfscale.reports.wording import counted
 
 JOBS = 4
 

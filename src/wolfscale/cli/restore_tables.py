@@ -57,7 +57,7 @@ from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.privileges import SHIELDED
 from wolfscale.replication.mariadb.server.managed import ManagedServer
 from wolfscale.replication.mariadb.server.process import Account
-from wolfscale.wording import counted
+from wolfscale.reports.wording import counted
 
 _SYSTEM: Final = (*SHIELDED, "information_schema", "performance_schema")
 _UPLOAD_SECONDS: Final = 60.0

@@ -8,7 +8,7 @@ import typer
 from wolfscale.app.commands.time_zones import load, read_zones
 from wolfscale.cli.common.as_owner import read_with_secret, run_as_owner
 from wolfscale.cli.common.configuration import ConfigOption
-from wolfscale.wording import counted
+from wolfscale.reports.wording import counted
 
 
 def command(

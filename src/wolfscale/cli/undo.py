@@ -27,11 +27,11 @@ from wolfscale.mysql.binlog.header import EventType
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.errors import ServerError
 from wolfscale.replication.mariadb.schema import SCHEMA
+from wolfscale.reports.wording import counted
 from wolfscale.undo.errors import Conflicts, Inexact, NotInLog
 from wolfscale.undo.search import Search, Wanted
 from wolfscale.undo.spool import open_spool
 from wolfscale.undo.undo import Undo, Work
-from wolfscale.wording import counted
 
 RECENT_SECONDS: Final = 3600
 SHOWN_CONFLICTS: Final = 20

@@ -13,9 +13,9 @@ from wolfscale.errors import WolfScaleError
 from wolfscale.raft.codec import decode_membership
 from wolfscale.raft.types import EntryKind
 from wolfscale.replication.log.fragments import decode_fragment
+from wolfscale.reports.wording import counted
 from wolfscale.wal.inspect import InspectedEntry, iterate_entries, read_base
 from wolfscale.wal.layout import BASE_NAME
-from wolfscale.wording import counted
 
 command = typer.Typer(
     help="Look into a node's log.", no_args_is_help=True, add_completion=False, rich_markup_mode=None

@@ -21,7 +21,7 @@ from wolfscale.config.models import MINIMUM_SECRET_CHARACTERS, Config, Section
 from wolfscale.config.relations import Key, conflicts
 from wolfscale.config.shape import SECTIONS, describe, unknown_key, unknown_section
 from wolfscale.host.text_files import OtherEncoding, read_typed
-from wolfscale.wording import counted
+from wolfscale.reports.wording import counted
 
 SYSTEM_CONFIG = Path("/etc/wolfscale/wolfscale.toml")
 CONFIG_VARIABLE = "WOLFSCALE_CONFIG"

@@ -7,7 +7,7 @@ import trio
 
 from wolfscale.demo.cluster import DemoCluster
 from wolfscale.demo.writers import TABLE, Record, WriteKey
-from wolfscale.wording import counted
+from wolfscale.reports.wording import counted
 
 _SYSTEM_SCHEMAS = "'mysql', 'information_schema', 'performance_schema', 'sys'"
 _TABLES = (

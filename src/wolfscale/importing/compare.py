@@ -19,13 +19,13 @@ from wolfscale.importing.from_mysql import COLLATIONS
 from wolfscale.importing.generated import settings_used
 from wolfscale.importing.records import Comparison
 from wolfscale.importing.source import is_mysql
-from wolfscale.mariadb_versions import series_of
 from wolfscale.mysql.catalog import TableColumn
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.client import Connection, Row, TakeRow
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ServerError
 from wolfscale.mysql.literals import identifier, literal
+from wolfscale.mysql.mariadb_versions import series_of
 from wolfscale.replication.comparison.reader import catalog_of, on_each, quoted, rows_of
 from wolfscale.replication.comparison.rows import Column, Table, describe_all
 from wolfscale.replication.comparison.small_tables import MAX_BYTES, MAX_OBJECTS, MAX_ROWS

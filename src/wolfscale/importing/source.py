@@ -14,11 +14,11 @@ import trio
 from wolfscale.errors import first_leaf
 from wolfscale.importing.errors import ImportFailed, SourceUnavailable
 from wolfscale.importing.login import log_in
-from wolfscale.mariadb_versions import parse_version
 from wolfscale.mysql.binlog.errors import BinlogError
 from wolfscale.mysql.client import Connection, Row
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ProtocolError, ServerError
+from wolfscale.mysql.mariadb_versions import parse_version
 from wolfscale.replication.comparison.reader import on_each
 from wolfscale.replication.mariadb.primary_position import is_own_position, shown_position
 

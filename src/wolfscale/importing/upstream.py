@@ -7,12 +7,12 @@ import trio
 
 from wolfscale.importing.errors import SourceUnavailable
 from wolfscale.importing.source import LOGIN_SECONDS, Position, Source, is_mysql
-from wolfscale.mariadb_versions import parse_version
 from wolfscale.mysql.binlog.gtid import parse_gtid_position
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ProtocolError, ServerError
 from wolfscale.mysql.literals import identifier
+from wolfscale.mysql.mariadb_versions import parse_version
 
 WAIT_SECONDS = 5.0
 """The source has this long to apply what it has received."""

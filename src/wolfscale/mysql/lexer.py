@@ -16,7 +16,7 @@ from enum import Enum, auto
 
 import msgspec
 
-from wolfscale.mariadb_versions import REVERSED_COMMENTS, parse_version
+from wolfscale.mysql.mariadb_versions import REVERSED_COMMENTS, parse_version
 
 
 class TokenKind(Enum):

@@ -39,7 +39,7 @@ from wolfscale.mysql.results import (
     parse_ok,
     parse_result_end,
 )
-from wolfscale.wording import counted
+from wolfscale.reports.wording import counted
 
 BULK_CAPABILITIES = int(DEFAULT_CAPABILITIES | Capability.MARIADB_STMT_BULK_OPERATIONS) & ~int(
     Capability.MYSQL

@@ -11,7 +11,7 @@ from collections.abc import Callable
 from select import EPOLLIN, EPOLLOUT
 from typing import Protocol
 
-from wolfscale.changes import Changes
+from wolfscale.tasks.changes import Changes
 
 WINDOW_BYTES = 1 << 19
 """A sender waits once this many bytes are in flight or unread; a round trip carries no more."""

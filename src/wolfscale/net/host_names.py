@@ -8,7 +8,7 @@ from collections.abc import Callable
 
 import trio
 
-from wolfscale.threads import Refresh
+from wolfscale.tasks.threads import Refresh
 
 Hosts = tuple[tuple[str, tuple[str, ...]], ...]
 """These are host names, each with its IP addresses."""

@@ -34,7 +34,7 @@ from wolfscale.net.channels import Channel
 from wolfscale.net.dead_peers import end_if_silent, is_idle
 from wolfscale.net.reactor import EventLoop
 from wolfscale.net.streams import NOT_NOW, RECORD_BYTES, RECORDS, NonblockingStream
-from wolfscale.net.timers import sleep_aligned
+from wolfscale.tasks.timers import sleep_aligned
 
 log = logs.logger("wolfscale.node.shared_link")
 

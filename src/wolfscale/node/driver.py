@@ -16,7 +16,6 @@ from time import monotonic
 import trio
 
 from wolfscale import logs
-from wolfscale.changes import Changes
 from wolfscale.errors import InvariantError, WolfScaleError
 from wolfscale.host.clock import boot_seconds
 from wolfscale.net.reactor import EventLoop
@@ -35,6 +34,7 @@ from wolfscale.raft.history_guard import HistoryGuard
 from wolfscale.raft.messages import Message
 from wolfscale.raft.ready import Ready
 from wolfscale.raft.types import Index, LogBase, Membership, NodeId, RaftConfig, Term
+from wolfscale.tasks.changes import Changes
 
 log = logs.logger("wolfscale.node.driver")
 

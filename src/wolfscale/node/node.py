@@ -9,7 +9,6 @@ import msgspec
 import trio
 
 from wolfscale import logs
-from wolfscale.changes import Changes
 from wolfscale.net.reactor import EventLoop
 from wolfscale.node.driver import Driver
 from wolfscale.node.errors import NodeError, only_error
@@ -48,6 +47,7 @@ from wolfscale.raft.errors import NotLeader, TransferRefused
 from wolfscale.raft.history import History
 from wolfscale.raft.messages import Message
 from wolfscale.raft.types import Index, Member, Membership, NodeId, RaftConfig, Role, Suffrage, Term
+from wolfscale.tasks.changes import Changes
 
 log = logs.logger("wolfscale.node.node")
 

@@ -6,9 +6,9 @@ from dataclasses import dataclass, field
 from time import monotonic
 
 from wolfscale import logs
-from wolfscale.histogram import Histogram
 from wolfscale.raft.core import Raft
 from wolfscale.raft.types import NodeId, Role, Term
+from wolfscale.reports.histogram import Histogram
 
 log = logs.logger("wolfscale.node.elections")
 

@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import Generic, TypeVar
 
 from wolfscale.errors import WolfScaleError
-from wolfscale.threads import Refresh
+from wolfscale.tasks.threads import Refresh
 
 _Content = TypeVar("_Content")
 

@@ -13,12 +13,12 @@ from msgspec.structs import replace
 from wolfscale.mysql.binlog.errors import BinlogError
 from wolfscale.mysql.binlog.header import EventType
 from wolfscale.mysql.binlog.rows import Image, row_values
+from wolfscale.reports.wording import counted
 from wolfscale.undo.errors import Inexact
 from wolfscale.undo.history import History
 from wolfscale.undo.records import Undone
 from wolfscale.undo.spool import check_room
 from wolfscale.undo.tables import Columns, Table
-from wolfscale.wording import counted
 
 PIECE_STEPS, PIECE_BYTES = 5000, 1 << 20
 SAMPLES: Final = 3

@@ -4,10 +4,10 @@ from collections.abc import Callable
 from typing import Final
 
 from wolfscale.mysql.client import Connection
+from wolfscale.reports.wording import counted
 from wolfscale.undo.keys import Keys, all_rules
 from wolfscale.undo.later_changes import LaterChanges
 from wolfscale.undo.plan import Plan
-from wolfscale.wording import counted
 
 _ROUNDS: Final = 10
 """A row that is left may be in the way of another. Longer chains of that are found by the undo itself."""

@@ -16,7 +16,7 @@ from wolfscale.mysql.binlog.two_phase_alter import is_dummy
 from wolfscale.mysql.changed_tables import TableName, subject_of
 from wolfscale.replication.log.group_tables import statement_of
 from wolfscale.replication.mariadb.schema import SCHEMA
-from wolfscale.wording import counted
+from wolfscale.reports.wording import counted
 
 _VERBS: Final[dict[int, str]] = {
     EventType.WRITE_ROWS: "INSERT INTO",

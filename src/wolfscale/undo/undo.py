@@ -18,6 +18,7 @@ from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.replication.comparison.reader import quoted
+from wolfscale.reports.wording import counted
 from wolfscale.undo import records
 from wolfscale.undo.display import shown_rows
 from wolfscale.undo.errors import Conflicts, NotInLog, UndoFailed
@@ -30,7 +31,6 @@ from wolfscale.undo.plan import Plan, Step
 from wolfscale.undo.preview import find_conflicts
 from wolfscale.undo.records import Record
 from wolfscale.undo.tables import describe
-from wolfscale.wording import counted
 
 _Result = TypeVar("_Result")
 

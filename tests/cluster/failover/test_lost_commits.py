@@ -16,7 +16,7 @@ from tests.support.cluster.clients import Client
 from tests.support.cluster.under_test import ClusterUnderTest
 from tests.support.waiting import until
 from wolfscale.demo.cluster import Part
-from wolfscale.mariadb_versions import parse_version
+from wolfscale.mysql.mariadb_versions import parse_version
 
 pytestmark = pytest.mark.cluster
 

@@ -21,7 +21,7 @@ from tests.support.seeds import CHAOS, chance_from
 from tests.support.waiting import PATIENCE, until
 from wolfscale.demo.accounts import ACCOUNT, DATABASE, PASSWORD
 from wolfscale.demo.plan import LOOPBACK
-from wolfscale.mariadb_versions import parse_version
+from wolfscale.mysql.mariadb_versions import parse_version
 
 pytestmark = pytest.mark.cluster
 

@@ -9,9 +9,9 @@ from tests.support.cluster.bulk import insert_bulk
 from tests.support.cluster.logs import logged
 from tests.support.cluster.under_test import ClusterUnderTest
 from tests.support.waiting import until
-from wolfscale import side_tasks
 from wolfscale.api.models import HostStatus
 from wolfscale.app.admin import FILE_NAME
+from wolfscale.tasks import side_tasks
 
 pytestmark = pytest.mark.cluster
 

@@ -11,9 +11,9 @@ from tests.support.cluster.proxy import rows, standalone_proxy, status
 from tests.support.cluster.scene import attempts, scene_in
 from tests.support.proxy.raw_client import raw_client
 from wolfscale.demo.accounts import PASSWORD
-from wolfscale.mariadb_versions import REPORTS_EACH_OPTION, parse_version
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.lexer import LexerMode
+from wolfscale.mysql.mariadb_versions import REPORTS_EACH_OPTION, parse_version
 from wolfscale.proxy.rules.classifier import Classifier
 
 pytestmark = pytest.mark.cluster

@@ -9,11 +9,11 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from tests.support.mariadb import ScratchMariaDB
-from wolfscale.mariadb_versions import parse_version
 from wolfscale.mysql.binlog.errors import BinlogError
 from wolfscale.mysql.binlog.events import thread_of_group
 from wolfscale.mysql.binlog.header import EventType, build_event, parse_header
 from wolfscale.mysql.binlog.rows import ChangedRows, changed_rows, row_images
+from wolfscale.mysql.mariadb_versions import parse_version
 
 ALL_TYPES = {
     **dict.fromkeys(("TINYINT", "SMALLINT", "MEDIUMINT", "INT", "BIGINT UNSIGNED"), "7"),

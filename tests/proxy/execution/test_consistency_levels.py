@@ -9,7 +9,7 @@ import pymysql
 import pytest
 
 from tests.support.proxy.pair import LIMITS, PASSWORD, Cluster, Pair, cluster, rows
-from wolfscale.mariadb_versions import LOGS_CONNECTION_ID, parse_version
+from wolfscale.mysql.mariadb_versions import LOGS_CONNECTION_ID, parse_version
 from wolfscale.proxy.cluster.consistency import Level
 
 pytestmark = pytest.mark.mariadb

@@ -11,11 +11,11 @@ from tests.support.proxy.pair import Cluster, Pair, cluster
 from tests.support.proxy.raw_client import MODERN_CLIENT, RawClient, execution, raw_client
 from tests.support.replication.logged_groups import append_events
 from tests.support.replication.memory_log import MemoryLog
-from wolfscale.mariadb_versions import LOGS_CONNECTION_ID, parse_version
 from wolfscale.mysql.binlog.commit_marker import SET_MARKER
 from wolfscale.mysql.binlog.rows import WrittenGroup
 from wolfscale.mysql.binlog.selection import split_events
 from wolfscale.mysql.constants import Capability, Status
+from wolfscale.mysql.mariadb_versions import LOGS_CONNECTION_ID, parse_version
 from wolfscale.mysql.results import parse_error
 from wolfscale.replication.log.written_groups import groups_written
 

@@ -4,7 +4,7 @@ import pymysql
 import pytest
 
 from tests.support.proxy.pair import Pair, cluster, rows
-from wolfscale.mariadb_versions import BLOCK_ENCRYPTION_MODE
+from wolfscale.mysql.mariadb_versions import BLOCK_ENCRYPTION_MODE
 
 pytestmark = pytest.mark.mariadb
 

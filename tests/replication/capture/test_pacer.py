@@ -6,7 +6,7 @@ from dataclasses import replace
 import pytest
 
 from tests.replication.capture.flow_model import LIMIT_SECONDS, Model, Replica, Transaction
-from wolfscale.pacing import Pacing
+from wolfscale.orders.pacing import Pacing
 from wolfscale.replication.capture.flow_control import FlowControl
 from wolfscale.replication.capture.pacer import (
     MAX_DDL_WAIT_SECONDS,

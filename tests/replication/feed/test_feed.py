@@ -14,12 +14,12 @@ from tests.support.replication.logged_groups import FORMAT, append_group, events
 from tests.support.replication.memory_log import MemoryEntry, MemoryLog
 from tests.support.replication.servers import LIMIT_SECONDS, feeding
 from tests.support.waiting import until
-from wolfscale.mariadb_versions import is_newer
 from wolfscale.mysql.binlog.events import parse_gtid_list
 from wolfscale.mysql.binlog.format import BinlogFormat, parse_format_description
 from wolfscale.mysql.binlog.gtid import Gtid
 from wolfscale.mysql.binlog.header import HEADER, EventType, check_checksum, parse_header
 from wolfscale.mysql.errors import ConnectionLost, ServerError
+from wolfscale.mysql.mariadb_versions import is_newer
 from wolfscale.replication.feed import batches
 from wolfscale.replication.feed import files as feed_files
 from wolfscale.replication.feed.feed import Feed

@@ -10,7 +10,7 @@ from tests.soak.injections import Period
 from tests.soak.workloads.base import Ledger, Stage, Workload
 from tests.support.cluster.clients import Client
 from tests.support.cluster.proxy import rows
-from wolfscale.mariadb_versions import LOGS_CONNECTION_ID, parse_version
+from wolfscale.mysql.mariadb_versions import LOGS_CONNECTION_ID, parse_version
 
 
 class Probes(Workload):

@@ -19,7 +19,6 @@ import trio
 from tests.support.mariadb import SCHEMAS_AND_ACCOUNTS, ScratchMariaDB
 from tests.support.waiting import until
 from wolfscale.app.proxies.name_lookup import NameLookup
-from wolfscale.mariadb_versions import Version, parse_version
 from wolfscale.mysql.binlog.events import thread_of_group
 from wolfscale.mysql.binlog.files import MAGIC, scan_file
 from wolfscale.mysql.binlog.header import EventType, parse_header
@@ -30,6 +29,7 @@ from wolfscale.mysql.constants import Capability, Command
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.mysql.literals import literal
+from wolfscale.mysql.mariadb_versions import Version, parse_version
 from wolfscale.mysql.results import parse_ok
 from wolfscale.net.reactor import EventLoop
 from wolfscale.net.shared_link import SharedLink
@@ -53,7 +53,7 @@ from wolfscale.proxy.listener import Listener
 from wolfscale.proxy.login.client_tls import ClientTls
 from wolfscale.replication.log.recent_changes import Rebindings
 from wolfscale.replication.mariadb.client_sessions import ClientSessions
-from wolfscale.statement_report import StatementReport
+from wolfscale.reports.statements import StatementReport
 
 PASSWORD = "secret"
 FIRST_ID = 117_000_000_000_000_000

@@ -16,7 +16,7 @@ from wolfscale.api.findings import (
 from wolfscale.api.findings.seen import Seen
 from wolfscale.api.health import cluster_summary
 from wolfscale.api.models import NodeStatus
-from wolfscale.statement_report import Author
+from wolfscale.reports.statements import Author
 
 CHECKS: tuple[Callable[[Seen], Iterator[Finding]], ...] = (
     cluster.replaced,

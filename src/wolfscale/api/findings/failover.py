@@ -6,7 +6,7 @@ from wolfscale.api.dashboard_models import Finding
 from wolfscale.api.findings.seen import Seen
 from wolfscale.api.findings.wording import duration, error, warning
 from wolfscale.api.models import NodeStatus
-from wolfscale.statement_report import Author
+from wolfscale.reports.statements import Author
 
 SLOW_FAILOVER_SECONDS = 10.0
 MAX_TEXT_CHARACTERS = 120

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from wolfscale.api.dashboard_models import Finding, Severity
 from wolfscale.api.findings.seen import Seen
 from wolfscale.api.findings.wording import duration, error, info, listed, names, warning
-from wolfscale.mariadb_versions import (
+from wolfscale.mysql.mariadb_versions import (
     NEWEST_TRIED,
     Feature,
     is_untried,

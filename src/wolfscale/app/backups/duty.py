@@ -20,7 +20,6 @@ from wolfscale.backup.keeper.orders import DAY_SECONDS, Orders, Schedule, Source
 from wolfscale.backup.keeper.spool import SPOOL
 from wolfscale.backup.store.names import TermMark
 from wolfscale.config import Config
-from wolfscale.net.timers import sleep_aligned
 from wolfscale.node.node import Node
 from wolfscale.replication.lifecycle.lifecycle import Lifecycle
 from wolfscale.replication.mariadb.database import Database
@@ -28,6 +27,7 @@ from wolfscale.replication.members.backups import BackupNotice, ComparisonReques
 from wolfscale.replication.members.candidates import newest_lineage
 from wolfscale.replication.members.cluster import Peer
 from wolfscale.replication.members.steps import DatabaseState
+from wolfscale.tasks.timers import sleep_aligned
 
 log = logs.logger("wolfscale.app.backups")
 

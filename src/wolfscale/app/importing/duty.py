@@ -11,7 +11,6 @@ from wolfscale.app.http.imports import for_notice
 from wolfscale.app.importing.options import ImportOptions
 from wolfscale.app.node.announcement import Announcement
 from wolfscale.app.node.identity import certificate_files
-from wolfscale.changes import Changes
 from wolfscale.config import Config
 from wolfscale.importing.records import SELECT_ALL, Phase, State, state_of
 from wolfscale.mysql.error_numbers import Errno
@@ -19,6 +18,7 @@ from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.node.node import Node
 from wolfscale.replication.lifecycle.lifecycle import Lifecycle
 from wolfscale.replication.mariadb.database import Database
+from wolfscale.tasks.changes import Changes
 
 log = logs.logger("wolfscale.app.importing")
 

@@ -13,16 +13,16 @@ from wolfscale import __version__
 from wolfscale.app.node.database import configured_effects
 from wolfscale.app.node.identity import given_certificates
 from wolfscale.config import Config
-from wolfscale.locked_slots import LockedSlots
-from wolfscale.net.timers import sleep_aligned
 from wolfscale.node.storage.raft_storage import WAL_NAME
+from wolfscale.orders.locked_slots import LockedSlots
 from wolfscale.replication.members.backups import BackupNotice
 from wolfscale.replication.members.notice import HostNotice, MemberNotice, OptionEffect
 from wolfscale.replication.members.slowness import SlownessNotice
 from wolfscale.replication.recovery.clone_space import measure_data, missing_bytes
 from wolfscale.security.expiry import ExpiryWatch
-from wolfscale.side_tasks import SideTasks
-from wolfscale.threads import Refresh
+from wolfscale.tasks.side_tasks import SideTasks
+from wolfscale.tasks.threads import Refresh
+from wolfscale.tasks.timers import sleep_aligned
 
 POLL_SECONDS = 10.0
 """The figures about disk space and certificates are refreshed when they are older than this."""

@@ -6,7 +6,6 @@ from collections.abc import Callable, Sequence
 
 import trio
 
-from wolfscale.changes import Changes
 from wolfscale.node.errors import NodeError, StreamRefused, Unreachable
 from wolfscale.node.node import Node
 from wolfscale.raft.errors import RaftError
@@ -17,6 +16,7 @@ from wolfscale.replication.members.cluster import Peer
 from wolfscale.replication.members.notice import MemberNotice, decode_notice, encode_notice
 from wolfscale.replication.recovery.clone_frames import AFTER_CHECKPOINT, PLAIN, RESUMABLE, Request, decode
 from wolfscale.replication.server_errors import CloneFailed
+from wolfscale.tasks.changes import Changes
 
 FRESH_SECONDS = 5.0
 """A member counts as gone when its last notice is older than this; members send a notice every second."""

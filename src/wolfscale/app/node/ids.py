@@ -12,7 +12,6 @@ import trio
 
 from wolfscale import logs
 from wolfscale.app.node.cluster import NodeCluster
-from wolfscale.changes import Changes
 from wolfscale.host.durability import replace_file
 from wolfscale.ids import (
     END_MS,
@@ -30,7 +29,8 @@ from wolfscale.ids import (
     Obstacle,
 )
 from wolfscale.node.node import Node
-from wolfscale.wording import counted
+from wolfscale.reports.wording import counted
+from wolfscale.tasks.changes import Changes
 
 log = logs.logger("wolfscale.app.ids")
 

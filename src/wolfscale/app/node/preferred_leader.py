@@ -7,11 +7,11 @@ import trio
 from wolfscale import logs
 from wolfscale.app.node.cluster import NodeCluster
 from wolfscale.app.node.switch_over import SwitchOvers
-from wolfscale.net.timers import sleep_aligned
 from wolfscale.node.node import Node
 from wolfscale.replication.lifecycle.lifecycle import Lifecycle
 from wolfscale.replication.members.notice import MemberFacts, Soundness
 from wolfscale.replication.members.ranking import CURRENT_SECONDS, seconds_to_writable, successor
+from wolfscale.tasks.timers import sleep_aligned
 
 log = logs.logger("wolfscale.app.preferred_leader")
 

@@ -21,7 +21,7 @@ from wolfscale.api.switching import (
 )
 from wolfscale.app.node.cluster import NodeCluster
 from wolfscale.app.node.leader_change import ask_leader, is_meant, named_member
-from wolfscale.mariadb_versions import is_newer, series_name
+from wolfscale.mysql.mariadb_versions import is_newer, series_name
 from wolfscale.node.node import Node
 from wolfscale.proxy.cluster.view import View, Views
 from wolfscale.raft.types import Member, NodeId, Suffrage
@@ -32,7 +32,7 @@ from wolfscale.replication.members.cluster import Peer
 from wolfscale.replication.members.notice import Soundness
 from wolfscale.replication.members.ranking import CURRENT_SECONDS, ranked, seconds_to_writable, successor
 from wolfscale.replication.members.steps import DatabaseState
-from wolfscale.wording import counted
+from wolfscale.reports.wording import counted
 
 log = logs.logger("wolfscale.app.switch_over")
 

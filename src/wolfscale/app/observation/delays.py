@@ -9,9 +9,9 @@ from pathlib import Path
 import trio
 
 from wolfscale.app.observation.recorder import Rates
-from wolfscale.histogram import Histogram
-from wolfscale.net.timers import next_aligned
 from wolfscale.replication.members.slowness import Measurement, Resource
+from wolfscale.reports.histogram import Histogram
+from wolfscale.tasks.timers import next_aligned
 
 SAMPLE_SECONDS = 1.0
 PROBE_SECONDS = 0.02

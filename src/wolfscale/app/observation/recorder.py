@@ -15,12 +15,12 @@ from wolfscale.api.models import ProxyStatus
 from wolfscale.app.node.announcement import Announcement
 from wolfscale.app.observation.events import EventLog
 from wolfscale.app.observation.loads import Loads
-from wolfscale.histogram import counts_between, quantile
-from wolfscale.net.timers import next_aligned, sleep_aligned
 from wolfscale.node.node import Node
 from wolfscale.node.storage.raft_storage import RaftStorage
 from wolfscale.replication.lifecycle.lifecycle import Lifecycle
 from wolfscale.replication.members.notice import Load, Pace, decode_notice
+from wolfscale.reports.histogram import counts_between, quantile
+from wolfscale.tasks.timers import next_aligned, sleep_aligned
 
 REFUSALS_SECONDS = 10.0
 """Refused statements are counted and reported as one event at most this often."""

@@ -17,7 +17,7 @@ from wolfscale.proxy.cluster.declared_calls import Handlers
 from wolfscale.proxy.cluster.node_calls import NodeCalls
 from wolfscale.proxy.cluster.view import Views
 from wolfscale.replication.members.past_writes import PastWrites
-from wolfscale.statement_report import StatementSource
+from wolfscale.reports.statements import StatementSource
 
 
 def call_handlers(

@@ -13,7 +13,6 @@ import trio
 from wolfscale import logs
 from wolfscale.app.proxies.leader_links import KIND, LOGIN_KIND
 from wolfscale.app.proxies.leader_session import REBOUND_KIND
-from wolfscale.changes import Changes
 from wolfscale.net.reactor import EventLoop
 from wolfscale.net.shared_link import SharedLink
 from wolfscale.net.streams import NonblockingStream
@@ -23,6 +22,7 @@ from wolfscale.proxy.cluster.confirmed_socket import Confirmer, confirmed
 from wolfscale.proxy.cluster.node_backends import open_local_socket
 from wolfscale.proxy.cluster.view import View, Views
 from wolfscale.proxy.entrance import GIVE_WAY_SECONDS
+from wolfscale.tasks.changes import Changes
 
 log = logs.logger("wolfscale.app.member")
 

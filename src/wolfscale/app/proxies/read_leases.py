@@ -13,10 +13,10 @@ from time import monotonic
 import trio
 
 from wolfscale import logs
-from wolfscale.changes import Changes
 from wolfscale.node.node import Node
 from wolfscale.proxy.cluster.read_lease import RESPONSE
 from wolfscale.proxy.cluster.shared_numbers import SharedNumbers
+from wolfscale.tasks.changes import Changes
 
 log = logs.logger("wolfscale.app.read_leases")
 

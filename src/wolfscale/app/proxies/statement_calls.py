@@ -20,7 +20,7 @@ from wolfscale.proxy.cluster.node_names import node_name
 from wolfscale.proxy.cluster.statement_rows import author_of, statement_rows
 from wolfscale.proxy.cluster.statement_totals import Entry, StatementTable
 from wolfscale.proxy.errors import ControlLost
-from wolfscale.statement_report import Author, StatementOrder, StatementReport, StatementRow
+from wolfscale.reports.statements import Author, StatementOrder, StatementReport, StatementRow
 
 STATEMENTS = "sessions.statements"
 WORKER_SECONDS = 1.5

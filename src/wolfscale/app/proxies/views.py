@@ -16,13 +16,11 @@ from wolfscale.app.node.announcement import Announcement
 from wolfscale.app.node.leader_change import missing_for_majority
 from wolfscale.app.proxies.read_leases import ReadLeases
 from wolfscale.app.proxies.readers import Readers
-from wolfscale.changes import Changes
 from wolfscale.config import Config
-from wolfscale.locked_slots import LockedSlots
 from wolfscale.mysql.changed_tables import TableName
-from wolfscale.net.timers import sleep_aligned
 from wolfscale.node.node import Node
-from wolfscale.pacing import Pacing
+from wolfscale.orders.locked_slots import LockedSlots
+from wolfscale.orders.pacing import Pacing
 from wolfscale.proxy.cluster.isolation import Contact, Isolation
 from wolfscale.proxy.cluster.progress import Progress
 from wolfscale.proxy.cluster.shared_numbers import SharedNumbers
@@ -34,6 +32,8 @@ from wolfscale.replication.log.recent_changes import RecentStatements
 from wolfscale.replication.mariadb.database import Database
 from wolfscale.replication.mariadb.hardening import requires_tls, tls_1_3_only
 from wolfscale.replication.members.orders import Orders, decode_orders
+from wolfscale.tasks.changes import Changes
+from wolfscale.tasks.timers import sleep_aligned
 
 POLL_SECONDS = 0.5
 """The node checks this often whether it is cut off from the leader."""

@@ -23,7 +23,6 @@ from wolfscale.host.priority import raise_priority
 from wolfscale.net.bell import Bell
 from wolfscale.net.host_names import HostNames
 from wolfscale.net.reactor import EventLoop
-from wolfscale.net.timers import sleep_aligned
 from wolfscale.node.peers.acceptor import Acceptor
 from wolfscale.node.peers.dialer import Dialer
 from wolfscale.node.peers.tls import Credentials
@@ -37,6 +36,7 @@ from wolfscale.proxy.cluster.view import View, Views
 from wolfscale.proxy.errors import ControlLost
 from wolfscale.proxy.listener import Listener
 from wolfscale.proxy.statistics import Statistics
+from wolfscale.tasks.timers import sleep_aligned
 
 log = logs.logger("wolfscale.app.worker")
 

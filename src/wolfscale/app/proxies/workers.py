@@ -24,7 +24,6 @@ from wolfscale.app.proxies.tls_settings import tls_options
 from wolfscale.app.proxies.views import ViewPublisher
 from wolfscale.app.proxies.worker_options import WorkerOptions
 from wolfscale.app.watchdog.children import watched_child
-from wolfscale.changes import Changes
 from wolfscale.config import Config, parse_address
 from wolfscale.errors import first_leaf
 from wolfscale.proxy.cluster.control_stream import Caller, serve_control
@@ -35,6 +34,7 @@ from wolfscale.proxy.cluster.worker_settings import WorkerSettings
 from wolfscale.proxy.errors import ControlLost
 from wolfscale.proxy.session.ids import WORKERS
 from wolfscale.replication.mariadb.server.children import Child
+from wolfscale.tasks.changes import Changes
 
 log = logs.logger("wolfscale.app.workers")
 

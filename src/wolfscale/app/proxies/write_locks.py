@@ -18,18 +18,18 @@ from wolfscale.app.node.announcement import Announcement
 from wolfscale.app.proxies.lock_search import LockSearch
 from wolfscale.app.proxies.split.lock_calls import CALL_SECONDS, WORKER_SECONDS, RollCall
 from wolfscale.app.proxies.zone_calls import ZoneCalls
-from wolfscale.changes import Changes
 from wolfscale.errors import WolfScaleError
-from wolfscale.locked_slots import ANY_TABLE, STILL_LOCKED, LockedSlots
 from wolfscale.mysql.table_locks import TableLock
 from wolfscale.node.errors import RpcFailed
 from wolfscale.node.node import Node
 from wolfscale.node.peers.rpc import UNKNOWN_CALL
+from wolfscale.orders.locked_slots import ANY_TABLE, STILL_LOCKED, LockedSlots
 from wolfscale.proxy.cluster.control_stream import Caller
 from wolfscale.proxy.cluster.progress import Progress
 from wolfscale.proxy.cluster.table_changes import slot_of
 from wolfscale.proxy.cluster.write_locks import LAPSE_SECONDS, RENEW_SECONDS
 from wolfscale.replication.errors import DatabaseUnavailable
+from wolfscale.tasks.changes import Changes
 
 REPORT = "locks.write_locked_tables"
 REPORT_WITHOUT_TABLES = "locks.write_locks"

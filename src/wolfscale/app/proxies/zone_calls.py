@@ -10,8 +10,8 @@ import trio
 from wolfscale import logs
 from wolfscale.app.proxies.zone_search import ZoneSearch
 from wolfscale.errors import WolfScaleError
-from wolfscale.mariadb_versions import COMPUTES_ALL_COLUMNS, parse_version
 from wolfscale.mysql.client import Connection, Result
+from wolfscale.mysql.mariadb_versions import COMPUTES_ALL_COLUMNS, parse_version
 from wolfscale.mysql.writes import COMPUTED_ZONE, Write
 from wolfscale.node.errors import RpcFailed
 from wolfscale.node.node import Node

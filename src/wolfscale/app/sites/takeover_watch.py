@@ -12,13 +12,13 @@ from wolfscale import logs
 from wolfscale.app.sites.left_out import find_replacement
 from wolfscale.app.sites.survey import REPORT, REPORT_SECONDS, Report
 from wolfscale.net.streams import NonblockingStream
-from wolfscale.net.timers import sleep_aligned
 from wolfscale.node.errors import RpcError
 from wolfscale.node.membership.replacement import Replacement, store_replacement
 from wolfscale.node.node import Node
 from wolfscale.node.peers.acceptor import StreamHandler
 from wolfscale.node.peers.rpc import RpcClient
 from wolfscale.raft.types import NodeId
+from wolfscale.tasks.timers import sleep_aligned
 
 log = logs.logger("wolfscale.app.sites")
 

@@ -19,10 +19,10 @@ import trio
 from wolfscale import logs
 from wolfscale.app.proxies.leader_links import LeaderLinks
 from wolfscale.errors import first_leaf
-from wolfscale.locked_slots import STILL_LOCKED
 from wolfscale.node.errors import NodeError, StreamRefused
 from wolfscale.node.membership.takeover import TERM_GAP
 from wolfscale.node.peers.dialer import Dialer
+from wolfscale.orders.locked_slots import STILL_LOCKED
 from wolfscale.proxy.cluster.control_stream import ControlClient, Handler
 from wolfscale.proxy.cluster.declared_calls import DECLARATIONS, OnNewTerm
 from wolfscale.proxy.cluster.isolation import Contact, Isolation

@@ -11,7 +11,7 @@ import trio
 
 from wolfscale.host.hangs import STEP_SECONDS
 from wolfscale.host.heartbeat import STACK_SIGNAL, Heartbeat
-from wolfscale.net.timers import sleep_aligned
+from wolfscale.tasks.timers import sleep_aligned
 
 
 async def beat(heartbeat: Heartbeat, stack_descriptor: int) -> None:

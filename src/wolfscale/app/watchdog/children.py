@@ -12,8 +12,8 @@ import trio
 from wolfscale import logs
 from wolfscale.host.hangs import STEP_SECONDS, Silence, activity_of
 from wolfscale.host.heartbeat import OF_CHILD, STACK_SIGNAL, Heartbeat
-from wolfscale.net.timers import sleep_aligned
 from wolfscale.replication.mariadb.server.children import Child, spawn
+from wolfscale.tasks.timers import sleep_aligned
 
 log = logs.logger("wolfscale.app.watchdog")
 

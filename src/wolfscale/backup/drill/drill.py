@@ -32,7 +32,7 @@ from wolfscale.replication.mariadb.database import Database
 from wolfscale.replication.mariadb.server.managed import ManagedServer
 from wolfscale.replication.members.backups import ComparisonRequest, Drill, Outcome
 from wolfscale.replication.recovery.backup_programs import beside
-from wolfscale.wording import counted
+from wolfscale.reports.wording import counted
 
 UPLOAD_SECONDS: Final = 30.0
 """The store gets this long beyond the time between two uploads, for the upload itself or a new keeper."""

@@ -27,7 +27,6 @@ from wolfscale.backup.store.names import VERSION, Manifest, Suspicion, backup_na
 from wolfscale.backup.store.rclone import Remote
 from wolfscale.backup.take import settings_of, take
 from wolfscale.backup.writer import BackupWriter
-from wolfscale.changes import Changes
 from wolfscale.errors import InvariantError, WolfScaleError
 from wolfscale.mysql.binlog.errors import BinlogError
 from wolfscale.mysql.binlog.gtid import Gtid, parse_gtid
@@ -37,6 +36,7 @@ from wolfscale.replication.mariadb.server.process import Account
 from wolfscale.replication.members.backups import KeeperReport, Restorable, WrongData
 from wolfscale.replication.recovery.backup_programs import RunningServer
 from wolfscale.replication.recovery.node_record import RECORD_FILE
+from wolfscale.tasks.changes import Changes
 
 log = logs.logger("wolfscale.backup.keeper")
 

@@ -9,8 +9,8 @@ from importlib.resources import files
 from wolfscale.importing.check.finding import Finding
 from wolfscale.importing.check.servers import Server
 from wolfscale.importing.from_mysql import COLLATIONS, sql_mode_of
-from wolfscale.mariadb_versions import OLDEST, is_newer, series_name, series_of, shown
 from wolfscale.mysql.literals import literal
+from wolfscale.mysql.mariadb_versions import OLDEST, is_newer, series_name, series_of, shown
 from wolfscale.mysql.variables import Names, may_be_secret, may_matter
 
 MYSQL_MAJOR = 8

@@ -6,7 +6,6 @@ from dataclasses import replace
 import trio
 
 from wolfscale import logs
-from wolfscale.changes import Changes
 from wolfscale.errors import WolfScaleError
 from wolfscale.node.driver import Driver
 from wolfscale.node.errors import JoinRefused, RpcError
@@ -17,6 +16,7 @@ from wolfscale.node.options import NodeOptions
 from wolfscale.node.peers.rpc import RpcClient
 from wolfscale.raft.errors import RaftError
 from wolfscale.raft.types import LogBase, Member, Membership, NodeId, Suffrage
+from wolfscale.tasks.changes import Changes
 
 log = logs.logger("wolfscale.node.residence")
 

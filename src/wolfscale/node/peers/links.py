@@ -14,7 +14,6 @@ import msgspec
 import trio
 
 from wolfscale import logs
-from wolfscale.changes import Changes
 from wolfscale.net.channels import Handler
 from wolfscale.net.dead_peers import unheard_ms
 from wolfscale.net.frames import FrameError
@@ -27,6 +26,7 @@ from wolfscale.raft.errors import RaftError
 from wolfscale.raft.history import History
 from wolfscale.raft.messages import LEASE_MESSAGES, Message
 from wolfscale.raft.types import Member, NodeId
+from wolfscale.tasks.changes import Changes
 
 log = logs.logger("wolfscale.node.links")
 

@@ -6,11 +6,11 @@ from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 
 import trio
 
-from wolfscale.mariadb_versions import LOGS_CONNECTION_ID, OLDEST, REPORTS_EACH_OPTION, parse_version
 from wolfscale.mysql.constants import Command, Status
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ConnectionLost, RemoteProtocolError, ServerError
 from wolfscale.mysql.framing import packet
+from wolfscale.mysql.mariadb_versions import LOGS_CONNECTION_ID, OLDEST, REPORTS_EACH_OPTION, parse_version
 from wolfscale.mysql.own_queries import NO_ROWS, select
 from wolfscale.mysql.results import Column, Rows, text_rows
 from wolfscale.mysql.session_reset import identity_check

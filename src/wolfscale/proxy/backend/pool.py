@@ -26,11 +26,11 @@ from wolfscale.mysql.handshake import HandshakeResponse
 from wolfscale.mysql.proxy_protocol import client_address
 from wolfscale.mysql.session_reset import END_SESSION, parse_ended
 from wolfscale.net.streams import NonblockingStream
-from wolfscale.net.timers import sleep_aligned
 from wolfscale.proxy.backend.connection import BackendConnection
 from wolfscale.proxy.backend.credentials import Credentials
 from wolfscale.proxy.cluster.processes import SPARE
 from wolfscale.proxy.cluster.view import View
+from wolfscale.tasks.timers import sleep_aligned
 
 MAX_ENTRIES = 64
 """A worker pools at most this many connections."""

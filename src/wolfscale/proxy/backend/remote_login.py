@@ -20,11 +20,11 @@ from typing import TypeVar
 import msgspec
 import trio
 
-from wolfscale.mariadb_versions import OLDEST, parse_version
 from wolfscale.mysql.constants import Status
 from wolfscale.mysql.errors import ConnectionLost, RemoteProtocolError, ServerError
 from wolfscale.mysql.framing import pieces
 from wolfscale.mysql.handshake import HandshakeResponse
+from wolfscale.mysql.mariadb_versions import OLDEST, parse_version
 from wolfscale.mysql.transport import PacketStream
 from wolfscale.proxy.backend.connection import RECEIVE_BYTES, BackendConnection
 from wolfscale.proxy.backend.credentials import Credentials

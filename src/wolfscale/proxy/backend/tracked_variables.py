@@ -3,7 +3,7 @@
 import functools
 from collections.abc import Mapping, Sequence
 
-from wolfscale.mariadb_versions import STORAGE_ENGINE, TRANSACTION_VARIABLES, Version
+from wolfscale.mysql.mariadb_versions import STORAGE_ENGINE, TRANSACTION_VARIABLES, Version
 from wolfscale.mysql.own_queries import select
 from wolfscale.proxy.backend.timeouts import TIMEOUT_VARIABLES
 from wolfscale.proxy.rules.refusals import WATCHED_VARIABLES

@@ -15,7 +15,7 @@ from wolfscale.proxy.cluster.error_reports import ErrorReport
 from wolfscale.proxy.cluster.kill_calls import KillCall, Killed
 from wolfscale.proxy.cluster.plain_names import Plainness
 from wolfscale.proxy.cluster.processes import Processes
-from wolfscale.statement_report import StatementOrder, StatementReport
+from wolfscale.reports.statements import StatementOrder, StatementReport
 
 Ask = Callable[..., Awaitable[Any]]
 """This function sends a request to the node, as `Caller.request` does."""

@@ -7,7 +7,7 @@ notified.
 
 from collections.abc import Iterable
 
-from wolfscale.locked_slots import ANY_TABLE, STILL_LOCKED, LockedSlots
+from wolfscale.orders.locked_slots import ANY_TABLE, STILL_LOCKED, LockedSlots
 from wolfscale.proxy.cluster.shared_numbers import TERMS, SharedNumbers
 
 _MISSED = ANY_TABLE - 1

@@ -6,13 +6,13 @@ from contextlib import AbstractContextManager
 import msgspec
 import trio
 
-from wolfscale.changes import Changes
-from wolfscale.locked_slots import LockedSlots
 from wolfscale.net.host_names import Hosts
-from wolfscale.pacing import Pacing
+from wolfscale.orders.locked_slots import LockedSlots
+from wolfscale.orders.pacing import Pacing
 from wolfscale.proxy.cluster.plain_names import PlainNames
 from wolfscale.proxy.cluster.progress import Progress
 from wolfscale.proxy.cluster.read_lease import ReadLease
+from wolfscale.tasks.changes import Changes
 
 
 class View(msgspec.Struct, frozen=True, kw_only=True):

@@ -17,8 +17,8 @@ import itertools
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 
-from wolfscale.mariadb_versions import BLOCK_ENCRYPTION_MODE, Version
 from wolfscale.mysql.lexer import Token, TokenKind, starts_with, words_of
+from wolfscale.mysql.mariadb_versions import BLOCK_ENCRYPTION_MODE, Version
 from wolfscale.proxy.rules.table_changes import (
     depends_on_order,
     has_nondeterministic_default,

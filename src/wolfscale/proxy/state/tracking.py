@@ -11,10 +11,10 @@ import contextlib
 import re
 from collections.abc import Callable
 
-from wolfscale.mariadb_versions import TRANSACTION_VARIABLES, Version
 from wolfscale.mysql.constants import Command, Status
 from wolfscale.mysql.errors import ServerError
 from wolfscale.mysql.lexer import LexerMode, decode_sql, tokenize, version_number
+from wolfscale.mysql.mariadb_versions import TRANSACTION_VARIABLES, Version
 from wolfscale.mysql.own_queries import select
 from wolfscale.proxy.backend.connection import BackendConnection
 from wolfscale.proxy.backend.tracked_variables import KEEP_TRACKING, MISREPORTED_VARIABLES

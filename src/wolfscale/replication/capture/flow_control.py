@@ -24,7 +24,7 @@ from wolfscale.mysql.binlog.groups import GroupSlice
 from wolfscale.mysql.binlog.gtid import Gtid
 from wolfscale.mysql.binlog.primary_dump import Checkpoint
 from wolfscale.mysql.binlog.rows import main_table
-from wolfscale.pacing import Pacing
+from wolfscale.orders.pacing import Pacing
 from wolfscale.replication.capture.groups import CaptureStatistics
 from wolfscale.replication.capture.pacer import Pacer
 from wolfscale.replication.capture.work_history import GROUP_WORK, LARGE_BYTES, WorkHistory

@@ -12,7 +12,6 @@ from functools import partial
 import trio
 
 from wolfscale.mysql.changed_tables import TableName
-from wolfscale.net.timers import sleep_aligned
 from wolfscale.replication.comparison.definitions import STATEMENT_TABLES
 from wolfscale.replication.comparison.findings import Findings
 from wolfscale.replication.comparison.judge import Judge
@@ -21,6 +20,7 @@ from wolfscale.replication.comparison.report import Report
 from wolfscale.replication.members.cluster import Cluster
 from wolfscale.replication.members.damage import DEFINITIONS
 from wolfscale.replication.members.notice import Cause
+from wolfscale.tasks.timers import sleep_aligned
 
 SHARE = 0.5
 """The servers are read for this share of the time while there is news."""

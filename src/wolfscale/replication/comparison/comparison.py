@@ -13,12 +13,12 @@ from typing import Generic, TypeVar
 
 import trio
 
-from wolfscale.mariadb_versions import series_of
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.client import Row
 from wolfscale.mysql.error_numbers import Errno, is_corruption
 from wolfscale.mysql.errors import ServerError
 from wolfscale.mysql.literals import literal
+from wolfscale.mysql.mariadb_versions import series_of
 from wolfscale.replication.comparison.definitions import (
     PROGRAM_TABLES,
     as_shown,

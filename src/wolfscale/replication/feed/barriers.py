@@ -7,12 +7,12 @@ from typing import Protocol
 import trio
 
 from wolfscale import logs
-from wolfscale.changes import Changes
 from wolfscale.mysql.binlog.gtid import Gtid
 from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.replication.errors import WritebackLost
 from wolfscale.replication.feed.session import ReplicaGone
 from wolfscale.replication.mariadb.filesystem import describe_fault
+from wolfscale.tasks.changes import Changes
 
 log = logs.logger("wolfscale.replication.served_groups")
 

@@ -16,7 +16,6 @@ from contextlib import contextmanager, suppress
 import trio
 
 from wolfscale import logs
-from wolfscale.changes import Changes
 from wolfscale.errors import WolfScaleError, first_leaf
 from wolfscale.host.system_calls import TCP_NOTSENT_LOWAT
 from wolfscale.mysql.auth import double_sha1, sha1_of_password
@@ -37,6 +36,7 @@ from wolfscale.replication.log.interface import ReplicatedLog
 from wolfscale.replication.log.pace import READERS_SECONDS, Pace
 from wolfscale.replication.log.start_position import POSITION_ERRNO, find_start
 from wolfscale.replication.mariadb.replica.demand import Demand
+from wolfscale.tasks.changes import Changes
 
 log = logs.logger("wolfscale.replication.feed")
 

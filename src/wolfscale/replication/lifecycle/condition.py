@@ -1,7 +1,6 @@
 """The node tracks its MariaDB's state, the reason for that state and its lag, and reports them to peers."""
 
-from wolfscale.changes import Changes
-from wolfscale.pacing import Pacing
+from wolfscale.orders.pacing import Pacing
 from wolfscale.replication.lifecycle.clone_need import Cloning
 from wolfscale.replication.lifecycle.context import DatabaseContext
 from wolfscale.replication.lifecycle.leadership_transfer import LeadershipTransfer
@@ -12,6 +11,7 @@ from wolfscale.replication.mariadb.replica.applied import AppliedTracker
 from wolfscale.replication.members.notice import MemberNotice
 from wolfscale.replication.members.steps import SERVING, DatabaseState
 from wolfscale.replication.recovery.decision import CloneNeeded
+from wolfscale.tasks.changes import Changes
 
 DEPOSED = "its term is over"
 

@@ -3,7 +3,6 @@
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from wolfscale.changes import Changes
 from wolfscale.replication.alters.open_alters import OpenAlters
 from wolfscale.replication.alters.schema_changes import SchemaChanges
 from wolfscale.replication.feed.barriers import FeedBarriers
@@ -18,7 +17,8 @@ from wolfscale.replication.recovery.durable_intent_mark import DurableIntentMark
 from wolfscale.replication.recovery.open_intents import OpenIntents
 from wolfscale.replication.repair.context import ConflictContext, RepairContext
 from wolfscale.replication.repair.lost_rows import EmptiedTables
-from wolfscale.side_tasks import SideTasks
+from wolfscale.tasks.changes import Changes
+from wolfscale.tasks.side_tasks import SideTasks
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -17,20 +17,20 @@ from dataclasses import dataclass
 import trio
 
 from wolfscale import logs
-from wolfscale.changes import Changes
 from wolfscale.host.resources import machine_memory_bytes
-from wolfscale.mariadb_versions import SNAPSHOT_ISOLATION as SNAPSHOT_ISOLATION_BY_DEFAULT
-from wolfscale.mariadb_versions import other_names, parse_version
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ServerError
 from wolfscale.mysql.literals import identifier, literal
+from wolfscale.mysql.mariadb_versions import SNAPSHOT_ISOLATION as SNAPSHOT_ISOLATION_BY_DEFAULT
+from wolfscale.mysql.mariadb_versions import other_names, parse_version
 from wolfscale.replication.mariadb.database import Database
 from wolfscale.replication.mariadb.hardening import hardening_of
 from wolfscale.replication.mariadb.schema import GLOBAL_SETTINGS, SCHEMA
 from wolfscale.replication.mariadb.settings import SNAPSHOT_ISOLATION, TWO_PHASE_ALTER
 from wolfscale.replication.members.settings import ServerVariables, must_agree
 from wolfscale.replication.recovery.open_intents import OpenIntents
+from wolfscale.tasks.changes import Changes
 
 log = logs.logger("wolfscale.replication.global_settings")
 

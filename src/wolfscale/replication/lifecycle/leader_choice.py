@@ -10,13 +10,13 @@ import msgspec
 import trio
 
 from wolfscale import logs
-from wolfscale.net.timers import next_aligned
 from wolfscale.replication.lifecycle.condition import Condition
 from wolfscale.replication.lifecycle.context import DatabaseContext
 from wolfscale.replication.lifecycle.leadership_transfer import LeadershipTransfer
 from wolfscale.replication.lifecycle.version_rules import VersionRules
 from wolfscale.replication.members.notice import Soundness
 from wolfscale.replication.members.succession import Outlook, Succession
+from wolfscale.tasks.timers import next_aligned
 
 log = logs.logger("wolfscale.replication.lifecycle")
 

@@ -3,10 +3,10 @@
 import trio
 
 from wolfscale import logs
-from wolfscale.changes import Changes
 from wolfscale.replication.members.cluster import Cluster
 from wolfscale.replication.members.notice import Soundness
 from wolfscale.replication.members.ranking import successor
+from wolfscale.tasks.changes import Changes
 
 log = logs.logger("wolfscale.replication.lifecycle")
 

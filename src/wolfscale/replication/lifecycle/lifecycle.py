@@ -10,9 +10,8 @@ from collections.abc import Awaitable, Callable
 import trio
 
 from wolfscale import logs
-from wolfscale.changes import Changes
 from wolfscale.errors import InvariantError, WolfScaleError
-from wolfscale.pacing import Pacing
+from wolfscale.orders.pacing import Pacing
 from wolfscale.replication.alters.open_alters import OpenAlters
 from wolfscale.replication.alters.schema_changes import SchemaChanges
 from wolfscale.replication.comparison.arbiter import Arbiter
@@ -59,7 +58,8 @@ from wolfscale.replication.recovery.open_intents import OpenIntents
 from wolfscale.replication.repair.concerns import Concerns
 from wolfscale.replication.repair.corruption import CorruptionChecks
 from wolfscale.replication.repair.lost_rows import EmptiedTables
-from wolfscale.side_tasks import SideTasks
+from wolfscale.tasks.changes import Changes
+from wolfscale.tasks.side_tasks import SideTasks
 
 log = logs.logger("wolfscale.replication.lifecycle")
 

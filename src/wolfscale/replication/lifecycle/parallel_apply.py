@@ -13,7 +13,7 @@ from statistics import fmean
 import trio
 
 from wolfscale import logs
-from wolfscale.mariadb_versions import can_apply_in_parallel
+from wolfscale.mysql.mariadb_versions import can_apply_in_parallel
 from wolfscale.replication.feed.feed import Feed
 from wolfscale.replication.mariadb.database import Database
 from wolfscale.replication.mariadb.lock_waits import lock_holders

@@ -10,12 +10,11 @@ from collections.abc import Awaitable, Callable, Iterable, Set
 
 import trio
 
-from wolfscale.changes import Changes
 from wolfscale.errors import WolfScaleError
 from wolfscale.mysql.binlog.gtid import Gtid
 from wolfscale.mysql.binlog.two_phase_alter import Phase
 from wolfscale.mysql.errors import ConnectionLost, ServerError
-from wolfscale.pacing import Pacing
+from wolfscale.orders.pacing import Pacing
 from wolfscale.replication.capture.capture import Capture
 from wolfscale.replication.capture.flow_control import FlowControl
 from wolfscale.replication.capture.groups import CapturedGroup
@@ -40,6 +39,7 @@ from wolfscale.replication.recovery.boot import end_tenure
 from wolfscale.replication.recovery.decision import Position
 from wolfscale.replication.recovery.node_record import Settled
 from wolfscale.replication.recovery.settler import Settler, primary_position
+from wolfscale.tasks.changes import Changes
 
 BURST_SECONDS = 0.25
 """A burst of non-transactional groups is settled at most this often; groups in between share a round."""

@@ -6,7 +6,7 @@ from dataclasses import replace
 import trio
 
 from wolfscale import logs
-from wolfscale.mariadb_versions import series_of
+from wolfscale.mysql.mariadb_versions import series_of
 from wolfscale.replication.lifecycle.condition import Condition
 from wolfscale.replication.lifecycle.context import DatabaseContext
 from wolfscale.replication.lifecycle.replica import Replica

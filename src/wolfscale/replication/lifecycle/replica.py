@@ -7,9 +7,7 @@ from functools import partial
 import trio
 
 from wolfscale import logs
-from wolfscale.changes import Changes
 from wolfscale.errors import WolfScaleError
-from wolfscale.net.timers import sleep_aligned
 from wolfscale.replication.alters.follower_alters import FollowerAlters
 from wolfscale.replication.errors import Superseded
 from wolfscale.replication.lifecycle.condition import Condition
@@ -25,6 +23,8 @@ from wolfscale.replication.members.candidates import newest_lineage
 from wolfscale.replication.members.notice import Soundness
 from wolfscale.replication.members.steps import DatabaseState
 from wolfscale.replication.recovery.settler import Settler, replica_position
+from wolfscale.tasks.changes import Changes
+from wolfscale.tasks.timers import sleep_aligned
 
 log = logs.logger("wolfscale.replication.replica_role")
 

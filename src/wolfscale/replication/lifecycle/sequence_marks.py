@@ -16,13 +16,13 @@ from dataclasses import dataclass
 import trio
 
 from wolfscale import logs
-from wolfscale.changes import Changes
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.mysql.literals import identifier, literal
 from wolfscale.replication.mariadb.database import Database
 from wolfscale.replication.mariadb.schema import SCHEMA, SEQUENCE_VALUES
 from wolfscale.replication.recovery.open_intents import OpenIntents
+from wolfscale.tasks.changes import Changes
 
 log = logs.logger("wolfscale.replication.sequences")
 

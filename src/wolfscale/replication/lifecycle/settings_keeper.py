@@ -5,11 +5,11 @@ import contextlib
 import trio
 
 from wolfscale.mysql.errors import ConnectionLost, ServerError
-from wolfscale.net.timers import sleep_aligned
 from wolfscale.replication.lifecycle.condition import Condition
 from wolfscale.replication.lifecycle.global_settings import GlobalSettings
 from wolfscale.replication.lifecycle.version_rules import VersionRules
 from wolfscale.replication.members.steps import SERVING
+from wolfscale.tasks.timers import sleep_aligned
 
 POLL_SECONDS = 1.0
 REFRESH_SECONDS = 5.0

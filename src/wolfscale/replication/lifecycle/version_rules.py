@@ -8,7 +8,7 @@ servers wait until their packages are upgraded.
 from collections.abc import Callable, Sequence
 
 from wolfscale import logs
-from wolfscale.mariadb_versions import is_newer, series_name
+from wolfscale.mysql.mariadb_versions import is_newer, series_name
 from wolfscale.replication.feed.feed import Feed
 from wolfscale.replication.log.positions import newest_writer
 from wolfscale.replication.mariadb.database import Database

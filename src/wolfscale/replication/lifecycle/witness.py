@@ -6,10 +6,10 @@ import trio
 
 from wolfscale import logs
 from wolfscale.errors import WolfScaleError
-from wolfscale.net.timers import sleep_aligned
 from wolfscale.replication.lifecycle.leader_choice import PUBLISH_SECONDS
 from wolfscale.replication.mariadb.waits import Waits
 from wolfscale.replication.members.cluster import Cluster
+from wolfscale.tasks.timers import sleep_aligned
 
 log = logs.logger("wolfscale.app.member")
 

@@ -11,14 +11,6 @@ from pathlib import Path
 import trio
 
 from wolfscale import logs
-from wolfscale.changes import Changes
-from wolfscale.mariadb_versions import (
-    NEWEST_TRIED,
-    can_alter_in_two_phases,
-    can_apply_in_parallel,
-    is_untried,
-    shown,
-)
 from wolfscale.mysql.binlog.gtid import Gtid
 from wolfscale.mysql.catalog import Catalog
 from wolfscale.mysql.changed_tables import TableName
@@ -26,6 +18,13 @@ from wolfscale.mysql.client import Connection, Result
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.mysql.literals import literal
+from wolfscale.mysql.mariadb_versions import (
+    NEWEST_TRIED,
+    can_alter_in_two_phases,
+    can_apply_in_parallel,
+    is_untried,
+    shown,
+)
 from wolfscale.mysql.time_zones import QUESTION as TIME_ZONE
 from wolfscale.mysql.time_zones import time_zone
 from wolfscale.replication.log.file_names import BINLOG_PREFIX
@@ -42,6 +41,7 @@ from wolfscale.replication.mariadb.server.password_rules import exempt_from_expi
 from wolfscale.replication.mariadb.server.process import Account, Server, open_connection, program_version
 from wolfscale.replication.mariadb.settings import Boot
 from wolfscale.replication.mariadb.waits import Waits
+from wolfscale.tasks.changes import Changes
 
 log = logs.logger("wolfscale.replication.database")
 

@@ -10,7 +10,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from enum import Enum
 
-from wolfscale.mariadb_versions import NOT_EVERYWHERE, OLDEST, Version, parse_version, shown
+from wolfscale.mysql.mariadb_versions import NOT_EVERYWHERE, OLDEST, Version, parse_version, shown
 from wolfscale.replication.log.file_names import BINLOG_BASE
 from wolfscale.replication.mariadb.ddl_log import DDL_LOG
 from wolfscale.replication.server_errors import ServerUnsupported, SettingsRefused

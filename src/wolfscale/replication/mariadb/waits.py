@@ -7,7 +7,7 @@ from contextlib import contextmanager
 import trio
 
 from wolfscale import logs
-from wolfscale.net.timers import sleep_aligned
+from wolfscale.tasks.timers import sleep_aligned
 
 log = logs.logger("wolfscale.replication.waits")
 

@@ -18,17 +18,17 @@ from contextlib import suppress
 import trio
 
 from wolfscale import logs
-from wolfscale.changes import Changes
 from wolfscale.errors import WolfScaleError
 from wolfscale.mysql.client import Connection, Result
 from wolfscale.mysql.errors import ConnectionLost, ServerError
-from wolfscale.net.timers import sleep_aligned
 from wolfscale.replication.capture.capture import Capture
 from wolfscale.replication.mariadb.database import Database
 from wolfscale.replication.mariadb.filesystem import write_unnamed_file
 from wolfscale.replication.mariadb.held_up import HeldUp
 from wolfscale.replication.mariadb.lock_waits import is_disk_space_awaited, lock_holders
 from wolfscale.replication.mariadb.schema import MARKER_TABLE, SCHEMA
+from wolfscale.tasks.changes import Changes
+from wolfscale.tasks.timers import sleep_aligned
 
 log = logs.logger("wolfscale.replication.progress")
 

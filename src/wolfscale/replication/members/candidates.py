@@ -5,7 +5,7 @@ A server may not understand a newer version's data, so a donor is never newer th
 
 from collections.abc import Iterable, Sequence
 
-from wolfscale.mariadb_versions import is_newer, series_of
+from wolfscale.mysql.mariadb_versions import is_newer, series_of
 from wolfscale.replication.members.cluster import Peer
 from wolfscale.replication.members.damage import soundness
 from wolfscale.replication.members.notice import Soundness, Verification

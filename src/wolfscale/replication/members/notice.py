@@ -12,7 +12,7 @@ from wolfscale.replication.members.last_resorts import LastResorts
 from wolfscale.replication.members.orders import Orders
 from wolfscale.replication.members.slowness import SlownessNotice
 from wolfscale.replication.members.steps import DatabaseState
-from wolfscale.side_tasks import FailedTask
+from wolfscale.tasks.side_tasks import FailedTask
 
 
 class CloneProgress(msgspec.Struct, frozen=True, kw_only=True):

@@ -2,8 +2,8 @@
 
 import msgspec
 
-from wolfscale.locked_slots import LockedSlots
-from wolfscale.pacing import Pacing
+from wolfscale.orders.locked_slots import LockedSlots
+from wolfscale.orders.pacing import Pacing
 
 
 class Orders(msgspec.Struct, frozen=True, kw_only=True):

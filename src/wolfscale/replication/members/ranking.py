@@ -8,7 +8,7 @@ applies, and which member a switchover picks.
 import math
 from collections.abc import Iterable
 
-from wolfscale.mariadb_versions import is_newer
+from wolfscale.mysql.mariadb_versions import is_newer
 from wolfscale.replication.members.backlog import USUAL_ENTRIES_PER_SECOND
 from wolfscale.replication.members.candidates import newest_lineage
 from wolfscale.replication.members.cluster import Peer

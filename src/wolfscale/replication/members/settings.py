@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping
 
 import msgspec
 
-from wolfscale.mariadb_versions import parse_version
+from wolfscale.mysql.mariadb_versions import parse_version
 from wolfscale.mysql.redaction import shorten
 from wolfscale.mysql.variables import Names, may_be_secret, may_matter
 

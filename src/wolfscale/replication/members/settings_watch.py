@@ -11,7 +11,6 @@ from collections.abc import Awaitable, Callable, Mapping
 import msgspec
 
 from wolfscale.errors import WolfScaleError
-from wolfscale.net.timers import sleep_aligned
 from wolfscale.replication.members.settings import (
     Difference,
     MemberSettings,
@@ -19,6 +18,7 @@ from wolfscale.replication.members.settings import (
     differences,
     without_secrets,
 )
+from wolfscale.tasks.timers import sleep_aligned
 
 RPC = "settings.show"
 POLL_SECONDS = 1.0

@@ -9,7 +9,7 @@ import math
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from wolfscale.mariadb_versions import is_newer
+from wolfscale.mysql.mariadb_versions import is_newer
 from wolfscale.replication.members.cluster import Peer
 from wolfscale.replication.members.ranking import (
     CURRENT_SECONDS,

@@ -30,7 +30,7 @@ from wolfscale.replication.recovery.backup_spool import Spool
 from wolfscale.replication.recovery.backup_stages import joined_stages
 from wolfscale.replication.recovery.clone_files import BACKUP_OPTIONS, private_options_file
 from wolfscale.replication.server_errors import CloneFailed
-from wolfscale.threads import in_thread
+from wolfscale.tasks.threads import in_thread
 
 CHUNK_BYTES = 256 * 1024
 _POSITION = re.compile(r"GTID of the last change '([^']*)'")

@@ -6,12 +6,12 @@ in MariaDB may still be executing. So an intent stays open until the server no l
 
 from collections.abc import Collection
 
-from wolfscale.changes import Changes
 from wolfscale.mysql.changed_tables import TableName, changed_tables
 from wolfscale.mysql.errors import ServerError
-from wolfscale.net.timers import sleep_aligned
 from wolfscale.replication.mariadb.database import Database
 from wolfscale.replication.recovery.durable_intent_mark import DurableIntentMark
+from wolfscale.tasks.changes import Changes
+from wolfscale.tasks.timers import sleep_aligned
 
 SWEEP_SECONDS = 2.0
 

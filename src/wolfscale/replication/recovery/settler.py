@@ -17,7 +17,6 @@ import trio
 
 from wolfscale.mysql.binlog.events import Statement
 from wolfscale.mysql.binlog.gtid import Gtid
-from wolfscale.net.timers import sleep_aligned
 from wolfscale.replication.errors import WritebackLost
 from wolfscale.replication.mariadb.binlog_files import BinlogPosition
 from wolfscale.replication.mariadb.database import Database
@@ -27,6 +26,7 @@ from wolfscale.replication.recovery.durable_intent_mark import DurableIntentMark
 from wolfscale.replication.recovery.fingerprint import fingerprint
 from wolfscale.replication.recovery.node_record import RecordStore, Settled, Unsettled
 from wolfscale.replication.recovery.running_statements import RunningStatements
+from wolfscale.tasks.timers import sleep_aligned
 
 ROUND_SECONDS = 1.0
 FIRST_POLL_SECONDS, LAST_POLL_SECONDS = 0.005, 0.05

@@ -10,7 +10,7 @@ from pathlib import Path
 import trio
 
 from wolfscale import logs
-from wolfscale.mariadb_versions import is_newer, series_name, series_of
+from wolfscale.mysql.mariadb_versions import is_newer, series_name, series_of
 from wolfscale.replication.mariadb.database import Database
 from wolfscale.replication.mariadb.server.children import run_to_end
 from wolfscale.replication.mariadb.server.managed import find_program

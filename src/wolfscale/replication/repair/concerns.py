@@ -7,9 +7,7 @@ from contextlib import suppress
 import trio
 from msgspec.structs import replace
 
-from wolfscale.changes import Changes
 from wolfscale.mysql.changed_tables import TableName
-from wolfscale.net.timers import sleep_aligned
 from wolfscale.replication.comparison.findings import Findings
 from wolfscale.replication.log.positions import CommittedSequence
 from wolfscale.replication.log.table_history import later_names
@@ -18,6 +16,8 @@ from wolfscale.replication.members.damage import soundness, undecided
 from wolfscale.replication.members.notice import Cause, Concern, Soundness
 from wolfscale.replication.recovery.node_record import RecordStore
 from wolfscale.replication.repair.last_resort_store import LastResortStore
+from wolfscale.tasks.changes import Changes
+from wolfscale.tasks.timers import sleep_aligned
 
 MAX_REPORTED = 30
 """A notice names no more concerns than this; the others follow when these are cleared."""

@@ -15,7 +15,6 @@ from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.error_numbers import is_corruption
 from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.mysql.literals import identifier
-from wolfscale.net.timers import sleep_aligned
 from wolfscale.replication.comparison.comparison import PASSING_ERRNOS
 from wolfscale.replication.comparison.reader import (
     LocalReader,
@@ -28,6 +27,7 @@ from wolfscale.replication.comparison.reader import (
 from wolfscale.replication.comparison.rows import describe
 from wolfscale.replication.members.notice import Cause
 from wolfscale.replication.repair.context import RepairContext
+from wolfscale.tasks.timers import sleep_aligned
 
 log = logs.logger("wolfscale.replication.repair")
 

@@ -7,9 +7,9 @@ from collections.abc import Collection, Sequence
 from functools import partial
 
 from wolfscale import logs
-from wolfscale.mariadb_versions import series_of
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.errors import ServerError
+from wolfscale.mysql.mariadb_versions import series_of
 from wolfscale.replication.comparison.comparison import PASSING_ERRNOS, is_redefined
 from wolfscale.replication.comparison.definitions import STATEMENT_TABLES, reached_by_cascades
 from wolfscale.replication.comparison.reader import ReaderLost, on_each, rows_of

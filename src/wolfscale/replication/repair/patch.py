@@ -42,7 +42,7 @@ from wolfscale.replication.repair.redefinition import Redefinition
 from wolfscale.replication.repair.saved_rows import SavedRows, append_with_room, as_inserts
 from wolfscale.replication.repair.wrong_indexes import REBUILD, has_wrong_index
 from wolfscale.replication.repair.zoned_indexes import wrong_in_utc
-from wolfscale.threads import in_thread
+from wolfscale.tasks.threads import in_thread
 
 BUCKETS = 4096
 """A chunk that differs is cut into this many parts by a hash of its rows, and only parts are fetched."""

@@ -2,7 +2,7 @@
 
 import trio
 
-from wolfscale.mariadb_versions import series_of
+from wolfscale.mysql.mariadb_versions import series_of
 from wolfscale.replication.mariadb.database import Database
 from wolfscale.replication.members.candidates import are_stranded
 from wolfscale.replication.members.cluster import Cluster, Peer, primary_of

@@ -337,7 +337,7 @@ async def test_directory_that_the_servers_user_cannot_reach_is_named() -> None:
 async def test_server_newer_than_any_that_was_tried_runs_with_one_warning(
     monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
-    monkeypatch.setattr("wolfscale.mariadb_versions.NEWEST_TRIED", (10, 5))
+    monkeypatch.setattr("wolfscale.mysql.mariadb_versions.NEWEST_TRIED", (10, 5))
     async with fresh_node() as node:
         for _ in range(2):
             await node.database.start(Boot())

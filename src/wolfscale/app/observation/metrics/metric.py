@@ -4,7 +4,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from enum import StrEnum
 
-from wolfscale.histogram import Histogram
+from wolfscale.reports.histogram import Histogram
 
 
 class Kind(StrEnum):

@@ -27,12 +27,12 @@ from wolfscale.app.observation.metrics.raft import failover_samples, peer_sample
 from wolfscale.app.observation.metrics.replication import capture_samples, feed_samples
 from wolfscale.app.observation.metrics.table import METRICS
 from wolfscale.app.observation.metrics.wal import wal_samples
-from wolfscale.histogram import Histogram
 from wolfscale.node.node import Node
 from wolfscale.node.storage.raft_storage import RaftStorage
 from wolfscale.replication.feed.feed import Feed
 from wolfscale.replication.lifecycle.lifecycle import Lifecycle
 from wolfscale.replication.members.notice import MemberNotice
+from wolfscale.reports.histogram import Histogram
 
 
 class SampleCollector(Collector):

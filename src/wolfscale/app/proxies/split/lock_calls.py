@@ -17,10 +17,8 @@ import trio
 
 from wolfscale.app.node.announcement import Announcement
 from wolfscale.app.proxies.views import ViewPublisher
-from wolfscale.changes import Changes
 from wolfscale.errors import WolfScaleError
 from wolfscale.mysql.changed_tables import TableName
-from wolfscale.net.timers import sleep_aligned
 from wolfscale.node.errors import RpcFailed
 from wolfscale.node.node import Node
 from wolfscale.node.peers.rpc import UNKNOWN_CALL
@@ -30,6 +28,8 @@ from wolfscale.proxy.cluster.table_changes import folded
 from wolfscale.raft.types import Member, Suffrage
 from wolfscale.replication.errors import DatabaseUnavailable
 from wolfscale.replication.members.notice import decode_notice
+from wolfscale.tasks.changes import Changes
+from wolfscale.tasks.timers import sleep_aligned
 
 DEMAND = "locks.demand"
 LOCK_TABLES = "locks.lock_tables"

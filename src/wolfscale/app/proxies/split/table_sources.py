@@ -8,7 +8,6 @@ from contextlib import suppress
 import trio
 
 from wolfscale.app.proxies.name_lookup import session_columns
-from wolfscale.changes import Changes
 from wolfscale.errors import WolfScaleError
 from wolfscale.mysql.catalog import Catalog, Query, is_table
 from wolfscale.mysql.changed_tables import TableName
@@ -18,6 +17,7 @@ from wolfscale.proxy.cluster.table_changes import (
     PublishedChanges,
     slot_of,
 )
+from wolfscale.tasks.changes import Changes
 
 LOOKUP_SECONDS = 5.0
 """The lookup of a table's definition goes on for this long, also when no client waits for it any more."""

@@ -8,7 +8,6 @@ from time import monotonic
 import trio
 
 from wolfscale.app.proxies.split.table_sources import TableSources
-from wolfscale.changes import Changes
 from wolfscale.errors import WolfScaleError
 from wolfscale.mysql.catalog import Query
 from wolfscale.mysql.changed_tables import TableName
@@ -25,6 +24,7 @@ from wolfscale.replication.log.interface import ReplicatedLog
 from wolfscale.replication.log.positions import CommittedSequence, newest_group
 from wolfscale.replication.log.recent_changes import MAX_ENTRIES
 from wolfscale.replication.log.recent_tables import Change, RecentTables
+from wolfscale.tasks.changes import Changes
 
 LOG_SECONDS, SERVER_SECONDS = 0.05, 0.25
 """A client waits this long for the log, and once for a table's definition; then the leader reads."""

@@ -30,7 +30,7 @@ from wolfscale.proxy.session.admin.proxy_statements import (
 )
 from wolfscale.proxy.session.admin.session_list import SESSION_COLUMNS
 from wolfscale.proxy.statistics import Statistics
-from wolfscale.wording import counted
+from wolfscale.reports.wording import counted
 
 Rows = tuple[Sequence[str], list[Sequence[str]]]
 """A result consists of column names, and of rows with one value per column."""

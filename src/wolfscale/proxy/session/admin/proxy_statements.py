@@ -25,7 +25,7 @@ from wolfscale.proxy.cluster.consistency import Level
 from wolfscale.proxy.errors import ProxyError
 from wolfscale.proxy.sql.node_choice import checked_node
 from wolfscale.proxy.sql.set_statement import Assignment, Scope, parse_assignments
-from wolfscale.statement_report import MAX_ROWS, StatementOrder
+from wolfscale.reports.statements import MAX_ROWS, StatementOrder
 
 _LEVEL, _SPLITS, _NODE = _VARIABLES = (
     "WOLFSCALE_CONSISTENCY",

@@ -9,7 +9,7 @@ from wolfscale.proxy.errors import ControlLost, ProxyError
 from wolfscale.proxy.execution.context import SessionContext
 from wolfscale.proxy.session.admin.kill import account_user, may_see_others
 from wolfscale.proxy.session.admin.process_lists import number_column
-from wolfscale.statement_report import StatementOrder, StatementReport, StatementRow
+from wolfscale.reports.statements import StatementOrder, StatementReport, StatementRow
 
 STATEMENT_COLUMNS = (
     Column(name=b"Digest", length=48),

@@ -8,7 +8,6 @@ is up to date the tracker sends no query, and otherwise about one for each batch
 import trio
 
 from wolfscale import logs
-from wolfscale.changes import Changes
 from wolfscale.mysql.binlog.gtid import Gtid
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.errors import ConnectionLost, ServerError
@@ -19,6 +18,7 @@ from wolfscale.replication.log.gtid_position import parse_position
 from wolfscale.replication.log.interface import ReplicatedLog
 from wolfscale.replication.log.positions import CommittedSequence
 from wolfscale.replication.mariadb.replica.demand import Demand
+from wolfscale.tasks.changes import Changes
 
 log = logs.logger("wolfscale.replication.applied")
 

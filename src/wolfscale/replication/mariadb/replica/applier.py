@@ -11,7 +11,6 @@ from dataclasses import replace
 
 import trio
 
-from wolfscale.changes import Changes
 from wolfscale.errors import InvariantError, WolfScaleError
 from wolfscale.mysql.errors import ConnectionLost
 from wolfscale.replication.mariadb.replica.applier_state import Action, ApplierState
@@ -22,6 +21,7 @@ from wolfscale.replication.mariadb.replica.replica_threads import (
     Source,
     failure,
 )
+from wolfscale.tasks.changes import Changes
 
 RETRY_SECONDS = 1.0
 STRICT_SECONDS = 10.0

@@ -7,10 +7,10 @@ import trio
 
 from wolfscale import logs
 from wolfscale.errors import WolfScaleError
-from wolfscale.net.timers import sleep_aligned
 from wolfscale.replication.mariadb.database import Database
 from wolfscale.replication.mariadb.server.managed import ManagedServer
 from wolfscale.replication.mariadb.server.process import rotated
+from wolfscale.tasks.timers import sleep_aligned
 
 log = logs.logger("wolfscale.replication.database")
 

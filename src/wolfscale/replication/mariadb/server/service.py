@@ -12,7 +12,7 @@ from wolfscale.replication.mariadb.server.children import in_own_thread, spawn
 from wolfscale.replication.mariadb.server.process import excerpt
 from wolfscale.replication.mariadb.waits import Waits
 from wolfscale.replication.server_errors import ServerCommandFailed, SettingsRefused
-from wolfscale.threads import in_thread
+from wolfscale.tasks.threads import in_thread
 
 _PROPERTIES = "LoadState,Restart,UnitFileState,ExecStartPre,ExecStartPost"
 _JOURNAL_LINES = 40

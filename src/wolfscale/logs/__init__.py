@@ -21,7 +21,7 @@ from dataclasses import dataclass
 from enum import StrEnum
 from typing import TextIO
 
-from wolfscale.log_output import LogOutput
+from wolfscale.logs.output import LogOutput
 
 HIDDEN = "[hidden]"
 DROPPED = "log lines were dropped here, because the output did not take them"

@@ -1,6 +1,6 @@
 """Messages put their nouns into the number that is counted."""
 
-from wolfscale.wording import counted
+from wolfscale.reports.wording import counted
 
 
 def test_counted_noun_is_singular_only_for_one() -> None:

@@ -8,7 +8,7 @@ import trio
 
 from wolfscale.errors import InvariantError
 from wolfscale.replication.comparison.verifier import Background, Verifier
-from wolfscale.side_tasks import RECENT_SECONDS, FailedTask, SideTasks
+from wolfscale.tasks.side_tasks import RECENT_SECONDS, FailedTask, SideTasks
 
 pytestmark = pytest.mark.autojump
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from wolfscale.mariadb_versions import (
+from wolfscale.mysql.mariadb_versions import (
     SAME_VARIABLE,
     STORAGE_ENGINE,
     TRANSACTION_VARIABLES,

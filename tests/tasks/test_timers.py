@@ -3,7 +3,7 @@
 import pytest
 import trio
 
-from wolfscale.net.timers import sleep_aligned
+from wolfscale.tasks.timers import sleep_aligned
 
 
 @pytest.mark.autojump

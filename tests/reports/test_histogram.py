@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from wolfscale.histogram import LATENCY_BOUNDS_SECONDS, Histogram, counts_between, quantile
+from wolfscale.reports.histogram import LATENCY_BOUNDS_SECONDS, Histogram, counts_between, quantile
 
 
 def test_value_is_counted_by_the_bound_that_it_does_not_exceed() -> None:

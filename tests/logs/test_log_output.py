@@ -12,7 +12,8 @@ from wolfscale import logs
 LINES = 2000
 SCRIPT = f"""
 import os
-from wolfscale import log_output, logs
+from wolfscale.logs import output as log_output
+from wolfscale import logs
 log_output.FLUSH_SECONDS = {PATIENCE}
 logs.configure(format=logs.LogFormat.JSON)
 %s
