@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from wolfscale.app.proxies.client_tls import client_tls, prepare
 from wolfscale.app.proxies.tls_settings import tls_options
 from wolfscale.config import Config, parse
+from wolfscale.proxy.login.tls_options import client_tls, prepare
 from wolfscale.security.certificates import AUTHORITY_FILE, CertificateUnusable, ServerCertificate
 
 SECRET = b"a secret of sixteen"

@@ -11,7 +11,7 @@ from wolfscale import logs
 from wolfscale.api.errors import TokenFileError
 from wolfscale.api.serving.scopes import Scope
 from wolfscale.api.tokens import read_tokens
-from wolfscale.app.http.access import http_options, own_names
+from wolfscale.app.http_access import http_options, own_names
 from wolfscale.config import Config, parse
 from wolfscale.security.certificates import AUTHORITY_FILE, CertificateUnusable, ServerCertificate
 

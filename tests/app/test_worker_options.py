@@ -4,13 +4,13 @@ from pathlib import Path
 
 import pytest
 
-from wolfscale.app.child_messages import decoded, encoded
-from wolfscale.app.proxies.client_tls import TlsOptions
 from wolfscale.app.proxies.worker_options import WorkerOptions
+from wolfscale.host.child_messages import decoded, encoded
 from wolfscale.logs import LogFormat
 from wolfscale.node.peers.tls import CertificateFiles
 from wolfscale.proxy.cluster.consistency import Level
 from wolfscale.proxy.cluster.settings import ProxySettings
+from wolfscale.proxy.login.tls_options import TlsOptions
 
 OWN = TlsOptions(certificate=None, key=None, node="a", names=("localhost", "::1"))
 GIVEN = TlsOptions(certificate=Path("/tls/c.pem"), key=Path("/tls/c.key"), node="a", names=())

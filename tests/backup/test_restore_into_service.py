@@ -13,7 +13,7 @@ from wolfscale.backup.reader import BackupReader
 from wolfscale.backup.restore import Plan
 from wolfscale.backup.service import offline_server, restore_into_service
 from wolfscale.cli.common.transfer import Steps
-from wolfscale.replication.mariadb.server.children import servers_on
+from wolfscale.host.children import servers_on
 from wolfscale.replication.mariadb.server.process import Account, open_connection
 from wolfscale.replication.mariadb.server.server_files import read_server_files
 from wolfscale.replication.recovery.node_record import DataState, RecordStore

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from wolfscale.app.commands import as_owner
+from wolfscale.administration import as_owner
 from wolfscale.cli import main
 from wolfscale.cli.common.exits import Exit
 from wolfscale.demo.plan import free_ports

@@ -17,8 +17,8 @@ from tests.support.cluster.under_test import ClusterUnderTest
 from tests.support.mariadb import SCHEMAS_AND_ACCOUNTS
 from wolfscale.api.verification import VerifyRequest
 from wolfscale.api.verify_client import VerifyClient
-from wolfscale.app.http.api_account import USER as API_USER
 from wolfscale.demo.plan import Settings
+from wolfscale.gateway.api_account import USER as API_USER
 
 HERE = Path(__file__).parent
 FAILED = pytest.StashKey[bool]()

@@ -16,7 +16,7 @@ from pathlib import Path
 
 import trio
 
-from wolfscale.app.node import announcement
+from wolfscale.coordination import announcement
 
 CALLS, NAMES_HANG, DISK_HANGS = "calls", "names-hang", "disk-hangs-{}"
 _AUDITED = {

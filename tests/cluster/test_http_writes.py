@@ -12,8 +12,8 @@ from tests.support.cluster.comparing import assert_identical
 from tests.support.cluster.http import Http, Reply
 from tests.support.cluster.under_test import ClusterUnderTest
 from tests.support.waiting import POLL_SECONDS, until
-from wolfscale.app.http.api_account import USER
 from wolfscale.demo.cluster import Part
+from wolfscale.gateway.api_account import USER
 
 pytestmark = pytest.mark.cluster
 

@@ -13,11 +13,11 @@ from tests.support.cluster.writing import writers_running
 from tests.support.waiting import PATIENCE, until
 from wolfscale.api.client import ask
 from wolfscale.api.dashboard_models import DashboardData
-from wolfscale.app.observation.metrics import backups, imports
-from wolfscale.app.observation.metrics.metric import Kind, Metric
-from wolfscale.app.observation.metrics.process import CERTIFICATE_END
-from wolfscale.app.observation.metrics.table import METRICS
 from wolfscale.demo.cluster import Part
+from wolfscale.observation.metrics import backups, imports
+from wolfscale.observation.metrics.metric import Kind, Metric
+from wolfscale.observation.metrics.process import CERTIFICATE_END
+from wolfscale.observation.metrics.table import METRICS
 
 pytestmark = pytest.mark.cluster
 

@@ -11,7 +11,7 @@ import msgspec
 import pytest
 import trio
 
-from wolfscale.app.node.ids import MARK_FILE, Mark, NodeIds
+from wolfscale.coordination.ids import MARK_FILE, Mark, NodeIds
 from wolfscale.ids import EPOCH_MS, LEASE_MS, MAX_COUNT, QUARANTINE_MS, IdError, IdsUnavailable, parse_id
 from wolfscale.tasks.changes import Changes
 
@@ -232,7 +232,7 @@ async def test_full_disk_is_told_as_the_reason_and_ids_go_on_afterwards(tmp_path
     async with ids_of(FakePlace(5), tmp_path) as ids:
         full = OSError(errno.ENOSPC, "No space left on device")
         with (
-            patch("wolfscale.app.node.ids.replace_file", side_effect=full),
+            patch("wolfscale.coordination.ids.replace_file", side_effect=full),
             pytest.raises(IdsUnavailable, match="No space left"),
         ):
             await ids.take(1)

@@ -5,9 +5,8 @@ from unittest.mock import AsyncMock
 import pytest
 
 from wolfscale import __version__
+from wolfscale.administration import import_target as target
 from wolfscale.api.findings.imports import import_lines
-from wolfscale.app.http.imports import announced_import, for_notice
-from wolfscale.app.importing import target
 from wolfscale.cli.common.exits import CommandError
 from wolfscale.cli.import_source import choices_of
 from wolfscale.importing.check.engines import engine_findings
@@ -15,6 +14,7 @@ from wolfscale.importing.errors import ImportFailed
 from wolfscale.importing.follow.statements import Query, Scope, Verdict, judge
 from wolfscale.importing.records import Phase, Plan, State
 from wolfscale.mysql.changed_tables import TableName
+from wolfscale.observation.status.imports import announced_import, for_notice
 from wolfscale.proxy.errors import ControlLost
 from wolfscale.replication.members.notice import MemberNotice
 

@@ -7,8 +7,8 @@ import pytest
 import trio
 
 from tests.node.node_cluster import PATIENCE, cluster
-from wolfscale.app.node import ids as app_ids
-from wolfscale.app.node.ids import NodeIds, NodePlace
+from wolfscale.coordination import ids as app_ids
+from wolfscale.coordination.ids import NodeIds, NodePlace
 from wolfscale.ids import IdsUnavailable, parse_id
 
 

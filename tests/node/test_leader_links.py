@@ -9,8 +9,8 @@ import trio
 
 from tests.node.node_cluster import SECRET, cluster
 from tests.support.waiting import until
-from wolfscale.app.proxies import leader_links
-from wolfscale.app.proxies.leader_links import KIND, LOGIN_KIND, MAX_PIPELINED, LeaderLinks
+from wolfscale.links import leader_links
+from wolfscale.links.leader_links import KIND, LOGIN_KIND, MAX_PIPELINED, LeaderLinks
 from wolfscale.net.shared_link import SharedLink
 from wolfscale.node import Dialer
 from wolfscale.node.peers.tls import Credentials

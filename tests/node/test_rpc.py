@@ -12,8 +12,8 @@ import trio.testing
 
 from tests.node.node_cluster import PATIENCE, cluster
 from wolfscale.api.switching import ClusterChangeFailed
-from wolfscale.app.node.leader_change import ask_leader
-from wolfscale.app.node.removal import Call
+from wolfscale.coordination.leadership.leader_change import ask_leader
+from wolfscale.coordination.leadership.removal import Call
 from wolfscale.errors import WolfScaleError
 from wolfscale.node import RpcFailed, RpcUnavailable, RpcUncertain
 from wolfscale.node.node import Node

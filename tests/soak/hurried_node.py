@@ -6,10 +6,10 @@ It imports nothing of the tests, so that it also runs an earlier release.
 from contextlib import suppress
 from importlib import import_module
 
-from wolfscale.app.backups import duty
-from wolfscale.app.node import retention
 from wolfscale.backup.keeper.orders import Schedule
 from wolfscale.cli import main
+from wolfscale.coordination import retention
+from wolfscale.duties import backups as duty
 
 BACKUP_SECONDS = 30.0
 RETENTION_SECONDS = 5.0

@@ -15,8 +15,8 @@ import trio
 
 from tests.support.places import roomy_place
 from tests.support.single_server import ACCOUNT
+from wolfscale.host.children import kill_servers_on
 from wolfscale.replication.mariadb.database import Database
-from wolfscale.replication.mariadb.server.children import kill_servers_on
 from wolfscale.replication.mariadb.server.external import BOOT_FILE, ExternalServer
 from wolfscale.replication.mariadb.server.service import ServiceCommands, shell_commands
 from wolfscale.replication.mariadb.settings import SETTINGS, Applies

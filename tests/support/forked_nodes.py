@@ -16,8 +16,8 @@ from pathlib import Path
 
 from tests.support.forked_worker import PR_SET_PDEATHSIG, keep_workers_ready
 from wolfscale.app.admin import admin_connection_info
-from wolfscale.app.node import retention
 from wolfscale.cli import main
+from wolfscale.coordination import retention
 from wolfscale.demo.cluster import DemoCluster
 from wolfscale.demo.plan import ClusterPlan, NodePlan
 from wolfscale.demo.processes import is_alive, wait_ended

@@ -17,8 +17,8 @@ from typing import Any, NoReturn, cast
 
 from wolfscale import logs
 from wolfscale.app.proxies import worker
-from wolfscale.app.watchdog import children
-from wolfscale.replication.mariadb.server.children import Child, spawn
+from wolfscale.host.children import Child, spawn
+from wolfscale.host.watchdog import children
 
 PR_SET_PDEATHSIG = 1
 _MAX_DESCRIPTORS = 16

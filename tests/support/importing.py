@@ -6,7 +6,7 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 
 from tests.support.mariadb import ScratchMariaDB
-from wolfscale.app.importing.target import checked_for_import
+from wolfscale.administration.import_target import checked_for_import
 from wolfscale.importing.records import CREATE_TABLE
 from wolfscale.importing.source import SESSION, Source
 from wolfscale.mysql.prepared_client import BULK_CAPABILITIES

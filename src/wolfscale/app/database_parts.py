@@ -4,14 +4,14 @@ import math
 import secrets
 from dataclasses import dataclass
 
-from wolfscale.app.http.api_account import USER as API_USER
-from wolfscale.app.node.announcement import Announcement
-from wolfscale.app.node.bootstrap import creates_first_data
-from wolfscale.app.node.cluster import NodeCluster
 from wolfscale.app.node.database import build_server
 from wolfscale.config import Config
 from wolfscale.config.reloader import Reloader
 from wolfscale.config.sizes import Sizes
+from wolfscale.coordination.announcement import Announcement
+from wolfscale.coordination.bootstrap import creates_first_data
+from wolfscale.coordination.cluster import NodeCluster
+from wolfscale.gateway.api_account import USER as API_USER
 from wolfscale.mysql.binlog.gtid import Gtid
 from wolfscale.mysql.mariadb_versions import is_newer
 from wolfscale.node.node import Node

@@ -17,68 +17,73 @@ from wolfscale.api.models import ProxyStatus
 from wolfscale.api.server import ServerOptions, bind_http, serve_http
 from wolfscale.api.services import Services
 from wolfscale.api.serving.requests import RequestCounts
-from wolfscale.app.backups.duty import BackupDuty
 from wolfscale.app.database_parts import DatabaseParts, build_database_parts, tuning_of
 from wolfscale.app.drain import Drain
-from wolfscale.app.http.access import http_options
-from wolfscale.app.http.api_account import api_account, keep_account
-from wolfscale.app.http.gateway import Gateway
-from wolfscale.app.http.status import NodeStatusSource
-from wolfscale.app.importing.duty import ImportDuty
-from wolfscale.app.node.announcement import Announcement
-from wolfscale.app.node.bootstrap import check_not_bootstrapped_before, keep_note
-from wolfscale.app.node.cluster import NodeCluster
+from wolfscale.app.http_access import http_options
 from wolfscale.app.node.database import allow_connections
 from wolfscale.app.node.database_access import keep_database_access
-from wolfscale.app.node.identity import certificate_files, cluster_secret, lock_data_directory, node_account
-from wolfscale.app.node.ids import NodeIds, NodePlace
-from wolfscale.app.node.older_leader import hold_for_older_leaders
-from wolfscale.app.node.partitions import Partitions
-from wolfscale.app.node.preferred_leader import keep_preferred_leader
-from wolfscale.app.node.removal import Removals, RemovedFromCluster
-from wolfscale.app.node.retention import Retention
-from wolfscale.app.node.settings_watch import build_settings_watch
-from wolfscale.app.node.slow_member import SlowMember
-from wolfscale.app.node.switch_over import SwitchOvers
-from wolfscale.app.node.verification import Verifications
-from wolfscale.app.observation.delays import DelayMeter
-from wolfscale.app.observation.metrics.registry import build_registry
-from wolfscale.app.observation.recorder import Recorder
-from wolfscale.app.peer_streams import PeerStreams
-from wolfscale.app.primary.helper_columns import HelperColumns
-from wolfscale.app.primary.stored_programs import watch_programs
-from wolfscale.app.proxies.account_lookup import AccountLookup
 from wolfscale.app.proxies.call_handlers import call_handlers
-from wolfscale.app.proxies.descriptor_passing import DescriptorPassing
-from wolfscale.app.proxies.error_calls import ErrorCalls
-from wolfscale.app.proxies.global_settings import GlobalSettingCalls
-from wolfscale.app.proxies.intent_calls import IntentCalls
-from wolfscale.app.proxies.name_lookup import NameLookup
-from wolfscale.app.proxies.node_queries import NodeQueries
-from wolfscale.app.proxies.peer_sessions import PeerSessions
-from wolfscale.app.proxies.procedure_calls import ProcedureCalls
-from wolfscale.app.proxies.session_calls import SessionCalls
-from wolfscale.app.proxies.snapshots import long_snapshots
-from wolfscale.app.proxies.split.lock_calls import LockCalls
-from wolfscale.app.proxies.split.table_watch import TableWatch
-from wolfscale.app.proxies.statement_calls import StatementCalls
-from wolfscale.app.proxies.views import ViewPublisher
 from wolfscale.app.proxies.workers import Workers, bind_clients
-from wolfscale.app.proxies.write_locks import WriteLockCalls
-from wolfscale.app.proxies.zone_calls import ZoneCalls
-from wolfscale.app.sites.calls import RestartNeeded, SiteCalls
-from wolfscale.app.sites.takeover_watch import TakeoverWatch
-from wolfscale.app.watchdog.service import as_service
 from wolfscale.config import Config, parse_address
 from wolfscale.config.reloader import Reloader, ignore_hangups
 from wolfscale.config.sizes import Sizes, sizes_of
+from wolfscale.coordination.announcement import Announcement
+from wolfscale.coordination.bootstrap import check_not_bootstrapped_before, keep_note
+from wolfscale.coordination.cluster import NodeCluster
+from wolfscale.coordination.identity import (
+    certificate_files,
+    cluster_secret,
+    lock_data_directory,
+    node_account,
+)
+from wolfscale.coordination.ids import NodeIds, NodePlace
+from wolfscale.coordination.leadership.preferred_leader import keep_preferred_leader
+from wolfscale.coordination.leadership.removal import Removals, RemovedFromCluster
+from wolfscale.coordination.leadership.slow_member import SlowMember
+from wolfscale.coordination.leadership.switch_over import SwitchOvers
+from wolfscale.coordination.older_leader import hold_for_older_leaders
+from wolfscale.coordination.partitions import Partitions
+from wolfscale.coordination.peer_streams import PeerStreams
+from wolfscale.coordination.retention import Retention
+from wolfscale.coordination.settings_watch import build_settings_watch
+from wolfscale.coordination.sites.calls import RestartNeeded, SiteCalls
+from wolfscale.coordination.sites.takeover_watch import TakeoverWatch
+from wolfscale.coordination.verification import Verifications
+from wolfscale.duties.backups import BackupDuty
+from wolfscale.duties.helper_columns import HelperColumns
+from wolfscale.duties.imports import ImportDuty
+from wolfscale.duties.stored_programs import watch_programs
+from wolfscale.gateway.api_account import api_account, keep_account
+from wolfscale.gateway.gateway import Gateway
+from wolfscale.host.watchdog.service import as_service
+from wolfscale.links.descriptor_passing import DescriptorPassing
+from wolfscale.links.peer_sessions import PeerSessions
 from wolfscale.node.node import Node
 from wolfscale.node.options import NodeOptions
 from wolfscale.node.storage.raft_storage import RaftStorage
+from wolfscale.observation.delays import DelayMeter
+from wolfscale.observation.metrics.registry import build_registry
+from wolfscale.observation.recorder import Recorder
+from wolfscale.observation.status.node_status import NodeStatusSource
 from wolfscale.proxy.cluster.acknowledged import Acknowledged
 from wolfscale.proxy.cluster.control_stream import Caller
 from wolfscale.proxy.cluster.shared_numbers import SharedNumbers, shared_memory
 from wolfscale.proxy.cluster.staleness import Staleness
+from wolfscale.proxy_service.account_lookup import AccountLookup
+from wolfscale.proxy_service.error_calls import ErrorCalls
+from wolfscale.proxy_service.global_settings import GlobalSettingCalls
+from wolfscale.proxy_service.intent_calls import IntentCalls
+from wolfscale.proxy_service.name_lookup import NameLookup
+from wolfscale.proxy_service.node_queries import NodeQueries
+from wolfscale.proxy_service.procedure_calls import ProcedureCalls
+from wolfscale.proxy_service.session_calls import SessionCalls
+from wolfscale.proxy_service.snapshots import long_snapshots
+from wolfscale.proxy_service.split.lock_calls import LockCalls
+from wolfscale.proxy_service.split.table_watch import TableWatch
+from wolfscale.proxy_service.statement_calls import StatementCalls
+from wolfscale.proxy_service.views import ViewPublisher
+from wolfscale.proxy_service.write_locks import WriteLockCalls
+from wolfscale.proxy_service.zone_calls import ZoneCalls
 from wolfscale.raft.types import Suffrage
 from wolfscale.replication.lifecycle.lifecycle import Lifecycle
 from wolfscale.replication.lifecycle.promotion import ANNOUNCED_SECONDS
@@ -107,7 +112,7 @@ def run(config: Config, *, bootstrap: bool, note: Path, source: Path | None = No
     Args:
         config: the node's configuration.
         bootstrap: whether the node may bootstrap a new cluster.
-        note: the file that guards against a second bootstrap; see `wolfscale.app.node.bootstrap`.
+        note: the file that guards against a second bootstrap; see `wolfscale.coordination.bootstrap`.
         source: the file that the configuration was read from, which a reload reads again.
 
     Raises:

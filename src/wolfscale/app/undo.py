@@ -4,13 +4,13 @@ from collections.abc import AsyncIterator, Collection
 from contextlib import asynccontextmanager
 from functools import partial
 
-from wolfscale.app.commands.as_owner import known_addresses
-from wolfscale.app.commands.leader_sessions import open_leader_sessions
-from wolfscale.app.importing.target import ClusterTarget
-from wolfscale.app.node.identity import node_account, peer_dialer
-from wolfscale.app.proxies.leader_session import open_log
+from wolfscale.administration.as_owner import known_addresses
+from wolfscale.administration.import_target import ClusterTarget
+from wolfscale.administration.leader_sessions import open_leader_sessions
 from wolfscale.backup.store.rclone import Remote
 from wolfscale.config import Config, find_secret
+from wolfscale.coordination.identity import node_account, peer_dialer
+from wolfscale.links.leader_session import open_log
 from wolfscale.undo.log import LogReader
 from wolfscale.undo.undo import Cluster
 

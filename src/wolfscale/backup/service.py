@@ -11,9 +11,9 @@ import trio
 
 from wolfscale.backup.errors import RestoreRefused
 from wolfscale.backup.restore import Observer, Plan, Restored, restore
+from wolfscale.host.children import server_owner, servers_on
 from wolfscale.replication.errors import ReplicationError
 from wolfscale.replication.mariadb.filesystem import remove_entry
-from wolfscale.replication.mariadb.server.children import server_owner, servers_on
 from wolfscale.replication.mariadb.server.external import ExternalServer
 from wolfscale.replication.mariadb.server.managed import ManagedServer
 from wolfscale.replication.mariadb.server.server_files import read_server_files

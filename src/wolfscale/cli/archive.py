@@ -12,8 +12,6 @@ import trio
 import typer
 
 from wolfscale import logs
-from wolfscale.app.node.identity import peer_dialer
-from wolfscale.app.proxies.leader_session import open_log
 from wolfscale.backup.archive import SERVER_ID, ArchiveWriter, events_of, open_archive, reading
 from wolfscale.backup.errors import ArchiveUnusable
 from wolfscale.cli.common.configuration import ConfigOption, read
@@ -22,6 +20,8 @@ from wolfscale.cli.common.exits import CommandError
 from wolfscale.cli.common.searching import FoundLines, unix_time
 from wolfscale.cli.common.store import is_store, only_cluster, open_store
 from wolfscale.config import Config, ConfigError, find_secret
+from wolfscale.coordination.identity import peer_dialer
+from wolfscale.links.leader_session import open_log
 from wolfscale.mysql.binlog.dump import DumpDecoder
 from wolfscale.mysql.binlog.errors import BinlogError
 from wolfscale.mysql.binlog.log_request import LogRequest

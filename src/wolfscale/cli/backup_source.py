@@ -16,9 +16,9 @@ from wolfscale.backup.take import ServerResponse, ask
 from wolfscale.cli.common.endpoint import target
 from wolfscale.cli.common.exits import CommandError, Exit
 from wolfscale.config import Config, DatabaseMode
+from wolfscale.host.children import data_owner
 from wolfscale.mysql.errors import ConnectionLost
 from wolfscale.replication.comparison.findings import read_findings
-from wolfscale.replication.mariadb.server.children import data_owner
 from wolfscale.replication.mariadb.server.process import Account
 from wolfscale.replication.members.damage import soundness
 from wolfscale.replication.members.notice import Soundness, Verification

@@ -9,9 +9,8 @@ import trio
 import typer
 
 from wolfscale import logs
-from wolfscale.app.commands.as_owner import known_addresses
-from wolfscale.app.commands.drill import reaching_leader
-from wolfscale.app.node.identity import peer_dialer
+from wolfscale.administration.as_owner import known_addresses
+from wolfscale.administration.drill import reaching_leader
 from wolfscale.backup.drill.drill import CUT_SHORT, DrillRun, Result, record
 from wolfscale.backup.drill.leader_comparison import OpenLeader
 from wolfscale.backup.drill.scratch import scratch_in
@@ -41,6 +40,7 @@ from wolfscale.cli.common.transfer import Steps, headed, printable, shown_durati
 from wolfscale.cli.restore import become_owner
 from wolfscale.config import Config, ConfigError, find_secret
 from wolfscale.config.models import BackupConfig, DatabaseConfig
+from wolfscale.coordination.identity import peer_dialer
 from wolfscale.replication.mariadb.server.managed import ManagedServer
 from wolfscale.replication.mariadb.server.process import Account
 

@@ -8,7 +8,6 @@ from msgspec.structs import replace
 
 from wolfscale.api.findings.imports import RESUME_COPY, import_lines
 from wolfscale.api.findings.wording import duration, printable
-from wolfscale.app.http.imports import import_status
 from wolfscale.cli.common.exits import CommandError
 from wolfscale.config import Config, parse_address
 from wolfscale.importing.commands import way_back
@@ -21,6 +20,7 @@ from wolfscale.importing.keys import unsealed
 from wolfscale.importing.records import Phase, Plan, State
 from wolfscale.importing.target import on_leader
 from wolfscale.importing.upstream import own_lag
+from wolfscale.observation.status.imports import import_status
 
 READY_SECONDS = 5.0
 """An import that lags more than this is not ready, since `finish` would wait for it without writers."""

@@ -15,7 +15,6 @@ import typer
 
 from wolfscale import logs
 from wolfscale.app.node.database import build_external_server
-from wolfscale.app.node.identity import lock_data_directory, node_account
 from wolfscale.backup import places
 from wolfscale.backup.archive import open_archive
 from wolfscale.backup.keeper.spool import SPOOL, emptied
@@ -33,6 +32,7 @@ from wolfscale.cli.common.store import BackupNameOption, is_store, only_cluster,
 from wolfscale.cli.common.transfer import Steps, headed, printable, shown_size
 from wolfscale.config import Config, DatabaseMode, secret_path
 from wolfscale.config.sizes import sizes_of
+from wolfscale.coordination.identity import lock_data_directory, node_account
 from wolfscale.mysql.binlog.errors import BinlogError
 from wolfscale.mysql.binlog.gtid import Gtid, parse_gtid
 from wolfscale.replication.mariadb.server.managed import ManagedServer

@@ -14,9 +14,9 @@ import trio
 import typer
 
 from wolfscale import logs
+from wolfscale.administration.restored_tables import Request, TablesRestore, checked_request
+from wolfscale.api import member_guard
 from wolfscale.api.client import fetch_status
-from wolfscale.app.commands import member_guard
-from wolfscale.app.importing.restored_tables import Request, TablesRestore, checked_request
 from wolfscale.backup.drill.scratch import require_room, scratch_in
 from wolfscale.backup.restore import Restored
 from wolfscale.backup.selection import Until

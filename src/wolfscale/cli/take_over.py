@@ -8,15 +8,15 @@ from rich import box
 from rich.table import Table
 from rich.text import Text
 
-from wolfscale.app.sites.survey import Survey
-from wolfscale.app.sites.take_over import take_over, wait_for_members
-from wolfscale.app.sites.takeover_plan import Plan, plan_takeover
 from wolfscale.backup.times import shown_time
 from wolfscale.cli.common.as_owner import read_with_secret
 from wolfscale.cli.common.configuration import ConfigOption
 from wolfscale.cli.common.confirmation import confirm
 from wolfscale.cli.common.members import on_members
 from wolfscale.cli.common.tables import wide_console
+from wolfscale.coordination.sites.survey import Survey
+from wolfscale.coordination.sites.take_over import take_over, wait_for_members
+from wolfscale.coordination.sites.takeover_plan import Plan, plan_takeover
 
 
 def command(

@@ -5,7 +5,7 @@ from typing import Annotated
 
 import typer
 
-from wolfscale.app.commands.time_zones import load, read_zones
+from wolfscale.administration.time_zones import load, read_zones
 from wolfscale.cli.common.as_owner import read_with_secret, run_as_owner
 from wolfscale.cli.common.configuration import ConfigOption
 from wolfscale.reports.wording import counted

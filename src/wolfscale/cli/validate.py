@@ -7,15 +7,16 @@ from pathlib import Path
 import trio
 import typer
 
-from wolfscale.app.commands.clear_files import clear_files
-from wolfscale.app.node.database import build_external_server, configured_effects
-from wolfscale.app.node.identity import certificate_files, given_certificates, node_account
+from wolfscale.administration.clear_files import clear_files
+from wolfscale.app.node.database import build_external_server
 from wolfscale.backup.errors import StoreFailed
 from wolfscale.backup.store.rclone import Remote
 from wolfscale.cli.common.configuration import ConfigOption, locate, read
 from wolfscale.cli.common.exits import CommandError, Exit
 from wolfscale.config import Config, DatabaseMode
 from wolfscale.config.sizes import sizes_of
+from wolfscale.coordination.configured_options import configured_effects
+from wolfscale.coordination.identity import certificate_files, given_certificates, node_account
 from wolfscale.errors import WolfScaleError
 from wolfscale.node.peers.tls import Credentials
 from wolfscale.replication.mariadb.hardening import encryption_option, hardening_of

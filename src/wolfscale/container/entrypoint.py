@@ -15,7 +15,6 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from wolfscale.app.node.bootstrap import note_path
 from wolfscale.cli.commands import COMMANDS
 from wolfscale.config import Config, InvalidConfigError, load, parse, parse_address
 from wolfscale.container.cluster_directory import ClusterDirectory, may_found, unusable
@@ -31,6 +30,7 @@ from wolfscale.container.variables import (
     in_words_of_variables,
     truth,
 )
+from wolfscale.coordination.bootstrap import note_path
 from wolfscale.errors import WolfScaleError
 
 CONFIGURATION: Final = "wolfscale.toml"

@@ -15,7 +15,7 @@ from tests.support.cluster.writing import writers_running, written_wholly
 from wolfscale.backup.errors import BackupUnreadable
 from wolfscale.backup.reader import BackupReader
 from wolfscale.cli.common.exits import Exit
-from wolfscale.replication.mariadb.server.children import server_owner
+from wolfscale.host.children import server_owner
 from wolfscale.replication.mariadb.server.data_directory import run_statements
 from wolfscale.replication.mariadb.server.managed import find_program
 from wolfscale.replication.recovery.backup_programs import prepare_copy, unpacking

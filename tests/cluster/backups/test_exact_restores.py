@@ -16,15 +16,15 @@ from tests.support.cluster.writing import writers_running
 from tests.support.held_alters import PROCESSES
 from tests.support.mariadb import ScratchMariaDB, scratch_directory
 from tests.support.waiting import PATIENCE, until
-from wolfscale.app.commands.as_owner import known_addresses
-from wolfscale.app.commands.drill import reaching_leader
-from wolfscale.app.node.identity import peer_dialer
+from wolfscale.administration.as_owner import known_addresses
+from wolfscale.administration.drill import reaching_leader
 from wolfscale.backup.drill.drill import CUT_SHORT
 from wolfscale.backup.store.clusters import cluster_directories, read_catalog
 from wolfscale.backup.store.rclone import Remote
 from wolfscale.backup.store.suspects import against
 from wolfscale.cli.common.exits import Exit
 from wolfscale.config import find_secret, load
+from wolfscale.coordination.identity import peer_dialer
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.replication.comparison.reader import ReaderLost
 from wolfscale.replication.comparison.remote import COMPARE_STREAM, Opening, RemoteReader

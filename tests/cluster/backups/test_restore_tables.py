@@ -14,7 +14,7 @@ from tests.support.cluster.commands import config_of, run, wolfscale
 from tests.support.forked_nodes import ForkedCommand
 from tests.support.mariadb import ScratchMariaDB, scratch_directory
 from tests.support.waiting import PATIENCE, until
-from wolfscale.app.commands.member_guard import MemberGuard
+from wolfscale.api.member_guard import MemberGuard
 from wolfscale.backup.drill.scratch import PREFIX
 from wolfscale.cli.common.exits import Exit
 from wolfscale.importing.tables.new_database import UNFINISHED, USER_PREFIX

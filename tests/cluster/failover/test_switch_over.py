@@ -15,7 +15,7 @@ from tests.support.cluster.http import Http, Reply
 from tests.support.cluster.logs import logged
 from tests.support.cluster.under_test import ClusterUnderTest
 from tests.support.waiting import until
-from wolfscale.app.commands.as_owner import run_on_leader
+from wolfscale.administration.as_owner import run_on_leader
 from wolfscale.config import load
 from wolfscale.demo.accounts import ACCOUNT, DATABASE, PASSWORD
 from wolfscale.demo.plan import LOOPBACK

@@ -18,9 +18,9 @@ from tests.support.cluster.http import Http
 from tests.support.cluster.proxy import rows, standalone_proxy
 from tests.support.cluster.under_test import ClusterUnderTest
 from tests.support.waiting import PATIENCE, until
-from wolfscale.app.importing.target import ClusterTarget, open_target
-from wolfscale.app.node.identity import find_secret, peer_dialer
+from wolfscale.administration.import_target import ClusterTarget, open_target
 from wolfscale.config import load
+from wolfscale.coordination.identity import find_secret, peer_dialer
 from wolfscale.demo.plan import LOOPBACK
 from wolfscale.importing.keys import import_account
 from wolfscale.importing.records import CREATE_TABLE, TABLE, Copying, Phase, Plan, storing

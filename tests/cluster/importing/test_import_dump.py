@@ -22,7 +22,7 @@ from tests.support.mariadb import scratch_directory
 from tests.support.waiting import until
 from wolfscale.cli.common.configuration import read
 from wolfscale.config import find_secret
-from wolfscale.replication.mariadb.server.children import servers_on
+from wolfscale.host.children import servers_on
 from wolfscale.security.keys import derived_key
 
 pytestmark = pytest.mark.cluster

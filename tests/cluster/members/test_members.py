@@ -11,7 +11,7 @@ from tests.support.cluster.logs import logged
 from tests.support.cluster.under_test import ClusterUnderTest
 from tests.support.cluster.writing import assert_nothing_lost, writers_running
 from wolfscale.api.models import RaftRole
-from wolfscale.app.node.bootstrap import note_path
+from wolfscale.coordination.bootstrap import note_path
 
 pytestmark = pytest.mark.cluster
 

@@ -9,8 +9,8 @@ import pytest
 
 from tests.support.requirements import Requirement
 from wolfscale.demo.processes import server_processes
-from wolfscale.replication.mariadb.server import children as processes
-from wolfscale.replication.mariadb.server.children import kill_servers_on, servers_on
+from wolfscale.host import children as processes
+from wolfscale.host.children import kill_servers_on, servers_on
 
 Start = Callable[..., subprocess.Popen[bytes]]
 

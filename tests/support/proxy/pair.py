@@ -18,7 +18,6 @@ import trio
 
 from tests.support.mariadb import SCHEMAS_AND_ACCOUNTS, ScratchMariaDB
 from tests.support.waiting import until
-from wolfscale.app.proxies.name_lookup import NameLookup
 from wolfscale.mysql.binlog.events import thread_of_group
 from wolfscale.mysql.binlog.files import MAGIC, scan_file
 from wolfscale.mysql.binlog.header import EventType, parse_header
@@ -51,6 +50,7 @@ from wolfscale.proxy.cluster.view import View, Views
 from wolfscale.proxy.errors import ControlLost
 from wolfscale.proxy.listener import Listener
 from wolfscale.proxy.login.client_tls import ClientTls
+from wolfscale.proxy_service.name_lookup import NameLookup
 from wolfscale.replication.log.recent_changes import Rebindings
 from wolfscale.replication.mariadb.client_sessions import ClientSessions
 from wolfscale.reports.statements import StatementReport

@@ -1,1 +1,1 @@
-"""The leader appoints one member to upload backups and the log, which that member does in a child process."""
+"""This package has the main function of the process that uploads backups and the log."""

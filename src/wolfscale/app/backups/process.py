@@ -11,17 +11,17 @@ from functools import partial
 
 import trio
 
-from wolfscale.app.backups.options import KeeperOptions
-from wolfscale.app.child_messages import decoded
-from wolfscale.app.child_process import lines_of, send_line, set_up_child
-from wolfscale.app.proxies.leader_session import open_log
-from wolfscale.app.watchdog.beating import as_child, ignore_interrupts
 from wolfscale.backup.keeper.keeper import Keeper
 from wolfscale.backup.keeper.orders import Orders
 from wolfscale.backup.keeper.spool import emptied
 from wolfscale.backup.store.rclone import Remote
 from wolfscale.backup.take import OPEN_FILES
+from wolfscale.duties.backup_options import KeeperOptions
+from wolfscale.duties.child_process import lines_of, send_line, set_up_child
+from wolfscale.host.child_messages import decoded
 from wolfscale.host.process import allow_open_files
+from wolfscale.host.watchdog.beating import as_child, ignore_interrupts
+from wolfscale.links.leader_session import open_log
 from wolfscale.replication.mariadb.filesystem import describe_fault
 from wolfscale.replication.members.backups import KeeperReport
 

@@ -3,11 +3,11 @@
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
-from wolfscale.app.commands.as_owner import known_addresses
-from wolfscale.app.http import api_account
-from wolfscale.app.importing.target import open_target
-from wolfscale.app.node.identity import node_account, peer_dialer
+from wolfscale.administration.as_owner import known_addresses
+from wolfscale.administration.import_target import open_target
 from wolfscale.config import Config, find_secret
+from wolfscale.coordination.identity import node_account, peer_dialer
+from wolfscale.gateway import api_account
 from wolfscale.importing import keys
 from wolfscale.importing.commands.cluster import Cluster
 

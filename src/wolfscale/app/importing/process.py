@@ -12,11 +12,11 @@ from contextlib import aclosing
 import trio
 
 from wolfscale import logs
-from wolfscale.app.child_messages import decoded
-from wolfscale.app.child_process import lines_of, set_up_child
-from wolfscale.app.importing.options import ImportOptions
-from wolfscale.app.importing.target import open_target
-from wolfscale.app.watchdog.beating import as_child, ignore_interrupts
+from wolfscale.administration.import_target import open_target
+from wolfscale.duties.child_process import lines_of, set_up_child
+from wolfscale.duties.import_options import ImportOptions
+from wolfscale.host.child_messages import decoded
+from wolfscale.host.watchdog.beating import as_child, ignore_interrupts
 from wolfscale.importing.follow.follower import follow
 from wolfscale.importing.keys import import_account
 

@@ -1,1 +1,1 @@
-"""This package has a node's parts other than its proxy: identity, bootstrap, database and cluster changes."""
+"""This package builds a node's MariaDB server from the configuration, and tells tools how to reach it."""

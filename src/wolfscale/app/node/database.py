@@ -1,22 +1,18 @@
 """This module builds the managed or external MariaDB server that the configuration describes."""
 
-from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from wolfscale import logs
-from wolfscale.config import Config, DatabaseMode, is_elsewhere, parse_address
+from wolfscale.config import Config, DatabaseMode, is_elsewhere
 from wolfscale.config import Durability as ConfiguredDurability
-from wolfscale.config.addresses import is_loopback
 from wolfscale.config.sizes import Sizes
 from wolfscale.host.process import allow_open_files
-from wolfscale.replication.mariadb.option_effects import Port, Ports, option_effects
 from wolfscale.replication.mariadb.server.external import ExternalServer
 from wolfscale.replication.mariadb.server.managed import ManagedServer, find_program
 from wolfscale.replication.mariadb.server.process import Account, Server
 from wolfscale.replication.mariadb.server.server_files import read_server_files
 from wolfscale.replication.mariadb.server.service import shell_commands, systemd_commands
 from wolfscale.replication.mariadb.settings import Durability, ServerOptions, overruled
-from wolfscale.replication.members.notice import OptionEffect
 from wolfscale.replication.server_errors import ServerFilesRefused
 from wolfscale.security.certificates import ServerCertificate
 
@@ -130,31 +126,6 @@ def build_external_server(config: Config, account: Account) -> ExternalServer:
         error_log=server.error_log,
     )
     return server
-
-
-def configured_effects(
-    config: Config, hardening: Mapping[str, str], in_files: Sequence[str] = ()
-) -> tuple[OptionEffect, ...]:
-    """Return the options of this node's server that act otherwise than on a single server.
-
-    Args:
-        config: the node's configuration.
-        hardening: the server's watched variables, from `hardening_of`.
-        in_files: the options in the option files of an external server, if they have been read.
-    """
-    proxy, api = (
-        Port(
-            is_public=not is_loopback(parse_address(section.bind_address).host),
-            offers_tls=section.tls,
-            has_certificate=section.tls_cert is not None,
-        )
-        if section.enabled
-        else None
-        for section in (config.proxy, config.api)
-    )
-    is_managed = config.database.is_managed
-    arguments = config.database.options if is_managed else in_files
-    return tuple(option_effects(Ports(proxy=proxy, api=api), hardening, arguments, is_managed=is_managed))
 
 
 def allow_connections(config: Config) -> None:

@@ -1,1 +1,1 @@
-"""This package runs a node's proxy worker processes, sends them cluster state and handles their requests."""
+"""This package builds a node's proxy worker processes, and connects them to the node's handlers."""

@@ -1,21 +1,21 @@
 """This module names the node's handler for each call that `NodeCalls` declares."""
 
-from wolfscale.app.node.ids import NodeIds
-from wolfscale.app.proxies.account_lookup import AccountLookup
-from wolfscale.app.proxies.error_calls import ErrorCalls
-from wolfscale.app.proxies.global_settings import GlobalSettingCalls
-from wolfscale.app.proxies.intent_calls import IntentCalls
-from wolfscale.app.proxies.name_lookup import NameLookup
-from wolfscale.app.proxies.node_queries import NodeQueries
-from wolfscale.app.proxies.procedure_calls import ProcedureCalls
-from wolfscale.app.proxies.session_calls import SessionCalls
-from wolfscale.app.proxies.split.lock_calls import LockCalls
-from wolfscale.app.proxies.split.table_watch import TableWatch
-from wolfscale.app.proxies.write_locks import WriteLockCalls
-from wolfscale.app.proxies.zone_calls import ZoneCalls
+from wolfscale.coordination.ids import NodeIds
 from wolfscale.proxy.cluster.declared_calls import Handlers
 from wolfscale.proxy.cluster.node_calls import NodeCalls
 from wolfscale.proxy.cluster.view import Views
+from wolfscale.proxy_service.account_lookup import AccountLookup
+from wolfscale.proxy_service.error_calls import ErrorCalls
+from wolfscale.proxy_service.global_settings import GlobalSettingCalls
+from wolfscale.proxy_service.intent_calls import IntentCalls
+from wolfscale.proxy_service.name_lookup import NameLookup
+from wolfscale.proxy_service.node_queries import NodeQueries
+from wolfscale.proxy_service.procedure_calls import ProcedureCalls
+from wolfscale.proxy_service.session_calls import SessionCalls
+from wolfscale.proxy_service.split.lock_calls import LockCalls
+from wolfscale.proxy_service.split.table_watch import TableWatch
+from wolfscale.proxy_service.write_locks import WriteLockCalls
+from wolfscale.proxy_service.zone_calls import ZoneCalls
 from wolfscale.replication.members.past_writes import PastWrites
 from wolfscale.reports.statements import StatementSource
 

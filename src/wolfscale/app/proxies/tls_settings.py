@@ -3,8 +3,8 @@
 import socket
 
 from wolfscale import logs
-from wolfscale.app.proxies.client_tls import TlsOptions
 from wolfscale.config import Config, outward_addresses, parse_address
+from wolfscale.proxy.login.tls_options import TlsOptions
 
 log = logs.logger("wolfscale.app.tls_settings")
 

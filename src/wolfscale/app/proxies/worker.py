@@ -12,14 +12,13 @@ from functools import partial
 import trio
 
 from wolfscale import logs
-from wolfscale.app.child_messages import decoded
-from wolfscale.app.proxies.client_tls import client_tls
-from wolfscale.app.proxies.leader_links import LeaderLinks
-from wolfscale.app.proxies.leader_session import open_log, open_read_session
-from wolfscale.app.proxies.peer_sessions import PeerSessions, serve_passed_on
 from wolfscale.app.proxies.worker_options import WorkerOptions
-from wolfscale.app.watchdog.beating import as_child, ignore_interrupts
+from wolfscale.host.child_messages import decoded
 from wolfscale.host.priority import raise_priority
+from wolfscale.host.watchdog.beating import as_child, ignore_interrupts
+from wolfscale.links.leader_links import LeaderLinks
+from wolfscale.links.leader_session import open_log, open_read_session
+from wolfscale.links.peer_sessions import PeerSessions, serve_passed_on
 from wolfscale.net.bell import Bell
 from wolfscale.net.host_names import HostNames
 from wolfscale.net.reactor import EventLoop
@@ -35,6 +34,7 @@ from wolfscale.proxy.cluster.shared_numbers import SharedNumbers
 from wolfscale.proxy.cluster.view import View, Views
 from wolfscale.proxy.errors import ControlLost
 from wolfscale.proxy.listener import Listener
+from wolfscale.proxy.login.tls_options import client_tls
 from wolfscale.proxy.statistics import Statistics
 from wolfscale.tasks.timers import sleep_aligned
 

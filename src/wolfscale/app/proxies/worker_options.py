@@ -2,10 +2,10 @@
 
 import msgspec
 
-from wolfscale.app.proxies.client_tls import TlsOptions
 from wolfscale.logs import LogFormat
 from wolfscale.node.peers.tls import CertificateFiles
 from wolfscale.proxy.cluster.settings import ProxySettings
+from wolfscale.proxy.login.tls_options import TlsOptions
 
 
 class WorkerOptions(msgspec.Struct, frozen=True, kw_only=True):

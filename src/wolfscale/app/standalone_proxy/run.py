@@ -12,21 +12,21 @@ import trio
 
 from wolfscale import logs
 from wolfscale.app.node.database import allow_connections
-from wolfscale.app.node.identity import given_certificates, peer_dialer
-from wolfscale.app.proxies.client_tls import client_tls, prepare
 from wolfscale.app.proxies.tls_settings import tls_options
 from wolfscale.app.proxies.workers import bind_clients
-from wolfscale.app.standalone_proxy.followed_cluster import FollowedCluster
-from wolfscale.app.standalone_proxy.session_backends import SessionBackends, session_backends
-from wolfscale.app.watchdog.service import as_service
 from wolfscale.config import Config, find_secret
 from wolfscale.config.reloader import Reloader, ignore_hangups
+from wolfscale.coordination.identity import given_certificates, peer_dialer
+from wolfscale.host.watchdog.service import as_service
+from wolfscale.links.followed_cluster import FollowedCluster
+from wolfscale.links.session_backends import SessionBackends, session_backends
 from wolfscale.proxy.cluster.acknowledged import Acknowledged
 from wolfscale.proxy.cluster.consistency import Level
 from wolfscale.proxy.cluster.limits import DRAIN_SECONDS
 from wolfscale.proxy.cluster.reader_choice import DELAY_SECONDS, Limits
 from wolfscale.proxy.cluster.settings import ProxySettings
 from wolfscale.proxy.listener import Listener
+from wolfscale.proxy.login.tls_options import client_tls, prepare
 from wolfscale.security.expiry import ExpiryWatch
 
 log = logs.logger("wolfscale.app.standalone")

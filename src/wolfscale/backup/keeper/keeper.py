@@ -28,10 +28,10 @@ from wolfscale.backup.store.rclone import Remote
 from wolfscale.backup.take import settings_of, take
 from wolfscale.backup.writer import BackupWriter
 from wolfscale.errors import InvariantError, WolfScaleError
+from wolfscale.host.children import data_owner
 from wolfscale.mysql.binlog.errors import BinlogError
 from wolfscale.mysql.binlog.gtid import Gtid, parse_gtid
 from wolfscale.mysql.errors import ServerError
-from wolfscale.replication.mariadb.server.children import data_owner
 from wolfscale.replication.mariadb.server.process import Account
 from wolfscale.replication.members.backups import KeeperReport, Restorable, WrongData
 from wolfscale.replication.recovery.backup_programs import RunningServer

@@ -13,8 +13,8 @@ from pathlib import Path
 from typing import Final
 
 from wolfscale.backup.errors import StoreFailed
+from wolfscale.host.children import die_with_parent
 from wolfscale.host.durability import sync_directory, sync_file
-from wolfscale.replication.mariadb.server.children import die_with_parent
 
 DEFAULT_CONFIG: Final = Path("/etc/wolfscale/rclone.conf")
 _OPTIONS: Final = (

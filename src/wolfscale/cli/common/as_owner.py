@@ -5,7 +5,7 @@ from pathlib import Path
 
 import trio
 
-from wolfscale.app.commands.leader_sessions import NoLeader
+from wolfscale.administration.leader_sessions import NoLeader
 from wolfscale.cli.common.configuration import as_command_error, read
 from wolfscale.cli.common.exits import CommandError, Exit
 from wolfscale.config import Config, ConfigError, find_secret

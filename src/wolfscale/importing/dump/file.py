@@ -10,8 +10,8 @@ from typing import IO
 
 import trio
 
+from wolfscale.host.children import in_own_thread, spawn
 from wolfscale.importing.errors import ImportFailed
-from wolfscale.replication.mariadb.server.children import in_own_thread, spawn
 
 _EDGE_BYTES = 256
 _PACKERS = {b"\x1f\x8b": "gzip", b"BZh": "bzip2", b"\xfd7zXZ": "xz", b"\x28\xb5\x2f\xfd": "zstd"}

@@ -9,6 +9,7 @@ from functools import partial
 
 import trio
 
+from wolfscale.host.children import Child, in_own_thread, run_to_end, spawn
 from wolfscale.importing.dump.file import DumpFile, FlushBeforeViews
 from wolfscale.importing.errors import ImportFailed
 from wolfscale.importing.keys import USER
@@ -17,7 +18,6 @@ from wolfscale.mysql.client import Connection
 from wolfscale.mysql.errors import ConnectionLost
 from wolfscale.mysql.literals import literal
 from wolfscale.replication.mariadb.schema import SCHEMA
-from wolfscale.replication.mariadb.server.children import Child, in_own_thread, run_to_end, spawn
 from wolfscale.replication.mariadb.server.data_directory import password_hash
 from wolfscale.replication.mariadb.server.managed import ManagedServer, find_program
 from wolfscale.replication.mariadb.server.process import POLL_SECONDS, LogTail, excerpt

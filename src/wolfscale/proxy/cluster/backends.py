@@ -1,7 +1,7 @@
 """`Backends` is the interface through which a session reaches its servers and their nodes.
 
 In a standalone proxy, each session has its own `Backends` and `views`
-(`app.standalone_proxy.session_backends`). The node that the session reads from is then "this node" to the
+(`links.session_backends`). The node that the session reads from is then "this node" to the
 whole package, and these rules hold:
 
 * Only the session's task chooses that node, before a local read, so the views and the local connection always

@@ -1,7 +1,7 @@
 """A split transaction may owe the leader its metadata locks, unless the leader demands them.
 
 The leader demands them from before a statement that may need an exclusive lock until its end
-(`app.proxies.split.lock_calls`). A demand lapses unless it is renewed, so a lost leader leaves nothing
+(`proxy_service.split.lock_calls`). A demand lapses unless it is renewed, so a lost leader leaves nothing
 behind.
 """
 

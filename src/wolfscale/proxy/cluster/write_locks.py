@@ -1,6 +1,7 @@
 """A worker tells the leader while any of its sessions holds or awaits `LOCK TABLES ... WRITE`.
 
-Replicas have no such locks, so reads of those tables run on the leader meanwhile (`app.proxies.write_locks`).
+Replicas have no such locks, so reads of those tables run on the leader meanwhile
+(`proxy_service.write_locks`).
 """
 
 import secrets

@@ -15,10 +15,10 @@ from typing import IO
 
 import trio
 
+from wolfscale.host.children import Owner, in_own_thread, run_to_end, spawn
 from wolfscale.host.system_calls import F_SETPIPE_SZ
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.errors import ConnectionLost, ServerError
-from wolfscale.replication.mariadb.server.children import Owner, in_own_thread, run_to_end, spawn
 from wolfscale.replication.mariadb.server.managed import find_program
 from wolfscale.replication.mariadb.server.process import Account, excerpt, open_connection
 from wolfscale.replication.recovery.backup_aria import AriaLock

@@ -19,12 +19,12 @@ from typing import Protocol
 
 from msgspec.structs import replace
 
+from wolfscale.host.children import Owner
 from wolfscale.mysql.constants import Capability, Command
 from wolfscale.mysql.errors import RemoteProtocolError, ServerError
 from wolfscale.mysql.framing import packet
 from wolfscale.mysql.handshake import build_greeting, parse_greeting
 from wolfscale.mysql.results import OK_HEADER
-from wolfscale.replication.mariadb.server.children import Owner
 
 CHUNK_BYTES = 1 << 16
 """The relay reads this many bytes at a time, which is more than any command of mariadb-backup."""

@@ -7,12 +7,12 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
+from wolfscale.host.children import Owner
 from wolfscale.host.durability import sync_directory
 from wolfscale.replication.log.gtid_position import parse_position
 from wolfscale.replication.mariadb.directory_sync import SCHEMA_OPTIONS, make_asynchronous
 from wolfscale.replication.mariadb.filesystem import give_tree, remove_entry, sync_file_system_now
 from wolfscale.replication.mariadb.schema import INSTALLED_SCHEMAS, SCHEMA
-from wolfscale.replication.mariadb.server.children import Owner
 from wolfscale.replication.server_errors import CloneFailed
 
 CLONE_DIRECTORY = "#wolfscale-clone"

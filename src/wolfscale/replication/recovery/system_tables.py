@@ -10,9 +10,9 @@ from pathlib import Path
 import trio
 
 from wolfscale import logs
+from wolfscale.host.children import run_to_end
 from wolfscale.mysql.mariadb_versions import is_newer, series_name, series_of
 from wolfscale.replication.mariadb.database import Database
-from wolfscale.replication.mariadb.server.children import run_to_end
 from wolfscale.replication.mariadb.server.managed import find_program
 from wolfscale.replication.mariadb.server.process import excerpt
 from wolfscale.replication.recovery.decision import CloneNeeded, CloneReason

@@ -11,9 +11,9 @@ from tests.support.external_service import Service, external_service
 from tests.support.single_server import ACCOUNT, TIMEOUT_SECONDS, Node
 from wolfscale.cli.questions import found_server
 from wolfscale.demo.plan import free_ports
+from wolfscale.host.children import servers_on
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.errors import ConnectionLost
-from wolfscale.replication.mariadb.server.children import servers_on
 from wolfscale.replication.mariadb.server.process import Account, open_connection
 from wolfscale.replication.mariadb.server.server_files import read_server_files
 from wolfscale.replication.mariadb.settings import Boot

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.requirements import Requirement
-from wolfscale.replication.mariadb.server.children import Owner
+from wolfscale.host.children import Owner
 from wolfscale.replication.mariadb.server.data_owner import claim_data
 from wolfscale.replication.server_errors import DataDirectoryUnusable
 

@@ -9,8 +9,8 @@ import trio
 
 from tests.support.external_service import external_service
 from tests.support.single_server import ACCOUNT, TIMEOUT_SECONDS, MemoryLog
+from wolfscale.host.children import servers_on
 from wolfscale.replication.mariadb.server import external as external_module
-from wolfscale.replication.mariadb.server.children import servers_on
 from wolfscale.replication.mariadb.server.external import BOOT_FILE, ExternalServer
 from wolfscale.replication.mariadb.server.process import Account
 from wolfscale.replication.mariadb.server.service import shell_commands, systemd_commands, unit_lines

@@ -21,12 +21,12 @@ from tests.support.single_server import (
     scratch,
 )
 from tests.support.waiting import until
+from wolfscale.host.children import servers_on
 from wolfscale.host.system_calls import pidfd_open
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.replication.mariadb.database import Database
 from wolfscale.replication.mariadb.scheduled_events import EventName
-from wolfscale.replication.mariadb.server.children import servers_on
 from wolfscale.replication.mariadb.server.managed import ManagedServer, find_program
 from wolfscale.replication.mariadb.server.process import (
     MAX_SOCKET_PATH,

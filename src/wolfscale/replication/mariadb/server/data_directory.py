@@ -9,11 +9,11 @@ from typing import IO
 
 import trio
 
+from wolfscale.host.children import Owner, kill_servers_on, run_to_end
 from wolfscale.host.durability import sync_directory
 from wolfscale.host.system_calls import memfd_create
 from wolfscale.mysql.auth import double_sha1, sha1_of_password, stored_hash
 from wolfscale.replication.mariadb.schema import account_statements, schema_statements
-from wolfscale.replication.mariadb.server.children import Owner, kill_servers_on, run_to_end
 from wolfscale.replication.mariadb.server.process import Account, excerpt
 from wolfscale.replication.server_errors import DataDirectoryUnusable
 

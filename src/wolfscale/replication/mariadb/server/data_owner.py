@@ -4,8 +4,8 @@ import os
 from pathlib import Path
 
 from wolfscale import logs
+from wolfscale.host.children import Owner
 from wolfscale.replication.mariadb.filesystem import give_tree
-from wolfscale.replication.mariadb.server.children import Owner
 from wolfscale.replication.server_errors import DataDirectoryUnusable
 
 log = logs.logger("wolfscale.replication.mariadb.data_owner")

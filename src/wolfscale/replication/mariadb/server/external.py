@@ -16,6 +16,7 @@ import trio
 
 from wolfscale import logs
 from wolfscale.errors import InvariantError
+from wolfscale.host.children import Owner, data_owner, kill_servers_on, servers_on
 from wolfscale.host.system_calls import pidfd_open
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.errors import ConnectionLost, ServerError
@@ -24,7 +25,6 @@ from wolfscale.replication.mariadb.binlog_files import REPLICATION_FILES, delete
 from wolfscale.replication.mariadb.schema import schema_statements
 from wolfscale.replication.mariadb.server.adoption import KEEP_SETTINGS, Candidate, Obstacle, obstacles
 from wolfscale.replication.mariadb.server.changed_password import start_with_present_password
-from wolfscale.replication.mariadb.server.children import Owner, data_owner, kill_servers_on, servers_on
 from wolfscale.replication.mariadb.server.data_directory import run_statements
 from wolfscale.replication.mariadb.server.managed import STOP_SECONDS, find_program
 from wolfscale.replication.mariadb.server.process import (

@@ -13,10 +13,7 @@ from pathlib import Path
 import trio
 
 from wolfscale import logs
-from wolfscale.host.system_calls import memfd_create
-from wolfscale.replication.mariadb.schema import own_account_statements, schema_statements
-from wolfscale.replication.mariadb.server.changed_password import start_with_present_password
-from wolfscale.replication.mariadb.server.children import (
+from wolfscale.host.children import (
     Child,
     Owner,
     in_own_thread,
@@ -25,6 +22,9 @@ from wolfscale.replication.mariadb.server.children import (
     server_owner,
     spawn,
 )
+from wolfscale.host.system_calls import memfd_create
+from wolfscale.replication.mariadb.schema import own_account_statements, schema_statements
+from wolfscale.replication.mariadb.server.changed_password import start_with_present_password
 from wolfscale.replication.mariadb.server.data_directory import (
     create_data_directory,
     password_hash,

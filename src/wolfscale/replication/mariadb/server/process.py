@@ -11,11 +11,11 @@ from typing import Protocol
 
 import trio
 
+from wolfscale.host.children import Owner, in_own_thread, run_to_end, spawn
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.mysql.redaction import redact_log
-from wolfscale.replication.mariadb.server.children import Owner, in_own_thread, run_to_end, spawn
 from wolfscale.replication.mariadb.settings import Boot
 from wolfscale.replication.mariadb.waits import Waits
 from wolfscale.replication.server_errors import AccountRefused, ServerHindered, ServerStartFailed

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 
 import trio
 
-from wolfscale.replication.mariadb.server.children import in_own_thread, spawn
+from wolfscale.host.children import in_own_thread, spawn
 from wolfscale.replication.mariadb.server.process import excerpt
 from wolfscale.replication.mariadb.waits import Waits
 from wolfscale.replication.server_errors import ServerCommandFailed, SettingsRefused

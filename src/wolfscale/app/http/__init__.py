@@ -1,1 +1,0 @@
-"""This package connects the HTTP API to the parts of a node."""

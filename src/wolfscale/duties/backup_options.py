@@ -1,0 +1,19 @@
+"""A node passes these options to a new keeper process, as the first line of its standard input."""
+
+from pathlib import Path
+
+from wolfscale.duties.child_process import ChildOptions
+
+
+class KeeperOptions(ChildOptions, frozen=True, kw_only=True):
+    """These options hold for a keeper's whole life; each further line of its input has `Orders`.
+
+    Attributes:
+        target: the store.
+        rclone_config: rclone's configuration, if one is named.
+        spool: the directory for files that wait for their upload.
+    """
+
+    target: str
+    rclone_config: Path | None
+    spool: Path

@@ -1,0 +1,57 @@
+"""What a proxy without a node has asked of a node that answers no more."""
+
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from typing import Any
+
+import pytest
+import trio
+import trio.testing
+
+from wolfscale.links.followed_cluster import FollowedControl
+from wolfscale.proxy.cluster.control_stream import serve_control
+from wolfscale.proxy.cluster.view import View, Views
+from wolfscale.proxy.errors import ControlLost
+
+
+@asynccontextmanager
+async def replaced_when_asked() -> AsyncIterator[tuple[FollowedControl, list[str]]]:
+    """Yield the client of a node whose term ends instead of its answer, and what the next one is asked."""
+    views, asked = Views(View(term=1)), []
+
+    async def hang(_name: str, _arguments: dict[str, Any]) -> None:
+        views.update(View(term=2))
+        await trio.sleep_forever()
+
+    async def answer(name: str, _arguments: dict[str, Any]) -> int:
+        asked.append(name)
+        return 7
+
+    async with trio.open_nursery() as nursery:
+        controls: list[FollowedControl] = []
+        for handler in (hang, answer):
+            ours, theirs = trio.testing.memory_stream_pair()
+            nursery.start_soon(serve_control, theirs, Views(), handler)
+            controls.append(FollowedControl(ours, views, lambda: controls[-1]))
+            await nursery.start(controls[-1].run)
+        yield controls[0], asked
+        nursery.cancel_scope.cancel()
+
+
+async def test_read_position_is_asked_again_in_the_next_term() -> None:
+    async with replaced_when_asked() as (control, asked):
+        assert await control.read_position() == 7
+        assert asked == ["read_position"]
+
+
+async def test_read_position_is_asked_of_another_node_if_the_stream_has_ended() -> None:
+    async with replaced_when_asked() as (control, _):
+        control._caller.close()
+        assert await control.read_position() == 7
+
+
+async def test_intent_mark_fails_with_its_term_and_is_asked_of_nobody_else() -> None:
+    async with replaced_when_asked() as (control, asked):
+        with pytest.raises(ControlLost, match="the leader changed"):
+            await control.intent_begin(1, term=1)
+        assert asked == []
