@@ -75,18 +75,18 @@ async def test_large_memory_tables_are_applied_and_clients_keep_their_defaults(
 async def test_memory_table_with_a_client_s_limit_grows_after_a_restart_and_a_switchover(
     cluster: ClusterUnderTest, leader: int
 ) -> None:
-    heir, restarted = cluster.followers(leader)
+    successor, restarted = cluster.followers(leader)
     run(cluster, leader, f"CREATE TABLE lifted_a {MEMORY_COLUMNS}")
     await cluster.wait_level()
-    # The heir's first commit is sent when the DDL is settled, after which a restart needs no clone.
-    await switch_over(cluster.node(leader).endpoint, cluster.node(heir).name, timeout_seconds=PATIENCE)
+    # The successor's first commit is sent when the DDL is settled, after which a restart needs no clone.
+    await switch_over(cluster.node(leader).endpoint, cluster.node(successor).name, timeout_seconds=PATIENCE)
     await cluster.wait_successor(leader)
     await cluster.wait_level()
     await cluster.terminate(restarted)
     cluster.launch(restarted)
     await cluster.wait_level()
     await cluster.query(restarted, "SELECT COUNT(*) FROM demo.lifted_a")
-    run(cluster, heir, "RENAME TABLE lifted_a TO lifted_b", f"INSERT INTO lifted_b {WORDS}")
+    run(cluster, successor, "RENAME TABLE lifted_a TO lifted_b", f"INSERT INTO lifted_b {WORDS}")
     await assert_applied(cluster)
 
 

@@ -100,29 +100,29 @@ async def test_sessions_go_to_followers_and_outlive_lag_and_changes_of_leader(
     await cluster.on_writable(["CREATE OR REPLACE TABLE demo.balanced (id SERIAL)"])
     await cluster.wait_level()
     leader = await cluster.wait_writable()
-    heir, other = cluster.followers(leader)
+    successor, other = cluster.followers(leader)
     with haproxy(cluster, tmp_path) as balancer, ExitStack() as stack:
-        await balancer.wait_up(heir, other)
+        await balancer.wait_up(successor, other)
         clients = [stack.enter_context(client) for client in await balancer.front.clients(4)]
-        assert await balancer.used("preferred") == {heir, other}
+        assert await balancer.used("preferred") == {successor, other}
 
         async def write_once_up(*numbers: int) -> None:
             await balancer.wait_up(*numbers)
             for client in clients:
                 await run(rows, client, "INSERT INTO balanced () VALUES ()")
 
-        with await cluster.admin(heir) as one, await cluster.admin(other) as another:
+        with await cluster.admin(successor) as one, await cluster.admin(other) as another:
             for admin in (one, another):
                 admin.query("LOCK TABLES demo.balanced READ")
             await cluster.on_writable(["INSERT INTO demo.balanced () VALUES ()"])
             await balancer.wait_up(leader)
-        await write_once_up(heir, other)
-        for old, new in ((leader, heir), (heir, leader)):
+        await write_once_up(successor, other)
+        for old, new in ((leader, successor), (successor, leader)):
             await Http(cluster).done(old, "/cluster/leader", {"to": cluster.node(new).name})
             await write_once_up(old, other)
         cluster.kill(leader)
         await cluster.wait_successor(leader)
-        await write_once_up(heir, other)
+        await write_once_up(successor, other)
         assert await run(
             rows, clients[0], "SELECT /* wolfscale_consistency = strong */ COUNT(*) FROM balanced"
         ) == [(17,)]

@@ -237,10 +237,10 @@ async def test_fact_35_follower_begins_an_alter_after_more_rollbacks_than_it_has
 
 @pytest.mark.parametrize("is_committed", [False, True], ids=["open", "committed"])
 async def test_new_term_ends_an_open_alter_and_keeps_a_committed_one(is_committed):
-    async with shop_rig(3) as (rig, heir):
-        old, before = rig.leader, await runs(heir)
-        async with await heir.database.connect() as reader, altering(rig, COPY) as held:
-            # The heir cannot finish the ALTER before it is elected.
+    async with shop_rig(3) as (rig, successor):
+        old, before = rig.leader, await runs(successor)
+        async with await successor.database.connect() as reader, altering(rig, COPY) as held:
+            # The successor cannot finish the ALTER before it is elected.
             for statement in ("BEGIN", "SELECT 1 FROM shop.t LIMIT 1"):
                 await reader.query(statement)
             if is_committed:
@@ -248,32 +248,32 @@ async def test_new_term_ends_an_open_alter_and_keeps_a_committed_one(is_committe
             old.kill()
             rig.log.depose()
             await old.wait_dead()
-            rig.log.elect(heir.number)
+            rig.log.elect(successor.number)
             await rig.on_leader("UPDATE shop.t SET n = n + 1")
         old.start()
         await assert_equal(rig, repaired=[old])
-        [[_, shown]] = (await heir.database.query("SHOW CREATE TABLE shop.t")).rows
+        [[_, shown]] = (await successor.database.query("SHOW CREATE TABLE shop.t")).rows
         assert ("`n` bigint" in shown) is is_committed
-        assert await runs(heir) - before == 1
+        assert await runs(successor) - before == 1
         assert [await alter_thread(member) for member in rig.alive] == [None] * 3
 
 
 async def test_alter_whose_leader_dies_before_the_acknowledgement_of_its_commit_is_kept():
-    async with shop_rig() as (rig, heir):
+    async with shop_rig() as (rig, successor):
         old = rig.leader
         async with altering(rig, COPY) as held:
             rig.log.hold(Stage.COMMITTED)
             await held.release()
 
             async def has_committed():
-                return "`n` bigint" in (await heir.database.query("SHOW CREATE TABLE shop.t")).rows[0][1]
+                return "`n` bigint" in (await successor.database.query("SHOW CREATE TABLE shop.t")).rows[0][1]
 
             await until(has_committed)
             old.kill()
             rig.log.depose()
             await old.wait_dead()
         rig.log.release()
-        rig.log.elect(heir.number)
+        rig.log.elect(successor.number)
         old.start()
         await assert_equal(rig, repaired=[old])
         assert await has_committed()

@@ -51,18 +51,18 @@ async def test_calls_that_a_leader_has_not_answered_end_with_its_term_as_their_c
     async with cluster(tmp_path) as nodes:
         await nodes.grow(3)
         old = await nodes.leader()
-        heir, caller = (one for one in nodes.running if one is not old)
+        successor, caller = (one for one in nodes.running if one is not old)
         for one in nodes.running:
             answer_on(one.node)
         async with trio.open_nursery() as waiting:
             waiting.start_soon(is_answered, AtTermEnd.WAIT, old.node)
             async with trio.open_nursery() as ending:
                 ending.start_soon(fails)
-                ending.start_soon(is_answered, AtTermEnd.REPEAT, heir.node)
+                ending.start_soon(is_answered, AtTermEnd.REPEAT, successor.node)
                 for _ in AtTermEnd:
                     await arrived.acquire()
-                old.node.transfer_leadership(heir.node.id)
-            assert answered == [(heir.node.name, b"REPEAT")]
+                old.node.transfer_leadership(successor.node.id)
+            assert answered == [(successor.node.name, b"REPEAT")]
             released.set()
 
 

@@ -114,9 +114,9 @@ async def test_leadership_is_handed_to_the_named_voter(tmp_path: Path) -> None:
     async with cluster(tmp_path) as nodes:
         await nodes.grow(3, election_timeout=NEVER)
         old = await nodes.leader()
-        heir = next(one for one in nodes.running if one is not old)
-        assert await old.node.hand_over(heir.node.id, timeout=PATIENCE)
-        assert await nodes.leader(among=[heir]) is heir
+        successor = next(one for one in nodes.running if one is not old)
+        assert await old.node.hand_over(successor.node.id, timeout=PATIENCE)
+        assert await nodes.leader(among=[successor]) is successor
         with pytest.raises(NotLeader):
             old.node.log.propose([b"1"], term=old.node.term)
 

@@ -73,12 +73,14 @@ async def wait_settled(stage: Stage) -> int:
 
 @asynccontextmanager
 async def _switched(faults: Faults, leader: int) -> AsyncIterator[None]:
-    """Switch over. The manual lets the leader refuse while the heir lags, so the operator tries again."""
+    """Switch over. The manual lets the leader refuse while the successor lags, so the operator
+    tries again.
+    """
     stage = faults.stage
-    heir = next(n for n in stage.cluster.shape.servers if n != leader)
+    successor = next(n for n in stage.cluster.shape.servers if n != leader)
     for attempt in range(1, SWITCH_ATTEMPTS + 1):
         refusals = (NOT_CAUGHT_UP,) if attempt < SWITCH_ATTEMPTS else ()
-        if await faults.ask_for_switchover(heir, f"node-{heir}", None, refusals):
+        if await faults.ask_for_switchover(successor, f"node-{successor}", None, refusals):
             break
         await wait_settled(stage)
     yield

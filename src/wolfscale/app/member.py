@@ -93,7 +93,7 @@ from wolfscale.replication.mariadb.server.error_log import keep_error_log_short
 from wolfscale.replication.mariadb.waits import Waits
 from wolfscale.replication.members.notice import MemberNotice, encode_notice
 from wolfscale.replication.members.past_writes import PastWrites
-from wolfscale.replication.members.ranking import successor
+from wolfscale.replication.members.ranking import best_successor
 from wolfscale.replication.members.steps import DatabaseState
 from wolfscale.wal import WalOptions
 
@@ -552,7 +552,7 @@ class _Member:
                 # The others may have been told to stop too. Then the clients need this leader to finish.
                 with trio.move_on_after(ANNOUNCED_SECONDS):
                     await drain.ended.wait()
-                if not drain.ended.is_set() and successor(NodeCluster(self._node).peers()) is not None:
+                if not drain.ended.is_set() and best_successor(NodeCluster(self._node).peers()) is not None:
                     await self._step_down(parts.lifecycle)
                     views = self._publisher.views
                     with trio.move_on_after(0 if drain.ended.is_set() else PROMOTION_SECONDS):
@@ -562,7 +562,7 @@ class _Member:
     async def _step_down(self, lifecycle: Lifecycle) -> None:
         if lifecycle.state is not DatabaseState.PRIMARY:
             return
-        has_heirs = NodeCluster(self._node).votes_elsewhere > 0
+        has_successors = NodeCluster(self._node).votes_elsewhere > 0
         async with self._switch_overs.prepared_to_stop(lifecycle):
             lifecycle.step_down(reason="it was stopping")
             with trio.move_on_after(STEP_DOWN_SECONDS):
@@ -570,7 +570,7 @@ class _Member:
                     lambda: (
                         lifecycle.tenure is None
                         and lifecycle.state is not DatabaseState.DEMOTING
-                        and not (has_heirs and self._node.is_leader)
+                        and not (has_successors and self._node.is_leader)
                     )
                 )
 

@@ -99,9 +99,9 @@ async def test_backup_on_the_leader_is_refused_unless_wanted(cluster: ClusterUnd
 
 
 async def test_backup_ends_when_its_follower_begins_to_lead(cluster: ClusterUnderTest) -> None:
-    heir = cluster.followers(await cluster.wait_writable())[0]
+    successor = cluster.followers(await cluster.wait_writable())[0]
     process = await trio.lowlevel.open_process(
-        [sys.executable, "-m", "wolfscale", "backup", "-", *config_of(cluster, heir)],
+        [sys.executable, "-m", "wolfscale", "backup", "-", *config_of(cluster, successor)],
         stdout=subprocess.PIPE,
         stderr=subprocess.PIPE,
     )
@@ -111,7 +111,7 @@ async def test_backup_ends_when_its_follower_begins_to_lead(cluster: ClusterUnde
         # Nobody reads on, so that it cannot come to its end.
         stream = bytearray(await process.stdout.receive_some())
         code, _, words = await wolfscale(
-            "switch-over", "--to", cluster.node(heir).name, *config_of(cluster, heir)
+            "switch-over", "--to", cluster.node(successor).name, *config_of(cluster, successor)
         )
         assert code == Exit.OK, words
         async for piece in process.stdout:

@@ -21,7 +21,7 @@ async def test_open_transactions_at_a_switch_over_are_applied_once(cluster: Clus
         ]
     )
     await cluster.wait_level()
-    heir, other = cluster.followers(leader)
+    successor, other = cluster.followers(leader)
     clients = {node: await run(cluster.clients.connect, node) for node in cluster.numbers}
     unsafe = await run(cluster.clients.connect, other)
     seen = []
@@ -32,7 +32,7 @@ async def test_open_transactions_at_a_switch_over_are_applied_once(cluster: Clus
     await run(rows, unsafe, "DELETE FROM replayed WHERE id = 0")
     await run(rows, unsafe, "INSERT INTO at_once SELECT COUNT(*) FROM at_once")
 
-    await Http(cluster).done(leader, "/cluster/leader", {"to": cluster.node(heir).name})
+    await Http(cluster).done(leader, "/cluster/leader", {"to": cluster.node(successor).name})
 
     for client in clients.values():
         await run(client.commit)

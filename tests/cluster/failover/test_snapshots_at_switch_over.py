@@ -46,14 +46,14 @@ async def test_switchover_that_waits_spares_only_reads_that_it_would_end(cluster
     await cluster.on_writable([TABLE])
     await cluster.wait_level()
     leader = await cluster.wait_writable()
-    heir, other = cluster.followers(leader)
-    node, connect = cluster.node(heir), cluster.clients.connect
+    successor, other = cluster.followers(leader)
+    node, connect = cluster.node(successor), cluster.clients.connect
     async with standalone_proxy(cluster) as proxy:
         with ExitStack() as stack:
             survivors = [
                 begun(stack, each, "BEGIN") for each in (connect(leader), connect(other), proxy.connect())
             ]
-            survivors.append(begun(stack, connect(heir), f"{DUMP}, READ ONLY"))
+            survivors.append(begun(stack, connect(successor), f"{DUMP}, READ ONLY"))
             spared = [begun(stack, each, DUMP) for each in (connect(leader), connect(other), proxy.connect())]
             spared.append(begun(stack, connect(leader), f"{DUMP}, READ ONLY"))
             spared.append(stack.enter_context(connect(leader)))

@@ -229,14 +229,14 @@ async def test_switch_overs_under_load_are_no_error_for_any_client(cluster: Clus
                 before = [client.operations for client in clients]
                 old = await cluster.wait_writable()
                 # Asked of the leader, of the member to come and of the one that is neither.
-                heir = cluster.followers(old)[turn % 2]
+                successor = cluster.followers(old)[turn % 2]
                 answer = await http.done(
-                    cluster.numbers[turn % 3], "/cluster/leader", {"to": cluster.node(heir).name}
+                    cluster.numbers[turn % 3], "/cluster/leader", {"to": cluster.node(successor).name}
                 )
-                assert answer["leader"] == cluster.node(heir).name
+                assert answer["leader"] == cluster.node(successor).name
                 assert answer["changed"]
                 drained = logged(cluster, old, "MariaDB is primary no longer, as planned")[-1]["seconds"]
-                promoted = logged(cluster, heir, "MariaDB is primary")[-1]["seconds"]
+                promoted = logged(cluster, successor, "MariaDB is primary")[-1]["seconds"]
                 print(f"switch-over {turn + 1}: {answer}, drained {drained} s, promoted {promoted} s")
                 await _wait_operations(clients, [count + 5 for count in before])
                 await cluster.wait_serving()
@@ -258,7 +258,7 @@ async def test_command_that_a_switch_over_interrupts_begins_again_on_the_next_le
 ) -> None:
     await cluster.wait_serving()
     old = await cluster.wait_writable()
-    heir = cluster.followers(old)[0]
+    successor = cluster.followers(old)[0]
     sleeping = "SELECT 1 FROM information_schema.processlist WHERE info LIKE 'INSERT INTO demo.commanded%'"
 
     async def work(connection: Connection) -> list[str]:
@@ -269,9 +269,9 @@ async def test_command_that_a_switch_over_interrupts_begins_again_on_the_next_le
         ]
 
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(run_on_leader, load(cluster.node(heir).config_path), work)
+        nursery.start_soon(run_on_leader, load(cluster.node(successor).config_path), work)
         await cluster.wait_row_count(old, sleeping, 1)
-        await Http(cluster).done(old, "/cluster/leader", {"to": cluster.node(heir).name})
+        await Http(cluster).done(old, "/cluster/leader", {"to": cluster.node(successor).name})
         assert not await cluster.query(old, sleeping)
     await cluster.wait_level()
     for number in cluster.numbers:
@@ -289,7 +289,7 @@ async def test_switch_over_to_who_cannot_lead_is_refused_and_changes_nothing(
     same = await http.done(follower, "/cluster/leader", {"to": cluster.node(leader).name})
     assert (same["leader"], same["changed"]) == (cluster.node(leader).name, False)
     cluster.kill_together([follower])
-    heir = {"to": cluster.node(follower).name}
+    successor = {"to": cluster.node(follower).name}
     await cluster.wait_for(
         lambda statuses: any(
             status is not None and not member.alive
@@ -298,7 +298,7 @@ async def test_switch_over_to_who_cannot_lead_is_refused_and_changes_nothing(
         ),
         "the leader to miss its follower",
     )
-    assert (await http.post(leader, "/cluster/leader", heir)).problem[:2] == (409, "unreachable")
+    assert (await http.post(leader, "/cluster/leader", successor)).problem[:2] == (409, "unreachable")
     assert (await cluster.status_of(leader)).term == term
     await cluster.on_writable(["CREATE DATABASE missed", "DROP DATABASE missed"])
     [missing] = [member for member in (await cluster.status_of(leader)).members if not member.alive]
@@ -307,8 +307,10 @@ async def test_switch_over_to_who_cannot_lead_is_refused_and_changes_nothing(
     await cluster.wait_serving()
 
 
-async def _hand_over_to_paused(cluster: ClusterUnderTest, http: Http, leader: int, heir: int) -> Reply:
-    """Pause a follower as soon as the leader has heard from all that they are level, and make it the heir."""
+async def _hand_over_to_paused(cluster: ClusterUnderTest, http: Http, leader: int, successor: int) -> Reply:
+    """Pause a follower as soon as the leader has heard from all that they are level, and make it the
+    successor.
+    """
     # By the sequence: what a follower says of its own lag leaves out what it has not received yet.
     await cluster.wait_for(
         lambda statuses: (
@@ -318,26 +320,26 @@ async def _hand_over_to_paused(cluster: ClusterUnderTest, http: Http, leader: in
         ),
         "the leader to hear that all are level",
     )
-    cluster.pause(heir)
-    return await http.post(leader, "/cluster/leader", {"to": cluster.node(heir).name})
+    cluster.pause(successor)
+    return await http.post(leader, "/cluster/leader", {"to": cluster.node(successor).name})
 
 
-async def test_switch_over_that_the_heir_does_not_take_leaves_the_old_leader_primary(
+async def test_switch_over_that_the_successor_does_not_take_leaves_the_old_leader_primary(
     cluster: ClusterUnderTest,
 ) -> None:
     leader, http = await cluster.wait_writable(), Http(cluster)
     await cluster.on_writable([TABLE])
     await cluster.wait_level()
-    heir, other = cluster.followers(leader)
+    successor, other = cluster.followers(leader)
     before = len(logged(cluster, leader, "MariaDB is primary"))
     connection = await trio.to_thread.run_sync(cluster.clients.connect, other)
     try:
-        # What it said last is still fresh, so that only its silence shows that it is no heir.
-        reply = await _hand_over_to_paused(cluster, http, leader, heir)
+        # What it said last is still fresh, so that only its silence shows that it is no successor.
+        reply = await _hand_over_to_paused(cluster, http, leader, successor)
         while reply.problem[:2] == (409, "unreachable"):
-            # A node's own commit came in between, which the heir could not tell of any more.
-            cluster.resume(heir)
-            reply = await _hand_over_to_paused(cluster, http, leader, heir)
+            # A node's own commit came in between, which the successor could not tell of any more.
+            cluster.resume(successor)
+            reply = await _hand_over_to_paused(cluster, http, leader, successor)
         assert reply.problem[:2] == (503, "nobody_took_over"), reply
 
         def write() -> None:
@@ -348,7 +350,7 @@ async def test_switch_over_that_the_heir_does_not_take_leaves_the_old_leader_pri
         assert await cluster.wait_writable() == leader
         assert len(logged(cluster, leader, "MariaDB is primary")) == before + 1
     finally:
-        cluster.resume(heir)
+        cluster.resume(successor)
     await cluster.wait_serving()
     connection.close()
     await assert_identical(cluster)

@@ -51,7 +51,7 @@ async def test_long_command_under_way_is_carried_out_by_the_leader_that_goes(
     await cluster.on_writable([table])
     await cluster.wait_level()
     old = await cluster.wait_writable()
-    heir, other = cluster.followers(old)
+    successor, other = cluster.followers(old)
     async with standalone_proxy(cluster) as proxy:
         ports = {
             "leader": cluster.node(old).mysql_port,
@@ -60,13 +60,15 @@ async def test_long_command_under_way_is_carried_out_by_the_leader_that_goes(
         }
         async with await connected(ports[way]) as client, trio.open_nursery() as nursery:
             await client.packets.send_raw(WIRE[:MAX_ENTRIES])
-            nursery.start_soon(Http(cluster).done, other, "/cluster/leader", {"to": cluster.node(heir).name})
+            nursery.start_soon(
+                Http(cluster).done, other, "/cluster/leader", {"to": cluster.node(successor).name}
+            )
             await until_it_drains(cluster, old)
             await client.packets.send_raw(WIRE[MAX_ENTRIES:])
             answer = await client.packets.read()
             assert answer[:1] == b"\x00", parse_error(answer)
             assert await client.value("SELECT COUNT(*) FROM uploaded") == "1"
-        assert await cluster.wait_writable() == heir
+        assert await cluster.wait_writable() == successor
     await cluster.wait_level()
     for number in cluster.numbers:
         found = await cluster.query(number, "SELECT LENGTH(v), CRC32(v) FROM demo.uploaded")
@@ -79,12 +81,12 @@ async def test_client_that_stops_in_the_middle_holds_no_switch_over_up_for_long(
     await cluster.on_writable(["CREATE OR REPLACE TABLE demo.uploaded (id INT PRIMARY KEY, v LONGBLOB)"])
     await cluster.wait_level()
     old = await cluster.wait_writable()
-    heir = cluster.followers(old)[0]
+    successor = cluster.followers(old)[0]
     async with await connected(cluster.node(old).mysql_port) as client:
         await client.packets.send_raw(WIRE[:MAX_ENTRIES])
         with trio.fail_after(PATIENCE):
-            await Http(cluster).done(heir, "/cluster/leader", {"to": cluster.node(heir).name})
-        assert await cluster.wait_writable() == heir
+            await Http(cluster).done(successor, "/cluster/leader", {"to": cluster.node(successor).name})
+        assert await cluster.wait_writable() == successor
         await client.packets.send_raw(WIRE[MAX_ENTRIES:])
         assert parse_error(await client.packets.read()).errno == 1213
         assert await client.value("SELECT COUNT(*) FROM uploaded") == "0"

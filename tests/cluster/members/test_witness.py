@@ -69,7 +69,7 @@ async def assert_witness_passes_requests_on(cluster: DemoCluster) -> None:
     await http_client.done(3, "/write/ddl", {"ddl": "CREATE TABLE demo.by_witness (id INT)"})
 
 
-async def assert_witness_is_no_heir(cluster: DemoCluster) -> None:
+async def assert_witness_is_no_successor(cluster: DemoCluster) -> None:
     """Whoever asks for a switchover to a member without data is told why not, and nothing changes."""
     http_client = Http(cluster)
     before = (await cluster.statuses())[1]
@@ -122,7 +122,7 @@ async def test_witness_gives_two_servers_a_majority_when_one_dies(scratch: Path)
         await cluster.wait_for(level(1, 2), "both servers to be level")
         await assert_witness_shows_itself(cluster)
         await assert_witness_passes_requests_on(cluster)
-        await assert_witness_is_no_heir(cluster)
+        await assert_witness_is_no_successor(cluster)
         await until(lambda: compresses_large_group(cluster, 1))
         await cluster.wait_for(level(1, 2), "both servers to be level")
         cluster.kill(1)

@@ -49,8 +49,8 @@ async def test_alter_that_a_new_term_ends_is_run_again_for_the_client(cluster, p
         cluster.plant(number)
     async with altering(cluster, COPY, through=follower) as held:
         if is_planned:
-            heir = cluster.node(follower).name
-            done = await switch_over(cluster.node(leader).endpoint, heir, timeout_seconds=PATIENCE)
+            successor = cluster.node(follower).name
+            done = await switch_over(cluster.node(leader).endpoint, successor, timeout_seconds=PATIENCE)
             assert done.running == [f"a schema change of shop.t by {ACCOUNT}"]
             assert logged(cluster, leader, "interrupted a schema change for a switchover")
         else:
@@ -68,8 +68,8 @@ async def test_alter_that_a_new_term_ends_is_run_again_for_the_client(cluster, p
 async def test_switchover_that_waits_names_long_work_and_lets_it_finish(cluster, plain):
     await cluster.on_writable(SET_UP)
     leader = await cluster.wait_writable()
-    heir = cluster.followers(leader)[0]
-    node = cluster.node(heir)
+    successor = cluster.followers(leader)[0]
+    node = cluster.node(successor)
 
     async def is_named(work):
         await trio.sleep(OPEN_TRANSACTIONS_RETRY_SECONDS)  # or InnoDB never renews its list
@@ -78,17 +78,17 @@ async def test_switchover_that_waits_names_long_work_and_lets_it_finish(cluster,
         assert (failure.value.status, failure.value.word) == (409, "busy")
         return work in str(failure.value)
 
-    async with altering(cluster, INDEX, through=heir) as held, trio.open_nursery() as nursery:
+    async with altering(cluster, INDEX, through=successor) as held, trio.open_nursery() as nursery:
         with cluster.clients.connect(leader) as client:
             client.query("BEGIN")
             client.query("INSERT INTO shop.other VALUES (1)")
             await until(partial(is_named, f"a long transaction by {ACCOUNT}"))
         assert await is_named(f"a schema change of shop.t by {ACCOUNT}")
         nursery.start_soon(
-            Http(cluster).done, heir, "/cluster/leader", {"to": node.name, "wait_seconds": 600}
+            Http(cluster).done, successor, "/cluster/leader", {"to": node.name, "wait_seconds": 600}
         )
         assert await held.finish() == 0
-    assert await cluster.wait_writable() == heir
+    assert await cluster.wait_writable() == successor
     await cluster.wait_serving()
     await assert_like_plain(cluster, plain, INDEX)
 
@@ -98,8 +98,8 @@ async def test_switchover_interrupts_the_alter_of_a_procedure(cluster, plain):
     leader = await cluster.wait_writable()
     follower = cluster.followers(leader)[0]
     async with altering(cluster, "CALL migrate()", through=follower) as held:
-        heir = cluster.node(follower).name
-        await switch_over(cluster.node(leader).endpoint, heir, timeout_seconds=PATIENCE)
+        successor = cluster.node(follower).name
+        await switch_over(cluster.node(leader).endpoint, successor, timeout_seconds=PATIENCE)
         await held.ended.wait()
         assert held.error.errno == Errno.QUERY_INTERRUPTED
     await cluster.wait_serving()

@@ -104,8 +104,8 @@ async def run_client(cluster: ClusterUnderTest, node: int, program: str, *argume
 
 async def change_leader(cluster: ClusterUnderTest) -> None:
     leader = await cluster.wait_writable()
-    heir = cluster.node(cluster.followers(leader)[0])
-    await switch_over(cluster.node(leader).endpoint, heir.name, timeout_seconds=PATIENCE)
+    successor = cluster.node(cluster.followers(leader)[0])
+    await switch_over(cluster.node(leader).endpoint, successor.name, timeout_seconds=PATIENCE)
     await cluster.wait_successor(leader)
 
 

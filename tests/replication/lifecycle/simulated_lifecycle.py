@@ -194,9 +194,9 @@ class Member:
         )
         choice = self.succession.choose(outlook)
         raft.campaign_late(choice.campaigns_late)
-        if choice.heir is not None:
+        if choice.successor is not None:
             world.transfers += 1
-            world.cluster.transfer(self.id, choice.heir.id)
+            world.cluster.transfer(self.id, choice.successor.id)
         self.due_at = world.now + (0.95 if outlook.takes_writes else 0.0)
         return choice.may_promote
 

@@ -18,7 +18,7 @@ class LedCluster:
     def __init__(self, *states: DatabaseState) -> None:
         self.changes = Changes()
         self.is_leader, self.term = True, 3
-        self.heir: str | None = None
+        self.successor: str | None = None
         self._peers = [
             Peer(id=f"{number}", name="", address="", votes=True, notice=MemberNotice(state=state))
             for number, state in enumerate(states, 2)
@@ -28,12 +28,12 @@ class LedCluster:
         return self._peers
 
     def transfer_leadership(self, to: str | None, reason: str) -> None:
-        self.heir, self.is_leader = to, False
+        self.successor, self.is_leader = to, False
         self.changes.notify()
 
 
 @pytest.mark.parametrize(
-    ("states", "wanted", "heir"),
+    ("states", "wanted", "successor"),
     [
         ((DatabaseState.REPLICA, DatabaseState.REPLICA), "3", "3"),
         ((DatabaseState.REPLICA, DatabaseState.RECOVERING), "3", "2"),
@@ -42,16 +42,16 @@ class LedCluster:
     ],
 )
 async def test_hand_over_without_a_server_goes_to_whoever_can_lead(
-    states: tuple[DatabaseState, ...], wanted: str | None, heir: str | None
+    states: tuple[DatabaseState, ...], wanted: str | None, successor: str | None
 ) -> None:
     cluster = LedCluster(*states)
     hand_over = LeadershipTransfer(cluster, Changes())  # type: ignore[arg-type]
     hand_over.plan(wanted, "a test")
     await hand_over.run_without_server()
     assert not hand_over.planned
-    assert cluster.heir == heir
+    assert cluster.successor == successor
     # It must be able to become primary again where nobody else can.
-    assert cluster.is_leader == (heir is None)
+    assert cluster.is_leader == (successor is None)
 
 
 @pytest.mark.autojump

@@ -8,7 +8,7 @@ import pytest
 from wolfscale.replication.members.backups import BackupNotice, KeeperReport
 from wolfscale.replication.members.cluster import Peer
 from wolfscale.replication.members.notice import HostNotice, LockNotice, MemberNotice, Soundness
-from wolfscale.replication.members.ranking import OLDER_SECONDS, ranked, seconds_to_writable, successor
+from wolfscale.replication.members.ranking import OLDER_SECONDS, best_successor, ranked, seconds_to_writable
 from wolfscale.replication.members.steps import DatabaseState
 from wolfscale.replication.members.succession import Choice, Outlook, Succession
 
@@ -48,8 +48,8 @@ def test_ranking_goes_by_time_to_writable_then_by_priority_then_by_position() ->
         member("damaged", priority=9, soundness=Soundness.DAMAGED),
     ]
     assert ranked(reversed(order)) == order
-    assert successor(order) == order[0]
-    assert successor(order, "newer") == order[5]
+    assert best_successor(order) == order[0]
+    assert best_successor(order, "newer") == order[5]
 
 
 @pytest.mark.parametrize(
@@ -118,7 +118,7 @@ def test_follower_campaigns_late_when_another_is_better_placed(own: Peer, other:
 def test_new_leader_gives_way_to_who_is_clearly_better_placed(
     own: Peer, other: Peer, gives_way: bool
 ) -> None:
-    assert Succession().choose(leading(own, other)) == (Choice(heir=other) if gives_way else PROMOTE)
+    assert Succession().choose(leading(own, other)) == (Choice(successor=other) if gives_way else PROMOTE)
 
 
 @pytest.mark.parametrize("busy", ["is_bound", "is_transferring"])
@@ -130,28 +130,28 @@ def test_leader_that_is_slower_than_it_says_gives_way_and_is_given_more_time_whe
     succession, own, other = Succession(), member("a"), member("b")
     assert succession.choose(leading(own, other)) == PROMOTE
     assert succession.choose(leading(own, other, now=1.1, is_ready=True)) == PROMOTE
-    assert succession.choose(leading(own, other, now=1.1)).heir == other
+    assert succession.choose(leading(own, other, now=1.1)).successor == other
     assert succession.choose(leading(own, other, now=10, term=7)) == PROMOTE
     assert succession.choose(leading(own, other, now=11.1, term=7)) == PROMOTE
-    assert succession.choose(leading(own, other, now=12.1, term=7)).heir == other
+    assert succession.choose(leading(own, other, now=12.1, term=7)).successor == other
 
 
 def test_leader_whose_switch_over_nobody_took_is_given_time_to_promote_again() -> None:
     succession, own, other = Succession(), member("a"), member("b")
     assert succession.choose(leading(own, other)) == PROMOTE
-    assert succession.choose(leading(own, other, now=60, is_bound=True)).heir is None
+    assert succession.choose(leading(own, other, now=60, is_bound=True)).successor is None
     assert succession.choose(leading(own, other, now=60.1)) == PROMOTE
 
 
 def test_leader_without_a_server_asks_each_member_in_turn_and_again() -> None:
     succession, outlook = Succession(), leading(member("a", state=CLONING), member("b"), member("c", 5))
-    heirs = [succession.choose(outlook).heir for _ in range(4)]
-    assert [heir.id for heir in heirs if heir] == ["b", "c", "b"]
+    successors = [succession.choose(outlook).successor for _ in range(4)]
+    assert [successor.id for successor in successors if successor] == ["b", "c", "b"]
 
 
-def test_newer_leader_whose_older_heir_does_not_take_over_is_promoted() -> None:
+def test_newer_leader_whose_older_successor_does_not_take_over_is_promoted() -> None:
     succession, outlook = Succession(), leading(member("a", server_version=NEW), member("b"))
-    assert succession.choose(outlook).heir is not None
+    assert succession.choose(outlook).successor is not None
     assert succession.choose(outlook) == PROMOTE
 
 
@@ -179,13 +179,13 @@ def test_newer_leader_waits_a_while_for_an_older_server_that_is_coming_up(
 
 def test_older_leader_that_recovers_keeps_a_newer_server_waiting_for_a_while() -> None:
     succession, own, newer = Succession(), member("a", state=RECOVERING), member("b", server_version=NEW)
-    assert succession.choose(leading(own, newer)).heir is None
-    assert succession.choose(leading(own, newer, now=OLDER_SECONDS + 1)).heir == newer
+    assert succession.choose(leading(own, newer)).successor is None
+    assert succession.choose(leading(own, newer, now=OLDER_SECONDS + 1)).successor == newer
 
 
 def test_damaged_leader_gives_way_to_a_sound_member_and_waits_for_one_that_recovers() -> None:
     damaged, sound = member("a", soundness=Soundness.DAMAGED), member("b", 30)
-    assert Succession().choose(leading(damaged, sound, is_ready=True)) == Choice(heir=sound)
+    assert Succession().choose(leading(damaged, sound, is_ready=True)) == Choice(successor=sound)
     assert Succession().choose(leading(sound, damaged)) == PROMOTE
     succession, recovering = Succession(), member("b", state=RECOVERING)
     assert succession.choose(leading(damaged, recovering, is_ready=True)) == WAIT

@@ -10,7 +10,7 @@ from wolfscale.coordination.leadership.switch_over import SwitchOvers
 from wolfscale.node.node import Node
 from wolfscale.replication.lifecycle.lifecycle import Lifecycle
 from wolfscale.replication.members.notice import MemberFacts, Soundness
-from wolfscale.replication.members.ranking import CURRENT_SECONDS, seconds_to_writable, successor
+from wolfscale.replication.members.ranking import CURRENT_SECONDS, best_successor, seconds_to_writable
 from wolfscale.tasks.timers import sleep_aligned
 
 log = logs.logger("wolfscale.app.preferred_leader")
@@ -40,7 +40,7 @@ async def keep_preferred_leader(
     since, told = 0.0, ""
     while True:
         await sleep_aligned(POLL_SECONDS)
-        best = successor(cluster.peers()) if lifecycle.writable else None
+        best = best_successor(cluster.peers()) if lifecycle.writable else None
         own = lifecycle.concerns.soundness
         better = best if best is not None and _should_lead(best.notice, own, priority()) else None
         is_urgent = better is not None and better.notice.soundness > own is Soundness.DAMAGED

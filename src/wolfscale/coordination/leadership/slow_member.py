@@ -12,7 +12,7 @@ from wolfscale.coordination.leadership.switch_over import SwitchOvers
 from wolfscale.node.node import Node
 from wolfscale.raft.types import Suffrage
 from wolfscale.replication.members.cluster import Peer
-from wolfscale.replication.members.ranking import SLOW_SECONDS, seconds_to_writable, successor
+from wolfscale.replication.members.ranking import SLOW_SECONDS, best_successor, seconds_to_writable
 from wolfscale.replication.members.slowness import Measurement, Resource, Slowness, SlownessNotice
 
 log = logs.logger("wolfscale.app.slow_member")
@@ -93,8 +93,8 @@ class SlowMember:
         if not (cause and slowness.is_delayed(now) and self._node.is_leader):
             self._retry_at, self._retry_seconds = 0.0, RETRY_SECONDS
             return
-        heir = successor(peer for peer in self._cluster.peers() if not peer.notice.slowness.cause)
-        if heir is None or seconds_to_writable(heir.notice) > SLOW_SECONDS:
+        successor = best_successor(peer for peer in self._cluster.peers() if not peer.notice.slowness.cause)
+        if successor is None or seconds_to_writable(successor.notice) > SLOW_SECONDS:
             self._report("no healthy member could accept writes soon")
         elif reason := self._why_stays():
             self._report(reason)
@@ -102,14 +102,14 @@ class SlowMember:
             self._retry_at = now + self._retry_seconds
             self._retry_seconds = min(2 * self._retry_seconds, MAX_RETRY_SECONDS)
             if slowness.notice(now).measured[Resource.PROCESSOR].delay_seconds < STARVED_SECONDS:
-                nursery.start_soon(self._switch_over, heir, cause)
-            elif reason := self._switch_overs.hand_over_at_once(heir, _REASON.format(cause)):
+                nursery.start_soon(self._switch_over, successor, cause)
+            elif reason := self._switch_overs.hand_over_at_once(successor, _REASON.format(cause)):
                 self._report(reason)
             else:
                 slowness.note_transfer(now, cause)
 
-    async def _switch_over(self, heir: Peer, cause: Resource) -> None:
-        outcome = await self._switch_overs.hand_over(heir.id, _REASON.format(cause))
+    async def _switch_over(self, successor: Peer, cause: Resource) -> None:
+        outcome = await self._switch_overs.hand_over(successor.id, _REASON.format(cause))
         if not outcome.word:
             self._slowness.note_transfer(trio.current_time(), cause)
         elif outcome.word != UNDER_WAY:

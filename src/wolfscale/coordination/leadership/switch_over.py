@@ -30,7 +30,7 @@ from wolfscale.replication.lifecycle.long_work import LongWork, Work
 from wolfscale.replication.lifecycle.promotion import ANNOUNCED_SECONDS
 from wolfscale.replication.members.cluster import Peer
 from wolfscale.replication.members.notice import Soundness
-from wolfscale.replication.members.ranking import CURRENT_SECONDS, ranked, seconds_to_writable, successor
+from wolfscale.replication.members.ranking import CURRENT_SECONDS, best_successor, ranked, seconds_to_writable
 from wolfscale.replication.members.steps import DatabaseState
 from wolfscale.reports.wording import counted
 
@@ -189,25 +189,25 @@ class SwitchOvers:
         finally:
             self._under_way = False
 
-    def hand_over_at_once(self, heir: Peer, reason: str) -> str:
+    def hand_over_at_once(self, successor: Peer, reason: str) -> str:
         """Begin a transfer without a drain, which ends the primary's work as a failover does.
 
         Returns:
             Why that member must not lead, or an empty string.
         """
         if self._lifecycle is not None:
-            member = self._node.membership.get(NodeId(heir.id))
+            member = self._node.membership.get(NodeId(successor.id))
             if obstacle := self._obstacle(member, 0, self._lifecycle.concerns.soundness):
                 return str(obstacle)
-        log.info("handing over without a drain", to=heir.name, term=self._node.term)
-        self._cluster.transfer_leadership(heir.id, reason)
+        log.info("handing over without a drain", to=successor.name, term=self._node.term)
+        self._cluster.transfer_leadership(successor.id, reason)
         return ""
 
     @asynccontextmanager
     async def prepared_to_stop(self, lifecycle: Lifecycle) -> AsyncIterator[None]:
         """Prepare the switchover of a leader that must stop, whether or not a successor gets ready."""
         with lifecycle.long_work.holding_alters():
-            if successor(self._cluster.peers()) is not None and not _is_harmful(lifecycle):
+            if best_successor(self._cluster.peers()) is not None and not _is_harmful(lifecycle):
                 with trio.move_on_after(STOP_SECONDS):
                     await trio.sleep(ANNOUNCED_SECONDS)
                     goal = 0
@@ -221,8 +221,8 @@ class SwitchOvers:
         self, to: str | None, reason: str, *, accept_damage: bool, when_idle: bool
     ) -> Outcome:
         node, lifecycle = self._node, self._lifecycle
-        heir = self._named(to) if to is not None else None
-        if heir is not None and heir.id == node.id:
+        successor = self._named(to) if to is not None else None
+        if successor is not None and successor.id == node.id:
             return Outcome(term=node.term, changed=False)
         term = node.term
         if lifecycle is None:
@@ -233,55 +233,62 @@ class SwitchOvers:
             return Outcome(term=node.term)  # this node could not become writable, and stepped down
         self._check_writable(lifecycle)
         if when_idle:
-            await self._check_idle(lifecycle, heir)
+            await self._check_idle(lifecycle, successor)
         grade = Soundness.DAMAGED if accept_damage else lifecycle.concerns.soundness
         with lifecycle.long_work.holding_alters():
-            running = await self._prepare(lifecycle, heir, grade, when_idle=when_idle)
+            running = await self._prepare(lifecycle, successor, grade, when_idle=when_idle)
             if node.term != term:
                 return Outcome(term=node.term)
             self._check_writable(lifecycle)
-            log.info("switching over", to=heir.name if heir is not None else None, term=term)
-            lifecycle.step_down(heir.id if heir is not None else None, reason=reason)
+            log.info("switching over", to=successor.name if successor is not None else None, term=term)
+            lifecycle.step_down(successor.id if successor is not None else None, reason=reason)
             await lifecycle.changes.wait_until(lambda: not lifecycle.stepping_down)
         if node.is_leader and node.term == term:
-            who = f"{heir.name} did not take" if heir is not None else "no member took"
+            who = f"{successor.name} did not take" if successor is not None else "no member took"
             raise SwitchOverFailed(
                 "nobody_took_over", 503, f"{who} over the leadership, so {node.name} remains the leader"
             )
         return Outcome(term=max(node.term, term + 1), running=running)
 
     async def _prepare(
-        self, lifecycle: Lifecycle, heir: Member | None, grade: Soundness, *, when_idle: bool
+        self, lifecycle: Lifecycle, successor: Member | None, grade: Soundness, *, when_idle: bool
     ) -> list[str]:
         """Do all that takes long while clients still write, and return the work that is not waited for."""
         if _is_harmful(lifecycle):
-            await self._wait_able(lifecycle, heir, grade)
+            await self._wait_able(lifecycle, successor, grade)
             return []
-        own, peer = self._cluster.own.notice, successor(self._cluster.peers(), heir.id if heir else None)
+        own, peer = (
+            self._cluster.own.notice,
+            best_successor(self._cluster.peers(), successor.id if successor else None),
+        )
         is_current = peer is not None and seconds_to_writable(peer.notice) <= CURRENT_SECONDS
-        if own.slowness.cause and is_current and not (own.schema_changes or self._obstacle(heir, 0, grade)):
+        if (
+            own.slowness.cause
+            and is_current
+            and not (own.schema_changes or self._obstacle(successor, 0, grade))
+        ):
             return []  # each step would take a slow leader seconds, while its clients hardly write
         long_work, interrupted = lifecycle.long_work, []
         await trio.sleep(ANNOUNCED_SECONDS)
         was_busy = bool(await long_work.find())
         # Nothing is interrupted for a switchover that would be refused.
-        await self._wait_able(lifecycle, heir, grade)
+        await self._wait_able(lifecycle, successor, grade)
         if was_busy:
             if when_idle:
-                await self._check_idle(lifecycle, heir)
+                await self._check_idle(lifecycle, successor)
             else:
                 interrupted = await long_work.end_schema_changes()
             goal = lifecycle.committed_sequence
             with trio.move_on_after(AFTER_WORK_SECONDS):
-                await self._node.changes.wait_until(lambda: self._is_quick(heir, goal))
-            await self._wait_able(lifecycle, heir, grade)
+                await self._node.changes.wait_until(lambda: self._is_quick(successor, goal))
+            await self._wait_able(lifecycle, successor, grade)
         if when_idle:
-            await self._check_idle(lifecycle, heir)
+            await self._check_idle(lifecycle, successor)
             return []
         snapshots: list[str] = []
         with trio.move_on_after(NAMING_SECONDS):
             snapshots += await self._long_snapshots(long_work) or ()
-        return self._in_words([*interrupted, *(await long_work.find() or ())], snapshots, heir)
+        return self._in_words([*interrupted, *(await long_work.find() or ())], snapshots, successor)
 
     def _check_writable(self, lifecycle: Lifecycle) -> None:
         if not lifecycle.writable:
@@ -291,36 +298,42 @@ class SwitchOvers:
                 f"{self._node.name} is the leader, but its MariaDB does not accept writes yet: try again",
             )
 
-    async def _check_idle(self, lifecycle: Lifecycle, heir: Member | None) -> None:
+    async def _check_idle(self, lifecycle: Lifecycle, successor: Member | None) -> None:
         snapshots = await self._long_snapshots(lifecycle.long_work)
         found = await lifecycle.long_work.find()
         if found is None or snapshots is None:
             raise SwitchOverFailed(
                 BUSY, 409, f"the MariaDB of {self._node.name} does not report which statements are running"
             )
-        if running := self._in_words(found, snapshots, heir):
+        if running := self._in_words(found, snapshots, successor):
             raise SwitchOverFailed(BUSY, 409, f"a switchover now would end {names(running)}")
 
-    def _in_words(self, found: Sequence[Work], snapshots: Sequence[str], heir: Member | None) -> list[str]:
+    def _in_words(
+        self, found: Sequence[Work], snapshots: Sequence[str], successor: Member | None
+    ) -> list[str]:
         """Name the primary's long work, and the backup that the successor's promotion would end."""
         running = sorted({printable(str(work)) for work in found})[:MAX_NAMED]
         running += sorted(map(printable, snapshots))[:MAX_NAMED]
-        peer = successor(self._cluster.peers(), heir.id if heir is not None else None)
+        peer = best_successor(self._cluster.peers(), successor.id if successor is not None else None)
         if peer is not None and peer.notice.backups.is_running:
             running.append(f"the backup on {peer.name}")
         return running
 
-    async def _wait_able(self, lifecycle: Lifecycle, heir: Member | None, grade: Soundness) -> None:
+    async def _wait_able(self, lifecycle: Lifecycle, successor: Member | None, grade: Soundness) -> None:
         """Wait until the successor has applied what is committed now, or raise why it cannot lead."""
         goal = 0 if lifecycle.is_contradicted else lifecycle.committed_sequence
         with trio.move_on_after(CATCH_UP_SECONDS):
-            await self._node.changes.wait_until(lambda: self._obstacle(heir, goal, grade) is None)
-        if (obstacle := self._obstacle(heir, goal, grade)) is not None:
+            await self._node.changes.wait_until(lambda: self._obstacle(successor, goal, grade) is None)
+        if (obstacle := self._obstacle(successor, goal, grade)) is not None:
             raise obstacle
 
-    def _is_quick(self, heir: Member | None, goal: int) -> bool:
+    def _is_quick(self, successor: Member | None, goal: int) -> bool:
         """Return whether further waiting would not shorten the successor's promotion."""
-        able = [peer.notice for peer in ranked(self._cluster.peers()) if heir is None or peer.id == heir.id]
+        able = [
+            peer.notice
+            for peer in ranked(self._cluster.peers())
+            if successor is None or peer.id == successor.id
+        ]
         if not (able and self._node.is_leader):
             return True
         # Any current member may be chosen after the drain, and must first have rolled its own ALTER back.
@@ -335,44 +348,46 @@ class SwitchOvers:
             raise SwitchOverFailed("not_a_voter", 409, f"{to} is a {what} and cannot lead")
         return member
 
-    def _obstacle(self, heir: Member | None, goal: int, grade: Soundness) -> SwitchOverFailed | None:
+    def _obstacle(self, successor: Member | None, goal: int, grade: Soundness) -> SwitchOverFailed | None:
         """Return the error that prevents a leadership transfer for now, or None if nothing does."""
         peers = self._cluster.peers()
-        if heir is None:
-            peer = successor(peers)
+        if successor is None:
+            peer = best_successor(peers)
             if peer is None:
                 return SwitchOverFailed(
                     "no_successor", 409, "no other voter is up and has a MariaDB that is ready: start one"
                 )
             return self._left_behind(peer, peers) or _lag(peer, goal)
-        peer = next((peer for peer in peers if peer.id == heir.id), None)
+        peer = next((peer for peer in peers if peer.id == successor.id), None)
         if peer is None:
             return SwitchOverFailed(
-                "unreachable", 409, f"{heir.name} is not responding: start it, or check the network"
+                "unreachable", 409, f"{successor.name} is not responding: start it, or check the network"
             )
         if peer.notice.state is not DatabaseState.REPLICA:
             state = peer.notice.state.value
             return SwitchOverFailed(
                 "not_ready",
                 409,
-                f"{heir.name} cannot lead while its MariaDB is {state}: wait until it is a replica",
+                f"{successor.name} cannot lead while its MariaDB is {state}: wait until it is a replica",
             )
         if cause := peer.notice.slowness.cause:
             return SwitchOverFailed(
-                "not_ready", 409, f"{heir.name} is slow because of its {cause}: wait until it has recovered"
+                "not_ready",
+                409,
+                f"{successor.name} is slow because of its {cause}: wait until it has recovered",
             )
         if peer.notice.soundness < grade:
             return SwitchOverFailed(
                 NOT_SOUND,
                 409,
-                f"the data of {heir.name} is {peer.notice.soundness.name.lower()}, and its writes would "
+                f"the data of {successor.name} is {peer.notice.soundness.name.lower()}, and its writes would "
                 "spread wrong values: run `wolfscale verify --repair` first",
             )
         return self._left_behind(peer, peers) or _lag(peer, goal)
 
-    def _left_behind(self, heir: Peer, peers: Sequence[Peer]) -> SwitchOverFailed | None:
+    def _left_behind(self, successor: Peer, peers: Sequence[Peer]) -> SwitchOverFailed | None:
         """Return an error if a voter's MariaDB is older than the new leader's, and so could not replicate."""
-        version = heir.notice.server_version
+        version = successor.notice.server_version
         assert self._lifecycle is not None
         others = {peer.name: peer.notice.server_version for peer in peers if peer.votes}
         others[self._node.name] = self._lifecycle.server_version
@@ -383,8 +398,8 @@ class SwitchOvers:
         return SwitchOverFailed(
             "older_servers",
             409,
-            f"{heir.name} runs MariaDB {series_name(version)}, which {named} could not follow: upgrade the "
-            "packages there first. A leader that is stopped for its upgrade transfers its leadership by "
+            f"{successor.name} runs MariaDB {series_name(version)}, which {named} could not follow: upgrade "
+            "the packages there first. A leader that is stopped for its upgrade transfers its leadership by "
             "itself",
         )
 

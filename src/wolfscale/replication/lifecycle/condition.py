@@ -194,7 +194,7 @@ class Condition:
             concerns=context.concerns.reported,
             soundness=context.concerns.soundness,
             last_resorts=context.concerns.last_resorts.reported,
-            heir=self.transfer.unsound_heir,
+            heir=self.transfer.unsound_successor,
             two_phase_alter=database.two_phase_alter,
             open_alters=context.open_alters.announced,
             is_awaited=context.feed.demand.lasts,

@@ -68,14 +68,16 @@ class LeaderChoice:
         cluster = self._context.cluster
         choice = self._succession.choose(outlook)
         cluster.campaign_late(choice.campaigns_late)
-        if choice.heir is not None:
+        if choice.successor is not None:
             log.info(
                 "handing over to a member that can take writes sooner",
-                to=choice.heir.name,
+                to=choice.successor.name,
                 state=outlook.own.notice.state.value,
                 catch_up_seconds=outlook.own.notice.catch_up_seconds,
             )
-            cluster.transfer_leadership(choice.heir.id, "another member was better placed to take writes")
+            cluster.transfer_leadership(
+                choice.successor.id, "another member was better placed to take writes"
+            )
         return choice.may_promote
 
     def _publish(self, *, is_ready: bool = False) -> Outlook:

@@ -335,16 +335,16 @@ class Lifecycle:
         self._condition.retiring = True
         self.notify_peers()
 
-    def step_down(self, heir: str | None = None, *, reason: str = "") -> None:
+    def step_down(self, successor: str | None = None, *, reason: str = "") -> None:
         """Begin a switchover: drain the primary, make it a replica, and transfer leadership.
 
         If no member takes the leadership, this member's server becomes primary again.
 
         Args:
-            heir: the id of the member that should lead; None for the best-placed member.
+            successor: the id of the member that should lead; None for the best-placed member.
             reason: why, for the history of leaders.
         """
-        self._transfer.plan(heir, reason)
+        self._transfer.plan(successor, reason)
 
     async def interrupt(self, connection_id: int, *, connection: bool) -> bool:
         """Interrupt a client's statement, or end its connection; see `ClientSessions.interrupt`."""

@@ -19,7 +19,7 @@ from wolfscale.replication.lifecycle.settings_keeper import SettingsKeeper
 from wolfscale.replication.lifecycle.version_rules import VersionRules
 from wolfscale.replication.log.positions import newest_group
 from wolfscale.replication.mariadb.replica.applied import AppliedTracker
-from wolfscale.replication.members.ranking import successor
+from wolfscale.replication.members.ranking import best_successor
 from wolfscale.replication.members.steps import DatabaseState
 from wolfscale.replication.recovery.decision import Position
 
@@ -89,7 +89,7 @@ class PrimaryStep:
                 await role.create_missing()
                 await condition.changes.wait_until(lambda: self._transfer.planned)
                 stepped_down = trio.current_time()
-                if context.cluster.own.notice.slowness.cause and successor(context.cluster.peers()):
+                if context.cluster.own.notice.slowness.cause and best_successor(context.cluster.peers()):
                     with trio.move_on_after(SLOW_DRAIN_SECONDS):
                         drained = await self._drain(role, SLOW_TRANSACTIONS_SECONDS)
                     self._transfer.begin_now()

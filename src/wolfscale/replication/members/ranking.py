@@ -74,7 +74,7 @@ def ranked(members: Iterable[Peer]) -> list[Peer]:
     return sorted(able, key=rank)
 
 
-def successor(peers: Iterable[Peer], wanted: str | None = None) -> Peer | None:
+def best_successor(peers: Iterable[Peer], wanted: str | None = None) -> Peer | None:
     """Return the voter that is best placed to lead, or None if no voter can lead.
 
     Args:

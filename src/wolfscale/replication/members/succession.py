@@ -74,12 +74,12 @@ class Choice:
 
     Attributes:
         campaigns_late: whether this member should let another one win an election.
-        heir: the member to which leadership should be transferred now.
+        successor: the member to which leadership should be transferred now.
         may_promote: whether this member leads and no other member should lead in its place.
     """
 
     campaigns_late: bool = False
-    heir: Peer | None = None
+    successor: Peer | None = None
     may_promote: bool = False
 
 
@@ -108,10 +108,12 @@ class Succession:
         expected = _expected([outlook.own, *peers]) if outlook.now < self._elected_at + OLDER_SECONDS else []
         # A peer that names this member as leader is reachable both ways and has reported since the election.
         following = [peer for peer in peers if peer.notice.leader in (None, outlook.own.id)]
-        heir = self._heir(outlook, [peer for peer in following if not _would_harm(peer, expected)])
-        if heir is not None:
-            self._tried.add(heir.id)
-            return Choice(heir=heir)
+        successor = self._choose_successor(
+            outlook, [peer for peer in following if not _would_harm(peer, expected)]
+        )
+        if successor is not None:
+            self._tried.add(successor.id)
+            return Choice(successor=successor)
         if seconds_to_writable(outlook.own.notice) > CURRENT_SECONDS:
             self._tried.clear()  # retrying the failed transfers costs nothing while this member lags
         return Choice(may_promote=not _would_harm(outlook.own, expected))
@@ -123,7 +125,7 @@ class Succession:
         if outlook.term_start_committed:
             self._committed_at = min(self._committed_at, outlook.now)
 
-    def _heir(self, outlook: Outlook, peers: Sequence[Peer]) -> Peer | None:
+    def _choose_successor(self, outlook: Outlook, peers: Sequence[Peer]) -> Peer | None:
         own = outlook.own
         order = ranked([own, *peers])
         best = next((member for member in order if member is not own), None)
