@@ -15,7 +15,7 @@ x-node: &node
   # The image is the one that node-1 builds, never a registry's of the same name.
   pull_policy: never
   restart: unless-stopped
-  # A leader hands over, sessions end, MariaDB writes its buffers out.
+  # A leader transfers leadership, sessions end, MariaDB writes its buffers out.
   stop_grace_period: 150s
   read_only: true
   tmpfs: [/tmp]

@@ -165,7 +165,7 @@ async def test_node_whose_sync_failed_stops_with_the_reason_and_is_replaced(tmp_
         await committed_everywhere(rest, await propose(await nodes.leader(among=rest), b"3"))
 
 
-async def test_leader_with_a_full_disk_hands_over_and_goes_on_when_there_is_room(
+async def test_leader_with_a_full_disk_transfers_leadership_and_goes_on_when_there_is_room(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(ready_writer, "FULL_DISK_RETRY", 0.05)
@@ -185,7 +185,7 @@ async def test_leader_with_a_full_disk_hands_over_and_goes_on_when_there_is_room
         assert full.node.status().disk_problem is None
 
 
-async def test_leader_whose_disk_hangs_hands_over(tmp_path: Path) -> None:
+async def test_leader_whose_disk_hangs_transfers_leadership(tmp_path: Path) -> None:
     async with cluster(tmp_path) as nodes:
         await nodes.grow(3, election_timeout=0.5)
         hanging = await nodes.leader()
@@ -272,7 +272,8 @@ async def test_leader_whose_files_are_being_dropped_sends_a_newcomer_the_new_bas
 
 async def test_many_proposals_share_writes(tmp_path: Path) -> None:
     async with cluster(tmp_path) as nodes:
-        # A disk that stalls for seconds would make the leader hand over, and take no proposals meanwhile.
+        # A disk that stalls for seconds would make the leader transfer leadership, and take no proposals
+        # meanwhile.
         await nodes.grow(3, election_timeout=NEVER)
         leader = await nodes.leader()
         before = leader.node.status().persists

@@ -135,7 +135,7 @@ class RaftMachine(RuleBasedStateMachine):
             self.cluster.act(id, lambda raft: raft.link_up(peer) if up else raft.link_lost(peer))
 
     @rule(place=PLACES, to=st.none() | PLACES)
-    def leadership_is_handed_over(self, place: int, to: int | None) -> None:
+    def leadership_is_transferred(self, place: int, to: int | None) -> None:
         id = self.leading(place)
         if id is not None:
             self.cluster.transfer(id, None if to is None else self.member(to))

@@ -1,4 +1,4 @@
-"""Membership changes, hand-over, witnesses and reads: thesis chapters 3.10, 4, 6.4."""
+"""Membership changes, leadership transfer, witnesses and reads: thesis chapters 3.10, 4, 6.4."""
 
 from dataclasses import replace
 
@@ -299,7 +299,7 @@ def test_membership_in_an_entry_that_is_none_is_nonsense() -> None:
     assert (cluster.raft(N2).last_index, cluster.raft(N2).status().ignored_messages) == (0, 1)
 
 
-# Hand-over
+# Leadership transfer
 
 
 def test_transfer_to_a_level_voter_takes_one_round() -> None:
@@ -406,7 +406,7 @@ def test_witness_lets_the_voters_lead(seed: int) -> None:
 
 
 @pytest.mark.parametrize("seed", range(10))
-def test_witness_with_the_longest_log_leads_and_hands_over(seed: int) -> None:
+def test_witness_with_the_longest_log_leads_and_transfers_leadership(seed: int) -> None:
     cluster = Cluster(seed, sync=True, voters=2, witnesses=1)
     make_leader(cluster, N1)
     cluster.isolate(N2)

@@ -26,7 +26,7 @@ class Harm(Flag):
     NO_WORKER = auto()
     """The proxy workers hang, which on the leader also serve the other nodes' sessions."""
     DEPOSED = auto()
-    """The leader hands over in good order."""
+    """The leader transfers leadership in good order."""
     LOG_FILLED = auto()
     """More is written than the members keep of their log. This hits no node."""
     SILENT = FROZEN | CUT_OFF

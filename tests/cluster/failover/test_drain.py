@@ -46,7 +46,7 @@ async def finish_request_after(stop: Callable[[], None], client: Client) -> None
     assert await run(rows, client, "SELECT COUNT(*) FROM drained") == [(3,)]
 
 
-async def test_leader_hands_over_and_serves_its_sessions_until_a_second_signal(
+async def test_leader_transfers_leadership_and_serves_its_sessions_until_a_second_signal(
     cluster: ClusterUnderTest,
 ) -> None:
     old = await prepared(cluster)

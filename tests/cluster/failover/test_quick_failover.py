@@ -17,7 +17,7 @@ from wolfscale.demo.cluster import Part
 
 pytestmark = pytest.mark.cluster
 
-HANDS_OVER = "handing over to a member that can take writes sooner"
+TRANSFERS = "handing over to a member that can take writes sooner"
 TABLE = "CREATE OR REPLACE TABLE demo.large (id INT PRIMARY KEY)"
 ALTER = "ALTER TABLE demo.large ADD note TEXT"
 WAITING = "SELECT id FROM information_schema.processlist WHERE state LIKE 'Waiting for {} lock'"
@@ -39,8 +39,8 @@ def slow_alter(cluster: ClusterUnderTest, number: int):
     return holding(cluster, number, "BEGIN", "SELECT * FROM demo.large")
 
 
-def hand_overs(cluster: ClusterUnderTest, number: int) -> int:
-    return cluster.node(number).log_path.read_text().count(HANDS_OVER)
+def transfers(cluster: ClusterUnderTest, number: int) -> int:
+    return cluster.node(number).log_path.read_text().count(TRANSFERS)
 
 
 async def with_table(cluster: ClusterUnderTest) -> list[int]:
@@ -51,7 +51,7 @@ async def with_table(cluster: ClusterUnderTest) -> list[int]:
     return [leader, *cluster.followers(leader)]
 
 
-async def test_member_that_is_elected_in_the_middle_of_its_clone_hands_over(
+async def test_member_that_is_elected_in_the_middle_of_its_clone_transfers_leadership(
     cluster: ClusterUnderTest,
 ) -> None:
     leader, cloning, current = await with_table(cluster)
@@ -69,17 +69,19 @@ async def test_member_that_is_elected_in_the_middle_of_its_clone_hands_over(
         await cluster.wait_row_count(leader, WAITING.format("backup"), 1)
         # Only the cloning member has this, so it must win.
         await cluster.on_writable(["INSERT INTO demo.large VALUES (1)"])
-        before = hand_overs(cluster, cloning)
+        before = transfers(cluster, cloning)
         cluster.pause(leader)
         cluster.launch(current)
         assert await cluster.wait_successor(leader) == current
-        assert hand_overs(cluster, cloning) > before
+        assert transfers(cluster, cloning) > before
         assert await cluster.query(current, "SELECT id FROM demo.large") == ((1,),)
         cluster.resume(leader)
     await assert_identical(cluster)
 
 
-async def test_member_that_is_elected_in_the_middle_of_an_alter_hands_over(cluster: ClusterUnderTest) -> None:
+async def test_member_that_is_elected_in_the_middle_of_an_alter_transfers_leadership(
+    cluster: ClusterUnderTest,
+) -> None:
     leader, lagging, current = await with_table(cluster)
     cluster.plant(lagging)
     async with slow_alter(cluster, lagging):
@@ -87,11 +89,11 @@ async def test_member_that_is_elected_in_the_middle_of_an_alter_hands_over(clust
         await cluster.wait_level(leader, current)
         await cluster.terminate(current)
         await cluster.on_writable(["INSERT INTO demo.large VALUES (1, 'only in the longer log')"])
-        before = hand_overs(cluster, lagging)
+        before = transfers(cluster, lagging)
         cluster.kill(leader, Part.BOTH)
         cluster.launch(current)
         assert await cluster.wait_successor(leader) == current
-        assert hand_overs(cluster, lagging) > before
+        assert transfers(cluster, lagging) > before
         assert await cluster.query(current, "SELECT id FROM demo.large") == ((1,),)
     cluster.launch(leader)
     await assert_identical(cluster)
@@ -135,7 +137,9 @@ async def test_member_with_two_backups_takes_writes_before_either_has_ended(
     await assert_identical(cluster)
 
 
-async def test_member_whose_server_hangs_when_it_is_elected_hands_over(cluster: ClusterUnderTest) -> None:
+async def test_member_whose_server_hangs_when_it_is_elected_transfers_leadership(
+    cluster: ClusterUnderTest,
+) -> None:
     leader, hanging, current = await with_table(cluster)
     await cluster.terminate(current)
     await cluster.on_writable(["INSERT INTO demo.large VALUES (1)"])

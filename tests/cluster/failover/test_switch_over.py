@@ -307,7 +307,7 @@ async def test_switch_over_to_who_cannot_lead_is_refused_and_changes_nothing(
     await cluster.wait_serving()
 
 
-async def _hand_over_to_paused(cluster: ClusterUnderTest, http: Http, leader: int, successor: int) -> Reply:
+async def _transfer_to_paused(cluster: ClusterUnderTest, http: Http, leader: int, successor: int) -> Reply:
     """Pause a follower as soon as the leader has heard from all that they are level, and make it the
     successor.
     """
@@ -335,11 +335,11 @@ async def test_switch_over_that_the_successor_does_not_take_leaves_the_old_leade
     connection = await trio.to_thread.run_sync(cluster.clients.connect, other)
     try:
         # What it said last is still fresh, so that only its silence shows that it is no successor.
-        reply = await _hand_over_to_paused(cluster, http, leader, successor)
+        reply = await _transfer_to_paused(cluster, http, leader, successor)
         while reply.problem[:2] == (409, "unreachable"):
             # A node's own commit came in between, which the successor could not tell of any more.
             cluster.resume(successor)
-            reply = await _hand_over_to_paused(cluster, http, leader, successor)
+            reply = await _transfer_to_paused(cluster, http, leader, successor)
         assert reply.problem[:2] == (503, "nobody_took_over"), reply
 
         def write() -> None:

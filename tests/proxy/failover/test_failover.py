@@ -493,16 +493,16 @@ async def test_named_lock_is_not_taken_on_a_leader_whose_switchover_begins_durin
         proxy.change(ending=writer.term == 2)
         return writer
 
-    async def hand_over(_=None):
+    async def transfer_leadership(_=None):
         proxy.change(term=3, ending=False)
 
     async with cluster(servers, leads=leads) as proxy:
         with await proxy.run(proxy.connect) as connection:
             await proxy.next_term(connection)
             monkeypatch.setattr(Connections, "_open_leader", overtaken)
-            monkeypatch.setattr(Connections, "wait_for_successor", hand_over)
+            monkeypatch.setattr(Connections, "wait_for_successor", transfer_leadership)
             assert await proxy.run(rows, connection, "SELECT GET_LOCK('late', 60)") == [(1,)]
-            await hand_over()
+            await transfer_leadership()
             assert await proxy.run(rows, connection, "SELECT RELEASE_LOCK('late')") == [(1,)]
 
 

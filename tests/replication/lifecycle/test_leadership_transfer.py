@@ -41,14 +41,14 @@ class LedCluster:
         ((DatabaseState.RECOVERING,), None, None),
     ],
 )
-async def test_hand_over_without_a_server_goes_to_whoever_can_lead(
+async def test_leadership_transfer_without_a_server_goes_to_whoever_can_lead(
     states: tuple[DatabaseState, ...], wanted: str | None, successor: str | None
 ) -> None:
     cluster = LedCluster(*states)
-    hand_over = LeadershipTransfer(cluster, Changes())  # type: ignore[arg-type]
-    hand_over.plan(wanted, "a test")
-    await hand_over.run_without_server()
-    assert not hand_over.planned
+    transfer = LeadershipTransfer(cluster, Changes())  # type: ignore[arg-type]
+    transfer.plan(wanted, "a test")
+    await transfer.run_without_server()
+    assert not transfer.planned
     assert cluster.successor == successor
     # It must be able to become primary again where nobody else can.
     assert cluster.is_leader == (successor is None)
@@ -60,7 +60,7 @@ async def test_only_a_named_successor_that_lags_is_waited_for(wanted, applied, w
     cluster = LedCluster(DatabaseState.REPLICA)
     [peer] = cluster.peers()
     cluster.peers()[0] = replace(peer, notice=MemberNotice(state=peer.notice.state, applied_sequence=applied))
-    hand_over = LeadershipTransfer(cluster, Changes())  # type: ignore[arg-type]
-    hand_over.plan(wanted, "a test")
-    await hand_over.wait_caught_up(7)
+    transfer = LeadershipTransfer(cluster, Changes())  # type: ignore[arg-type]
+    transfer.plan(wanted, "a test")
+    await transfer.wait_caught_up(7)
     assert (trio.current_time() > 0) is waits

@@ -1,4 +1,4 @@
-"""Three or more members compare their delays on a simulated clock, and a slow leader hands over."""
+"""Three or more members compare their delays on a simulated clock, and a slow leader transfers leadership."""
 
 import itertools
 
@@ -47,7 +47,7 @@ def only(*numbers, sample=SLOW):
 
 
 @pytest.mark.parametrize("resource", Resource)
-def test_leader_far_worse_than_the_others_hands_over_once_and_recovers(resource):
+def test_leader_far_worse_than_the_others_transfers_leadership_once_and_recovers(resource):
     members = Members(resource)
     members.run(10, only(0))
     assert members.all[0].notice(members.now).cause == resource
@@ -86,7 +86,7 @@ def test_unmeasured_load_that_follows_the_leadership_moves_it_only_once():
     assert members.leaders == [0, 1]
 
 
-def test_member_that_was_slow_before_its_election_hands_over_whatever_earlier_leaders_did():
+def test_member_that_was_slow_before_its_election_transfers_leadership_whatever_earlier_leaders_did():
     members = Members()
     members.run(10, only(0))
     members.run(60, only(2))

@@ -51,7 +51,7 @@ async def keep_preferred_leader(
         if better is None or trio.current_time() < since + delay:
             continue
         reason = "its data was damaged" if is_urgent else f"{better.name} had a higher priority"
-        outcome = await switch_overs.hand_over(found, reason, when_idle=not is_urgent)
+        outcome = await switch_overs.transfer_leadership(found, reason, when_idle=not is_urgent)
         if outcome.word and is_urgent:
             log.warning("a member with sound data does not lead yet", reason=outcome.message)
         elif outcome.word and outcome.message != told:

@@ -103,13 +103,13 @@ class SlowMember:
             self._retry_seconds = min(2 * self._retry_seconds, MAX_RETRY_SECONDS)
             if slowness.notice(now).measured[Resource.PROCESSOR].delay_seconds < STARVED_SECONDS:
                 nursery.start_soon(self._switch_over, successor, cause)
-            elif reason := self._switch_overs.hand_over_at_once(successor, _REASON.format(cause)):
+            elif reason := self._switch_overs.transfer_at_once(successor, _REASON.format(cause)):
                 self._report(reason)
             else:
                 slowness.note_transfer(now, cause)
 
     async def _switch_over(self, successor: Peer, cause: Resource) -> None:
-        outcome = await self._switch_overs.hand_over(successor.id, _REASON.format(cause))
+        outcome = await self._switch_overs.transfer_leadership(successor.id, _REASON.format(cause))
         if not outcome.word:
             self._slowness.note_transfer(trio.current_time(), cause)
         elif outcome.word != UNDER_WAY:

@@ -164,10 +164,12 @@ class SwitchOvers:
         call = msgspec.msgpack.decode(payload, type=Call)
         reason = "a switchover was requested"
         return msgspec.msgpack.encode(
-            await self.hand_over(call.to, reason, accept_damage=call.accept_damage, when_idle=when_idle)
+            await self.transfer_leadership(
+                call.to, reason, accept_damage=call.accept_damage, when_idle=when_idle
+            )
         )
 
-    async def hand_over(
+    async def transfer_leadership(
         self, to: str | None, reason: str, *, accept_damage: bool = False, when_idle: bool = False
     ) -> Outcome:
         """Transfer this node's leadership to the member `to`, or to the best successor if `to` is None.
@@ -189,7 +191,7 @@ class SwitchOvers:
         finally:
             self._under_way = False
 
-    def hand_over_at_once(self, successor: Peer, reason: str) -> str:
+    def transfer_at_once(self, successor: Peer, reason: str) -> str:
         """Begin a transfer without a drain, which ends the primary's work as a failover does.
 
         Returns:

@@ -33,12 +33,12 @@ class LeaderChoice:
         context: DatabaseContext,
         condition: Condition,
         versions: VersionRules,
-        hand_over: LeadershipTransfer,
+        transfer: LeadershipTransfer,
     ) -> None:
         self._context = context
         self._condition = condition
         self._versions = versions
-        self._hand_over = hand_over
+        self._transfer = transfer
         self._succession = Succession()
 
     async def run(self) -> None:
@@ -86,7 +86,7 @@ class LeaderChoice:
         condition.lag.measure()
         cluster.publish(condition.notice())
         own = cluster.own
-        if self._hand_over.is_named:  # an operator may know that the majority is wrong
+        if self._transfer.is_named:  # an operator may know that the majority is wrong
             own = replace(own, notice=msgspec.structs.replace(own.notice, soundness=Soundness.SOUND))
         return Outlook(
             now=trio.current_time(),
@@ -97,7 +97,7 @@ class LeaderChoice:
             term_start_committed=cluster.term_start_committed,
             is_transferring=cluster.is_transferring,
             is_ready=is_ready,
-            is_bound=condition.tenure is not None or condition.replaying or self._hand_over.planned,
+            is_bound=condition.tenure is not None or condition.replaying or self._transfer.planned,
         )
 
     async def _wait(self, deadline: float) -> None:

@@ -74,13 +74,13 @@ class StepChoice:
         cluster: Cluster,
         condition: Condition,
         versions: VersionRules,
-        hand_over: LeadershipTransfer,
+        transfer: LeadershipTransfer,
         repair: RepairStep,
     ) -> None:
         self._cluster = cluster
         self._condition = condition
         self._versions = versions
-        self._transfer = hand_over
+        self._transfer = transfer
         self._repair = repair
 
     def next(self) -> Step:
@@ -229,7 +229,7 @@ class Lifecycle:
             versions=versions,
             replica=self._replica,
             settings=settings,
-            hand_over=self._transfer,
+            transfer=self._transfer,
             wait_chosen=self._leader_choice.wait_chosen,
             count_uploads=self._count_uploads,
             before_writable=self._before_writable,

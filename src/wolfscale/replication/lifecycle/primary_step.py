@@ -41,7 +41,7 @@ class PrimaryStep:
         versions: VersionRules,
         replica: Replica,
         settings: SettingsKeeper,
-        hand_over: LeadershipTransfer,
+        transfer: LeadershipTransfer,
         wait_chosen: Callable[[], Awaitable[None]],
         count_uploads: Callable[[], Awaitable[int]],
         before_writable: Callable[[], Awaitable[None]],
@@ -54,7 +54,7 @@ class PrimaryStep:
             versions: knows whether the server is too old to apply the next group in the log.
             replica: makes the drained server a replica.
             settings: the keeper of the server's global variables.
-            hand_over: the planned leadership transfer, if any, and its target.
+            transfer: the planned leadership transfer, if any, and its target.
             wait_chosen: returns when no other member should lead in this member's place.
             count_uploads: returns the number of long commands that proxies are forwarding to the server.
             before_writable: is the last step of a promotion.
@@ -64,7 +64,7 @@ class PrimaryStep:
         self._versions = versions
         self._replica = replica
         self._settings = settings
-        self._transfer = hand_over
+        self._transfer = transfer
         self._wait_chosen = wait_chosen
         self._count_uploads = count_uploads
         self._before_writable = before_writable
