@@ -260,9 +260,9 @@ class Member:
             self.changes.notify()
 
     async def open_clone(self, donor: Peer, request: bytes) -> trio.abc.Stream:
-        giver = self.rig.members[int(donor.id)]
+        source = self.rig.members[int(donor.id)]
         theirs, ours = trio.testing.memory_stream_pair()
-        self.rig.nursery.start_soon(_give_clone, giver, theirs, decode(request, Request))
+        self.rig.nursery.start_soon(_give_clone, source, theirs, decode(request, Request))
         return ours
 
     @property
@@ -301,9 +301,9 @@ class Member:
         )
 
 
-async def _give_clone(giver: Member, stream: trio.abc.Stream, request: Request) -> None:
+async def _give_clone(donor: Member, stream: trio.abc.Stream, request: Request) -> None:
     with contextlib.suppress(WolfScaleError, OSError, trio.BrokenResourceError):
-        await Donor(giver.database, giver.records.path, tenure=lambda: giver.lifecycle.tenure).serve(
+        await Donor(donor.database, donor.records.path, tenure=lambda: donor.lifecycle.tenure).serve(
             stream, request
         )
 

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 from wolfscale.raft.types import Suffrage
-from wolfscale.replication.members.candidates import donor
+from wolfscale.replication.members.candidates import best_donor
 from wolfscale.replication.members.cluster import Peer
 from wolfscale.replication.members.notice import Soundness
 from wolfscale.replication.members.steps import SERVING, DatabaseState
@@ -107,7 +107,7 @@ def holds_of(
         return Hold(peer.id, max(peer.notice.settled_index, min(received or 0, on_majority)))
 
     for_peers = [hold_of_peer(each) for each in servers if each is not own]
-    if (next_donor := donor(servers, own.notice.server_version)) is not None:
+    if (next_donor := best_donor(servers, own.notice.server_version)) is not None:
         for_peers.append(Hold(next_donor.id, next_donor.notice.settled_index))
     if members.get(own.id) is Suffrage.WITNESS:
         # A witness has no data that could stand in for the entries which it has acknowledged.

@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from wolfscale.replication.members.candidates import donor, version_for_data
+from wolfscale.replication.members.candidates import best_donor, version_for_data
 from wolfscale.replication.members.cluster import Peer
 from wolfscale.replication.members.notice import MemberNotice
 from wolfscale.replication.members.steps import DatabaseState
@@ -20,17 +20,17 @@ def peer(
 
 def test_data_goes_from_older_servers_to_newer_ones_only() -> None:
     new, old = peer("new", NEW, applied_sequence=9), peer("old", OLD, PRIMARY)
-    assert donor([new, old], NEW) == new
-    assert donor([new, old], OLD) == old
-    assert donor([old], NEW) == old
-    assert donor([new], OLD) is None
+    assert best_donor([new, old], NEW) == new
+    assert best_donor([new, old], OLD) == old
+    assert best_donor([old], NEW) == old
+    assert best_donor([new], OLD) is None
     assert version_for_data([new], OLD) == NEW
     assert version_for_data([peer("new", NEW, RECOVERING)], OLD) == ""
 
 
 def test_donors_that_failed_come_last_and_take_turns() -> None:
     peers = follower, leader = peer("follower", OLD), peer("leader", OLD, PRIMARY)
-    assert donor(peers, OLD, ["follower"]) == leader
-    assert donor(peers, OLD, ["follower", "leader"]) == follower
-    assert donor(peers, OLD, ["leader", "follower"]) == leader
-    assert donor([follower], OLD, ["follower"]) == follower
+    assert best_donor(peers, OLD, ["follower"]) == leader
+    assert best_donor(peers, OLD, ["follower", "leader"]) == follower
+    assert best_donor(peers, OLD, ["leader", "follower"]) == leader
+    assert best_donor([follower], OLD, ["follower"]) == follower

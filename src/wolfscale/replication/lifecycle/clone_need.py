@@ -14,7 +14,7 @@ from wolfscale.replication.lifecycle.context import DatabaseContext
 from wolfscale.replication.log.positions import CommittedSequence
 from wolfscale.replication.mariadb.replica.replica_errors import TABLESPACE_MISSING
 from wolfscale.replication.mariadb.schema import INSTALLED_SCHEMAS, SCHEMA
-from wolfscale.replication.members.candidates import donor, newest_lineage
+from wolfscale.replication.members.candidates import best_donor, newest_lineage
 from wolfscale.replication.members.cluster import Peer
 from wolfscale.replication.members.damage import UNEXPLAINED
 from wolfscale.replication.members.notice import Cause, CloneProgress
@@ -95,7 +95,7 @@ class Cloning:
         """Return how usable this member's data is as a last resort."""
         return Worth.of(self.needed, self._context.records.current)
 
-    async def copy(self, giver: Peer) -> None:
+    async def copy(self, donor: Peer) -> None:
         """Replace this member's data with a clone from a peer.
 
         Raises:
@@ -103,11 +103,11 @@ class Cloning:
             OSError: the clone failed on an I/O error; the data is still unusable.
         """
         context, state = self._context, CloneState()
-        log.info("cloning", donor=giver.name, reason=str(self.needed))
+        log.info("cloning", donor=donor.name, reason=str(self.needed))
         started = trio.current_time()
         try:
             async with trio.open_nursery() as nursery:
-                nursery.start_soon(self._show_progress, giver.name, state)
+                nursery.start_soon(self._show_progress, donor.name, state)
                 # A clone omits an imported tablespace until InnoDB has made a checkpoint.
                 imported = TABLESPACE_MISSING in str(self.needed)
                 request = Request(
@@ -115,19 +115,19 @@ class Cloning:
                     checkpoint=imported,
                     bytes_per_second=self._context.tuning().clone_bytes_per_second,
                 )
-                await context.concerns.add(Cause.COPY, None, 0, giver.name)
-                stream = await context.cluster.open_clone(giver, msgspec.json.encode(request))
-                reconnect = functools.partial(self._reconnect, giver, state, started)
+                await context.concerns.add(Cause.COPY, None, 0, donor.name)
+                stream = await context.cluster.open_clone(donor, msgspec.json.encode(request))
+                reconnect = functools.partial(self._reconnect, donor, state, started)
                 await receive_clone(context.database, context.records, stream, state, reconnect)
                 # An old version does not report its lineage, which is then that of its leader.
-                reported = giver.notice.lineage
+                reported = donor.notice.lineage
                 lineage = newest_lineage(context.cluster.peers()) if reported is None else reported
                 await context.concerns.last_resorts.set_lineage(lineage)
-                await self._note_origin(giver)
+                await self._note_origin(donor)
                 nursery.cancel_scope.cancel()
         except Exception:
             # A donor's fault may show only here, when its files are prepared, so every failure counts.
-            self.failed_donors = [*(each for each in self.failed_donors if each != giver.id), giver.id]
+            self.failed_donors = [*(each for each in self.failed_donors if each != donor.id), donor.id]
             self._retry_at = trio.current_time() + self._backoff_seconds
             self._backoff_seconds = min(2 * self._backoff_seconds, LAST_BACKOFF_SECONDS)
             raise
@@ -137,15 +137,15 @@ class Cloning:
         context.statistics.clones += 1
         context.statistics.clone_bytes += state.received_bytes
         context.statistics.clone_seconds += seconds
-        log.info("cloned", donor=giver.name, bytes=state.received_bytes, seconds=seconds)
+        log.info("cloned", donor=donor.name, bytes=state.received_bytes, seconds=seconds)
 
-    async def _note_origin(self, giver: Peer) -> None:
+    async def _note_origin(self, donor: Peer) -> None:
         """Record that the data shares any damage of the donor's tables, unless there are none yet."""
         context = self._context
         has_tables = await trio.to_thread.run_sync(holds_tables, context.database.data_directory)
-        await context.concerns.remove(lambda each: each.source != giver.name or not has_tables)
+        await context.concerns.remove(lambda each: each.source != donor.name or not has_tables)
         # The donor may have left a change out during the clone.
-        for each in context.findings.concerns().get(giver.name, giver.notice.concerns):
+        for each in context.findings.concerns().get(donor.name, donor.notice.concerns):
             if each.cause in {*UNEXPLAINED, Cause.FAULT}:
                 await context.concerns.add(
                     Cause(each.cause), [each.table] if each.table else None, each.sequence
@@ -153,26 +153,26 @@ class Cloning:
         if has_tables:
             position = CommittedSequence(context.cluster.log).value
             position = max([position, *(peer.notice.committed_sequence for peer in context.cluster.peers())])
-            await context.concerns.add(Cause.COPY, None, position, giver.name)
+            await context.concerns.add(Cause.COPY, None, position, donor.name)
 
     async def _reconnect(
-        self, giver: Peer, state: CloneState, started: float, clone_id: str, received: int
+        self, donor: Peer, state: CloneState, started: float, clone_id: str, received: int
     ) -> trio.abc.Stream:
         """Open a stream for the rest of a clone, retrying for as long as the donor is worth waiting for."""
         cluster = self._context.cluster
         request = Request(recipient=cluster.name, resume=clone_id, received=received)
-        log.warning("the connection to the donor broke", donor=giver.name, bytes=state.received_bytes)
+        log.warning("the connection to the donor broke", donor=donor.name, bytes=state.received_bytes)
         state.phase = Phase.RECONNECTING
         broke_at, replaceable_since = trio.current_time(), math.inf
         while True:
             await trio.sleep(RECONNECT_SECONDS)
             try:
-                stream = await cluster.open_clone(giver, msgspec.json.encode(request))
+                stream = await cluster.open_clone(donor, msgspec.json.encode(request))
             except (CloneFailed, InvariantError):
                 raise
             except WolfScaleError as error:
                 now, peers = trio.current_time(), cluster.peers()
-                if any(peer.id == giver.id for peer in peers) or not donor(
+                if any(peer.id == donor.id for peer in peers) or not best_donor(
                     peers, self._context.database.version
                 ):
                     replaceable_since = math.inf
@@ -180,7 +180,7 @@ class Cloning:
                     replaceable_since = min(replaceable_since, now)
                 # With another donor at hand, waiting should not cost more than starting over does.
                 if now > min(broke_at + RESUME_SECONDS, replaceable_since + (broke_at - started)):
-                    raise CloneFailed(f"the donor {giver.name} is lost: {error}") from error
+                    raise CloneFailed(f"the donor {donor.name} is lost: {error}") from error
             else:
                 state.phase = Phase.RECEIVING
                 return stream

@@ -12,7 +12,7 @@ from wolfscale.mysql.mariadb_versions import is_newer, series_name
 from wolfscale.replication.feed.feed import Feed
 from wolfscale.replication.log.positions import newest_writer
 from wolfscale.replication.mariadb.database import Database
-from wolfscale.replication.members.candidates import donor, version_for_data
+from wolfscale.replication.members.candidates import best_donor, version_for_data
 from wolfscale.replication.members.cluster import Cluster, Peer
 from wolfscale.replication.members.steps import DatabaseState
 
@@ -59,7 +59,7 @@ class VersionRules:
 
     def donor(self, failed: Sequence[str] = ()) -> Peer | None:
         """Choose a donor whose data this server's version can open, or return None."""
-        return donor(self._cluster.peers(), self._database.version, failed)
+        return best_donor(self._cluster.peers(), self._database.version, failed)
 
     def needs_version(self, state: DatabaseState) -> str:
         """Return the MariaDB version that this member needs to continue, or "" if its own suffices."""

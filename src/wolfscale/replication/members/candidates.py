@@ -15,7 +15,7 @@ _GIVES_DATA = frozenset({DatabaseState.REPLICA, DatabaseState.PRIMARY})
 _WITHOUT_DATA = frozenset({DatabaseState.NONE, DatabaseState.CLONE_NEEDED, DatabaseState.CLONING})
 
 
-def donor(peers: Iterable[Peer], version: str, failed: Sequence[str] = ()) -> Peer | None:
+def best_donor(peers: Iterable[Peer], version: str, failed: Sequence[str] = ()) -> Peer | None:
     """Choose the donor of a clone, by its data first, and then avoiding slow members and the primary.
 
     Args:
@@ -43,11 +43,11 @@ def donor(peers: Iterable[Peer], version: str, failed: Sequence[str] = ()) -> Pe
     )
 
 
-def sounder_than(giver: Peer, others: Iterable[str], peers: Iterable[Peer], known: Verification) -> list[str]:
+def sounder_than(donor: Peer, others: Iterable[str], peers: Iterable[Peer], known: Verification) -> list[str]:
     """Return the members whose data is better than a donor's, even if they are down or recovering.
 
     Args:
-        giver: the best donor that is available.
+        donor: the best donor that is available.
         others: the names of the members with data, except the recipient.
         peers: the members with a recent status.
         known: the verdicts.
@@ -56,7 +56,7 @@ def sounder_than(giver: Peer, others: Iterable[str], peers: Iterable[Peer], know
     for peer in peers:
         has_data = peer.notice.state not in _WITHOUT_DATA
         grades[peer.name] = peer.notice.soundness if has_data else Soundness.DAMAGED
-    return sorted(name for name, grade in grades.items() if grade > giver.notice.soundness)
+    return sorted(name for name, grade in grades.items() if grade > donor.notice.soundness)
 
 
 def version_for_data(peers: Iterable[Peer], version: str) -> str:
