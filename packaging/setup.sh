@@ -11,8 +11,8 @@
 # run as root, with the few capabilities that they need: one with an external server, whose unit it starts, stops
 # and kills and whose files it replaces; and one that ran as root before, whose MariaDB belongs to the user mysql.
 #
-# The unit never has --bootstrap. A flag that founds a cluster and is left in a unit file could found a second one
-# on a new disk; so the founding is one run of the node in the foreground, before the unit is started.
+# The unit never has --bootstrap. Left in a unit file, that flag could bootstrap a second cluster
+# on a new disk; so the bootstrap is one run of the node in the foreground, before the unit is started.
 
 # shellcheck source=packaging/unit.sh
 . "$(dirname "${BASH_SOURCE[0]}")/unit.sh"

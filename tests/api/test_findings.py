@@ -56,7 +56,7 @@ def test_passing_moments_of_a_healthy_cluster_are_no_finding() -> None:
 
 
 @pytest.mark.parametrize("suffrages", [(), ("learner", "learner"), ("learner", "witness")])
-def test_single_node_or_cluster_being_founded_has_no_error(suffrages: tuple[str, ...]) -> None:
+def test_single_node_or_cluster_being_bootstrapped_has_no_error(suffrages: tuple[str, ...]) -> None:
     others = (member(number, suffrage=suffrage) for number, suffrage in enumerate(suffrages, 2))
     assert {finding.severity for finding in seen(without_successor(*others))} == {INFO}
 

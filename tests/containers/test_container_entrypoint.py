@@ -1,4 +1,6 @@
-"""What a container does before it becomes a node: whose configuration counts, who founds, whose secret."""
+"""What a container does before it becomes a node: whose configuration counts, who bootstraps,
+whose secret.
+"""
 
 import threading
 from pathlib import Path
@@ -145,7 +147,7 @@ def test_bootstrap_node_with_an_unconditional_bootstrap_is_refused(container: Co
         container.start("--bootstrap")
 
 
-def test_founder_that_lost_its_data_does_not_found_again(
+def test_first_node_that_lost_its_data_does_not_bootstrap_again(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     container = Container(tmp_path, WOLFSCALE_NODE_ID="node-1", WOLFSCALE_BOOTSTRAP="true").sharing()
@@ -163,7 +165,7 @@ def test_founder_that_lost_its_data_does_not_found_again(
     assert container.secret == secret
 
 
-def test_secret_is_made_by_the_founder_and_reaches_the_others(tmp_path: Path) -> None:
+def test_secret_is_made_by_the_first_node_and_reaches_the_others(tmp_path: Path) -> None:
     second = Container(tmp_path, "node-2", WOLFSCALE_NODE_ID="node-2").sharing()
     first = Container(tmp_path, "node-1", WOLFSCALE_NODE_ID="node-1", WOLFSCALE_BOOTSTRAP="1").sharing()
     waiting = threading.Thread(target=second.start, daemon=True)
@@ -186,7 +188,7 @@ def test_lost_shared_directory_is_filled_again_by_any_node(tmp_path: Path) -> No
     for file in first.cluster.iterdir():
         file.unlink()
     second.start()
-    # The founder's disk is new as well: it takes the secret that is there rather than make another.
+    # The first node's disk is new as well: it takes the secret that is there rather than make another.
     for file in first.layout.home.iterdir():
         file.unlink()
     first.start()
@@ -205,7 +207,7 @@ def test_configured_secret_is_left_alone(tmp_path: Path) -> None:
     assert not (container.layout.home / "cluster-secret").exists()
 
 
-def test_two_founders_at_once_agree_on_one_secret(tmp_path: Path) -> None:
+def test_two_first_nodes_at_once_agree_on_one_secret(tmp_path: Path) -> None:
     nodes = [
         Container(tmp_path, f"node-{n}", WOLFSCALE_NODE_ID=f"node-{n}", WOLFSCALE_BOOTSTRAP="1").sharing()
         for n in range(8)

@@ -205,7 +205,7 @@ def test_cluster_taken_down_and_made_anew_keeps_its_data(nodes: Composed) -> Non
     nodes.wait_count(3)
 
 
-def test_founder_that_lost_its_volume_joins_its_cluster(nodes: Composed) -> None:
+def test_first_node_that_lost_its_volume_joins_its_cluster(nodes: Composed) -> None:
     nodes.compose("down", "--timeout=90")
     nodes.engine.podman("volume", "rm", "wst_node-1")
     nodes.up("node-1")

@@ -141,11 +141,11 @@ def _volumes(service: Mapping[str, Any]) -> dict[str, str]:
     return found
 
 
-def test_compose_variables_make_one_founder_and_a_configuration_that_is_valid(
+def test_compose_variables_make_one_first_node_and_a_configuration_that_is_valid(
     services: dict[str, Any],
 ) -> None:
-    founders = [name for name in NODES if "WOLFSCALE_BOOTSTRAP" in services[name]["environment"]]
-    assert founders == ["node-1"]
+    first_nodes = [name for name in NODES if "WOLFSCALE_BOOTSTRAP" in services[name]["environment"]]
+    assert first_nodes == ["node-1"]
     for name in NODES:
         environment = environment_of(services[name])
         config = parse(document(environment, {}), path=Path("x"), environment=environment)

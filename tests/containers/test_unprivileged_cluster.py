@@ -1,4 +1,6 @@
-"""Three containers' nodes, without an engine: founded from variables, used, stopped, wiped and back again."""
+"""Three containers' nodes, without an engine: bootstrapped from variables, used, stopped, wiped and back
+again.
+"""
 
 from collections.abc import Iterator
 from pathlib import Path
@@ -18,7 +20,7 @@ def nodes() -> Iterator[list[UnprivilegedNode]]:
     machine = Machine()
     found = [UnprivilegedNode(machine, name, given) for name, given in variables().items()]
     try:
-        # The founder last: the others wait for the secret that it makes.
+        # The first node last: the others wait for the secret that it makes.
         for node in reversed(found):
             node.start()
         wait_serving(found)
@@ -125,7 +127,7 @@ def count(node: UnprivilegedNode) -> int:
     return int(node.query("SELECT COUNT(*) FROM demo.t")[0][0])
 
 
-def test_founder_that_lost_its_volume_founds_no_second_cluster(nodes: list[UnprivilegedNode]) -> None:
+def test_first_node_that_lost_its_volume_bootstraps_no_second_cluster(nodes: list[UnprivilegedNode]) -> None:
     first, *others = nodes
     for node in nodes:
         assert node.stop() == 0

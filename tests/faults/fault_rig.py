@@ -117,7 +117,7 @@ class Member:
             application=Application(),
             probe_seconds=PROBE_SECONDS,
             side_tasks=FatalSideTasks(),
-            founds=lambda: False,
+            bootstraps=lambda: False,
         )
 
     async def _before_not_plain(self, gtid: Gtid, index: int) -> None:

@@ -166,7 +166,7 @@ def test_temporary_directory_is_private_unless_something_is_there(config: Path) 
     assert settings(written_unit(dry("node", config)))["PrivateTmp"] == "no"
 
 
-def test_no_unit_founds_a_cluster(config: Path) -> None:
+def test_no_unit_bootstraps_a_cluster(config: Path) -> None:
     output = dry("node", config, "--bootstrap")
     assert "--bootstrap" not in settings(written_unit(output))["ExecStart"]
     assert f"would run once, until it takes writes: {ROOT}/.venv/bin/wolfscale start" in output

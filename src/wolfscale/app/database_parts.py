@@ -91,7 +91,7 @@ def build_database_parts(
         probe_seconds=config.cluster.election_timeout_ms / 1000,
         tuning=lambda: tuning_of(reloader.current),
         side_tasks=announcement.side_tasks,
-        founds=lambda: creates_first_data(node),
+        bootstraps=lambda: creates_first_data(node),
     )
     return DatabaseParts(database=database, feed=feed, lifecycle=lifecycle)
 

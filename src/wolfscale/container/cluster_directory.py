@@ -35,12 +35,12 @@ class ClusterDirectory:
         """Return a node's configuration path, where the bootstrap note beside it outlives the node's data."""
         return self._path / f"{node}.toml"
 
-    def bring_secret(self, config: Config, *, founds: bool) -> None:
+    def bring_secret(self, config: Config, *, bootstraps: bool) -> None:
         """Put the cluster's secret into the node's data directory, waiting for it if another node creates it.
 
         Args:
             config: the node's configuration; a secret that it contains is kept.
-            founds: whether this node bootstraps the cluster, and so may create the secret.
+            bootstraps: whether this node bootstraps the cluster, and so may create the secret.
 
         Raises:
             ContainerError: a directory cannot be used.
@@ -52,7 +52,7 @@ class ClusterDirectory:
             if own.exists():
                 self._offer(own.read_bytes())
                 return
-            if founds and not has_state(config):
+            if bootstraps and not has_state(config):
                 self._offer(secrets.token_hex(32).encode() + b"\n")
             self._wait_for(shared)
             own.parent.mkdir(mode=0o700, parents=True, exist_ok=True)

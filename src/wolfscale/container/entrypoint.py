@@ -94,21 +94,21 @@ def _prepare_start(given: list[str], environment: Mapping[str, str], layout: Lay
         path, config = _beside_shared_notes(mounted, environment, layout)
     else:
         path, config = _write_configuration(environment, layout)
-    founds = truth(environment, BOOTSTRAP) or _BOOTSTRAP_OPTION in given
+    bootstraps = truth(environment, BOOTSTRAP) or _BOOTSTRAP_OPTION in given
     first_node = environment.get(BOOTSTRAP_NODE)
-    if first_node and founds:
+    if first_node and bootstraps:
         raise ContainerError(
             f"{BOOTSTRAP_NODE} waits for all peers, and {BOOTSTRAP} or {_BOOTSTRAP_OPTION} does not: "
             "keep one of them"
         )
     if directory := environment.get(CLUSTER_DIRECTORY):
-        may_make_secret = founds and not note_path(path).exists()
-        ClusterDirectory(Path(directory)).bring_secret(config, founds=may_make_secret)
+        may_make_secret = bootstraps and not note_path(path).exists()
+        ClusterDirectory(Path(directory)).bring_secret(config, bootstraps=may_make_secret)
     _check_writable(config.data_dir)
     _write_health_address(config, layout)
     if first_node == config.node.id and is_cluster_new(config):
         given.append(_BOOTSTRAP_OPTION)
-    if founds and _BOOTSTRAP_OPTION not in given:
+    if bootstraps and _BOOTSTRAP_OPTION not in given:
         if may_found(config, path):
             given.append(_BOOTSTRAP_OPTION)
         else:

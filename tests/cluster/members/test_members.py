@@ -88,7 +88,7 @@ async def test_leader_that_lost_its_disk_with_bootstrap_left_makes_no_second_clu
     await assert_identical(cluster)
 
 
-async def test_founder_beside_sleeping_peers_ends_when_one_of_them_is_back(
+async def test_first_node_beside_sleeping_peers_ends_when_one_of_them_is_back(
     cluster: ClusterUnderTest,
 ) -> None:
     leader = await cluster.wait_writable()

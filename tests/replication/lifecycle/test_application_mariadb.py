@@ -25,7 +25,7 @@ OWN_ACCOUNTS = "SELECT COUNT(*) FROM mysql.global_priv WHERE User NOT IN ('', 'm
 
 
 @asynccontextmanager
-async def founded() -> AsyncIterator[tuple[Node, Primary]]:
+async def bootstrapped() -> AsyncIterator[tuple[Node, Primary]]:
     """A new cluster's only server, as the primary."""
     async with fresh_node() as node:
         await node.boot()
@@ -46,7 +46,7 @@ async def newest(node: Node) -> str:
 
 
 async def test_application_at_the_first_start_is_made_once_and_never_again() -> None:
-    async with founded() as (node, primary):
+    async with bootstrapped() as (node, primary):
         await create(node, WANTED)
         await primary.captured_everything()
         async with await log_in(node, "it's me", "pass\"word'\\") as client:
@@ -77,7 +77,7 @@ async def test_application_at_the_first_start_is_made_once_and_never_again() -> 
 
 
 async def test_application_that_the_server_refuses_leaves_the_primary_at_work() -> None:
-    async with founded() as (node, _):
+    async with bootstrapped() as (node, _):
         await create(node, Application(database="x" * 65, user="a", password="b"))
         assert await node.database.value(OWN_ACCOUNTS) == "0"
         await create(node, Application(database="fine", user="a", password="b"))
@@ -85,7 +85,7 @@ async def test_application_that_the_server_refuses_leaves_the_primary_at_work() 
 
 
 async def test_password_in_no_event_of_the_log() -> None:
-    async with founded() as (node, primary):
+    async with bootstrapped() as (node, primary):
         await create(node, Application(database="app", user="app", password="never-to-be-seen"))
         await primary.captured_everything()
         assert not any(b"never-to-be-seen" in entry.data for entry in node.log.entries)
@@ -93,7 +93,7 @@ async def test_password_in_no_event_of_the_log() -> None:
 
 
 async def test_administrator_outside_the_system_schemas_may_do_everything() -> None:
-    async with founded() as (node, _):
+    async with bootstrapped() as (node, _):
         async with await node.database.connect() as connection:
             for statement in administrator_statements("root", password_hash("word")):
                 await connection.query(statement)
@@ -131,7 +131,7 @@ async def test_administrator_outside_the_system_schemas_may_do_everything() -> N
 
 
 async def test_first_account_is_made_where_passwords_are_checked_by_rules() -> None:
-    async with founded() as (node, _):
+    async with bootstrapped() as (node, _):
         await node.database.query("INSTALL SONAME 'simple_password_check'")
         with pytest.raises(ServerError, match="strict-password-validation"):
             await node.database.query(f"CREATE USER a IDENTIFIED BY PASSWORD '{password_hash('x')}'")

@@ -26,7 +26,7 @@ VALUES = {
 
 
 @asynccontextmanager
-async def founded() -> AsyncIterator[tuple[Node, GlobalSettings]]:
+async def bootstrapped() -> AsyncIterator[tuple[Node, GlobalSettings]]:
     """A primary, and what keeps its settings."""
     async with fresh_node() as node:
         await node.boot()
@@ -42,7 +42,7 @@ async def shown(node: Node) -> dict[str, str]:
 
 
 async def test_recorded_values_are_given_to_a_server_that_starts_and_taken_back() -> None:
-    async with founded() as (node, settings):
+    async with bootstrapped() as (node, settings):
         configured = await shown(node)
         for name, value in VALUES.items():
             await node.database.query(f"SET GLOBAL {name} = {value}")
@@ -76,7 +76,7 @@ async def test_recorded_values_are_given_to_a_server_that_starts_and_taken_back(
     ],
 )
 async def test_variable_without_a_value_has_none_again_when_it_is_taken_back(name: str, value: str) -> None:
-    async with founded() as (node, settings):
+    async with bootstrapped() as (node, settings):
 
         async def now() -> object:
             return (await node.database.query(f"SELECT @@GLOBAL.{name}")).rows
@@ -101,7 +101,7 @@ async def test_variable_without_a_value_has_none_again_when_it_is_taken_back(nam
 
 
 async def test_setting_is_taken_back_by_its_other_name() -> None:
-    async with founded() as (node, settings):
+    async with bootstrapped() as (node, settings):
         configured = await shown(node)
         await node.database.query("SET GLOBAL tmp_table_size = 4194304, long_query_time = 3")
         await settings.record(["TMP_TABLE_SIZE", "LONG_QUERY_TIME"], [], "somebody")
@@ -111,7 +111,7 @@ async def test_setting_is_taken_back_by_its_other_name() -> None:
 
 
 async def test_row_that_has_gone_is_taken_back_by_the_servers_that_had_it() -> None:
-    async with founded() as (node, settings):
+    async with bootstrapped() as (node, settings):
         configured = await shown(node)
         await node.database.query("SET GLOBAL wait_timeout = 77")
         await settings.record(["WAIT_TIMEOUT"], [], "app")
@@ -122,7 +122,7 @@ async def test_row_that_has_gone_is_taken_back_by_the_servers_that_had_it() -> N
 
 
 async def test_value_that_this_server_refuses_leaves_the_others() -> None:
-    async with founded() as (node, settings):
+    async with bootstrapped() as (node, settings):
         await node.database.query(
             "INSERT INTO wolfscale.global_settings VALUES ('no_such_variable', '1', 0, 'app', NOW()), "
             "('wait_timeout', '88', 0, 'app', NOW())"
@@ -132,7 +132,7 @@ async def test_value_that_this_server_refuses_leaves_the_others() -> None:
 
 
 async def test_cluster_older_than_the_table_gets_it_with_its_first_setting() -> None:
-    async with founded() as (node, settings):
+    async with bootstrapped() as (node, settings):
         await node.database.query("DROP TABLE wolfscale.global_settings")
         assert await settings.listed() == []
         await settings.apply()
@@ -142,7 +142,7 @@ async def test_cluster_older_than_the_table_gets_it_with_its_first_setting() -> 
 
 
 async def test_time_zone_is_known_whoever_has_set_it() -> None:
-    async with founded() as (node, settings):
+    async with bootstrapped() as (node, settings):
         configured = node.database.time_zone
         assert configured.startswith("UTC")
         await node.database.query("SET GLOBAL time_zone = '-11:30'")
@@ -159,7 +159,7 @@ async def test_time_zone_is_known_whoever_has_set_it() -> None:
 
 
 async def test_isolation_that_nobody_has_chosen_is_the_oldest_servers() -> None:
-    async with founded() as (node, settings):
+    async with bootstrapped() as (node, settings):
 
         async def now(*versions: str, complete: bool = True) -> str | None:
             await settings.follow_versions(versions, complete=complete)
@@ -188,7 +188,7 @@ async def test_isolation_that_an_option_has_chosen_holds() -> None:
 
 
 async def test_variables_are_compared_together_with_the_rows_that_explain_them() -> None:
-    async with founded() as (node, settings):
+    async with bootstrapped() as (node, settings):
         before = settings.variables
         assert before is not None
         await settings.refresh()

@@ -136,7 +136,7 @@ class Lifecycle:
         application: Application,
         probe_seconds: float,
         side_tasks: SideTasks,
-        founds: Callable[[], bool],
+        bootstraps: Callable[[], bool],
         tuning: Callable[[], Tuning] = Tuning,
     ) -> None:
         self.statistics = LifecycleStatistics()
@@ -214,7 +214,7 @@ class Lifecycle:
         self.repair = RepairStep(context, condition, self._replica, settings)
         """The repair step takes requests to make tables equal to the leader's."""
         self._choice = StepChoice(cluster, condition, versions, self._transfer, self.repair)
-        self._recovery = RecoveryStep(context, condition, self._replica, founds)
+        self._recovery = RecoveryStep(context, condition, self._replica, bootstraps)
         self._clone = CloneStep(
             context,
             condition,

@@ -29,7 +29,7 @@ class RecoveryStep:
     """The recovery step boots the server as a replica at exactly InnoDB's position, or requests a clone."""
 
     def __init__(
-        self, context: DatabaseContext, condition: Condition, replica: Replica, founds: Callable[[], bool]
+        self, context: DatabaseContext, condition: Condition, replica: Replica, bootstraps: Callable[[], bool]
     ) -> None:
         """Set up the recovery step without running it.
 
@@ -37,12 +37,12 @@ class RecoveryStep:
             context: the database's shared context.
             condition: the database's current state.
             replica: makes the recovered server a replica.
-            founds: returns whether this member bootstraps the cluster, and so creates its data.
+            bootstraps: returns whether this member bootstraps the cluster, and so creates its data.
         """
         self._context = context
         self._condition = condition
         self._replica = replica
-        self._founds = founds
+        self._bootstraps = bootstraps
         self._inherited_tenure = context.records.current.tenure
 
     async def run(self) -> None:
@@ -54,7 +54,7 @@ class RecoveryStep:
         context, condition = self._context, self._condition
         database, records = context.database, context.records
         condition.become(DatabaseState.RECOVERING)
-        if self._founds() and records.current.data is not DataState.PRESENT:
+        if self._bootstraps() and records.current.data is not DataState.PRESENT:
             await create_data(database, records)
         await database.learn_version()
         if (unusable := await used_by_newer(database)) is not None:

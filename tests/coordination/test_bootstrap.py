@@ -1,4 +1,6 @@
-"""A note that a cluster has lived keeps a node with an empty disk from founding another one by mistake."""
+"""A note that a cluster has lived keeps a node with an empty disk from bootstrapping another one
+by mistake.
+"""
 
 from pathlib import Path
 

@@ -1,4 +1,4 @@
-"""A founder asks its peers whether a cluster lives already, while they are joining its own."""
+"""A first node asks its peers whether a cluster lives already, while they are joining its own."""
 
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
@@ -21,7 +21,7 @@ Handler = Callable[[bytes], Awaitable[bytes]]
 
 
 def answering(change: Callable[[Node, Handler, bytes], Awaitable[bytes]]) -> Callable[[Node], None]:
-    """Let a node answer a founder's question in another way, once that has founded."""
+    """Let a node answer a first node's question in another way, once that has bootstrapped."""
 
     def prepare(node: Node) -> None:
         handlers = node._rpc_server._handlers
@@ -39,7 +39,9 @@ def answering(change: Callable[[Node, Handler, bytes], Awaitable[bytes]]) -> Cal
 
 
 @pytest.mark.parametrize("version", ["this", "the first"])
-async def test_founder_whose_peers_join_it_while_it_asks_them_goes_on(tmp_path: Path, version: str) -> None:
+async def test_first_node_whose_peers_join_it_while_it_asks_them_goes_on(
+    tmp_path: Path, version: str
+) -> None:
     answers: list[str] = []
 
     async def answer_as_member(node: Node, original: Handler, payload: bytes) -> bytes:
@@ -51,12 +53,12 @@ async def test_founder_whose_peers_join_it_while_it_asks_them_goes_on(tmp_path: 
         return msgspec.msgpack.encode(answer)
 
     async with cluster(tmp_path) as nodes:
-        founder = f"127.0.0.1:{free_ports(1)[0]}"
+        first_node = f"127.0.0.1:{free_ports(1)[0]}"
         joiners = [
-            await nodes.start(name, peers=[founder], prepare=answering(answer_as_member))
+            await nodes.start(name, peers=[first_node], prepare=answering(answer_as_member))
             for name in ("node-2", "node-3", "node-4")
         ]
-        one = await nodes.start("node-1", bootstrap=True, bind_address=founder, election_timeout=3.0)
+        one = await nodes.start("node-1", bootstrap=True, bind_address=first_node, election_timeout=3.0)
         for joiner in joiners:
             await joiner.node.become_voter()
         await committed_everywhere(nodes.running, await propose(one, b"1"))
@@ -68,28 +70,28 @@ async def found_beside_sleeping_cluster(nodes: Cluster, prepare: Callable[[Node]
     """Found a second cluster while the first one is down, then start two of its three members.
 
     Returns:
-        Those two, and the founder.
+        Those two, and the first node.
     """
     old = list(await nodes.grow(3))
     for one in old:
         await one.stop()
-    founder = await nodes.start("founder", bootstrap=True, peers=[one.node.address for one in old])
-    await nodes.leader(among=[founder])
+    first_node = await nodes.start("founder", bootstrap=True, peers=[one.node.address for one in old])
+    await nodes.leader(among=[first_node])
     for one in old:
         nodes.running.remove(one)
     back = [
         await nodes.start(
             one.node.name,
             bind_address=one.node.address,
-            peers=[founder.node.address, *(other.node.address for other in old if other is not one)],
+            peers=[first_node.node.address, *(other.node.address for other in old if other is not one)],
             prepare=prepare,
         )
         for one in old[:2]
     ]
-    return [*back, founder]
+    return [*back, first_node]
 
 
-async def test_lone_founder_that_takes_in_a_node_while_it_asks_ends_for_the_living_cluster(
+async def test_lone_first_node_that_takes_in_a_node_while_it_asks_ends_for_the_living_cluster(
     tmp_path: Path,
 ) -> None:
     taken_in = trio.Event()
@@ -99,17 +101,17 @@ async def test_lone_founder_that_takes_in_a_node_while_it_asks_ends_for_the_livi
         return await original(payload)
 
     async with cluster(tmp_path) as nodes:
-        *living, founder = await found_beside_sleeping_cluster(nodes, answering(answer_late))
-        newcomer = await nodes.start("node-4", peers=[founder.node.address])
+        *living, first_node = await found_beside_sleeping_cluster(nodes, answering(answer_late))
+        newcomer = await nodes.start("node-4", peers=[first_node.node.address])
         await newcomer.node.wait_member()
         taken_in.set()
-        await founder.stopped()
-        assert isinstance(founder.error, BootstrapRefused)
+        await first_node.stopped()
+        assert isinstance(first_node.error, BootstrapRefused)
         await committed_everywhere(living, await propose(await nodes.leader(among=living), b"1"))
 
 
 @pytest.mark.parametrize("number_on_disk", [True, False])
-async def test_lone_founder_leaves_members_of_the_living_cluster_alone(
+async def test_lone_first_node_leaves_members_of_the_living_cluster_alone(
     tmp_path: Path, number_on_disk: bool
 ) -> None:
     async def say_nothing(node: Node, original: Handler, payload: bytes) -> bytes:
@@ -117,17 +119,17 @@ async def test_lone_founder_leaves_members_of_the_living_cluster_alone(
         raise AssertionError
 
     async with cluster(tmp_path) as nodes:
-        one, _, founder = await found_beside_sleeping_cluster(nodes, answering(say_nothing))
+        one, _, first_node = await found_beside_sleeping_cluster(nodes, answering(say_nothing))
         if not number_on_disk:
             identity = load_or_create_identity(tmp_path / "node-3", "node-3")
             save_identity(tmp_path / "node-3", replace(identity, number=0))
-        # At another address it asks whom it finds to be taken in again, the founder first.
-        moved = await nodes.start("node-3", peers=[founder.node.address, one.node.address])
+        # At another address it asks whom it finds to be taken in again, the first node first.
+        moved = await nodes.start("node-3", peers=[first_node.node.address, one.node.address])
         await one.node.role_changes.wait_until(
             lambda: one.node.membership.get(moved.node.id).address == moved.node.address  # type: ignore[union-attr]
         )
         assert not moved.node.removed
-        assert len(founder.node.membership.members) == 1
+        assert len(first_node.node.membership.members) == 1
 
 
 async def test_last_member_that_starts_beside_a_removed_one_goes_on(tmp_path: Path) -> None:
