@@ -37,7 +37,7 @@ async def test_fact_01_old_primary_is_given_its_own_undone_groups_again() -> Non
         await primary.leave_group_waiting(CHANGES[2:])
         await primary.captured_everything()
         recovery = await node.crash()
-        # A new leader held them too, so they are committed, under this server's own id of that tenure.
+        # A new leader held them too, so they are committed, under this server's own id of that term.
         node.log.held = False
         node.log.commit()
         outcome = node.decide(recovery)

@@ -272,7 +272,7 @@ async def test_fact_26_commits_in_flight_are_acknowledged_by_the_log_before_the_
         await done.wait()
 
 
-async def test_fact_26_write_that_comes_after_the_drain_is_noticed_before_the_tenure_ends() -> None:
+async def test_fact_26_write_that_comes_after_the_drain_is_noticed_before_the_term_as_primary_ends() -> None:
     """A proxy that has not heard of the drain yet may still send one, for an account with all privileges."""
     async with capturing_primary() as (node, primary):
         context = SimpleNamespace(

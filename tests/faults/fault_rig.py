@@ -303,9 +303,9 @@ class Member:
 
 async def _give_clone(donor: Member, stream: trio.abc.Stream, request: Request) -> None:
     with contextlib.suppress(WolfScaleError, OSError, trio.BrokenResourceError):
-        await Donor(donor.database, donor.records.path, tenure=lambda: donor.lifecycle.tenure).serve(
-            stream, request
-        )
+        await Donor(
+            donor.database, donor.records.path, primary_term=lambda: donor.lifecycle.primary_term
+        ).serve(stream, request)
 
 
 class Rig:

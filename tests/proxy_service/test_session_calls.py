@@ -36,7 +36,7 @@ async def _kill(sessions, thread, *, responds=True, unless_ambiguous=True):
     node = SimpleNamespace(
         id="a", leader="a", call=call, handle_rpc=handlers.__setitem__, membership=SimpleNamespace(members=[])
     )
-    lifecycle = SimpleNamespace(tenure=1, threads=threads)
+    lifecycle = SimpleNamespace(primary_term=1, threads=threads)
     calls = SessionCalls(node, lifecycle, SimpleNamespace(ids=ids), [SimpleNamespace(request=request)])
     return await calls.kill(KillCall(connection=True, by="app", id=NUMBER, unless_ambiguous=unless_ambiguous))
 

@@ -28,7 +28,7 @@ from wolfscale.replication.mariadb.primary_position import EngineCommits
 from wolfscale.replication.mariadb.server.managed import ManagedServer
 from wolfscale.replication.mariadb.server.process import Account
 from wolfscale.replication.mariadb.settings import ServerOptions
-from wolfscale.replication.recovery.boot import begin_tenure, create_data, recover, settle_recovery
+from wolfscale.replication.recovery.boot import begin_primary_term, create_data, recover, settle_recovery
 from wolfscale.replication.recovery.decision import Outcome, Position, Recovery, decide
 from wolfscale.replication.recovery.durable_intent_mark import DurableIntentMark
 from wolfscale.replication.recovery.log_evidence import CommittedLog
@@ -212,7 +212,7 @@ class Primary:
         """Take the steps of a promotion in their order."""
         node, database = self.node, self.node.database
         position = await database.position()
-        await begin_tenure(database, node.store, self.term, node.log)
+        await begin_primary_term(database, node.store, self.term, node.log)
         await database.set_server_id(self.term)
         await database.enable_semi_sync()
         self.capture = Capture(

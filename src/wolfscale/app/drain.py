@@ -113,7 +113,7 @@ class Drain:
 
     async def _wait_for_standalone_reads(self, parts: DatabaseParts) -> None:
         """Let standalone proxies finish their transactions here; on a primary the switchover does that."""
-        is_replica = parts.lifecycle.serving and parts.lifecycle.tenure is None
+        is_replica = parts.lifecycle.serving and parts.lifecycle.primary_term is None
         if is_replica and not all(caller.is_local for caller in self._callers):
             with suppress(WolfScaleError, OSError):
                 await end_transactions(parts.database)

@@ -568,7 +568,7 @@ class _Member:
             with trio.move_on_after(STEP_DOWN_SECONDS):
                 await lifecycle.changes.wait_until(
                     lambda: (
-                        lifecycle.tenure is None
+                        lifecycle.primary_term is None
                         and lifecycle.state is not DatabaseState.DEMOTING
                         and not (has_successors and self._node.is_leader)
                     )

@@ -36,7 +36,7 @@ class PeerStreams:
         self._donor = Donor(
             database,
             lifecycle.record_file,
-            tenure=lambda: lifecycle.tenure,
+            primary_term=lambda: lifecycle.primary_term,
             bytes_per_second=clone_bytes_per_second,
             on_corrupt=lambda table: lifecycle.corruption.suspect(str(table)),
         )

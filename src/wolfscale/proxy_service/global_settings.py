@@ -102,7 +102,7 @@ class GlobalSettingCalls:
 
     def _primary(self, term: int) -> Lifecycle:
         lifecycle = self._lifecycle
-        if lifecycle is None or not lifecycle.writable or lifecycle.tenure != term:
+        if lifecycle is None or not lifecycle.writable or lifecycle.primary_term != term:
             raise DatabaseUnavailable("the leader has changed meanwhile")
         return lifecycle
 

@@ -192,7 +192,7 @@ class SessionCalls:
             columns, threads = await self._lifecycle.threads()
         return NodeProcesses(
             node=self._node.id,
-            leads=self._lifecycle.tenure is not None,
+            leads=self._lifecycle.primary_term is not None,
             sessions=await self.listed(),
             columns=columns,
             threads=threads,
@@ -244,7 +244,7 @@ class SessionCalls:
 
     async def _on_interrupt(self, payload: bytes) -> bytes:
         call = msgspec.msgpack.decode(payload, type=InterruptCall)
-        if self._lifecycle.tenure != call.term:
+        if self._lifecycle.primary_term != call.term:
             raise DatabaseUnavailable("the leader has changed meanwhile")
         done = await self._interrupt_here(call.connection_id, connection=call.connection)
         return b"\x01" if done else b"\x00"

@@ -168,7 +168,7 @@ def test_nothing_waits_after_the_end_or_without_a_follower() -> None:
         assert model.held_seconds == held
 
 
-def test_history_of_a_long_tenure_is_bounded_and_still_right() -> None:
+def test_history_of_a_long_term_as_primary_is_bounded_and_still_right() -> None:
     history = WorkHistory(10)
     for number in range(1, 10 * MAX_MARKS):
         history.add(10 + number, 2000 - GROUP_WORK)

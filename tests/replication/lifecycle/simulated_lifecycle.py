@@ -56,7 +56,7 @@ class Member:
 
     def boot(self) -> None:
         self.state = DatabaseState.STOPPED if self.has_database else DatabaseState.NONE
-        self.tenure: int | None = None
+        self.primary_term: int | None = None
         self.step_ends = self.worked = self.backup_ends = self.hangs_until = 0.0
         self.committed = self.seen_index = 0
         self.heard: dict[NodeId, tuple[float, MemberNotice]] = {}
@@ -74,7 +74,11 @@ class Member:
 
     @property
     def writable(self) -> bool:
-        return self.state is DatabaseState.PRIMARY and self.raft.is_leader and self.tenure == self.raft.term
+        return (
+            self.state is DatabaseState.PRIMARY
+            and self.raft.is_leader
+            and self.primary_term == self.raft.term
+        )
 
     @property
     def is_current(self) -> bool:
@@ -108,7 +112,7 @@ class Member:
                 is_leader=raft.is_leader,
                 term=raft.term,
                 term_start_committed=raft.term_start_committed,
-                tenure=self.tenure,
+                primary_term=self.primary_term,
             )
         )
         if step is not self.step:
@@ -145,7 +149,7 @@ class Member:
         if self.applied >= self.committed:
             self.worked = 0.0
             if promotes and self._look(is_ready=True):
-                self.state, self.tenure = DatabaseState.PROMOTING, self.raft.term
+                self.state, self.primary_term = DatabaseState.PROMOTING, self.raft.term
                 self.step_ends = max(now, self.backup_ends) + PROMOTION_SECONDS
                 self.applier.detach()
 
@@ -163,7 +167,7 @@ class Member:
 
     def kill_server(self) -> None:
         if self.has_database:
-            self.state, self.tenure, self.worked = DatabaseState.STOPPED, None, 0.0
+            self.state, self.primary_term, self.worked = DatabaseState.STOPPED, None, 0.0
             self.backup_ends = self.hangs_until = 0.0
             self.applier.on_kill()
 
@@ -190,7 +194,7 @@ class Member:
             term_start_committed=raft.term_start_committed,
             is_transferring=raft.is_transferring,
             is_ready=is_ready,
-            is_bound=self.tenure is not None,
+            is_bound=self.primary_term is not None,
         )
         choice = self.succession.choose(outlook)
         raft.campaign_late(choice.campaigns_late)
@@ -213,7 +217,7 @@ class Member:
         self.notice = MemberNotice(
             state=self.state,
             writable=self.writable,
-            term=self.tenure or 0,
+            term=self.primary_term or 0,
             applied_sequence=self.applied,
             committed_sequence=self.committed,
             catch_up_seconds=self.backlog.estimate(now, applied, missing).seconds

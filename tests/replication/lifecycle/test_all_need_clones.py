@@ -24,9 +24,9 @@ from wolfscale.replication.recovery.log_evidence import CommittedLog
 from wolfscale.replication.recovery.node_record import (
     DataState,
     NodeRecord,
+    PrimaryTerm,
     Settled,
     TailEvidence,
-    Tenure,
     Unsettled,
 )
 from wolfscale.replication.recovery.resumption import standpoint
@@ -58,7 +58,7 @@ def _primary(settled: int, **changes: object) -> NodeRecord:
         data=DataState.PRESENT,
         own_names=True,
         settled=Settled(gtid=str(_gtid(settled)), index=settled, binlog=_end(settled)),
-        tenure=Tenure(term=TERM, binlog=_end(0), start=""),
+        tenure=PrimaryTerm(term=TERM, binlog=_end(0), start=""),
         **changes,  # type: ignore[arg-type]
     )
 

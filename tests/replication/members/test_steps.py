@@ -7,7 +7,7 @@ from hypothesis import strategies as st
 from wolfscale.replication.members.steps import DatabaseState, Situation, Step, next_step
 
 FOLLOWER = Situation(
-    state=DatabaseState.REPLICA, is_leader=False, term=5, term_start_committed=False, tenure=None
+    state=DatabaseState.REPLICA, is_leader=False, term=5, term_start_committed=False, primary_term=None
 )
 LEADER = dataclasses.replace(FOLLOWER, is_leader=True, term_start_committed=True)
 IN_DOUBT = dataclasses.replace(FOLLOWER, state=DatabaseState.CLONE_NEEDED, repairable=True)
@@ -29,9 +29,9 @@ IN_DOUBT = dataclasses.replace(FOLLOWER, state=DatabaseState.CLONE_NEEDED, repai
         (dataclasses.replace(FOLLOWER, outdated=True), Step.WAIT),
         (dataclasses.replace(LEADER, outdated=True), Step.WAIT),
         (dataclasses.replace(LEADER, state=DatabaseState.STOPPED), Step.RECOVER),
-        (dataclasses.replace(LEADER, state=DatabaseState.PRIMARY, tenure=5), Step.WAIT),
-        (dataclasses.replace(LEADER, state=DatabaseState.PRIMARY, tenure=4), Step.FENCE),
-        (dataclasses.replace(FOLLOWER, state=DatabaseState.PRIMARY, tenure=5), Step.FENCE),
+        (dataclasses.replace(LEADER, state=DatabaseState.PRIMARY, primary_term=5), Step.WAIT),
+        (dataclasses.replace(LEADER, state=DatabaseState.PRIMARY, primary_term=4), Step.FENCE),
+        (dataclasses.replace(FOLLOWER, state=DatabaseState.PRIMARY, primary_term=5), Step.FENCE),
     ],
 )
 def test_next_step_of_each_situation_is_the_designs(situation: Situation, step: Step) -> None:
@@ -42,7 +42,7 @@ def test_next_step_of_each_situation_is_the_designs(situation: Situation, step: 
     state=st.sampled_from(DatabaseState),
     is_leader=st.booleans(),
     term=st.integers(1, 9),
-    tenure=st.integers(1, 9),
+    primary_term=st.integers(1, 9),
     committed=st.booleans(),
     stepping_down=st.booleans(),
 )
@@ -50,7 +50,7 @@ def test_primary_of_another_term_whatever_else_is_fenced(
     state: DatabaseState,
     is_leader: bool,
     term: int,
-    tenure: int,
+    primary_term: int,
     committed: bool,
     stepping_down: bool,
 ) -> None:
@@ -59,8 +59,8 @@ def test_primary_of_another_term_whatever_else_is_fenced(
         is_leader=is_leader,
         term=term,
         term_start_committed=committed,
-        tenure=tenure,
+        primary_term=primary_term,
         stepping_down=stepping_down,
     )
-    lost = not is_leader or tenure != term
+    lost = not is_leader or primary_term != term
     assert (next_step(situation) is Step.FENCE) == lost

@@ -28,7 +28,7 @@ from wolfscale.replication.recovery import boot as recovery
 from wolfscale.replication.recovery import clone as clone_module
 from wolfscale.replication.recovery import clone_donor
 from wolfscale.replication.recovery.backup_programs import RunningServer, send_files
-from wolfscale.replication.recovery.boot import begin_tenure, create_data
+from wolfscale.replication.recovery.boot import begin_primary_term, create_data
 from wolfscale.replication.recovery.clone import CloneState, Phase, receive_clone
 from wolfscale.replication.recovery.clone_files import CLONE_DIRECTORY
 from wolfscale.replication.recovery.decision import CloneNeeded, CloneReason, Position
@@ -256,9 +256,9 @@ async def test_clone_of_encrypted_tables_can_be_read() -> None:
 async def test_clone_from_a_donor_whose_role_changes_fails_and_leaves_the_old_data() -> None:
     async with fresh_node() as donor, fresh_node() as recipient:
         await donor.boot()
-        tenures = iter([None])
+        primary_terms = iter([None])
         with pytest.raises(BaseExceptionGroup) as failed:
-            await clone(donor, recipient, lambda: next(tenures, 6))
+            await clone(donor, recipient, lambda: next(primary_terms, 6))
         assert "role changed" in str(failed.value.exceptions[0])
         assert await still_boots(recipient)
 
@@ -406,8 +406,8 @@ async def test_copied_server_that_was_primary_stands_where_its_own_commits_ended
             monkeypatch.setattr(recovery, "overwrite_names", _nothing)
         copied = await recipient.boot()
         await recipient.store.update(own_names=settled_before)
-        # Killed between the record of the tenure and the marker row.
-        await begin_tenure(recipient.database, recipient.store, 6, donor.log)
+        # Killed between the record of the term as primary and the marker row.
+        await begin_primary_term(recipient.database, recipient.store, 6, donor.log)
         assert await recipient.boot_after_crash() == copied
         await recipient.store.update(own_names=settled_before)
         async with recipient.primary(7) as primary:

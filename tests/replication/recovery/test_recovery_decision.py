@@ -25,9 +25,9 @@ from wolfscale.replication.recovery.node_record import (
     DataState,
     NodeRecord,
     Placed,
+    PrimaryTerm,
     Settled,
     TailEvidence,
-    Tenure,
     Unsettled,
 )
 
@@ -60,7 +60,7 @@ class FakeLog:
     def newest_sequence(self) -> int | None:
         return self._known()[-1].gtid.sequence if self._known() else None
 
-    def tenure_groups(self, term: int, after: int) -> Sequence[LogGroup]:
+    def groups_of_term(self, term: int, after: int) -> Sequence[LogGroup]:
         return [group for group in self._known() if group.index > after and group.gtid.server_id == term]
 
     def last_plain(self, term: int, index: int) -> LogGroup | None:
@@ -91,7 +91,7 @@ def _settled(sequence: int, term: int = 7) -> Settled:
 
 
 PRIMARY = NodeRecord(
-    data=DataState.PRESENT, tenure=Tenure(term=7, binlog=START), recovering=True, settled=_settled(8)
+    data=DataState.PRESENT, tenure=PrimaryTerm(term=7, binlog=START), recovering=True, settled=_settled(8)
 )
 REPLICA = NodeRecord(
     data=DataState.PRESENT, recovering=True, settled=Settled(gtid="0-7-8", index=16), tenure=None
@@ -131,13 +131,13 @@ ROWS: dict[str, tuple[Recovery, NodeRecord, FakeLog, Outcome | CloneReason | typ
     "primary: InnoDB is behind a plain group that was settled": (
         _recovered(last=6), _primary(), _log(8), CloneReason.UNSETTLED,
     ),
-    "primary: nothing committed in this tenure, position of the replica it was": (
+    "primary: nothing committed in this term, position of the replica it was": (
         Recovery(last_binlog=BinlogPosition(file="binlog-000006.000002", offset=900), replicated=_gtid(3, 5)),
         _primary(settled=Settled(gtid="0-5-3", index=6)),
         _log(last=3),
         _stands_at(3, 5),
     ),
-    "primary: InnoDB names an earlier tenure although this one was settled": (
+    "primary: InnoDB names an earlier term although this one was settled": (
         Recovery(last_binlog=BinlogPosition(file="binlog-000006.000002", offset=900)),
         _primary(), _log(), CloneReason.UNSETTLED,
     ),
@@ -196,21 +196,21 @@ ROWS: dict[str, tuple[Recovery, NodeRecord, FakeLog, Outcome | CloneReason | typ
         _recovered(), _replica(), _log(), CloneReason.UNSETTLED,
     ),
     "primary: it ended while the position of the replica it was was being set": (
-        _recovered(last=10), _primary(tenure=Tenure(term=7, binlog=START, start="0-5-3")), _log(),
+        _recovered(last=10), _primary(tenure=PrimaryTerm(term=7, binlog=START, start="0-5-3")), _log(),
         _stands_at(10),
     ),
     "primary: as before, and it had not committed anything": (
         # A power cut may have taken some of what it had applied as a replica.
         replace(_recovered(), marker_term=5),
-        _primary(tenure=Tenure(term=7, binlog=START, start="0-5-3"), settled=Settled()), _log(),
+        _primary(tenure=PrimaryTerm(term=7, binlog=START, start="0-5-3"), settled=Settled()), _log(),
         CloneReason.UNSETTLED,
     ),
     "primary: a power cut took what it had applied as a replica": (
         replace(_recovered(replicated=2), marker_term=5),
-        _primary(tenure=Tenure(term=7, binlog=START, start="0-5-3"), settled=Settled(gtid="0-5-1", index=2)),
+        _primary(tenure=PrimaryTerm(term=7, binlog=START, start="0-5-3"), settled=Settled(gtid="0-5-1", index=2)),
         _log(), _stands_at(2, 5),
     ),
-    "primary: InnoDB names a copied position, and nothing was committed in this tenure": (
+    "primary: InnoDB names a copied position, and nothing was committed in this term": (
         Recovery(last_binlog=COPIED, replicated=_gtid(3, 5), marker_term=5),
         _primary(settled=Settled(gtid="0-5-3", index=6)), _log(), _stands_at(3, 5),
     ),
@@ -347,12 +347,12 @@ def _without_majority(*not_plain: int, committed: int) -> FakeLog:
 
 
 def test_primary_of_this_process_whose_binlog_showed_all_needs_no_majority() -> None:
-    recovery = replace(_recovered(last=9, last_sequence=12), own_tenure=True)
+    recovery = replace(_recovered(last=9, last_sequence=12), own_primary_term=True)
     assert decide(recovery, PRIMARY, _without_majority(committed=10)) == _stands_at(9)
 
 
 def test_primary_of_this_process_with_a_waiting_definition_is_cloned() -> None:
-    recovery = replace(_recovered(last=9, last_sequence=12, first_not_plain="0-7-11"), own_tenure=True)
+    recovery = replace(_recovered(last=9, last_sequence=12, first_not_plain="0-7-11"), own_primary_term=True)
     assert isinstance(decide(recovery, PRIMARY, _without_majority(11, committed=10)), CloneNeeded)
 
 
@@ -363,10 +363,10 @@ WAITING: dict[str, tuple[Recovery, NodeRecord, int, Gtid | None]] = {
     "a primary beyond the settled record": (_recovered(last=9, last_sequence=12), PRIMARY, 0, None),
     "a primary whose binlog has lost groups": (_recovered(last=8, last_sequence=11), PRIMARY, 0, None),
     "the same of this process": (
-        replace(_recovered(last=9, last_sequence=11), own_tenure=True), PRIMARY, 10, None,
+        replace(_recovered(last=9, last_sequence=11), own_primary_term=True), PRIMARY, 10, None,
     ),
     "a primary of this process that committed without a majority": (
-        replace(_recovered(last=11, last_sequence=12), own_tenure=True), PRIMARY, 10, None,
+        replace(_recovered(last=11, last_sequence=12), own_primary_term=True), PRIMARY, 10, None,
     ),
 }  # fmt: skip
 
@@ -399,7 +399,7 @@ def test_decision_without_a_majority_is_the_one_that_any_majority_would_bring(
     )
     record = _primary(settled=_settled(settled))
     alone = replace(_log(*not_plain, last=proposed), complete=False, committed=committed * 2)
-    outcome = decide(replace(recovery, own_tenure=True), record, alone)
+    outcome = decide(replace(recovery, own_primary_term=True), record, alone)
     if isinstance(outcome, Position):
         assert in_engine <= committed
     if not isinstance(outcome, LogBehind):

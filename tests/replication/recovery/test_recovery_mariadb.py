@@ -131,7 +131,7 @@ async def test_fact_12_acknowledged_xa_prepare_survives_recovery() -> None:
         assert [row[3] for row in prepared] == ["transfer"]
 
 
-async def test_fact_12_marker_row_alone_makes_the_position_one_of_this_tenure() -> None:
+async def test_fact_12_marker_row_alone_makes_the_position_one_of_this_term_as_primary() -> None:
     async with fresh_node() as node:
         await node.boot()
         async with node.primary(5) as primary:
@@ -146,15 +146,15 @@ async def test_fact_12_marker_row_alone_makes_the_position_one_of_this_tenure() 
         assert outcome.gtid == marker
 
 
-async def test_fact_12_last_binlog_of_an_earlier_tenure_is_not_taken_for_this_one() -> None:
+async def test_fact_12_last_binlog_of_an_earlier_term_as_primary_is_not_taken_for_this_one() -> None:
     async with fresh_node() as node:
         await node.boot()
         async with node.primary(5) as primary:
             await _set_up(primary)
             before = node.log.newest()
         await node.boot_after_crash()
-        # Killed between the record of the tenure and the marker row.
-        await recovery_module.begin_tenure(node.database, node.store, 6, node.log)
+        # Killed between the record of the term as primary and the marker row.
+        await recovery_module.begin_primary_term(node.database, node.store, 6, node.log)
         outcome = node.decide(await node.crash())
         assert isinstance(outcome, Position)
         assert outcome.gtid == before
@@ -166,7 +166,7 @@ async def test_fact_14_promotion_does_not_wait_for_innodb_s_next_flush() -> None
         await node.database.query("SET GLOBAL innodb_flush_log_at_timeout = 2700")
         await node.database.query("INSERT INTO wolfscale.term VALUES (0, 0, '', NOW(6))")
         with trio.fail_after(60):
-            await recovery_module.begin_tenure(node.database, node.store, 5, node.log)
+            await recovery_module.begin_primary_term(node.database, node.store, 5, node.log)
         assert (await node.database.binlog_end()).file == "binlog-cluster.1000005000"
         assert await node.database.value("SELECT @@innodb_flush_log_at_trx_commit") == "2"
 

@@ -25,23 +25,23 @@ TERM = 5
 
 
 async def clone(
-    donor: Node, recipient: Node, tenure: Callable[[], int | None], *, checkpoint: bool = False
+    donor: Node, recipient: Node, primary_term: Callable[[], int | None], *, checkpoint: bool = False
 ) -> CloneState:
     """Run both ends over a socket."""
     ours, theirs = socket.socketpair()
     state = CloneState()
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(serve_clone, donor, socket_stream(theirs), tenure, checkpoint)
+        nursery.start_soon(serve_clone, donor, socket_stream(theirs), primary_term, checkpoint)
         await receive_clone(recipient.database, recipient.store, socket_stream(ours), state)
     return state
 
 
 async def serve_clone(
-    donor: Node, stream: trio.abc.Stream, tenure: Callable[[], int | None], checkpoint: bool = False
+    donor: Node, stream: trio.abc.Stream, primary_term: Callable[[], int | None], checkpoint: bool = False
 ) -> None:
     # Its errors reach the recipient, which is what is tested.
     with suppress(CloneFailed, trio.BrokenResourceError, trio.ClosedResourceError):
-        await Donor(donor.database, donor.store.path, tenure=tenure).serve(
+        await Donor(donor.database, donor.store.path, primary_term=primary_term).serve(
             stream, Request(recipient="peer", checkpoint=checkpoint)
         )
 
@@ -129,7 +129,7 @@ class Source:
         self.limit = 1 << 40
         self.corrupt: list[tuple[str, str]] = []
         self._donor = Donor(
-            node.database, node.store.path, tenure=lambda: TERM, on_corrupt=self.corrupt.append
+            node.database, node.store.path, primary_term=lambda: TERM, on_corrupt=self.corrupt.append
         )
         self._report, self.outcomes = trio.open_memory_channel[int | str](10)
 

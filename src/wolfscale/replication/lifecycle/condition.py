@@ -27,7 +27,7 @@ class Condition:
         failure: the reason why the last step failed, kept until the server serves again.
         failed_starts: the number of consecutive failed starts that the data may have caused.
         failed_recoveries: the number of consecutive failed recoveries.
-        tenure: the term in which this MariaDB is primary; None if it is not primary.
+        primary_term: the term in which this MariaDB is primary; None if it is not primary.
         writable_term: the term in which the server accepts writes; 0 if it accepts none.
         ending: whether the server still lets open transactions finish, but accepts no new ones.
         pacing: the sessions that this primary makes wait for the followers.
@@ -47,7 +47,7 @@ class Condition:
         self.reason = ""
         self.failure = ""
         self.failed_starts = self.failed_recoveries = 0
-        self.tenure: int | None = None
+        self.primary_term: int | None = None
         self.writable_term = 0
         self.ending = False
         self.pacing = Pacing()
@@ -105,7 +105,7 @@ class Condition:
     def _is_deposed(self) -> bool:
         """Return whether the server's term as primary is over, and its process has yet to end."""
         cluster = self._context.cluster
-        return self.tenure is not None and not (cluster.is_leader and cluster.term == self.tenure)
+        return self.primary_term is not None and not (cluster.is_leader and cluster.term == self.primary_term)
 
     @property
     def reported_state(self) -> DatabaseState:

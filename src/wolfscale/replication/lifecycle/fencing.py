@@ -12,10 +12,10 @@ log = logs.logger("wolfscale.replication.lifecycle")
 
 async def fence(context: DatabaseContext, condition: Condition, reason: str) -> None:
     """Kill the server whatever it is doing; recovery undoes the commits that waited for an ACK."""
-    term, started = condition.tenure, trio.current_time()
+    term, started = condition.primary_term, trio.current_time()
     await context.database.kill()
     context.cluster.announce_commits(None)
-    condition.tenure = None
+    condition.primary_term = None
     if term is not None:
         seconds = round(trio.current_time() - started, 3)
         context.statistics.demotions_forced += 1

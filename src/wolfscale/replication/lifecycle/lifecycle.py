@@ -110,7 +110,7 @@ class StepChoice:
             is_leader=cluster.is_leader,
             term=cluster.term,
             term_start_committed=cluster.term_start_committed,
-            tenure=condition.tenure,
+            primary_term=condition.primary_term,
             stepping_down=self._transfer.planned,
             outdated=condition.state is DatabaseState.REPLICA and self._versions.outdated,
             repair_due=self._repair.is_due,
@@ -277,7 +277,7 @@ class Lifecycle:
     @property
     def is_trusted(self) -> bool:
         """Return whether clients' statements may be routed here: the data is sound, or the primary's."""
-        return self.serving and (self.tenure is not None or self.concerns.soundness is Soundness.SOUND)
+        return self.serving and (self.primary_term is not None or self.concerns.soundness is Soundness.SOUND)
 
     @property
     def is_contradicted(self) -> bool:
@@ -311,9 +311,9 @@ class Lifecycle:
         return self._database.version
 
     @property
-    def tenure(self) -> int | None:
+    def primary_term(self) -> int | None:
         """Return the term in which this MariaDB is primary, or None if it is not primary."""
-        return self._condition.tenure
+        return self._condition.primary_term
 
     @property
     def stepping_down(self) -> bool:
@@ -464,7 +464,7 @@ class Lifecycle:
         because a shutdown would commit the transactions that wait for an acknowledgement.
         """
         database, condition = self._database, self._condition
-        if condition.tenure is None and condition.state is DatabaseState.REPLICA:
+        if condition.primary_term is None and condition.state is DatabaseState.REPLICA:
             async with database.applier.running(self._replica.alters.stop):
                 try:
                     await database.applier.detach()

@@ -29,5 +29,5 @@ class LogNeed:
         if not (awaits_clone or self._recoveries > STARTS_BEFORE_CLONE) or context.concerns.undecided:
             return False
         # With only the end of its term in the log, a former primary's recovery could overlook unsettled DDL.
-        tenure = context.records.current.tenure
-        return tenure is None or context.cluster.log.term_at(index) > tenure.term
+        primary_term = context.records.current.tenure
+        return primary_term is None or context.cluster.log.term_at(index) > primary_term.term

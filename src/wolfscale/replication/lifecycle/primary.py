@@ -35,7 +35,7 @@ from wolfscale.replication.mariadb.watchdog import Progress
 from wolfscale.replication.members.cluster import Peer, all_accept_compressed
 from wolfscale.replication.members.notice import MemberFacts
 from wolfscale.replication.members.ranking import ranked
-from wolfscale.replication.recovery.boot import end_tenure
+from wolfscale.replication.recovery.boot import end_primary_term
 from wolfscale.replication.recovery.decision import Position
 from wolfscale.replication.recovery.node_record import Settled
 from wolfscale.replication.recovery.settler import Settler, primary_position
@@ -252,7 +252,7 @@ class PrimaryRole:
         self._context.cluster.announce_commits(None)
         await self._check_unchanged(position)
         await database.disable_semi_sync()
-        await end_tenure(database, self._context.records, position)
+        await end_primary_term(database, self._context.records, position)
 
     async def _check_unchanged(self, position: Position) -> None:
         written = await self._context.database.binlog_position()

@@ -103,7 +103,7 @@ class PrimaryStep:
             condition.changes.notify()
         if drained is not None:
             await self._become_replica(role, drained, stepped_down)
-        elif condition.tenure is not None:
+        elif condition.primary_term is not None:
             await fence(context, condition, "it no longer works as the primary")
             await self._transfer.run_without_server()
 
@@ -118,7 +118,7 @@ class PrimaryStep:
                 await self._replica.drop_used_indexes()
                 await self._wait_chosen()
                 # From here on leadership is not transferred, since that would cost a recovery.
-                condition.tenure = role.term
+                condition.primary_term = role.term
                 condition.become(DatabaseState.PROMOTING)
             async with trio.open_nursery() as watching:
                 watching.start_soon(watch_responses, context.database)
@@ -164,7 +164,7 @@ class PrimaryStep:
     async def _become_replica(self, role: PrimaryRole, drained: Position, stepped_down: float) -> None:
         """Make a drained primary a replica again, and transfer leadership."""
         await role.end(drained)
-        self._condition.tenure = None
+        self._condition.primary_term = None
         await self._replica.attach()
         seconds = round(trio.current_time() - stepped_down, 3)
         self._context.statistics.demotions_planned += 1

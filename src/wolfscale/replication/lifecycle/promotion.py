@@ -19,7 +19,7 @@ from wolfscale.replication.mariadb.client_sessions import ClientSession, OpenTra
 from wolfscale.replication.mariadb.database import Database
 from wolfscale.replication.mariadb.incident import INCIDENT
 from wolfscale.replication.mariadb.lock_waits import LockHolder, named_lock_holders
-from wolfscale.replication.recovery.boot import begin_tenure
+from wolfscale.replication.recovery.boot import begin_primary_term
 from wolfscale.replication.recovery.node_record import RecordStore
 
 log = logs.logger("wolfscale.replication.promotion")
@@ -76,7 +76,7 @@ async def become_primary(
     """
     position = await database.position()
     # From here on the data can only be trusted after a recovery.
-    await begin_tenure(database, records, term, committed_log)
+    await begin_primary_term(database, records, term, committed_log)
     await database.set_server_id(term)
     await database.enable_semi_sync()
     capture = start_capture(position)

@@ -43,7 +43,7 @@ class RecoveryStep:
         self._condition = condition
         self._replica = replica
         self._bootstraps = bootstraps
-        self._inherited_tenure = context.records.current.tenure
+        self._inherited_term = context.records.current.tenure
 
     async def run(self) -> None:
         """Recover the server and start it as a replica, or record that it needs a repair or a clone.
@@ -64,8 +64,8 @@ class RecoveryStep:
         recovery = await recover(database, records, number=context.cluster.number)
         context.settings.on_start()
         context.emptied_tables.on_start()
-        own_tenure = records.current.tenure != self._inherited_tenure
-        outcome = await self._decide(replace(recovery, own_tenure=own_tenure))
+        own_primary_term = records.current.tenure != self._inherited_term
+        outcome = await self._decide(replace(recovery, own_primary_term=own_primary_term))
         if isinstance(outcome, CloneNeeded):
             if may_be_repaired(outcome, recovery, records.current, context.cluster.log):
                 outcome = replace(outcome, evidence=recovery)

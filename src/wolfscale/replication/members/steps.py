@@ -57,7 +57,7 @@ class Situation:
         is_leader: whether this node leads in `term`.
         term: the node's Raft term.
         term_start_committed: whether the leader's own first entry of `term` is committed.
-        tenure: the term in which the server became primary; None when it is not primary.
+        primary_term: the term in which the server became primary; None when it is not primary.
         stepping_down: whether a planned leadership transfer is under way.
         outdated: whether a newer MariaDB wrote the next group in the log, which this replica must not apply.
         repair_due: whether the replica has tables to repair, and a leader to compare them with.
@@ -68,7 +68,7 @@ class Situation:
     is_leader: bool
     term: int
     term_start_committed: bool
-    tenure: int | None
+    primary_term: int | None
     stepping_down: bool = False
     outdated: bool = False
     repair_due: bool = False
@@ -82,7 +82,7 @@ def next_step(situation: Situation) -> Step:
     wait for an acknowledgement which must never come.
     """
     s = situation
-    if s.tenure is not None and (not s.is_leader or s.tenure != s.term):
+    if s.primary_term is not None and (not s.is_leader or s.primary_term != s.term):
         return Step.FENCE
     match s.state:
         case DatabaseState.STOPPED:

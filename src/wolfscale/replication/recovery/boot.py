@@ -51,10 +51,10 @@ from wolfscale.replication.recovery.node_record import (
     DataState,
     NodeRecord,
     Placed,
+    PrimaryTerm,
     RecordStore,
     Settled,
     TailEvidence,
-    Tenure,
 )
 from wolfscale.replication.recovery.old_binlog import scan_tail
 from wolfscale.replication.recovery.scope import Traces, find_traces
@@ -272,7 +272,7 @@ async def move(database: Database, store: RecordStore, position: Gtid) -> None:
         await store.update(placed=None, recovering=False)
 
 
-async def begin_tenure(
+async def begin_primary_term(
     database: Database, store: RecordStore, term: int, committed_log: ReplicatedLog
 ) -> None:
     """Record durably that the server is about to become the primary of a term; call this first.
@@ -289,7 +289,7 @@ async def begin_tenure(
     end = await database.binlog_end()
     start = await database.position()
     await store.update(
-        tenure=Tenure(term=term, binlog=end, start=str(start) if start else ""),
+        tenure=PrimaryTerm(term=term, binlog=end, start=str(start) if start else ""),
         settled_at=time.time(),
         running_seconds=0.0,
         last_binlog=None,
@@ -315,7 +315,7 @@ async def _reset_binlog_now(database: Database, number: int) -> None:
         done.set()
 
 
-async def end_tenure(database: Database, store: RecordStore, position: Position) -> None:
+async def end_primary_term(database: Database, store: RecordStore, position: Position) -> None:
     """Record that a primary was drained at a position, with no waiting commit or open transaction.
 
     The server keeps running, as a replica from that position on.

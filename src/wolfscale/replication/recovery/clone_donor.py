@@ -37,8 +37,8 @@ class Donor:
     Args:
         database: the server to clone.
         record: the file of its node record.
-        tenure: returns the term in which the server is primary, or None for a replica. If the value changes
-            during the backup, the clone has no known position and fails.
+        primary_term: returns the term in which the server is primary, or None for a replica. If the value
+            changes during the backup, the clone has no known position and fails.
         bytes_per_second: returns the limit on the rate of the next uncompressed archive; 0 for no limit.
         on_corrupt: receives each table in whose file a clone has found a corrupt page.
     """
@@ -48,13 +48,13 @@ class Donor:
         database: Database,
         record: Path,
         *,
-        tenure: Callable[[], int | None],
+        primary_term: Callable[[], int | None],
         bytes_per_second: Callable[[], int] = int,
         on_corrupt: Callable[[TableName], None] = lambda _: None,
     ) -> None:
         self._database = database
         self._record = record
-        self._tenure = tenure
+        self._primary_term = primary_term
         self._bytes_per_second = bytes_per_second
         self._on_corrupt = on_corrupt
         self._clones: dict[str, _Clone] = {}
@@ -91,7 +91,7 @@ class Donor:
             clone = _Clone(
                 self._database,
                 self._record,
-                self._tenure,
+                self._primary_term,
                 Outbox(resumable=resumable),
                 rate,
                 self._on_corrupt,
@@ -113,7 +113,7 @@ class _Clone:
         self,
         database: Database,
         record: Path,
-        tenure: Callable[[], int | None],
+        primary_term: Callable[[], int | None],
         outbox: Outbox,
         bytes_per_second: int,
         on_corrupt: Callable[[TableName], None],
@@ -122,10 +122,10 @@ class _Clone:
         self.outbox = outbox
         self._database = database
         self._record = record
-        self._tenure = tenure
+        self._primary_term = primary_term
         self._bytes_per_second = bytes_per_second
         self._on_corrupt = on_corrupt
-        self._term, self._process_id = tenure(), database.process_id
+        self._term, self._process_id = primary_term(), database.process_id
         self._backed_up = False
         self._archive_bytes = 0
         self._due = trio.current_time()
@@ -166,7 +166,7 @@ class _Clone:
     def _change(self) -> str:
         if self._database.process_id != self._process_id:
             return "the donor's MariaDB stopped while its data was copied"
-        if self._tenure() != self._term:
+        if self._primary_term() != self._term:
             return "the donor's role changed while its data was copied: the clone is tried again"
         return ""
 

@@ -103,8 +103,8 @@ class Recovery:
         clean_stop: the position at which the server was shut down cleanly, if it was.
         marker_term: the term in the heartbeat row, which is the first row that a primary commits; None if the
             row was not read.
-        own_tenure: true if the server was primary under this same node process, so that there has been no
-            power cut since.
+        own_primary_term: true if the server was primary under this same node process, so that there has been
+            no power cut since.
         traces: what the files of a former primary show to have changed after the settled position.
         prepared_xa: true if the server has a prepared XA transaction.
     """
@@ -116,7 +116,7 @@ class Recovery:
     boot_group: Gtid | None = None
     clean_stop: CleanStop | None = None
     marker_term: int | None = None
-    own_tenure: bool = False
+    own_primary_term: bool = False
     traces: Traces = field(default_factory=Traces)
     prepared_xa: bool = False
 
@@ -161,7 +161,7 @@ class LogEvidence(Protocol):
     def newest_sequence(self) -> int | None:
         """Return the sequence number of the last committed group."""
 
-    def tenure_groups(self, term: int, after: int) -> Sequence[LogGroup]:
+    def groups_of_term(self, term: int, after: int) -> Sequence[LogGroup]:
         """Return the groups that the primary of a term wrote, after an index, in order."""
 
     def last_plain(self, term: int, index: int) -> LogGroup | None:
@@ -217,7 +217,7 @@ def _decide(recovery: Recovery, record: NodeRecord, log: LogEvidence) -> Outcome
         return _locate(_parse(record.placed.gtid), log)
     if recovery.clean_stop is not None:
         return _locate(latest(recovery.replicated, _parse(record.settled.gtid)), log)
-    groups = log.tenure_groups(record.tenure.term, record.settled.index) if record.tenure else ()
+    groups = log.groups_of_term(record.tenure.term, record.settled.index) if record.tenure else ()
     committed = _engine_position(recovery, record, groups, log)
     guess = latest(
         recovery.replicated,
@@ -246,7 +246,7 @@ def _decide(recovery: Recovery, record: NodeRecord, log: LogEvidence) -> Outcome
         # same groups from the binlog and from this node's log, while other nodes have them.
         shown = latest(guess, _parse(record.tenure.start))
         all_shown = not log.holds(max(recovery.tail.last_sequence, shown.sequence if shown else 0) + 1)
-        if not (all_shown and recovery.own_tenure):
+        if not (all_shown and recovery.own_primary_term):
             detail = f"the whole log of term {record.tenure.term} must be known"
             return LogBehind(detail=detail, committed=guess if all_shown else None)
     return _locate(guess, log)
@@ -312,14 +312,14 @@ def _engine_position(
 
     None means that InnoDB has no such group beyond the other known positions.
     """
-    tenure, last = record.tenure, recovery.last_binlog
-    if tenure is None:
+    primary_term, last = record.tenure, recovery.last_binlog
+    if primary_term is None:
         return None
     settled = record.settled
-    settled_here = settled.binlog is not None and _term(settled.gtid) == tenure.term
+    settled_here = settled.binlog is not None and _term(settled.gtid) == primary_term.term
     # A later file name than this primary could have written came with a clone of another server.
-    unreported = last is None or order(last.file)[0] > order(tenure.binlog.file)[0]
-    unmarked = recovery.marker_term not in {None, tenure.term} and not settled_here
+    unreported = last is None or order(last.file)[0] > order(primary_term.binlog.file)[0]
+    unmarked = recovery.marker_term not in {None, primary_term.term} and not settled_here
     if unmarked and (unreported or not record.own_names):
         return None  # the primary committed nothing in this term, not even the heartbeat row
     if last is None or unreported:
@@ -332,7 +332,7 @@ def _engine_position(
                 ),
             )
         return None
-    if _key(last) <= _key(tenure.binlog):
+    if _key(last) <= _key(primary_term.binlog):
         if settled_here:
             return _contradiction(last, record)
         return None  # the primary committed nothing in this term, not even the heartbeat row
@@ -341,7 +341,7 @@ def _engine_position(
             return group.gtid
     if settled_here and settled.binlog is not None and _key(last) <= _key(settled.binlog):
         # Non-transactional groups do not advance InnoDB's position, so it may be behind the record.
-        plain = log.last_plain(tenure.term, settled.index)
+        plain = log.last_plain(primary_term.term, settled.index)
         if plain is not None and _key(plain.end) > _key(last):
             return _contradiction(last, record)
         return None

@@ -29,7 +29,7 @@ def unsettled_range(record: NodeRecord, log: ReplicatedLog) -> tuple[int, int]:
     settled = parse_gtid(record.settled.gtid).sequence if record.settled.gtid else 0
     until = parse_gtid(record.unsettled.gtid).sequence if record.unsettled is not None else 0
     if record.tenure is not None:
-        own = CommittedLog(log, complete=True).tenure_groups(record.tenure.term, record.settled.index)
+        own = CommittedLog(log, complete=True).groups_of_term(record.tenure.term, record.settled.index)
         until = max([until, *(group.gtid.sequence for group in own)])
     return settled, until
 

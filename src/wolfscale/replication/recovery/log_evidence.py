@@ -59,7 +59,7 @@ class CommittedLog:
         newest = newest_group(self._log, self._log.commit_index)
         return newest[0].sequence if newest else None
 
-    def tenure_groups(self, term: int, after: int) -> Sequence[LogGroup]:
+    def groups_of_term(self, term: int, after: int) -> Sequence[LogGroup]:
         """Return the groups that the primary of a term wrote, after an index, in order."""
         found = []
         for index, fragment in self._groups(after + 1):

@@ -50,8 +50,8 @@ class Settled(msgspec.Struct, frozen=True, kw_only=True):
     binlog: BinlogPosition | None = None
 
 
-class Tenure(msgspec.Struct, frozen=True, kw_only=True):
-    """A tenure records that the server was made primary and that its data has not been verified since.
+class PrimaryTerm(msgspec.Struct, frozen=True, kw_only=True):
+    """This record says that the server was made primary and that its data has not been verified since.
 
     Attributes:
         term: the Raft term, which is also the server id of the primary's groups.
@@ -242,7 +242,7 @@ class NodeRecord(msgspec.Struct, frozen=True, kw_only=True):
     """
 
     data: DataState = DataState.ABSENT
-    tenure: Tenure | None = None
+    tenure: PrimaryTerm | None = None
     last_binlog: BinlogPosition | None = None
     recovering: bool = False
     tail: TailEvidence = TailEvidence()
