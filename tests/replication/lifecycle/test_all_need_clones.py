@@ -29,7 +29,7 @@ from wolfscale.replication.recovery.node_record import (
     TailEvidence,
     Unsettled,
 )
-from wolfscale.replication.recovery.resumption import standpoint
+from wolfscale.replication.recovery.resumption import start_position
 from wolfscale.replication.repair.last_resort import LastResort, Worth, best_placed, judge
 
 TERM = 7
@@ -201,7 +201,7 @@ def test_members_that_all_need_a_copy_take_the_data_of_one_and_lose_nothing(
         assert not present, "there is data, and everybody waits for ever"
         return
     needed, _, recovery = found[taken]
-    start = standpoint(latest(needed.position, recovery.replicated), log)
+    start = start_position(latest(needed.position, recovery.replicated), log)
     behind = start.gtid.sequence if start.gtid else 0
     assert members[taken] in present
     assert behind <= members[taken].has, "what it has not got is skipped"

@@ -28,7 +28,7 @@ from wolfscale.replication.recovery.decision import (
 )
 from wolfscale.replication.recovery.log_evidence import CommittedLog
 from wolfscale.replication.recovery.node_record import Resumption
-from wolfscale.replication.recovery.resumption import resume, standpoint
+from wolfscale.replication.recovery.resumption import resume, start_position
 from wolfscale.replication.recovery.system_tables import upgrade_tables
 from wolfscale.replication.recovery.torn_tables import is_torn
 from wolfscale.replication.repair.conflicts import Conflicts
@@ -107,7 +107,7 @@ class LastResortStep:
         context, record = self._context, self._context.records.current
         decided = decide(recovery, record, CommittedLog(context.cluster.log, complete=True))
         needed = decided if isinstance(decided, CloneNeeded) else needed
-        start = standpoint(latest(needed.position, recovery.replicated), context.cluster.log)
+        start = start_position(latest(needed.position, recovery.replicated), context.cluster.log)
         sequence = start.gtid.sequence if start.gtid else 0
         is_known = needed.exact or record.taken or recovery.tail.own_change
         if needed.reason is CloneReason.UNSETTLED and not is_known:

@@ -32,7 +32,7 @@ from wolfscale.replication.recovery.decision import CloneNeeded, Recovery, decid
 from wolfscale.replication.recovery.doubt import may_be_repaired, scope_of
 from wolfscale.replication.recovery.log_evidence import CommittedLog
 from wolfscale.replication.recovery.node_record import Repairing, Resumption
-from wolfscale.replication.recovery.resumption import resume, standpoint
+from wolfscale.replication.recovery.resumption import resume, start_position
 from wolfscale.replication.recovery.scope import EVERYTHING, Scope
 from wolfscale.replication.recovery.system_tables import upgrade_tables
 from wolfscale.replication.repair.crash_doubt import doubt_between, explains_rows
@@ -221,7 +221,7 @@ class RepairStep:
         scope = await scope_of(needed, recovery, record, cluster.log)
         if scope is None:
             raise BeyondRepair("an XA transaction may be half done, or the log no longer shows what is")
-        start = standpoint(needed.position, cluster.log)
+        start = start_position(needed.position, cluster.log)
         lineage = newest_lineage(cluster.peers())
         last_resorts = context.concerns.last_resorts
         if lineage > record.lineage:

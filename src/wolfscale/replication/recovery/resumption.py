@@ -54,7 +54,7 @@ async def resume(
     return resumption
 
 
-def standpoint(position: Gtid | None, log: ReplicatedLog) -> Position:
+def start_position(position: Gtid | None, log: ReplicatedLog) -> Position:
     """Return the group of the log that doubtful data has reached.
 
     Data that is ahead of the log has all of the log. If the data's last group differs from the log's, only

@@ -9,7 +9,7 @@ from wolfscale.replication.recovery.decision import CloneNeeded, decide
 from wolfscale.replication.recovery.doubt import scope_of
 from wolfscale.replication.recovery.log_evidence import CommittedLog
 from wolfscale.replication.recovery.node_record import NodeRecord
-from wolfscale.replication.recovery.resumption import standpoint
+from wolfscale.replication.recovery.resumption import start_position
 from wolfscale.replication.recovery.scope import EVERYTHING, Scope
 
 
@@ -18,7 +18,7 @@ async def doubt_of_chosen(needed: CloneNeeded, record: NodeRecord, log: Replicat
     if needed.evidence is None or record.taken or record.differs:
         return EVERYTHING
     now = decide(needed.evidence, record, CommittedLog(log, complete=True))
-    if not isinstance(now, CloneNeeded) or standpoint(now.position, log).gtid != now.position:
+    if not isinstance(now, CloneNeeded) or start_position(now.position, log).gtid != now.position:
         return EVERYTHING
     return await scope_of(now, needed.evidence, record, log) or EVERYTHING
 
