@@ -30,7 +30,7 @@ from wolfscale.replication.recovery.node_record import (
     Unsettled,
 )
 from wolfscale.replication.recovery.resumption import start_position
-from wolfscale.replication.repair.last_resort import LastResort, Worth, best_placed, judge
+from wolfscale.replication.repair.last_resort import DataRank, LastResort, best_placed, judge
 
 TERM = 7
 NEWEST = 9
@@ -147,7 +147,7 @@ def _log(first: int, not_plain: set[int]) -> MemoryLog:
     return log
 
 
-def _taken(members: Sequence[Member], worths: Sequence[Worth], leader: int) -> int | None:
+def _taken(members: Sequence[Member], ranks: Sequence[DataRank], leader: int) -> int | None:
     """Whose data is gone on with; None: nobody's, for ever."""
     peers = [
         Peer(
@@ -157,16 +157,16 @@ def _taken(members: Sequence[Member], worths: Sequence[Worth], leader: int) -> i
             votes=True,
             notice=MemberNotice(
                 state=DatabaseState.CLONE_NEEDED,
-                doubt=worth.doubt,
-                salvage=worth.salvage,
-                applied_sequence=worth.sequence,
+                doubt=rank.doubt,
+                salvage=rank.salvage,
+                applied_sequence=rank.sequence,
             ),
         )
-        for number, worth in enumerate(worths)
+        for number, rank in enumerate(ranks)
     ]
     for _ in range(len(members) + 1):
         others = [peer for peer in peers if peer.id != str(leader)]
-        match judge(worths[leader], others, len(others), patient=False):
+        match judge(ranks[leader], others, len(others), patient=False):
             case LastResort.REPLAY:
                 return leader
             case LastResort.YIELD:
@@ -196,7 +196,9 @@ def test_members_that_all_need_a_copy_take_the_data_of_one_and_lose_nothing(
     first = min((member.settled for member in present), default=1) if shortened else 1
     log = _log(first, not_plain)
     found = [member.found(log) for member in members]
-    taken = _taken(members, [Worth.of(needed, record) for needed, record, _ in found], leader % len(members))
+    taken = _taken(
+        members, [DataRank.of(needed, record) for needed, record, _ in found], leader % len(members)
+    )
     if taken is None:
         assert not present, "there is data, and everybody waits for ever"
         return

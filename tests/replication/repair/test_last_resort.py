@@ -13,8 +13,8 @@ from wolfscale.replication.members.steps import DatabaseState
 from wolfscale.replication.recovery.decision import CloneNeeded, CloneReason
 from wolfscale.replication.recovery.node_record import NodeRecord, Unsettled
 from wolfscale.replication.repair.last_resort import (
+    DataRank,
     LastResort,
-    Worth,
     best_placed,
     judge,
 )
@@ -62,38 +62,43 @@ def _peer(
 def test_judge_with_all_voters_heard_from(
     peers: tuple[Peer, ...], last_resort: LastResort, patient: bool
 ) -> None:
-    assert judge(Worth(NAMED, sequence=OWN), peers, 2, patient=patient) is last_resort
+    assert judge(DataRank(NAMED, sequence=OWN), peers, 2, patient=patient) is last_resort
 
 
 def test_judge_with_a_silent_voter_waits_while_patient() -> None:
-    assert judge(Worth(NAMED, sequence=OWN), [_peer(99)], 2, patient=True) is LastResort.WAIT
-    assert judge(Worth(NAMED, sequence=OWN), [_peer(99)], 2, patient=False) is LastResort.REPLAY
-    assert judge(Worth(NAMED, sequence=OWN), [_peer(101)], 2, patient=False) is LastResort.YIELD
+    assert judge(DataRank(NAMED, sequence=OWN), [_peer(99)], 2, patient=True) is LastResort.WAIT
+    assert judge(DataRank(NAMED, sequence=OWN), [_peer(99)], 2, patient=False) is LastResort.REPLAY
+    assert judge(DataRank(NAMED, sequence=OWN), [_peer(101)], 2, patient=False) is LastResort.YIELD
     assert (
-        judge(Worth(NAMED, sequence=OWN), [_peer(99, DatabaseState.RECOVERING)], 2, patient=False)
+        judge(DataRank(NAMED, sequence=OWN), [_peer(99, DatabaseState.RECOVERING)], 2, patient=False)
         is LastResort.WAIT
     )
 
 
 def test_judge_of_a_leader_that_was_primary_yields_to_a_replica_that_is_behind() -> None:
-    assert judge(Worth(UNNAMED, sequence=OWN), [_peer(1), _peer(2)], 2, patient=True) is LastResort.YIELD
+    assert judge(DataRank(UNNAMED, sequence=OWN), [_peer(1), _peer(2)], 2, patient=True) is LastResort.YIELD
     assert (
-        judge(Worth(UNNAMED, sequence=OWN), [_peer(99, doubt=UNNAMED)], 1, patient=True) is LastResort.REPLAY
+        judge(DataRank(UNNAMED, sequence=OWN), [_peer(99, doubt=UNNAMED)], 1, patient=True)
+        is LastResort.REPLAY
     )
     assert (
-        judge(Worth(UNNAMED, sequence=OWN), [_peer(101, doubt=UNNAMED)], 1, patient=True) is LastResort.YIELD
+        judge(DataRank(UNNAMED, sequence=OWN), [_peer(101, doubt=UNNAMED)], 1, patient=True)
+        is LastResort.YIELD
     )
 
 
 def test_judge_of_a_leader_whose_data_is_hopeless_yields_to_doubtful_data() -> None:
     assert (
-        judge(Worth(HOPELESS, sequence=500), [_peer(99), _peer(98, doubt=UNNAMED)], 2, patient=True)
+        judge(DataRank(HOPELESS, sequence=500), [_peer(99), _peer(98, doubt=UNNAMED)], 2, patient=True)
         is LastResort.YIELD
     )
     assert (
-        judge(Worth(HOPELESS, sequence=500), [_peer(99, doubt=HOPELESS)], 1, patient=True) is LastResort.WAIT
+        judge(DataRank(HOPELESS, sequence=500), [_peer(99, doubt=HOPELESS)], 1, patient=True)
+        is LastResort.WAIT
     )
-    assert judge(Worth(HOPELESS, sequence=500), [_peer(99, votes=False)], 0, patient=True) is LastResort.WAIT
+    assert (
+        judge(DataRank(HOPELESS, sequence=500), [_peer(99, votes=False)], 0, patient=True) is LastResort.WAIT
+    )
 
 
 def _hopeless(sequence: int, salvage: int) -> Peer:
@@ -102,7 +107,7 @@ def _hopeless(sequence: int, salvage: int) -> Peer:
 
 
 def test_judge_of_hopeless_members_takes_the_one_that_the_log_can_complete() -> None:
-    surplus, conflicts = Worth(HOPELESS, Salvage.SURPLUS, OWN), Worth(HOPELESS, Salvage.CONFLICTS, OWN)
+    surplus, conflicts = DataRank(HOPELESS, Salvage.SURPLUS, OWN), DataRank(HOPELESS, Salvage.CONFLICTS, OWN)
     others = [_hopeless(99, Salvage.SURPLUS), _hopeless(500, Salvage.CONFLICTS), _hopeless(600, 0)]
     assert judge(surplus, others, 3, patient=True) is LastResort.REPLAY
     assert judge(conflicts, others, 3, patient=True) is LastResort.YIELD
@@ -114,7 +119,7 @@ def test_judge_of_hopeless_members_takes_the_one_that_the_log_can_complete() -> 
 
 
 def test_judge_of_hopeless_members_waits_for_a_silent_voter_however_long() -> None:
-    surplus = Worth(HOPELESS, Salvage.SURPLUS, OWN)
+    surplus = DataRank(HOPELESS, Salvage.SURPLUS, OWN)
     assert judge(surplus, [_hopeless(99, Salvage.SURPLUS)], 2, patient=False) is LastResort.WAIT
     assert judge(surplus, [_peer(99)], 2, patient=False) is LastResort.YIELD
 
@@ -142,15 +147,15 @@ def test_best_placed_is_a_voter_whose_data_is_in_doubt() -> None:
 
 
 def test_judge_of_a_cluster_of_one_replays_at_once() -> None:
-    assert judge(Worth(UNNAMED, sequence=OWN), [], 0, patient=True) is LastResort.REPLAY
+    assert judge(DataRank(UNNAMED, sequence=OWN), [], 0, patient=True) is LastResort.REPLAY
 
 
-def test_replica_whose_renames_may_be_lost_is_worth_less_than_a_primary_that_is_behind() -> None:
-    def worth_at(sequence: int, **record: object) -> Worth:
+def test_replica_whose_renames_may_be_lost_ranks_below_a_primary_that_is_behind() -> None:
+    def rank_at(sequence: int, **record: object) -> DataRank:
         position = Gtid(domain=0, server_id=1, sequence=sequence)
         needed = CloneNeeded(reason=CloneReason.UNSETTLED, detail="", position=position)
-        return Worth.of(needed, NodeRecord(**record))
+        return DataRank.of(needed, NodeRecord(**record))
 
     torn, whole = (Unsettled(gtid="0-1-9", index=9, may_be_torn=each) for each in (True, False))
-    assert worth_at(9, unsettled=torn) < worth_at(5, intent="DDL") < worth_at(1, unsettled=whole)
-    assert worth_at(9, unsettled=torn).usable
+    assert rank_at(9, unsettled=torn) < rank_at(5, intent="DDL") < rank_at(1, unsettled=whole)
+    assert rank_at(9, unsettled=torn).usable

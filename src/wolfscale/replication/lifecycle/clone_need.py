@@ -21,7 +21,7 @@ from wolfscale.replication.members.notice import Cause, CloneProgress
 from wolfscale.replication.recovery.clone import CloneState, Phase, receive_clone
 from wolfscale.replication.recovery.clone_frames import RESUME_SECONDS, Request
 from wolfscale.replication.recovery.decision import CloneNeeded, CloneReason
-from wolfscale.replication.repair.last_resort import LastResort, Worth, judge
+from wolfscale.replication.repair.last_resort import DataRank, LastResort, judge
 from wolfscale.replication.server_errors import CloneFailed
 
 log = logs.logger("wolfscale.replication.cloning")
@@ -91,9 +91,9 @@ class Cloning:
         return unusable and trio.current_time() > self._needed_since + START_AGAIN_SECONDS
 
     @property
-    def worth(self) -> Worth:
+    def data_rank(self) -> DataRank:
         """Return how usable this member's data is as a last resort."""
-        return Worth.of(self.needed, self._context.records.current)
+        return DataRank.of(self.needed, self._context.records.current)
 
     async def copy(self, donor: Peer) -> None:
         """Replace this member's data with a clone from a peer.
@@ -213,7 +213,7 @@ class Cloning:
         if self.needed is None or not cluster.is_leader or not cluster.term_start_committed:
             return LastResort.WAIT
         return judge(
-            self.worth,
+            self.data_rank,
             cluster.peers(),
             cluster.votes_elsewhere,
             soundness=self._context.concerns.soundness,

@@ -145,7 +145,7 @@ class CloneStep:
                 await self._pause(RETRY_SECONDS)
             case LastResort.REPLAY if needed is not None:
                 doubt = await doubt_of_chosen(needed, self._context.records.current, cluster.log)
-                async with self._context.concerns.last_resorts.attempting(doubt, need.worth.sequence):
+                async with self._context.concerns.last_resorts.attempting(doubt, need.data_rank.sequence):
                     # Leadership may have moved while the attempt was recorded.
                     if need.last_resort() is LastResort.REPLAY:
                         await self._last_resort.run(needed)

@@ -147,7 +147,7 @@ class Condition:
         if self._unconfirmed_sequence is not None:
             return self._unconfirmed_sequence
         if self._clone_need.needed is not None:
-            return self._clone_need.worth.sequence
+            return self._clone_need.data_rank.sequence
         return self.tracker.applied_sequence if self.tracker else 0
 
     def notice(self) -> MemberNotice:
@@ -157,7 +157,7 @@ class Condition:
         process_id = database.process_id
         # The process may be gone a moment before the role's tasks notice.
         gone = process_id == 0 and self.serving
-        worth = self._clone_need.worth
+        rank = self._clone_need.data_rank
         lag_seconds, estimate = self.lag.seconds()
         return MemberNotice(
             state=DatabaseState.STOPPED if gone else self.reported_state,
@@ -176,8 +176,8 @@ class Condition:
             settled_index=record.settled.index,
             repair_applies_ddl=self.repairing and context.feed.gate.in_use,
             reason=self._explanation(),
-            doubt=worth.doubt,
-            salvage=worth.salvage,
+            doubt=rank.doubt,
+            salvage=rank.salvage,
             lineage=record.lineage,
             clone=self._clone_need.progress,
             server_version=database.version,

@@ -32,7 +32,7 @@ from wolfscale.replication.recovery.resumption import resume, start_position
 from wolfscale.replication.recovery.system_tables import upgrade_tables
 from wolfscale.replication.recovery.torn_tables import is_torn
 from wolfscale.replication.repair.conflicts import Conflicts
-from wolfscale.replication.repair.last_resort import Worth
+from wolfscale.replication.repair.last_resort import DataRank
 
 log = logs.logger("wolfscale.replication.lifecycle")
 
@@ -82,7 +82,7 @@ class LastResortStep:
         )
         term, until = cluster.term, condition.committed.value
         owes_incident = (
-            records.current.owes_incident or Worth.of(needed, records.current).doubt is not Doubt.NAMED
+            records.current.owes_incident or DataRank.of(needed, records.current).doubt is not Doubt.NAMED
         )
         recovery = await recover(database, records, number=cluster.number)
         context.settings.on_start()

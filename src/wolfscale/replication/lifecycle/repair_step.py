@@ -205,7 +205,7 @@ class RepairStep:
             if self._condition.state is DatabaseState.CLONE_NEEDED:
                 detail = f"{needed.detail}; it cannot be repaired: {error}"
                 self._condition.need_clone(replace(needed, detail=detail, evidence=None))
-            else:  # the attempt has changed what the data is worth as a last resort
+            else:  # the attempt has changed the data's rank as a last resort
                 self._condition.become(DatabaseState.STOPPED, f"it cannot be repaired: {error}")
         except (WolfScaleError, ExceptionGroup):
             self._failures[term] += self._source.leader() is not None

@@ -30,7 +30,7 @@ class LastResort(Enum):
     """The leader replays the log on its own data, because no member has better data."""
 
 
-class Worth(NamedTuple):
+class DataRank(NamedTuple):
     """Members' doubtful data is compared by this tuple, field by field; higher is better.
 
     A replica's data is better than a primary's, however advanced the primary is: the log can give a replica
@@ -75,7 +75,7 @@ class Worth(NamedTuple):
 
 
 def judge(
-    own: Worth,
+    own: DataRank,
     peers: Sequence[Peer],
     voters_elsewhere: int,
     *,
@@ -93,7 +93,7 @@ def judge(
     """
     voters = [peer for peer in peers if peer.votes]
     best = best_placed(peers)
-    other = worth(best) if best is not None else Worth(Doubt.HOPELESS)
+    other = rank_of(best) if best is not None else DataRank(Doubt.HOPELESS)
     # A silent voter may have good data, which is better than data that is known to differ from the log.
     patient = patient or max(own, other).doubt is Doubt.HOPELESS
     if patient and len(voters) < voters_elsewhere:
@@ -107,10 +107,10 @@ def judge(
 
 def best_placed(peers: Sequence[Peer]) -> Peer | None:
     """Return the voter with the best doubtful data, or None if no voter's data is usable."""
-    able = [peer for peer in peers if peer.votes and worth(peer).usable]
-    return max(able, key=lambda peer: (peer.notice.soundness, worth(peer)), default=None)
+    able = [peer for peer in peers if peer.votes and rank_of(peer).usable]
+    return max(able, key=lambda peer: (peer.notice.soundness, rank_of(peer)), default=None)
 
 
-def worth(peer: Peer) -> Worth:
+def rank_of(peer: Peer) -> DataRank:
     """Return the grade that a peer reports for its data."""
-    return Worth(peer.notice.doubt, peer.notice.salvage, peer.notice.applied_sequence)
+    return DataRank(peer.notice.doubt, peer.notice.salvage, peer.notice.applied_sequence)
