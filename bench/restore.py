@@ -105,7 +105,7 @@ async def _restore(store: Path) -> tuple[float, int]:
 async def _measure(cluster: ClusterUnderTest, store: Path, transactions: int, statements: str) -> list[str]:
     await cluster.wait_level()
     await cluster.terminate(2)
-    # A keeper that finds an empty store takes a backup at once.
+    # An uploader that finds an empty store takes a backup at once.
     await cluster.terminate(1)
     shutil.rmtree(store, ignore_errors=True)
     await trio.Path(store).mkdir()

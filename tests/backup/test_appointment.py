@@ -2,7 +2,7 @@
 
 import pytest
 
-from wolfscale.backup.keeper.appointment import best_keeper, may_back_up
+from wolfscale.backup.uploader.appointment import best_uploader, may_back_up
 from wolfscale.replication.members.backups import BackupNotice
 from wolfscale.replication.members.cluster import Peer
 from wolfscale.replication.members.notice import CloneProgress, MemberNotice, Soundness
@@ -18,7 +18,7 @@ def peer(name: str, *, target="/backup", keeps=False, gave_up_at=0.0, votes=True
 
 
 @pytest.mark.parametrize(
-    ("followers", "keeper"),
+    ("followers", "uploader"),
     [
         ([], "a"),
         ([peer("b"), peer("c")], "b"),
@@ -31,24 +31,26 @@ def peer(name: str, *, target="/backup", keeps=False, gave_up_at=0.0, votes=True
         ([peer("b", state=DatabaseState.CLONING), peer("c", target="")], "a"),
     ],
 )
-def test_sound_follower_is_appointed_and_stays(followers: list[Peer], keeper: str) -> None:
-    assert best_keeper([peer("a", state=DatabaseState.PRIMARY), *followers], "a") == keeper
+def test_sound_follower_is_appointed_and_stays(followers: list[Peer], uploader: str) -> None:
+    assert best_uploader([peer("a", state=DatabaseState.PRIMARY), *followers], "a") == uploader
 
 
 @pytest.mark.parametrize(
-    ("state", "keeps", "keeper"),
+    ("state", "keeps", "uploader"),
     [
         (DatabaseState.REPLICA, True, "a"),
         (DatabaseState.PRIMARY, True, "b"),
         (DatabaseState.REPLICA, False, "b"),
     ],
 )
-def test_elected_keeper_stays_until_it_is_promoted(state: DatabaseState, keeps: bool, keeper: str) -> None:
-    assert best_keeper([peer("a", state=state, keeps=keeps), peer("b")], "a") == keeper
+def test_elected_uploader_stays_until_it_is_promoted(
+    state: DatabaseState, keeps: bool, uploader: str
+) -> None:
+    assert best_uploader([peer("a", state=state, keeps=keeps), peer("b")], "a") == uploader
 
 
 def test_nobody_is_appointed_without_a_target() -> None:
-    assert best_keeper([peer("a", target="")], "a") == ""
+    assert best_uploader([peer("a", target="")], "a") == ""
 
 
 def test_no_backup_is_taken_of_damaged_data_or_of_a_donor() -> None:

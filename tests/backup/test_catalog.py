@@ -11,13 +11,13 @@ from msgspec.structs import replace
 
 from tests.backup.sample_store import START, backup, gtid, listing, log
 from wolfscale.backup.errors import RestoreRefused
-from wolfscale.backup.keeper.orders import Schedule
 from wolfscale.backup.selection import Until
 from wolfscale.backup.store.catalog import Catalog
 from wolfscale.backup.store.choice import choose, gap_after
 from wolfscale.backup.store.expiry import expired
 from wolfscale.backup.store.names import VERSION, Suspicion, as_line, manifest_name
 from wolfscale.backup.store.suspects import of_restore, suspect_ranges
+from wolfscale.backup.uploader.orders import Schedule
 
 LAST = 30
 """Transaction n of these tests begins and commits 10 n seconds after the start."""

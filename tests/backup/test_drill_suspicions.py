@@ -3,12 +3,12 @@
 from msgspec.structs import replace
 
 from tests.backup.sample_store import START, backup, listing, log
-from wolfscale.backup.keeper.orders import Orders, Schedule
-from wolfscale.backup.keeper.suspicions import call_for_backup, requests
 from wolfscale.backup.store.catalog import Catalog
 from wolfscale.backup.store.expiry import expired
 from wolfscale.backup.store.names import Manifest, Suspicion, as_line
 from wolfscale.backup.store.suspects import against
+from wolfscale.backup.uploader.orders import Orders, Schedule
+from wolfscale.backup.uploader.suspicions import call_for_backup, requests
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.replication.members.backups import ComparisonRequest
 
@@ -45,7 +45,7 @@ def test_new_backup_waits_for_the_comparison_unless_the_newest_is_unreadable() -
     assert call_for_backup(catalog, MEMBER, ORDERS)
 
 
-def test_each_keeper_is_compared_until_one_of_its_own_backups_says_so() -> None:
+def test_each_uploader_is_compared_until_one_of_its_own_backups_says_so() -> None:
     assert requests(store_with(COMPARED), MEMBER, ORDERS) == {}
     assert requests(store_with(COMPARED), "another", ORDERS) == {FOUND.id: FOUND.request}
 

@@ -1,4 +1,4 @@
-"""The keeper's spool keeps nothing of an upload that has failed."""
+"""The uploader's spool keeps nothing of an upload that has failed."""
 
 import resource
 

@@ -18,16 +18,16 @@ from tests.support.requirements import Requirement
 from tests.support.waiting import until
 from wolfscale.backup.archive import WrittenFile
 from wolfscale.backup.errors import StoreFailed
-from wolfscale.backup.keeper import spool
-from wolfscale.backup.keeper.directory import ClusterDirectory
-from wolfscale.backup.keeper.keeper import Keeper
-from wolfscale.backup.keeper.orders import Orders, Schedule, Source
-from wolfscale.backup.keeper.parts import uploading
 from wolfscale.backup.store import download
 from wolfscale.backup.store.clusters import own_directory, read_catalog
 from wolfscale.backup.store.expiry import expired
 from wolfscale.backup.store.names import Suspicion, TermMark, as_line, manifest_name
 from wolfscale.backup.store.rclone import Remote
+from wolfscale.backup.uploader import spool
+from wolfscale.backup.uploader.directory import ClusterDirectory
+from wolfscale.backup.uploader.orders import Orders, Schedule, Source
+from wolfscale.backup.uploader.parts import uploading
+from wolfscale.backup.uploader.uploader import Uploader
 from wolfscale.cli.commands import main
 
 MIB = 1 << 20
@@ -203,7 +203,7 @@ def test_validate_tries_a_write_and_leaves_nothing(store, tmp_path, capsys, monk
     assert "warning: the target of backups cannot be read and written: access denied" in validate()
 
 
-async def test_keeper_with_an_old_history_makes_no_second_directory(store: Remote, tmp_path: Path) -> None:
+async def test_uploader_with_an_old_history_makes_no_second_directory(store: Remote, tmp_path: Path) -> None:
     later = (*OURS, TermMark(3, "ee"))
     successor = ClusterDirectory(store, tmp_path)
     await successor.make(OURS[:1])
@@ -215,12 +215,12 @@ async def test_keeper_with_an_old_history_makes_no_second_directory(store: Remot
         return Orders(at=time.time(), schedule=schedule, history=history, history_at=history_at, **rest)
 
     schedule = Schedule(every=60, offset=0, keep=60, archive_every=0.01)
-    keeper = Keeper(node="node-2", target=store, spool=tmp_path, orders=orders(OURS, 0), open_log=None)
+    uploader = Uploader(node="node-2", target=store, spool=tmp_path, orders=orders(OURS, 0), open_log=None)
     listings = set()
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(keeper.run)
-        await until(lambda: listings.add(getattr(keeper.report().restorable, "at", 0)) or len(listings) > 5)
-        await until(lambda: keeper.obey(orders(later, time.time())) or keeper.report().problem)
+        nursery.start_soon(uploader.run)
+        await until(lambda: listings.add(getattr(uploader.report().restorable, "at", 0)) or len(listings) > 5)
+        await until(lambda: uploader.obey(orders(later, time.time())) or uploader.report().problem)
         nursery.cancel_scope.cancel()
     assert [name for name in store.names() if name.startswith("cluster-")] == ["cluster-aa/"]
 

@@ -99,8 +99,8 @@ class Faults:
         order, part = chance.sample(among, len(among)), chance.choice(("leader", "leader", "keeper", "any"))
         found = await self._cluster.statuses()
         if (leader := writable_node(found)) is not None:
-            keeper = backup.keeper if (backup := found[leader].backup) else ""
-            name = {"leader": f"node-{leader}", "keeper": keeper}.get(part)
+            uploader = backup.keeper if (backup := found[leader].backup) else ""
+            name = {"leader": f"node-{leader}", "keeper": uploader}.get(part)
             order.sort(key=lambda number: f"node-{number}" != name)
         return await until(lambda: next((n for n in order if n not in self._taken), None), "a free node")
 

@@ -6,7 +6,6 @@ It imports nothing of the tests, so that it also runs an earlier release.
 from contextlib import suppress
 from importlib import import_module
 
-from wolfscale.backup.keeper.orders import Schedule
 from wolfscale.cli import main
 from wolfscale.coordination import retention
 from wolfscale.duties import backups as duty
@@ -17,7 +16,8 @@ SLOWNESS_MEMORY_SECONDS = 10.0
 """One slow leader follows another within minutes here, and not because of its load."""
 
 if __name__ == "__main__":
-    duty.Schedule = lambda **fields: Schedule(**fields | {"every": BACKUP_SECONDS})
+    schedule = duty.Schedule
+    duty.Schedule = lambda **fields: schedule(**fields | {"every": BACKUP_SECONDS})
     retention.CHECK_SECONDS = RETENTION_SECONDS
     with suppress(ModuleNotFoundError):
         import_module("wolfscale.replication.members.slowness").MEMORY_SECONDS = SLOWNESS_MEMORY_SECONDS

@@ -175,7 +175,7 @@ class Restores:
                 files = [path for path in place.rglob("*") if path.is_file()]
                 sizes = {str(path.relative_to(place)): path.stat().st_size for path in files}
                 return Catalog.of(sizes, "".join(path.read_text() for path in (place / MANIFESTS).iterdir()))
-            except FileNotFoundError:  # the keeper is at work
+            except FileNotFoundError:  # the uploader is at work
                 break
         return Catalog()
 

@@ -4,7 +4,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
-from wolfscale.backup.keeper.spool import SPOOL
+from wolfscale.backup.uploader.spool import SPOOL
 from wolfscale.config import Config
 from wolfscale.node.storage.raft_storage import WAL_NAME
 from wolfscale.replication.log.file_names import BINLOG_BASE

@@ -68,7 +68,7 @@ def command(
     database = settings.database if settings is not None else DatabaseConfig()
     options = scratch_options(settings, buffer_pool_mb)
     leader, cluster = _leader(settings, no_compare=no_compare), only_cluster(store)
-    # The keeper must be able to read the report, and the server the keys of encrypted tables.
+    # The uploader must be able to read the report, and the server the keys of encrypted tables.
     if store.is_directory or settings is not None:
         become_owner(
             Path(cluster.directory.path) if settings is None or store.is_directory else settings.data_dir

@@ -17,7 +17,6 @@ from wolfscale import logs
 from wolfscale.app.node.database import build_external_server
 from wolfscale.backup import places
 from wolfscale.backup.archive import open_archive
-from wolfscale.backup.keeper.spool import SPOOL, emptied
 from wolfscale.backup.reader import BackupReader
 from wolfscale.backup.restore import UNFINISHED, Log, Plan, Restored, restore
 from wolfscale.backup.selection import Until, files_after
@@ -26,6 +25,7 @@ from wolfscale.backup.store.catalog import size_of
 from wolfscale.backup.store.choice import Choice, choose
 from wolfscale.backup.store.rclone import Remote
 from wolfscale.backup.store.stored_cluster import StoredCluster
+from wolfscale.backup.uploader.spool import SPOOL, emptied
 from wolfscale.cli.common.configuration import ConfigOption, locate, read
 from wolfscale.cli.common.exits import CommandError, Exit
 from wolfscale.cli.common.store import BackupNameOption, is_store, only_cluster, open_store, read_time

@@ -1,12 +1,12 @@
-"""A node passes these options to a new keeper process, as the first line of its standard input."""
+"""A node passes these options to a new uploader process, as the first line of its standard input."""
 
 from pathlib import Path
 
 from wolfscale.duties.child_process import ChildOptions
 
 
-class KeeperOptions(ChildOptions, frozen=True, kw_only=True):
-    """These options hold for a keeper's whole life; each further line of its input has `Orders`.
+class UploaderOptions(ChildOptions, frozen=True, kw_only=True):
+    """These options hold for an uploader's whole life; each further line of its input has `Orders`.
 
     Attributes:
         target: the store.

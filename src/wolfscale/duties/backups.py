@@ -1,4 +1,4 @@
-"""A node appoints the keeper while it leads, and runs the keeper's process while it is appointed."""
+"""A node appoints the uploader while it leads, and runs the uploader's process while it is appointed."""
 
 import time
 from collections.abc import Sequence
@@ -8,22 +8,22 @@ import trio
 from msgspec.structs import replace
 
 from wolfscale import logs
-from wolfscale.backup.keeper.appointment import best_keeper, may_back_up
-from wolfscale.backup.keeper.comparisons import RequestedComparisons
-from wolfscale.backup.keeper.orders import DAY_SECONDS, Orders, Schedule, Source
-from wolfscale.backup.keeper.spool import SPOOL
 from wolfscale.backup.store.names import TermMark
+from wolfscale.backup.uploader.appointment import best_uploader, may_back_up
+from wolfscale.backup.uploader.comparisons import RequestedComparisons
+from wolfscale.backup.uploader.orders import DAY_SECONDS, Orders, Schedule, Source
+from wolfscale.backup.uploader.spool import SPOOL
 from wolfscale.config import Config
 from wolfscale.coordination.announcement import Announcement
 from wolfscale.coordination.cluster import NodeCluster
 from wolfscale.coordination.identity import certificate_files
-from wolfscale.duties.backup_options import KeeperOptions
+from wolfscale.duties.backup_options import UploaderOptions
 from wolfscale.duties.child_process import child_process, lines_of, send_line
 from wolfscale.host.child_messages import decoded
 from wolfscale.node.node import Node
 from wolfscale.replication.lifecycle.lifecycle import Lifecycle
 from wolfscale.replication.mariadb.database import Database
-from wolfscale.replication.members.backups import BackupNotice, ComparisonRequest, KeeperReport
+from wolfscale.replication.members.backups import BackupNotice, ComparisonRequest, UploaderReport
 from wolfscale.replication.members.candidates import newest_lineage
 from wolfscale.replication.members.cluster import Peer
 from wolfscale.replication.members.steps import DatabaseState
@@ -33,11 +33,13 @@ log = logs.logger("wolfscale.app.backups")
 
 TICK_SECONDS = 1.0
 LEADERLESS_SECONDS = 30.0
-"""A keeper that has heard of no appointment for this long may have a successor, and only uploads the log."""
+"""An uploader that has heard of no appointment for this long may have a successor, and only
+uploads the log.
+"""
 CLOCK_SECONDS = 2.0
 """A clock that differs by less counts as equal, since a notice takes time to arrive."""
 GIVE_UP_ROUNDS = 6
-"""A keeper that fails for as long as this many uploads of the log take turns lets another follower try."""
+"""An uploader that fails for as long as this many uploads of the log take turns lets another follower try."""
 
 
 class BackupDuty:
@@ -48,7 +50,7 @@ class BackupDuty:
         secret: the cluster secret.
         node: the Raft node.
         announcement: the object that adds that part to the node's notices.
-        server: the node's MariaDB and its lifecycle; None on a witness, which is never the keeper.
+        server: the node's MariaDB and its lifecycle; None on a witness, which is never the uploader.
     """
 
     def __init__(
@@ -100,13 +102,13 @@ class BackupDuty:
 
     def resign(self) -> None:
         """Tell the members that `run` has failed, so that another one keeps the backups."""
-        self._take_report(KeeperReport())
+        self._take_report(UploaderReport())
         self._note(appointed="", keeps=False, gave_up_at=time.time())
 
     def _follow_appointment(self, peers: Sequence[Peer]) -> None:
-        """Note whether this member is the keeper; without a leader it stays, to upload the log's end."""
+        """Note whether this member is the uploader; without a leader it stays, to upload the log's end."""
         node = self._node
-        own = best_keeper([self._cluster.own, *peers], node.id) if node.is_leader else ""
+        own = best_uploader([self._cluster.own, *peers], node.id) if node.is_leader else ""
         leader = node.leader.id if node.leader else None
         appointed = own or next((peer.notice.backups.appointed for peer in peers if peer.id == leader), "")
         self._note(appointed=own)
@@ -119,12 +121,12 @@ class BackupDuty:
             self._note(keeps=False)
 
     def _learn(self, peers: Sequence[Peer]) -> None:
-        """Keep the newest word on the store, so that it outlives its keeper."""
+        """Keep the newest word on the store, so that it outlives its uploader."""
         known = [self._own.report.restorable, *(peer.notice.backups.report.restorable for peer in peers)]
         newest = max(filter(None, known), key=lambda each: each.at, default=None)
         self._note(report=replace(self._own.report, restorable=newest))
 
-    def _take_report(self, report: KeeperReport) -> None:
+    def _take_report(self, report: UploaderReport) -> None:
         now = trio.current_time()
         if not report.problem or report.copied_bytes is not None:
             self._failing_since = None
@@ -147,11 +149,11 @@ class BackupDuty:
                 except OSError as error:
                     problem = f"its process cannot be started: {error}"
                 if self._own.keeps:
-                    self._take_report(KeeperReport(problem=problem))
+                    self._take_report(UploaderReport(problem=problem))
                     if times := self._ends.times(problem):
                         log.warning("the keeper of backups failed", reason=problem, times=times)
             if not self._own.keeps:
-                self._take_report(KeeperReport())
+                self._take_report(UploaderReport())
             await sleep_aligned(TICK_SECONDS)
 
     async def _run_process(self) -> int:
@@ -192,7 +194,7 @@ class BackupDuty:
     async def _read_reports(self, stream: trio.abc.ReceiveStream) -> None:
         async with aclosing(lines_of(stream)) as lines:
             async for line in lines:
-                self._take_report(decoded(line, KeeperReport))
+                self._take_report(decoded(line, UploaderReport))
 
     def _history(self) -> tuple[TermMark, ...]:
         history = self._node.history()
@@ -201,9 +203,9 @@ class BackupDuty:
         starts = [start for start in history.starts_until(self._node.commit_index) if start.term > after]
         return tuple(TermMark(start.term, start.token.hex()) for start in starts if start.token)
 
-    def _options(self) -> KeeperOptions:
+    def _options(self) -> UploaderOptions:
         backup = self._config.backup
-        return KeeperOptions(
+        return UploaderOptions(
             name=self._node.name,
             secret=self._secret,
             certificates=certificate_files(self._config),

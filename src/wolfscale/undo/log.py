@@ -12,9 +12,9 @@ from msgspec.structs import replace
 
 from wolfscale.backup.archive import SERVER_ID
 from wolfscale.backup.errors import BackupError
-from wolfscale.backup.keeper.log_copy import SILENCE_SECONDS, OpenLog
 from wolfscale.backup.store.names import LogFile
 from wolfscale.backup.store.rclone import Remote
+from wolfscale.backup.uploader.log_copy import SILENCE_SECONDS, OpenLog
 from wolfscale.mysql.binlog.dump import DumpDecoder
 from wolfscale.mysql.binlog.events import gtid_of
 from wolfscale.mysql.binlog.groups import CONTROL_EVENTS

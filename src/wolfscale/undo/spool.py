@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from contextlib import closing, contextmanager
 from typing import Final
 
-from wolfscale.backup.keeper.spool import RESERVE_BYTES
+from wolfscale.backup.uploader.spool import RESERVE_BYTES
 from wolfscale.errors import first_leaf
 from wolfscale.undo.errors import UndoFailed
 

@@ -54,7 +54,7 @@ class Writer:
         await until(lambda: len(self.acknowledged) >= wanted, f"{count} more rows")
 
 
-def keeper_processes(cluster: ClusterUnderTest, number: int) -> list[int]:
+def uploader_processes(cluster: ClusterUnderTest, number: int) -> list[int]:
     node = cluster.process_id(number)
     children = Path(f"/proc/{node}/task/{node}/children").read_text().split()
     found = []
@@ -85,8 +85,8 @@ async def disturb(cluster: ClusterUnderTest, store: ObjectStore, writer: Writer)
     _, told, _ = await wolfscale("status", *config_of(cluster, leader))
     assert b"restorable from " in told
     await store.start()
-    keeper = number_of((await wait_uploaded(cluster, leader)).keeper)
-    for process in keeper_processes(cluster, keeper):
+    uploader = number_of((await wait_uploaded(cluster, leader)).keeper)
+    for process in uploader_processes(cluster, uploader):
         os.kill(process, signal.SIGKILL)
     await wait_uploaded(cluster, leader)
     leader = await cluster.wait_writable()
@@ -164,7 +164,7 @@ async def test_log_that_is_purged_before_its_upload_leads_to_a_new_backup(tmp_pa
         await wait_backup(cluster, 1, lambda seen: seen.problem)
         await run(cluster, 1, [f"INSERT INTO demo.notes SELECT seq, {noise} FROM demo.seq_1_to_800"])
         await run(cluster, 1, ["DELETE FROM demo.notes WHERE id > 1"])
-        # A purge alone is no gap: the keeper may hold a copy from before it, which the store would take.
+        # A purge alone is no gap: the uploader may hold a copy from before it, which the store would take.
         await wait_backup(cluster, 1, lambda seen: seen.gaps)
         (tmp_path / "away").rename(tmp_path / "disk")
         after = await wait_backup(cluster, 1, lambda seen: seen.backup_at != before.backup_at)

@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from wolfscale.replication.members.backups import BackupNotice, KeeperReport
+from wolfscale.replication.members.backups import BackupNotice, UploaderReport
 from wolfscale.replication.members.cluster import Peer
 from wolfscale.replication.members.notice import HostNotice, LockNotice, MemberNotice, Soundness
 from wolfscale.replication.members.ranking import OLDER_SECONDS, best_successor, ranked, seconds_to_writable
@@ -14,7 +14,7 @@ from wolfscale.replication.members.succession import Choice, Outlook, Succession
 
 OLD, NEW = "10.11.19-MariaDB-log", "11.8.9-MariaDB-log"
 RECOVERING, CLONING = DatabaseState.RECOVERING, DatabaseState.CLONING
-BACKING_UP = BackupNotice(keeps=True, report=KeeperReport(copied_bytes=0))
+BACKING_UP = BackupNotice(keeps=True, report=UploaderReport(copied_bytes=0))
 PROMOTE, WAIT = Choice(may_promote=True), Choice()
 
 

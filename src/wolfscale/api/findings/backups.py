@@ -34,7 +34,7 @@ def unrestorable(seen: Seen) -> Iterator[Finding]:
 
 
 def failing_uploads(seen: Seen) -> Iterator[Finding]:
-    """Report why the keeper's last upload has failed."""
+    """Report why the uploader's last upload has failed."""
     if (backup := seen.status.backup) is not None and backup.problem:
         yield warning(
             f"backups fail on {backup.keeper}: {backup.problem}",

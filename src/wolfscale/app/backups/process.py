@@ -1,4 +1,4 @@
-"""Only the node starts the keeper's process, as `python -m wolfscale.app.backups.process`.
+"""Only the node starts the uploader's process, as `python -m wolfscale.app.backups.process`.
 
 The process reads lines of JSON and answers each with a report. It ends with its input. As a process of its
 own, it takes no time from the node's Raft loop, and whatever a store does to it stays there.
@@ -11,19 +11,19 @@ from functools import partial
 
 import trio
 
-from wolfscale.backup.keeper.keeper import Keeper
-from wolfscale.backup.keeper.orders import Orders
-from wolfscale.backup.keeper.spool import emptied
 from wolfscale.backup.store.rclone import Remote
 from wolfscale.backup.take import OPEN_FILES
-from wolfscale.duties.backup_options import KeeperOptions
+from wolfscale.backup.uploader.orders import Orders
+from wolfscale.backup.uploader.spool import emptied
+from wolfscale.backup.uploader.uploader import Uploader
+from wolfscale.duties.backup_options import UploaderOptions
 from wolfscale.duties.child_process import lines_of, send_line, set_up_child
 from wolfscale.host.child_messages import decoded
 from wolfscale.host.process import allow_open_files
 from wolfscale.host.watchdog.beating import as_child, ignore_interrupts
 from wolfscale.links.leader_session import open_log
 from wolfscale.replication.mariadb.filesystem import describe_fault
-from wolfscale.replication.members.backups import KeeperReport
+from wolfscale.replication.members.backups import UploaderReport
 
 
 def main() -> None:
@@ -40,22 +40,22 @@ async def _run() -> None:
         aclosing(lines_of(from_node)) as lines,
     ):
         with suppress(StopAsyncIteration, trio.BrokenResourceError), ExitStack() as stack:
-            options = decoded(await anext(lines), KeeperOptions)
+            options = decoded(await anext(lines), UploaderOptions)
             async for line in lines:
                 try:
                     stack.enter_context(emptied(options.spool))
                 except OSError as error:
-                    await send_line(to_node, KeeperReport(problem=describe_fault(error, options.spool)))
+                    await send_line(to_node, UploaderReport(problem=describe_fault(error, options.spool)))
                 else:
                     await _keep(options, decoded(line, Orders), lines, to_node)
                     break
 
 
 async def _keep(
-    options: KeeperOptions, first: Orders, lines: AsyncIterator[bytes], to_node: trio.abc.SendStream
+    options: UploaderOptions, first: Orders, lines: AsyncIterator[bytes], to_node: trio.abc.SendStream
 ) -> None:
     dialer = set_up_child(options)
-    keeper = Keeper(
+    uploader = Uploader(
         node=options.name,
         target=Remote(target=options.target, config=options.rclone_config),
         spool=options.spool,
@@ -63,11 +63,11 @@ async def _keep(
         open_log=partial(open_log, dialer),
     )
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(keeper.run)
+        nursery.start_soon(uploader.run)
         with suppress(trio.BrokenResourceError):
             async for line in lines:
-                keeper.obey(decoded(line, Orders))
-                await send_line(to_node, keeper.report())
+                uploader.obey(decoded(line, Orders))
+                await send_line(to_node, uploader.report())
         nursery.cancel_scope.cancel()
 
 

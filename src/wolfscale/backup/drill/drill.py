@@ -35,7 +35,7 @@ from wolfscale.replication.recovery.backup_programs import beside
 from wolfscale.reports.wording import counted
 
 UPLOAD_SECONDS: Final = 30.0
-"""The store gets this long beyond the time between two uploads, for the upload itself or a new keeper."""
+"""The store gets this long beyond the time between two uploads, for the upload itself or a new uploader."""
 MAX_REQUESTED: Final = 20
 """If more objects than this are wrong, the members compare all data."""
 CUT_SHORT: Final = "the comparison with the leader was cut short"
@@ -241,7 +241,7 @@ class DrillRun:
 
 
 def record(cluster: StoredCluster, result: Result) -> None:
-    """Leave a drill's report in the store, where the keeper finds it. The call blocks.
+    """Leave a drill's report in the store, where the uploader finds it. The call blocks.
 
     Raises:
         StoreFailed, OSError: the store cannot be written.

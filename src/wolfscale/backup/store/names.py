@@ -160,7 +160,7 @@ class Suspicion(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def acceptance(self) -> str:
         """Return the path of the file by which an operator accepts a single node's data in spite of it."""
-        return f"{DRILLS}/accepted-{self.id}"  # the keeper looks there often
+        return f"{DRILLS}/accepted-{self.id}"  # the uploader looks there often
 
 
 def as_line(record: Manifest | Suspicion) -> bytes:

@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 
 from wolfscale.api.models import BackupStatus, DrillStatus, SuspectStatus
-from wolfscale.replication.members.backups import Drill, KeeperReport
+from wolfscale.replication.members.backups import Drill, UploaderReport
 from wolfscale.replication.members.notice import MemberNotice
 from wolfscale.replication.members.steps import DatabaseState
 
@@ -16,11 +16,11 @@ def backup_status(own: MemberNotice, live: Mapping[str, MemberNotice]) -> Backup
     notices = {name: one.backups for name, one in live.items() if one.state is not DatabaseState.NONE}
     if not any(notice.target for notice in notices.values()):
         return None
-    keeper = next((name for name, notice in notices.items() if notice.keeps), "")
-    report = notices[keeper].report if keeper else KeeperReport()
+    uploader = next((name for name, notice in notices.items() if notice.keeps), "")
+    report = notices[uploader].report if uploader else UploaderReport()
     status = BackupStatus(
         targets={name: notice.target for name, notice in notices.items()},
-        keeper=keeper,
+        keeper=uploader,
         copied_bytes=report.copied_bytes,
         problem=report.problem,
         undeleted=report.undeleted,

@@ -76,7 +76,7 @@ class Drill(msgspec.Struct, frozen=True, kw_only=True, order=True):
 
 
 class Restorable(msgspec.Struct, frozen=True, kw_only=True):
-    """A keeper has found this in the store; times are in seconds since 1970.
+    """An uploader has found this in the store; times are in seconds since 1970.
 
     Attributes:
         at: the time at which it was true.
@@ -101,8 +101,8 @@ class Restorable(msgspec.Struct, frozen=True, kw_only=True):
     failed_drill: Drill | None = None
 
 
-class KeeperReport(msgspec.Struct, frozen=True, kw_only=True):
-    """A keeper reports its work to its node.
+class UploaderReport(msgspec.Struct, frozen=True, kw_only=True):
+    """An uploader reports its work to its node.
 
     Attributes:
         restorable: what the store has; None until it has been listed.
@@ -123,12 +123,12 @@ class BackupNotice(msgspec.Struct, frozen=True, kw_only=True):
     """A member's notice says this about automatic backups.
 
     Attributes:
-        target: the member's `[backup] target`; empty if it has none, and so never becomes the keeper.
+        target: the member's `[backup] target`; empty if it has none, and so never becomes the uploader.
         archive_seconds: its time between two uploads of the log.
-        appointed: the id of the keeper, if this member leads and has appointed one.
-        keeps: whether this member is the keeper.
+        appointed: the id of the uploader, if this member leads and has appointed one.
+        keeps: whether this member is the uploader.
         gave_up_at: the time at which it last gave up after failures; 0 if it has succeeded since.
-        report: its keeper's report, with the newest `restorable` that any member has published.
+        report: its uploader's report, with the newest `restorable` that any member has published.
     """
 
     target: str = ""
@@ -136,7 +136,7 @@ class BackupNotice(msgspec.Struct, frozen=True, kw_only=True):
     appointed: str = ""
     keeps: bool = False
     gave_up_at: float = 0.0
-    report: KeeperReport = KeeperReport()
+    report: UploaderReport = UploaderReport()
 
     @property
     def is_running(self) -> bool:

@@ -1,4 +1,4 @@
-"""The keeper copies the committed log after a position from a node into archive files, in one round."""
+"""The uploader copies the committed log after a position from a node into archive files, in one round."""
 
 from collections.abc import Awaitable, Callable
 from pathlib import Path
@@ -8,7 +8,7 @@ import msgspec
 import trio
 
 from wolfscale.backup.archive import FILE_BYTES, SERVER_ID, ArchiveWriter, WrittenFile
-from wolfscale.backup.keeper.spool import require_room
+from wolfscale.backup.uploader.spool import require_room
 from wolfscale.mysql.binlog.dump import DumpDecoder
 from wolfscale.mysql.binlog.gtid import Gtid
 from wolfscale.mysql.binlog.log_request import LogRequest

@@ -5,9 +5,9 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from wolfscale.backup.keeper.orders import Schedule
 from wolfscale.backup.store.catalog import Catalog
 from wolfscale.backup.store.suspects import suspect_ranges
+from wolfscale.backup.uploader.orders import Schedule
 from wolfscale.mysql.binlog.gtid import Gtid
 from wolfscale.replication.members.backups import Restorable
 

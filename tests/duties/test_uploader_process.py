@@ -1,12 +1,12 @@
-"""The keeper's process reports what keeps it from working, and goes on when that is mended."""
+"""The uploader's process reports what keeps it from working, and goes on when that is mended."""
 
 from contextlib import aclosing
 
-from wolfscale.backup.keeper.orders import Orders, Schedule
-from wolfscale.duties.backup_options import KeeperOptions
+from wolfscale.backup.uploader.orders import Orders, Schedule
+from wolfscale.duties.backup_options import UploaderOptions
 from wolfscale.duties.child_process import child_process, lines_of, send_line
 from wolfscale.host.child_messages import decoded
-from wolfscale.replication.members.backups import KeeperReport
+from wolfscale.replication.members.backups import UploaderReport
 
 SCHEDULE = Schedule(every=60, offset=0, keep=60, archive_every=60)
 ORDERS = Orders(
@@ -14,9 +14,9 @@ ORDERS = Orders(
 )
 
 
-async def test_keeper_that_cannot_make_its_spool_says_so_and_tries_again(tmp_path, capfd):
+async def test_uploader_that_cannot_make_its_spool_says_so_and_tries_again(tmp_path, capfd):
     spool = tmp_path / "absent" / "spool"
-    options = KeeperOptions(
+    options = UploaderOptions(
         name="node-1",
         secret=bytes(32),
         certificates=None,
@@ -30,9 +30,9 @@ async def test_keeper_that_cannot_make_its_spool_says_so_and_tries_again(tmp_pat
     ):
         await send_line(to_child, options)
         await send_line(to_child, ORDERS)
-        assert str(spool) in decoded(await anext(lines), KeeperReport).problem
+        assert str(spool) in decoded(await anext(lines), UploaderReport).problem
         spool.parent.mkdir()
-        for _ in range(2):  # the first orders of a keeper get no report
+        for _ in range(2):  # the first orders of an uploader get no report
             await send_line(to_child, ORDERS)
         await anext(lines)
         assert spool.is_dir()

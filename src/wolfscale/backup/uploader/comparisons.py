@@ -1,4 +1,4 @@
-"""The keeper's node turns a drill's request into concerns, which make the leader compare the members."""
+"""The uploader's node turns a drill's request into concerns, which make the leader compare the members."""
 
 from collections.abc import Mapping
 from contextlib import suppress

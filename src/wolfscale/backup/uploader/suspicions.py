@@ -2,11 +2,11 @@
 
 from wolfscale.backup.archive import CLOCK_SECONDS
 from wolfscale.backup.format import Settings
-from wolfscale.backup.keeper.orders import Orders
 from wolfscale.backup.server_settings import differences
 from wolfscale.backup.store.catalog import Catalog
 from wolfscale.backup.store.names import Suspicion
 from wolfscale.backup.store.suspects import against, of_last_resort
+from wolfscale.backup.uploader.orders import Orders
 from wolfscale.replication.members.backups import ComparisonRequest
 
 

@@ -1,4 +1,4 @@
-"""These pure functions decide which member is the keeper, and when its server may be backed up."""
+"""These pure functions decide which member is the uploader, and when its server may be backed up."""
 
 from collections.abc import Iterable
 
@@ -12,12 +12,12 @@ def is_fit(notice: MemberFacts) -> bool:
     return notice.state in SERVING and notice.soundness is Soundness.SOUND and not notice.retiring
 
 
-def best_keeper(live: Iterable[Peer], leader: str) -> str:
-    """Return the id of the member that should be the keeper; empty if none has a target.
+def best_uploader(live: Iterable[Peer], leader: str) -> str:
+    """Return the id of the member that should be the uploader; empty if none has a target.
 
     A sound follower comes first, then a sound leader; any other member can still upload the log. Among
-    equals the keeper stays, so that a failover does not end a backup, unless it has given up. An elected
-    keeper counts as a follower while it catches up, since another member may still take writes first.
+    equals the uploader stays, so that a failover does not end a backup, unless it has given up. An elected
+    uploader counts as a follower while it catches up, since another member may still take writes first.
     """
 
     def rank(member: Peer) -> tuple[object, ...]:

@@ -1,4 +1,4 @@
-"""The keeper reaches its cluster's directory in the store through one object, which owns the catalog."""
+"""The uploader reaches its cluster's directory in the store through one object, which owns the catalog."""
 
 import math
 import time

@@ -15,9 +15,9 @@ from typing import BinaryIO, Final
 import trio
 
 from wolfscale.backup.errors import StoreFailed
-from wolfscale.backup.keeper.spool import require_room, scratch_directory
 from wolfscale.backup.store.names import part_name
 from wolfscale.backup.store.rclone import Remote
+from wolfscale.backup.uploader.spool import require_room, scratch_directory
 
 PART_BYTES: Final = 256 << 20
 READ_BYTES: Final = 1 << 16

@@ -1,4 +1,4 @@
-"""A node tells its keeper process what to do with these messages; the module keeps its imports small."""
+"""A node tells its uploader process what to do with these messages; the module keeps its imports small."""
 
 import msgspec
 
@@ -43,7 +43,7 @@ class Source(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Orders(msgspec.Struct, frozen=True, kw_only=True):
-    """A node sends its keeper these facts once a second.
+    """A node sends its uploader these facts once a second.
 
     Attributes:
         at: the time at which they were true, in seconds since 1970.
@@ -57,7 +57,7 @@ class Orders(msgspec.Struct, frozen=True, kw_only=True):
         source: the node's server; None while no backup may be taken from it.
         newest_lineage: the greatest `lineage` of any live member.
         wrong: the cases of wrong data that the cluster remembers.
-        compared_for: the ids of the keeper's requests whose comparison has found this member right.
+        compared_for: the ids of the uploader's requests whose comparison has found this member right.
         is_alone: whether no other member has data, so that only an operator can find this one right.
         leader_ahead: the seconds by which the leader's clock, which dates the transactions, is ahead.
         others_ahead: the same for the slowest clock of the other live members; None if there are none.

@@ -1,4 +1,4 @@
-"""The keeper uploads the log in one task, and takes backups and deletes expired ones in another."""
+"""The uploader uploads the log in one task, and takes backups and deletes expired ones in another."""
 
 import itertools
 import time
@@ -13,19 +13,19 @@ import trio
 from wolfscale import logs
 from wolfscale.backup.errors import BackupNotWritten, StoreFailed, first_error
 from wolfscale.backup.format import Settings
-from wolfscale.backup.keeper import suspicions
-from wolfscale.backup.keeper.directory import LIST_SECONDS, ClusterDirectory
-from wolfscale.backup.keeper.log_copy import OpenLog, copy_log
-from wolfscale.backup.keeper.orders import Orders, Schedule, Source
-from wolfscale.backup.keeper.parts import uploading
-from wolfscale.backup.keeper.spool import scratch_directory
-from wolfscale.backup.keeper.summary import summary
 from wolfscale.backup.server_settings import differences
 from wolfscale.backup.store.catalog import Catalog, size_of
 from wolfscale.backup.store.expiry import expired
 from wolfscale.backup.store.names import VERSION, Manifest, Suspicion, backup_name
 from wolfscale.backup.store.rclone import Remote
 from wolfscale.backup.take import settings_of, take
+from wolfscale.backup.uploader import suspicions
+from wolfscale.backup.uploader.directory import LIST_SECONDS, ClusterDirectory
+from wolfscale.backup.uploader.log_copy import OpenLog, copy_log
+from wolfscale.backup.uploader.orders import Orders, Schedule, Source
+from wolfscale.backup.uploader.parts import uploading
+from wolfscale.backup.uploader.spool import scratch_directory
+from wolfscale.backup.uploader.summary import summary
 from wolfscale.backup.writer import BackupWriter
 from wolfscale.errors import InvariantError, WolfScaleError
 from wolfscale.host.children import data_owner
@@ -33,7 +33,7 @@ from wolfscale.mysql.binlog.errors import BinlogError
 from wolfscale.mysql.binlog.gtid import Gtid, parse_gtid
 from wolfscale.mysql.errors import ServerError
 from wolfscale.replication.mariadb.server.process import Account
-from wolfscale.replication.members.backups import KeeperReport, Restorable, WrongData
+from wolfscale.replication.members.backups import Restorable, UploaderReport, WrongData
 from wolfscale.replication.recovery.backup_programs import RunningServer
 from wolfscale.replication.recovery.node_record import RECORD_FILE
 from wolfscale.tasks.changes import Changes
@@ -45,14 +45,14 @@ LARGE_LOG_BYTES: Final = 1 << 30
 PART_PATIENCE_ROUNDS: Final = 10
 """A part of a backup is tried again for as long as this many uploads of the log take turns."""
 DRILL_ROUNDS: Final = 3
-"""The keeper looks for the reports of drills once in so many uploads of the log."""
+"""The uploader looks for the reports of drills once in so many uploads of the log."""
 MAX_PAUSE_SECONDS: Final = 3600.0
 MAX_DOUBLINGS: Final = 12
 """The pause after a failed backup doubles, since each attempt may load the member for hours."""
 
 
-class Keeper:
-    """A keeper has no state but the store's, so any member can continue where another has stopped.
+class Uploader:
+    """An uploader has no state but the store's, so any member can continue where another has stopped.
 
     Args:
         node: the member's name.
@@ -90,10 +90,10 @@ class Keeper:
         self._orders = orders
         self._changes.notify()
 
-    def report(self) -> KeeperReport:
-        """Return what the node shows of the keeper's work."""
+    def report(self) -> UploaderReport:
+        """Return what the node shows of the uploader's work."""
         problem = self._problems["log"] or self._problems["backup"]
-        return KeeperReport(
+        return UploaderReport(
             restorable=self._restorable,
             copied_bytes=self._copied_bytes,
             problem=problem,
@@ -102,7 +102,7 @@ class Keeper:
         )
 
     async def run(self) -> None:
-        """Do the keeper's work until cancelled."""
+        """Do the uploader's work until cancelled."""
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._keep_archiving)
             nursery.start_soon(self._keep_backing_up)
@@ -282,7 +282,7 @@ class Keeper:
             self._undeleted = str(error)
 
     async def _find_or_make_directory(self) -> Remote:
-        """Return the cluster's directory; a history that lacks a later keeper's term would not find it."""
+        """Return the cluster's directory; a history that lacks a later uploader's term would not find it."""
         while self._directory.remote is None:
             history = self._orders.history
             await self._list()
