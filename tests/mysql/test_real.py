@@ -12,8 +12,8 @@ from tests.support.mariadb import ScratchMariaDB, ScratchMariaDBError
 from wolfscale.mysql.auth import (
     double_sha1,
     parse_stored_hash,
-    proof_from_answer,
     scramble,
+    sha1_from_response,
     sha1_of_password,
 )
 from wolfscale.mysql.client import DEFAULT_CAPABILITIES
@@ -168,9 +168,9 @@ async def test_stored_hash_proves_an_answer_as_the_server_does(server: ScratchMa
     double_hash = parse_stored_hash(text or "")
     assert double_hash == double_sha1(sha1_of_password("secret"))
     salt = b"0123456789abcdefghij"
-    proof = proof_from_answer(scramble(sha1_of_password("secret"), salt), salt, double_hash)
-    assert proof is not None
-    async with await server.connect(user="app", sha1_password=proof) as connection:
+    sha1_password = sha1_from_response(scramble(sha1_of_password("secret"), salt), salt, double_hash)
+    assert sha1_password is not None
+    async with await server.connect(user="app", sha1_password=sha1_password) as connection:
         await connection.ping()
 
 

@@ -125,7 +125,7 @@ def rows(sql: str) -> Callable[[Any], Any]:
     return use
 
 
-async def test_pymysql_logs_in_and_gives_away_its_proof() -> None:
+async def test_pymysql_logs_in_and_gives_away_its_hash() -> None:
     async with small_server() as (server, port):
         assert await with_pymysql(port, rows("SELECT 1"), database="demo") == (("1",), (None,))
     client = server.clients[0]
@@ -166,7 +166,7 @@ async def test_wrong_password_is_refused_as_mariadb_does() -> None:
     assert "(using password: NO)" in server.refusals[-1]
 
 
-async def test_account_without_a_password_gives_no_proof() -> None:
+async def test_account_without_a_password_gives_no_hash() -> None:
     async with small_server() as (server, port):
         await with_pymysql(port, rows("SELECT 1"), user="open", password="")
         with pytest.raises(pymysql.err.OperationalError):

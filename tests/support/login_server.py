@@ -4,7 +4,7 @@ import ssl
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass
 
-from wolfscale.mysql.auth import new_salt, proof_from_answer
+from wolfscale.mysql.auth import new_salt, sha1_from_response
 from wolfscale.mysql.constants import NATIVE_PASSWORD, UTF8MB4_GENERAL_CI, Capability, Status
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import RemoteProtocolError
@@ -116,7 +116,7 @@ async def accept_login(
         if response.capabilities & Capability.PLUGIN_AUTH and response.plugin != NATIVE_PASSWORD.encode():
             await packets.write(build_auth_switch(NATIVE_PASSWORD, salt))
             auth_data = await packets.read()
-        sha1_password = _proof(auth_data, salt, await double_hashes(response.user), response.user)
+        sha1_password = _sha1_password(auth_data, salt, await double_hashes(response.user), response.user)
     except RemoteProtocolError as error:
         await packets.write(build_error(error.errno, error.sqlstate, str(error)))
         raise
@@ -133,14 +133,16 @@ async def accept_login(
     )
 
 
-def _proof(auth_data: bytes, salt: bytes, double_hashes: Sequence[bytes], user: bytes) -> bytes | None:
+def _sha1_password(
+    auth_data: bytes, salt: bytes, double_hashes: Sequence[bytes], user: bytes
+) -> bytes | None:
     auth_data = (
         auth_data.rstrip(b"\0") if len(auth_data) == 1 else auth_data
     )  # some clients send a NUL for no password
     for double_hash in double_hashes:
         if not double_hash and not auth_data:
             return None
-        sha1_password = proof_from_answer(auth_data, salt, double_hash)
+        sha1_password = sha1_from_response(auth_data, salt, double_hash)
         if sha1_password is not None:
             return sha1_password
     using = "YES" if auth_data else "NO"

@@ -13,7 +13,7 @@ from hashlib import sha1, sha256
 from wolfscale.mysql.constants import SALT_BYTES
 from wolfscale.mysql.errors import LocalProtocolError
 
-PROOF_BYTES = 20
+AUTH_RESPONSE_BYTES = 20
 _SALT_ALPHABET = bytes(byte % 94 + 33 if byte % 94 + 33 != 0x24 else 0x25 for byte in range(256))
 
 
@@ -44,17 +44,21 @@ def scramble(sha1_password: bytes, salt: bytes) -> bytes:
     Raises:
         LocalProtocolError: the hash or the salt is not 20 bytes long.
     """
-    if len(sha1_password) != PROOF_BYTES or len(salt) != SALT_BYTES:
+    if len(sha1_password) != AUTH_RESPONSE_BYTES or len(salt) != SALT_BYTES:
         raise LocalProtocolError("a native password proof needs a SHA1 and a salt of 20 bytes each")
     return _xor(sha1_password, sha1(salt + double_sha1(sha1_password)).digest())
 
 
-def proof_from_answer(answer: bytes, salt: bytes, double_hash: bytes) -> bytes | None:
+def sha1_from_response(answer: bytes, salt: bytes, double_hash: bytes) -> bytes | None:
     """Return SHA1(password) if an auth response matches the stored double hash, else None.
 
     An empty auth response (no password) never matches. Wrong lengths give None and raise no exception.
     """
-    if len(answer) != PROOF_BYTES or len(double_hash) != PROOF_BYTES or len(salt) != SALT_BYTES:
+    if (
+        len(answer) != AUTH_RESPONSE_BYTES
+        or len(double_hash) != AUTH_RESPONSE_BYTES
+        or len(salt) != SALT_BYTES
+    ):
         return None
     sha1_password = _xor(answer, sha1(salt + double_hash).digest())
     return sha1_password if hmac.compare_digest(double_sha1(sha1_password), double_hash) else None
@@ -62,13 +66,13 @@ def proof_from_answer(answer: bytes, salt: bytes, double_hash: bytes) -> bytes |
 
 def parse_stored_hash(text: str) -> bytes | None:
     """Parse a stored password hash (`*` and 40 hexadecimal digits); return None for any other string."""
-    if len(text) != 2 * PROOF_BYTES + 1 or text[0] != "*":
+    if len(text) != 2 * AUTH_RESPONSE_BYTES + 1 or text[0] != "*":
         return None
     try:
         double_hash = bytes.fromhex(text[1:])
     except ValueError:
         return None
-    return double_hash if len(double_hash) == PROOF_BYTES else None
+    return double_hash if len(double_hash) == AUTH_RESPONSE_BYTES else None
 
 
 def stored_hash(double_hash: bytes) -> str:

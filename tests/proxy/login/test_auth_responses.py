@@ -148,12 +148,12 @@ def test_any_stored_key_is_taken(stored: str, challenge: bytes, signature: bytes
 async def dialogue(
     server_says: Sequence[bytes], client_says: Sequence[bytes], **options: Any
 ) -> tuple[bytes | Exception, list[bytes], list[bytes], AuthResponse]:
-    """Relay between scripted ends: the outcome, what the client and the server got, and the proof."""
+    """Relay between scripted ends: the outcome, what the client and the server got, and the auth response."""
     client_near, client_far = (PacketStream(item) for item in trio.testing.memory_stream_pair())
     server_near, server_far = (PacketStream(item) for item in trio.testing.memory_stream_pair())
     client_got: list[bytes] = []
     server_got: list[bytes] = []
-    proof = AuthResponse(b"s" * 20, b"")
+    auth_response = AuthResponse(b"s" * 20, b"")
     outcome: list[bytes | Exception] = []
 
     async def client() -> None:
@@ -173,12 +173,12 @@ async def dialogue(
         nursery.start_soon(server)
         settings = {"secure": False, "final": True} | options
         try:
-            outcome.append(await authenticate(client_near, server_near, proof, **settings))
+            outcome.append(await authenticate(client_near, server_near, auth_response, **settings))
         except (ProxyError, LoginRefused, LeaderWanted) as error:
             outcome.append(error)
         await trio.testing.wait_all_tasks_blocked()
         nursery.cancel_scope.cancel()
-    return outcome[0], client_got, server_got, proof
+    return outcome[0], client_got, server_got, auth_response
 
 
 @pytest.mark.parametrize(
@@ -203,15 +203,15 @@ async def test_plugin_passes_where_its_answer_may(
     plugin: str, secure: bool, final: bool, expected: type
 ) -> None:
     switch = build_auth_switch(plugin, b"c" * 32)
-    outcome, client_got, server_got, proof = await dialogue(
+    outcome, client_got, server_got, auth_response = await dialogue(
         [switch, OK], [b"answer\0"], secure=secure, final=final
     )
     assert isinstance(outcome, expected)
     if expected is bytes:
         assert client_got == [switch]
         assert server_got == [b"answer\0"]
-        assert proof.plugin == plugin
-        assert proof.salt == (b"c" * 20 if plugin == NATIVE_PASSWORD else b"c" * 32 + b"\0")
+        assert auth_response.plugin == plugin
+        assert auth_response.salt == (b"c" * 20 if plugin == NATIVE_PASSWORD else b"c" * 32 + b"\0")
     else:
         assert client_got == []  # nobody was asked for a password
         if isinstance(outcome, ProxyError):
@@ -222,19 +222,19 @@ async def test_plugin_passes_where_its_answer_may(
 async def test_challenge_that_ends_with_a_nul_byte_of_its_own_keeps_it() -> None:
     challenge = b"c" * 31 + b"\0"
     switch = b"\xfe" + CLIENT_ED25519.encode() + b"\0" + challenge
-    _, _, _, proof = await dialogue([switch, OK], [b"answer"])
-    assert proof.salt == challenge
+    _, _, _, auth_response = await dialogue([switch, OK], [b"answer"])
+    assert auth_response.salt == challenge
 
 
 async def test_dialogue_of_several_questions_is_relayed() -> None:
     switch = build_auth_switch("dialog", b"\x04Password: ")
-    outcome, client_got, server_got, proof = await dialogue(
+    outcome, client_got, server_got, auth_response = await dialogue(
         [switch, b"\x02Second factor: ", OK], [b"secret\0", b"123\0"], secure=True
     )
     assert outcome == OK
     assert client_got == [switch, b"\x02Second factor: "]
     assert server_got == [b"secret\0", b"123\0"]
-    assert proof.answers == 2
+    assert auth_response.answers == 2
 
 
 async def test_refusal_reaches_the_client_as_it_is() -> None:

@@ -13,7 +13,7 @@ SALT = new_salt()
 NATIVE = Method(NATIVE_PASSWORD, stored_hash(double_sha1(sha1_of_password(PASSWORD))))
 
 
-def _proof(password: str = PASSWORD) -> AuthResponse:
+def _auth_response(password: str = PASSWORD) -> AuthResponse:
     return AuthResponse(SALT, scramble(sha1_of_password(password), SALT))
 
 
@@ -24,26 +24,29 @@ def _recent(*methods: Method) -> RecentAccounts:
 
 
 def test_right_password_of_a_known_name_is_proved() -> None:
-    found = _recent(NATIVE).proven("app", _proof())
+    found = _recent(NATIVE).proven("app", _auth_response())
     assert found is not None
     assert found.sha1_password == sha1_of_password(PASSWORD)
 
 
 def test_other_names_passwords_and_plugins_are_not() -> None:
     recent = _recent(NATIVE)
-    signed = _proof()
+    signed = _auth_response()
     signed.plugin = "client_ed25519"
-    assert [recent.proven("other", _proof()), recent.proven("app", _proof("wrong"))] == [None, None]
+    assert [recent.proven("other", _auth_response()), recent.proven("app", _auth_response("wrong"))] == [
+        None,
+        None,
+    ]
     assert recent.proven("app", signed) is None
 
 
 def test_account_that_the_server_may_know_by_its_socket_is_read_each_time() -> None:
-    assert _recent(NATIVE, Method("unix_socket", "")).proven("app", _proof()) is None
+    assert _recent(NATIVE, Method("unix_socket", "")).proven("app", _auth_response()) is None
 
 
 def test_old_accounts_prove_nothing(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(recent_accounts, "KEPT_SECONDS", -1.0)
-    assert _recent(NATIVE).proven("app", _proof()) is None
+    assert _recent(NATIVE).proven("app", _auth_response()) is None
 
 
 @pytest.mark.mariadb
@@ -67,7 +70,7 @@ def test_accounts_from_before_an_account_statement_prove_nothing() -> None:
     recent, accounts = _recent(NATIVE), [Account(user="app", host="%", methods=(NATIVE,))]
     recent.forget_before(7)
     recent.note("app", accounts, 6)
-    assert recent.proven("app", _proof()) is None
+    assert recent.proven("app", _auth_response()) is None
     recent.note("app", accounts, 7)
     recent.forget_before(7)
-    assert recent.proven("app", _proof()) is not None
+    assert recent.proven("app", _auth_response()) is not None

@@ -16,7 +16,7 @@ import msgspec
 from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PublicKey
 
-from wolfscale.mysql.auth import parse_stored_hash, proof_from_answer
+from wolfscale.mysql.auth import parse_stored_hash, sha1_from_response
 from wolfscale.mysql.constants import NATIVE_PASSWORD
 
 ED25519 = "ed25519"
@@ -165,29 +165,29 @@ def matched(accounts: Sequence[Account], current_user: str) -> tuple[Account, ..
     return tuple(item for item in accounts if item.user == user and item.host == host)
 
 
-def proven(accounts: Sequence[Account], proof: AuthResponse) -> Authenticated | None:
+def proven(accounts: Sequence[Account], auth_response: AuthResponse) -> Authenticated | None:
     """Verify the client's last auth response against the accounts; return None if it cannot be verified."""
-    if proof.plugin == NATIVE_PASSWORD:
+    if auth_response.plugin == NATIVE_PASSWORD:
         for stored in _stored(accounts, NATIVE_PASSWORD):
-            if not proof.answer:
+            if not auth_response.answer:
                 if not stored:
                     return Authenticated(None, reopens=True)
                 continue
             double = parse_stored_hash(stored)
             if double is not None:
-                sha1 = proof_from_answer(proof.answer, proof.salt, double)
+                sha1 = sha1_from_response(auth_response.answer, auth_response.salt, double)
                 if sha1 is not None:
                     return Authenticated(sha1, reopens=True, password_hash=double)
-    elif proof.plugin == CLIENT_ED25519:
+    elif auth_response.plugin == CLIENT_ED25519:
         for stored in _stored(accounts, ED25519):
             key = _decoded(stored)
-            if is_signed(key, proof.salt[:_CHALLENGE_BYTES], proof.answer):
+            if is_signed(key, auth_response.salt[:_CHALLENGE_BYTES], auth_response.answer):
                 return Authenticated(None, reopens=False, password_hash=key)
-    elif proof.plugin == PARSEC:
+    elif auth_response.plugin == PARSEC:
         for stored in _stored(accounts, PARSEC):
             salted, key = _parsec_key(stored)
-            own, signature = proof.answer[:_CHALLENGE_BYTES], proof.answer[_CHALLENGE_BYTES:]
-            if is_signed(key, proof.salt[:_CHALLENGE_BYTES] + own, signature):
+            own, signature = auth_response.answer[:_CHALLENGE_BYTES], auth_response.answer[_CHALLENGE_BYTES:]
+            if is_signed(key, auth_response.salt[:_CHALLENGE_BYTES] + own, signature):
                 return Authenticated(None, reopens=False, password_hash=salted + key)
     return None
 

@@ -97,24 +97,24 @@ class KeptChallenge:
     backends: Backends
     on_leader: bool
 
-    async def answer(self, proof: AuthResponse, asked: bytes) -> bytes:
+    async def answer(self, auth_response: AuthResponse, asked: bytes) -> bytes:
         """Convert the client's auth response to the kept challenge into a response to a server's challenge.
 
         A response that cannot be verified is returned unchanged, so that the server refuses it with its own
         error.
 
         Args:
-            proof: the client's auth response.
+            auth_response: the client's auth response.
             asked: the server's challenge.
 
         Raises:
             BackendUnavailable: the accounts cannot be read now.
         """
-        if asked == self.challenge or not proof.answer:
-            return proof.answer
-        found = proven(await find_accounts(self.backends, self.user, on_leader=self.on_leader), proof)
+        if asked == self.challenge or not auth_response.answer:
+            return auth_response.answer
+        found = proven(await find_accounts(self.backends, self.user, on_leader=self.on_leader), auth_response)
         if found is None or found.sha1_password is None:
-            return proof.answer
+            return auth_response.answer
         return scramble(found.sha1_password, asked)
 
 
@@ -137,7 +137,7 @@ class LeaderWanted(Exception):
 async def authenticate(
     client: PacketStream,
     server: PacketStream,
-    proof: AuthResponse,
+    auth_response: AuthResponse,
     *,
     secure: bool,
     final: bool,
@@ -149,7 +149,7 @@ async def authenticate(
     Args:
         client: the client, which has sent its handshake response or COM_CHANGE_USER.
         server: the server, to which that packet was forwarded.
-        proof: the client's latest auth response, which this function updates.
+        auth_response: the client's latest auth response, which this function updates.
         secure: the connection between client and proxy is encrypted.
         final: stay with this server even if the plugin's response is valid for one connection only.
         first: a packet that was already read from the server.
@@ -177,13 +177,13 @@ async def authenticate(
             if not plugin.repeats and not final:
                 raise LeaderWanted(payload)
             # A native challenge has a NUL terminator. Others have none, and may contain a final NUL byte.
-            proof.salt = switch.salt if switch.plugin == NATIVE_PASSWORD else switch.data
-            proof.plugin = switch.plugin
+            auth_response.salt = switch.salt if switch.plugin == NATIVE_PASSWORD else switch.data
+            auth_response.plugin = switch.plugin
             if kept is not None and switch.plugin == NATIVE_PASSWORD:
                 asked = switch.salt
-                proof.salt = kept.challenge
+                auth_response.salt = kept.challenge
                 payload = build_auth_switch(NATIVE_PASSWORD, kept.challenge)
-        elif proof.plugin == NATIVE_PASSWORD:
+        elif auth_response.plugin == NATIVE_PASSWORD:
             # The server continues an exchange without an auth switch, which a native password never needs.
             raise _not_supported("another plugin")
         await client.write(payload)
@@ -191,27 +191,29 @@ async def authenticate(
             continue
         # The client reads a timeout's error only after it has sent its response.
         client.next_sequence = client.next_sequence + 1 & 0xFF
-        proof.answer = await client.read()
-        proof.answers = 1 if header == EOF_HEADER else proof.answers + 1
-        await server.write(await kept.answer(proof, asked) if kept is not None and asked else proof.answer)
+        auth_response.answer = await client.read()
+        auth_response.answers = 1 if header == EOF_HEADER else auth_response.answers + 1
+        await server.write(
+            await kept.answer(auth_response, asked) if kept is not None and asked else auth_response.answer
+        )
 
 
-async def past_refused(server: PacketStream, proof: AuthResponse) -> bytes:
+async def past_refused(server: PacketStream, auth_response: AuthResponse) -> bytes:
     """Return the leader's first auth packet, skipping a native password that another server has refused.
 
     Some clients, PyMySQL among them, accept only one auth switch.
 
     Args:
         server: the leader's server, which has been sent the handshake response.
-        proof: the client's latest auth response.
+        auth_response: the client's latest auth response.
 
     Raises: as `server_word`.
     """
     payload = await server_word(server)
     is_switch = payload[:1] == bytes((EOF_HEADER,))
-    if not is_switch or not proof.plugin == NATIVE_PASSWORD == parse_auth_switch(payload).plugin:
+    if not is_switch or not auth_response.plugin == NATIVE_PASSWORD == parse_auth_switch(payload).plugin:
         return payload
-    await server.write(proof.answer)  # the leader refuses it too, and tries the next method
+    await server.write(auth_response.answer)  # the leader refuses it too, and tries the next method
     return await server_word(server)
 
 
@@ -307,7 +309,7 @@ async def find_accounts(backends: Backends, user: str, *, on_leader: bool) -> Se
 
 
 async def verify(
-    connection: BackendConnection, accounts: Sequence[Account], user: str, proof: AuthResponse
+    connection: BackendConnection, accounts: Sequence[Account], user: str, auth_response: AuthResponse
 ) -> Authenticated:
     """Verify a login that a server has accepted against the given accounts.
 
@@ -315,7 +317,7 @@ async def verify(
         connection: the connection that has logged in.
         accounts: all accounts that the connection may be logged in to.
         user: the name that the client gave.
-        proof: the client's last auth response.
+        auth_response: the client's last auth response.
 
     Raises:
         ProxyError: the client itself has not authenticated, so the session must not begin.
@@ -325,9 +327,9 @@ async def verify(
     if any(account.trusts_the_socket for account in accounts):
         current = await connection.value("CURRENT_USER()") or b""
         accounts = matched(accounts, current.decode(errors="replace"))
-    found = proven(accounts, proof)
-    if found is None and proof.plugin == PARSEC:
-        found = proven([await _own_account(connection)], proof)
+    found = proven(accounts, auth_response)
+    if found is None and auth_response.plugin == PARSEC:
+        found = proven([await _own_account(connection)], auth_response)
     if found is not None:
         return found
     if any(account.trusts_the_socket for account in accounts):
@@ -337,10 +339,14 @@ async def verify(
             f"Access denied for user '{user}' ({_AT_THE_SOCKET})",
             fatal=True,
         )
-    plugin = CLIENT_PLUGINS.get(proof.plugin)
-    if plugin is not None and proof.answers and proof.plugin not in (NATIVE_PASSWORD, CLIENT_ED25519):
+    plugin = CLIENT_PLUGINS.get(auth_response.plugin)
+    if (
+        plugin is not None
+        and auth_response.answers
+        and auth_response.plugin not in (NATIVE_PASSWORD, CLIENT_ED25519)
+    ):
         # Only the server can check this response, and none of the account's methods trusts the socket.
-        password = _clear_password(proof)
+        password = _clear_password(auth_response)
         return Authenticated(None, reopens=password is not None, clear_password=password)
     raise ProxyError(
         Errno.NOT_SUPPORTED_AUTH_MODE,
@@ -362,8 +368,8 @@ async def _own_account(connection: BackendConnection) -> Account:
     return Account(user="", host="", methods=methods)
 
 
-def _clear_password(proof: AuthResponse) -> bytes | None:
+def _clear_password(auth_response: AuthResponse) -> bytes | None:
     """Return the clear-text password, if that was the only thing that the client was asked for."""
-    if proof.plugin not in CLEAR_TEXT or proof.answers != 1:
+    if auth_response.plugin not in CLEAR_TEXT or auth_response.answers != 1:
         return None
-    return PacketBuffer(proof.answer).null_terminated_or_rest()
+    return PacketBuffer(auth_response.answer).null_terminated_or_rest()

@@ -72,9 +72,9 @@ async def relay_change_user(
     )
     user = response.user_name
     refuse_node_account(backends, user)
-    proof = AuthResponse(before.challenge, command.answer)
+    auth_response = AuthResponse(before.challenge, command.answer)
     if command.plugin:
-        proof.plugin = command.plugin.decode(errors="replace")
+        auth_response.plugin = command.plugin.decode(errors="replace")
     secure = is_secure(client)
 
     async def change(carrier: BackendConnection, *, final: bool) -> bytes:
@@ -83,7 +83,9 @@ async def relay_change_user(
         carrier.deferred = ()
         async with _without_role(carrier):
             await carrier.packets.command(payload)
-            return await authenticate(client, carrier.packets, proof, secure=secure, final=final, kept=kept)
+            return await authenticate(
+                client, carrier.packets, auth_response, secure=secure, final=final, kept=kept
+            )
 
     if not connection.leader and await _begins_on_leader(backends, user):
         connection = await leader()
@@ -95,7 +97,7 @@ async def relay_change_user(
         ok = await change(connection, final=True)
     try:
         accounts = await find_accounts(backends, user, on_leader=connection.leader)
-        proven = await verify(connection, accounts, user, proof)
+        proven = await verify(connection, accounts, user, auth_response)
     except ServerError as error:
         raise ProxyError(error.errno, error.sqlstate, error.message, fatal=True) from error
     credentials = replace(
@@ -105,7 +107,7 @@ async def relay_change_user(
         sha1_password=proven.sha1_password,
         clear_password=proven.clear_password,
         reopens=proven.reopens,
-        leader_only=leader_only(proven, proof, connection),
+        leader_only=leader_only(proven, auth_response, connection),
     )
     return connection, credentials, rewrite_ok(ok, connection.capabilities, before.client_capabilities)
 

@@ -132,12 +132,12 @@ class _Handshake(msgspec.Struct, frozen=True, kw_only=True):
     proxy_header: bytes
     node: str
 
-    def proof(self) -> AuthResponse:
+    def auth_response(self) -> AuthResponse:
         """Return the client's first auth response, which an exchange with the server later updates."""
-        proof = AuthResponse(self.greeting.salt, self.response.answer)
+        auth_response = AuthResponse(self.greeting.salt, self.response.answer)
         if self.response.plugin:
-            proof.plugin = self.response.plugin.decode(errors="replace")
-        return proof
+            auth_response.plugin = self.response.plugin.decode(errors="replace")
+        return auth_response
 
 
 async def relay_login(
@@ -196,19 +196,21 @@ async def relay_login(
         if server is not None:
             server.packets.queue_raw(origin.proxy_header.removeprefix(proxy_header))
         proxy_header = origin.proxy_header
-        response, proof, encrypted = handshake.response, handshake.proof(), is_secure(client)
+        response, auth_response, encrypted = handshake.response, handshake.auth_response(), is_secure(client)
         user = response.user_name
         refuse_node_account(backends, user)
         recent_accounts.forget_before(backends.views.progress.redefined)
 
         if server is None:
             # Log in on a pooled connection of the same account, if the password can be checked here.
-            known = recent_accounts.checked(user, proof, greeting, secure=encrypted)
+            known = recent_accounts.checked(user, auth_response, greeting, secure=encrypted)
             if known and (pooled := await _log_in_pooled(handshake, known, backends, pool)):
                 connection, ok = pooled
                 on_failure.push_async_callback(connection.abort)
                 await take_place(connection, user)
-                logged_in = await _admit(client, handshake, connection, ok, proof, known, tls_account=False)
+                logged_in = await _admit(
+                    client, handshake, connection, ok, auth_response, known, tls_account=False
+                )
                 on_failure.pop_all()
                 return logged_in
 
@@ -216,7 +218,7 @@ async def relay_login(
 
         async def log_in_at(server: LoginServer | None) -> LoggedIn:
             nonlocal retries
-            response, proof = handshake.response, handshake.proof()
+            response, auth_response = handshake.response, handshake.auth_response()
             if server is None:
                 # A new connection gets the client's auth response, converted to its own challenge.
                 server = await connect()
@@ -224,7 +226,7 @@ async def relay_login(
                     await abandon_login(server.packets)
                     raise ConnectionLost("the login did not reach the server that greeted the client")
                 kept = KeptChallenge(greeting.salt, user, backends, server.leader)
-                response = replace(response, answer=await kept.answer(proof, server.greeting.salt))
+                response = replace(response, answer=await kept.answer(auth_response, server.greeting.salt))
 
             # Send the server the response. If the account requires TLS, MariaDB must see TLS on its own side.
             accounts: Sequence[Account] = ()
@@ -235,7 +237,9 @@ async def relay_login(
 
             # Relay the plugin's exchange. If it is valid for one connection only, that must be to the leader.
             try:
-                ok = await authenticate(client, server.packets, proof, secure=encrypted, final=server.leader)
+                ok = await authenticate(
+                    client, server.packets, auth_response, secure=encrypted, final=server.leader
+                )
             except LeaderWanted as wanted:
                 first = wanted.payload
                 try:
@@ -246,9 +250,9 @@ async def relay_login(
                 if leader is not None:
                     on_failure.push_async_exit(leader.close)
                     await abandon_login(server.packets)
-                    server, first, accounts = leader, await past_refused(leader.packets, proof), ()
+                    server, first, accounts = leader, await past_refused(leader.packets, auth_response), ()
                 ok = await authenticate(
-                    client, server.packets, proof, secure=encrypted, final=True, first=first
+                    client, server.packets, auth_response, secure=encrypted, final=True, first=first
                 )
             server.has_accepted = True
 
@@ -257,20 +261,22 @@ async def relay_login(
             try:
                 recent_accounts.forget_before(backends.views.progress.redefined)
                 is_here = not server.leader or backends.views.current.is_leader
-                proven = recent_accounts.proven(user, proof) if is_here else None
+                proven = recent_accounts.proven(user, auth_response) if is_here else None
                 if proven is None:
                     accounts = accounts or await find_accounts(backends, user, on_leader=server.leader)
                     recent_accounts.note(user, accounts, redefined)
                     if is_here:
                         recent_accounts.note_greeting(server.greeting)
-                    proven = await verify(connection, accounts, user, proof)
+                    proven = await verify(connection, accounts, user, auth_response)
                 await connection.setup()
             except ServerError as error:
                 raise ProxyError(error.errno, error.sqlstate, error.message, fatal=True) from error
 
             retries = 0  # a session takes its place only once
             await take_place(connection, user)
-            return await _admit(client, handshake, connection, ok, proof, proven, tls_account=tls_account)
+            return await _admit(
+                client, handshake, connection, ok, auth_response, proven, tls_account=tls_account
+            )
 
         # A server may be lost meanwhile, as in a switchover. Another can take over while the client has been
         # sent nothing since its greeting.
@@ -369,7 +375,9 @@ async def _log_in_pooled(
     view, response = backends.views.current, handshake.response
     pooled = pool.take_local(handshake.proxy_header, response, view) if view.database_ready else None
     if pooled is not None:
-        credentials = _credentials(handshake, pooled.connection, handshake.proof(), proven, tls_account=False)
+        credentials = _credentials(
+            handshake, pooled.connection, handshake.auth_response(), proven, tls_account=False
+        )
         with contextlib.suppress(ConnectionLost, ServerError, RemoteProtocolError):
             return await log_in_again(pooled, credentials, database=response.database)
     return None
@@ -401,7 +409,7 @@ def _connection_to(server: LoginServer, response: HandshakeResponse, ok: bytes) 
 def _credentials(
     handshake: _Handshake,
     connection: BackendConnection,
-    proof: AuthResponse,
+    auth_response: AuthResponse,
     proven: Authenticated,
     *,
     tls_account: bool,
@@ -415,8 +423,8 @@ def _credentials(
         reopens=proven.reopens,
         tls=tls_account,
         node=handshake.node,
-        leader_only=leader_only(proven, proof, connection),
-        challenge=proof.salt if proof.plugin == NATIVE_PASSWORD else handshake.greeting.salt,
+        leader_only=leader_only(proven, auth_response, connection),
+        challenge=auth_response.salt if auth_response.plugin == NATIVE_PASSWORD else handshake.greeting.salt,
     )
 
 
@@ -425,14 +433,14 @@ async def _admit(
     handshake: _Handshake,
     connection: BackendConnection,
     ok: bytes,
-    proof: AuthResponse,
+    auth_response: AuthResponse,
     proven: Authenticated,
     *,
     tls_account: bool,
 ) -> LoggedIn:
     """Send the client the server's OK, which ends the login."""
     response = handshake.response
-    credentials = _credentials(handshake, connection, proof, proven, tls_account=tls_account)
+    credentials = _credentials(handshake, connection, auth_response, proven, tls_account=tls_account)
     if is_secure(client):
         ok = prove_certificate(
             ok, response.capabilities, proven, credentials.challenge, handshake.fingerprint

@@ -66,16 +66,16 @@ class RecentAccounts:
         )
 
     def checked(
-        self, user: str, proof: AuthResponse, greeting: Greeting, *, secure: bool
+        self, user: str, auth_response: AuthResponse, greeting: Greeting, *, secure: bool
     ) -> Authenticated | None:
         """Verify an auth response from the cache, but only if a server would ask the client nothing more."""
         if greeting.plugin != NATIVE_PASSWORD or not self.have_passwords_only(user, secure=secure):
             return None
-        return self.proven(user, proof)
+        return self.proven(user, auth_response)
 
-    def proven(self, user: str, proof: AuthResponse) -> Authenticated | None:
+    def proven(self, user: str, auth_response: AuthResponse) -> Authenticated | None:
         """Verify a native-password response against the cached accounts; return None if that fails."""
         since, accounts = self._known.get(user, (0.0, ()))
-        if proof.plugin != NATIVE_PASSWORD or time.monotonic() - since > KEPT_SECONDS:
+        if auth_response.plugin != NATIVE_PASSWORD or time.monotonic() - since > KEPT_SECONDS:
             return None
-        return proven(accounts, proof)
+        return proven(accounts, auth_response)

@@ -23,8 +23,8 @@ def refuse_node_account(backends: Backends, user: str) -> None:
         )
 
 
-def leader_only(proven: Authenticated, proof: AuthResponse, connection: BackendConnection) -> str:
+def leader_only(proven: Authenticated, auth_response: AuthResponse, connection: BackendConnection) -> str:
     """Return why a session that has just logged in must run on the leader alone, or "" if it need not."""
     if proven.reopens or not connection.leader:
         return ""
-    return f"the proxy cannot repeat a login by {proof.plugin} on another server"
+    return f"the proxy cannot repeat a login by {auth_response.plugin} on another server"

@@ -6,7 +6,7 @@ protocol, COM_REFRESH; the bits are mysql_com.h's REFRESH_*.
 
 import re
 
-from wolfscale.mysql.auth import PROOF_BYTES
+from wolfscale.mysql.auth import AUTH_RESPONSE_BYTES
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.commands import ChangeUser, parse_command
 from wolfscale.mysql.constants import Command
@@ -237,7 +237,7 @@ class Commands:
             ProxyError: the proxy refuses the login, which ends the session.
         """
         command = parse_command(payload, self._capabilities)
-        if not isinstance(command, ChangeUser) or len(command.answer) not in (0, PROOF_BYTES):
+        if not isinstance(command, ChangeUser) or len(command.answer) not in (0, AUTH_RESPONSE_BYTES):
             raise RemoteProtocolError("a malformed change of user")
         connection = self._connections.any
         if connection is None or connection.closed:

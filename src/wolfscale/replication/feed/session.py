@@ -13,7 +13,7 @@ from collections.abc import Callable, Sequence
 import trio
 
 from wolfscale.errors import WolfScaleError
-from wolfscale.mysql.auth import new_salt, proof_from_answer
+from wolfscale.mysql.auth import new_salt, sha1_from_response
 from wolfscale.mysql.buffer import lenenc_bytes, lenenc_int
 from wolfscale.mysql.commands import BinlogDump
 from wolfscale.mysql.constants import NATIVE_PASSWORD, UTF8MB3_GENERAL_CI, Capability, ColumnType, Command
@@ -206,7 +206,7 @@ class FeedSession:
             salt = new_salt()
             await packets.write(build_auth_switch(NATIVE_PASSWORD, salt))
             auth_response = await packets.read()
-        authenticated = proof_from_answer(auth_response, salt, self._double_hash) is not None
+        authenticated = sha1_from_response(auth_response, salt, self._double_hash) is not None
         if not authenticated or response.user != self._user.encode():
             await self.refuse(
                 ServerError(
