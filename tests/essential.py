@@ -61,7 +61,7 @@ PROMISES = {
     "Reads see what their level promises": [
         "cluster/reads/test_transaction_reads.py::test_reads_and_writes_share",
         "cluster/reads/test_transaction_reads.py::test_snapshot_has",
-        "cluster/reads/test_owed_locks.py::test_statement_that",
+        "cluster/reads/test_deferred_locks.py::test_statement_that",
         "cluster/reads/test_fresh_reads.py::test_read_sees",
         "cluster/reads/test_fresh_reads.py::test_other_tables_are_read",
         "cluster/reads/test_fresh_access.py::test_login_after_an_account_statement",

@@ -1,4 +1,4 @@
-"""The leader waits for a member's owed locks only while that member may have some."""
+"""The leader waits for a member's deferred locks only while that member may have some."""
 
 from types import SimpleNamespace
 from unittest.mock import Mock
@@ -21,7 +21,7 @@ pytestmark = pytest.mark.autojump
         pytest.param(Suffrage.VOTER, True, MEMBER_SECONDS, id="just promoted"),
     ],
 )
-async def test_silent_member_is_waited_for_only_if_it_may_owe_locks(suffrage, locks_first, seconds):
+async def test_silent_member_is_waited_for_only_if_it_may_defer_locks(suffrage, locks_first, seconds):
     async def stay_silent(*_, **__):
         await trio.sleep_forever()
 

@@ -95,7 +95,7 @@ async def _switched_without_output(faults: Faults, leader: int) -> AsyncIterator
 
 
 def _on_both(name: str, strike: Callable, leader_seconds: float, **more) -> dict[str, Single]:
-    # A silent follower holds commits back for its lease, and DDL for the locks that it owes.
+    # A silent follower holds commits back for its lease, and DDL for the locks that it has deferred.
     return {
         f"{name}-leader": Single(strike=strike, leads=True, promised_seconds=leader_seconds, **more),
         f"{name}-follower": Single(strike=strike, leads=False, promised_seconds=3, **more),

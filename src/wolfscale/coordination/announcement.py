@@ -47,7 +47,8 @@ class Announcement:
         closed: the databases that an import closes; updated by `ImportDuty`.
         import_state: the state of that import; updated by `ImportDuty`.
         locked_slots: the write locks, by the term that this node leads; updated by `WriteLockCalls`.
-        locks_first: whether the node's transactions owe no locks and incur none; updated by `LockCalls`.
+        locks_first: whether the node's transactions have no deferred locks and defer none; updated by
+            `LockCalls`.
         wants_vote: whether the member asks for a vote if it has none; updated by `SiteCalls`.
         side_tasks: the node's side tasks, whose failures are announced.
     """

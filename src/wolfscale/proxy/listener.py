@@ -52,7 +52,7 @@ from wolfscale.proxy.session.idle import IdleSessions
 from wolfscale.proxy.session.ids import SessionIds, first_id
 from wolfscale.proxy.session.reaper import Reaper
 from wolfscale.proxy.session.session import Session
-from wolfscale.proxy.split.owed_locks import report_table_locks, take_owed_locks
+from wolfscale.proxy.split.deferred_locks import report_table_locks, take_deferred_locks
 from wolfscale.proxy.statistics import Statistics
 
 log = logs.logger("wolfscale.proxy.listener")
@@ -215,7 +215,7 @@ class Listener:
             case "take_locks":
                 self._worker.lock_demand.note(float(arguments["seconds"]))
                 if arguments["seconds"]:
-                    await take_owed_locks(self._all_sessions())
+                    await take_deferred_locks(self._all_sessions())
                 return True
             case "configure":
                 self.configure(msgspec.convert(arguments["settings"], ProxySettings))

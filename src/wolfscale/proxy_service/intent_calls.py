@@ -43,7 +43,8 @@ class IntentCalls:
     Args:
         node: the Raft node, which calls the leader's node.
         lifecycle: the lifecycle of this node's MariaDB; None on a witness, which never serves these RPCs.
-        locks: the demand for the locks that split transactions owe, which each marked statement needs.
+        locks: the demand for the locks that split transactions have deferred, which each marked statement
+            needs.
     """
 
     def __init__(self, node: Node, lifecycle: Lifecycle | None, locks: LockCalls) -> None:

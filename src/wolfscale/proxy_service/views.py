@@ -132,7 +132,7 @@ class ViewPublisher:
             self._followers -= 1
 
     def note_unlogged_lock(self) -> None:
-        """Publish that LOCK TABLES is about to run although locks may be owed, as if it were the next DDL."""
+        """Publish that LOCK TABLES is about to run despite deferred locks, as if it were the next DDL."""
         self._unlogged_lock = self._committed.value + 1
         self._progress.note_redefined(self._unlogged_lock)
 

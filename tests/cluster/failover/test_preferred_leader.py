@@ -62,7 +62,7 @@ async def lead_again(cluster: ClusterUnderTest) -> None:
 
 
 async def lock_without_vote(cluster: ClusterUnderTest) -> None:
-    """Check that the member without a vote owes no locks, and that its reads wait for a write lock."""
+    """Check that the member without a vote defers no locks, and that its reads wait for a write lock."""
     with cluster.clients.connect(WITHOUT_VOTE) as client, cluster.clients.connect(PREFERRED) as other:
         for sql in SCHEMA:
             rows(other, sql)

@@ -45,8 +45,8 @@ class Scene:
             if all(self.first_read(table)[1] for table in tables):
                 return
 
-    def owing(self, *tables):
-        """Begin transactions until one has read "a" and then the tables locally, and owes their locks."""
+    def deferring(self, *tables):
+        """Begin transactions until one has read "a" and then the tables locally, and defers their locks."""
         for _ in attempts():
             self.split("a", *tables)
             if self.held().isdisjoint(tables):

@@ -54,7 +54,7 @@ class Program:
         before: the steps of transactions that end before the loss.
         opening: the steps of transactions that are open at the loss.
         is_calm: whether its transactions are made to be split, and each query waits until it can be local
-            and owe its locks.
+            and defer its locks.
     """
 
     name: str

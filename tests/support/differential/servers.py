@@ -117,7 +117,7 @@ class Servers:
             self._applied[number] = position
 
     async def wait_calm(self, number: int, *, is_stirred: bool) -> None:
-        """Wait until a follower's transactions can read all tables locally, and owe their locks.
+        """Wait until a follower's transactions can read all tables locally, and defer their locks.
 
         Args:
             number: the follower's number.
@@ -133,14 +133,14 @@ class Servers:
         held = "SELECT 1 FROM information_schema.metadata_lock_info WHERE table_name = 'owed'"
         before = await self._counts_of_own_worker(number)
 
-        async def owes_its_locks() -> bool:
+        async def defers_its_locks() -> bool:
             for sql in ("BEGIN", "SELECT n FROM probe", "SELECT n FROM owed"):
                 await self._query(number, sql)
             is_locked = await self._query(leader, held)
             await self._query(number, "COMMIT")
             return not is_locked
 
-        await until(owes_its_locks)
+        await until(defers_its_locks)
         self._calm[number] = position
         self._of_probes += await self._counts_of_own_worker(number) - before
 

@@ -1,4 +1,4 @@
-"""A split transaction may owe the leader its metadata locks, unless the leader demands them.
+"""A split transaction may defer its metadata locks on the leader, unless the leader demands them.
 
 The leader demands them from before a statement that may need an exclusive lock until its end
 (`proxy_service.split.lock_calls`). A demand lapses unless it is renewed, so a lost leader leaves nothing
@@ -17,7 +17,7 @@ HOLD_SECONDS = 1.0
 
 
 class LockDemand:
-    """This object knows whether one worker's transactions may owe locks now.
+    """This object knows whether one worker's transactions may defer locks now.
 
     Attributes:
         number: a number that changes with each message of the leader.
@@ -46,6 +46,6 @@ class LockDemand:
         self.locked_at = monotonic()
         self.locks_tables.notify()
 
-    def allows_debts(self, number: int) -> bool:
+    def allows_deferring(self, number: int) -> bool:
         """Return whether there is no demand, and has been none since `self.number` was `number`."""
         return number == self.number and monotonic() >= self._until

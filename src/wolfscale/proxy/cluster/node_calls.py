@@ -136,7 +136,7 @@ class NodeCalls:
 
     @call("lock_tables", needs_leader=True, on_new_term=OnNewTerm.FAIL)
     async def report_table_locks(self, *, term: int, begins: bool) -> None:
-        """Have the leader demand the locks that transactions owe, for `lock_demand.HOLD_SECONDS`.
+        """Have the leader demand the locks that transactions have deferred, for `lock_demand.HOLD_SECONDS`.
 
         Args:
             term: the leader's term.

@@ -67,7 +67,8 @@ class Progress:
 
     @property
     def redefined(self) -> int:
-        """Return a GTID sequence after which no DDL is committed, and no LOCK TABLES has passed a debt.
+        """Return a GTID sequence after which no DDL is committed, and no LOCK TABLES has passed a deferred
+        lock.
 
         It is published before the commit position, and before the replica gets the DDL.
         """

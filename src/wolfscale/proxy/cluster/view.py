@@ -58,7 +58,7 @@ class View(msgspec.Struct, frozen=True, kw_only=True):
         confirms_reads: all members know read leases, and a leader is expected to confirm this node's reads.
         closed: the databases that an import closes to clients' writes.
         time_zone: the name of the global time zone of this node's MariaDB; empty when unknown.
-        locks_first: transactions must owe no locks, since the leader may not ask this node for them.
+        locks_first: transactions must defer no locks, since the leader may not ask this node for them.
         locked_until: see `Progress.locked_until`; 0 if `Views.progress` is shared with the node.
         locked_slots: the tables to which that number applies; None for all.
     """

@@ -94,7 +94,9 @@ class Exchange:
         self._rewriter: Rewriter | None = None
         self._flags: StatusRewriter | None = None
         self._unlocked: LocalPart | None = None
-        """The current read is this split's first of a table whose lock it owes, and has no response yet."""
+        """The current read is this split's first of a table whose lock it has deferred, and has no response
+        yet.
+        """
         self._applied: int | None = None
         """The replica had applied this GTID sequence before the current read, which has no response yet."""
         self._connections = connections
@@ -252,7 +254,9 @@ class Exchange:
     def _check_definitions(self, split: LocalPart) -> None:
         """Reject a response if DDL may have given a table's name to another before the replica opened it."""
         self._unlocked = None
-        if self._backends.views.progress.redefined > split.ceiling and not split.owed.isdisjoint(split.fresh):
+        if self._backends.views.progress.redefined > split.ceiling and not split.deferred.isdisjoint(
+            split.fresh
+        ):
             raise RemoteProtocolError("DDL was applied during the read")
 
     def _check_write_locks(self) -> None:

@@ -84,7 +84,8 @@ class IntentMark:
     ) -> AsyncIterator[None]:
         """Prepare the cluster for the table locks that the enclosed block takes. It raises as `around` does.
 
-        Split transactions take their owed locks; with `writes`, reads of the tables come to the leader too.
+        Split transactions take their deferred locks; with `writes`, reads of the tables come to the leader
+        too.
         """
         backends, waits, term = self._backends, self._connections.waits, writer.term
         with demand.write_locks.locking() if writes else contextlib.nullcontext(0) as holder:

@@ -5,7 +5,7 @@ LEADER_TURNS = 16
 WRITING_TURNS = 16
 """After this many in a row have written without a gain from local reads, the next is expected to."""
 OWN_QUERIES = 2
-"""A split that ends in a write costs the leader this many queries: the snapshot, and the owed locks."""
+"""A split that ends in a write costs the leader this many queries: the snapshot, and the deferred locks."""
 
 
 class TransactionProfile:

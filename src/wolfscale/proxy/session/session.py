@@ -38,7 +38,7 @@ from wolfscale.proxy.session.client import Client
 from wolfscale.proxy.session.departure import Departure
 from wolfscale.proxy.session.draining import is_pool_check
 from wolfscale.proxy.session.idle import Lifetime
-from wolfscale.proxy.split.leader_locks import pay_debts
+from wolfscale.proxy.split.leader_locks import take_deferred_locks
 from wolfscale.proxy.state.transaction.states import Split
 
 _EMPTY = bytes((Command.SLEEP,))
@@ -223,12 +223,14 @@ class Session:
         return self._facts.has_write_locks and self._leader_id is not None
 
     @property
-    def owes_locks(self) -> bool:
+    def has_deferred_locks(self) -> bool:
         """Return whether the session's transaction has read tables that it has not locked on the leader."""
         state = self._facts.transaction.state
-        return isinstance(state, Split) and bool(state.local.owed) and not self.interruption.ended.is_set()
+        return (
+            isinstance(state, Split) and bool(state.local.deferred) and not self.interruption.ended.is_set()
+        )
 
-    async def take_owed_locks(self) -> bool:
+    async def take_deferred_locks(self) -> bool:
         """Take those locks from outside the session's task; return False if its connection is in use."""
         state, keepalive = self._facts.transaction.state, self._context.keepalive
         assert isinstance(state, Split)
@@ -236,7 +238,7 @@ class Session:
         if not keepalive.can_lend(writer) or (self._relayed and not self._relayed.give_up(writer)):
             return False
         with keepalive.lent(writer):
-            await take_steps(pay_debts(state.local, self._backends))
+            await take_steps(take_deferred_locks(state.local, self._backends))
         return True
 
     @property

@@ -17,7 +17,7 @@ _QUERY = bytes((Command.QUERY,))
 _AT_ONCE = _QUERY + b"SET STATEMENT lock_wait_timeout=0,max_statement_time=0.1,sql_big_selects=1 FOR "
 """The proxy's query fails instead of waiting, and the client's own read then waits on the leader."""
 _PATIENTLY = _QUERY + b"SET STATEMENT lock_wait_timeout=1,max_statement_time=0,sql_big_selects=1 FOR "
-"""An owed lock is waited for briefly, since FLUSH TABLES or a backup may hold it up for a moment."""
+"""A deferred lock is waited for briefly, since FLUSH TABLES or a backup may hold it up for a moment."""
 _CLOSING = (Errno.CONNECTION_KILLED, Errno.SERVER_SHUTDOWN)
 
 
@@ -47,12 +47,12 @@ def lock_query(tables: Iterable[TableName], settings: bytes = _AT_ONCE) -> bytes
     return settings + f"DO {queries}".encode()
 
 
-def pay_debts(split: LocalPart, backends: Backends) -> Steps[None]:
-    """Take the locks that a split owes, and find out whether a statement has overtaken it.
+def take_deferred_locks(split: LocalPart, backends: Backends) -> Steps[None]:
+    """Take the locks that a split has deferred, and find out whether a statement has overtaken it.
 
-    A transaction whose leader is lost owes nothing, since its replay compares all responses.
+    A transaction whose leader is lost needs no locks, since its replay compares all responses.
     """
-    writer, tables, views = split.writer, frozenset(split.owed), backends.views
+    writer, tables, views = split.writer, frozenset(split.deferred), backends.views
     if not tables:
         return
     is_overtaken = True
@@ -60,14 +60,14 @@ def pay_debts(split: LocalPart, backends: Backends) -> Steps[None]:
     async def ask() -> None:
         nonlocal is_overtaken
         is_overtaken = await backends.node.is_overtaken(
-            term=writer.term, tables=[split.qualified(table) for table in tables], after=split.owed_since
+            term=writer.term, tables=[split.qualified(table) for table in tables], after=split.deferred_since
         )
 
     try:
         if not writer.closed and writer.term == views.current.term:
             yield Run(writer, (lock_query(tables, _PATIENTLY),))
             # DDL holds its locks until it is committed, so the response shows any that came first.
-            if (writer.redefined_sequence or 0) > split.owed_since:
+            if (writer.redefined_sequence or 0) > split.deferred_since:
                 yield Await(ask)
             else:
                 is_overtaken = False

@@ -6,7 +6,7 @@ is local if the node's log shows no change of its tables between a *floor*, whic
 
 In REPEATABLE READ the local snapshot is taken just before a round trip to the leader, whose response has the
 ceiling. In READ COMMITTED the read lease shows that the log holds every commit. The metadata locks of further
-tables are owed until the leader runs a statement of the transaction, or demands them (`leader_locks`).
+tables are deferred until the leader runs a statement of the transaction, or demands them (`leader_locks`).
 
 MariaDB takes no snapshot for a query that it rejects, or whose condition can never hold. So a first local
 read that fails or returns no row is undone with all that the proxy did for it. After a first read on the
@@ -31,7 +31,7 @@ from wolfscale.proxy.execution.runner import Runner
 from wolfscale.proxy.execution.steps import FAILURES, Await, Confirm, Run, Steps, take_steps
 from wolfscale.proxy.routing import BEFORE_WRITE, LEADER, LOCAL, Route, Wait, why_snapshot_stays
 from wolfscale.proxy.rules.statement import Kind, Statement, Trait
-from wolfscale.proxy.split.leader_locks import Overtaken, lock_query, pay_debts, snapshot_query
+from wolfscale.proxy.split.leader_locks import Overtaken, lock_query, snapshot_query, take_deferred_locks
 from wolfscale.proxy.state.transaction.local_part import LocalPart, LocalPhase
 from wolfscale.proxy.state.transaction.machine import READ_COMMITTED, REPEATABLE_READ, level_statement
 from wolfscale.proxy.state.transaction.states import Split
@@ -138,7 +138,7 @@ class SplitTransactions:
             yield from self._settle(state.local)
             return
         if state.before is None and (statement.commit or statement.rollback):
-            # The debts end with the transaction, and stay if this statement fails.
+            # The deferred locks end with the transaction, and stay if this statement fails.
             yield from self._close(state.local)
         else:
             yield from self._end()
@@ -215,14 +215,14 @@ class SplitTransactions:
             yield Await(partial(changes.catch_up, split.ceiling))
         if not (yield from self._are_same(split, unproven)):
             return _CHANGED
-        if new := tables - split.locked - split.owed:
+        if new := tables - split.locked - split.deferred:
             # A standalone proxy hears of DDL too late for the check in `Exchange.feed`.
             locks_first = views.current.elsewhere or views.current.locks_first
-            if locks_first or not self._demand.allows_debts(split.demand):
+            if locks_first or not self._demand.allows_deferring(split.demand):
                 yield Run(split.writer, (lock_query(new),))
                 split.on_locked(new)
             else:
-                split.on_owed(new)
+                split.on_deferred(new)
         if unproven and self._redefined(split) > split.ceiling:
             split.on_unread()
             raise _InDoubt("DDL has run since the transaction's snapshot")
@@ -328,13 +328,13 @@ class SplitTransactions:
         return False
 
     def _settle(self, split: LocalPart) -> Steps[None]:
-        """Take the owed locks, so that the leader can run a statement as if it had run all earlier ones.
+        """Take the deferred locks, so that the leader can run a statement as if it had run all earlier ones.
 
         Raises:
             Overtaken: it cannot.
         """
         split.on_unread()
-        yield from pay_debts(split, self._connections.backends)
+        yield from take_deferred_locks(split, self._connections.backends)
         if split.is_overtaken:
             yield Await(_refuse)
 

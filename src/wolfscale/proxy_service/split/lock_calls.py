@@ -1,4 +1,5 @@
-"""Before DDL or LOCK TABLES, the leader has all split transactions take the metadata locks that they owe.
+"""Before DDL or LOCK TABLES, the leader has all split transactions take the metadata locks that they have
+deferred.
 
 Until that statement has ended, they lock each further table before they read it. So it waits for them as on
 one MariaDB. A transaction is *overtaken* if such a statement runs all the same: its proxy was silent, or an
@@ -86,7 +87,7 @@ class RollCall:
 
 
 class LockCalls:
-    """This class is both client and server of the RPCs about owed locks.
+    """This class is both client and server of the RPCs about deferred locks.
 
     It registers the RPC handlers, so it must be created before the node runs.
 
@@ -138,7 +139,7 @@ class LockCalls:
                 await self._tell_members(0.0)
 
     async def demand(self, seconds: float = LINGER_SECONDS) -> bool:
-        """Wait until no transaction owes a lock, and return False if some may all the same.
+        """Wait until no transaction has a deferred lock, and return False if some may all the same.
 
         The demand lasts for the given time, and while an intent is open.
         """
@@ -155,12 +156,12 @@ class LockCalls:
         """Tell the leader that a session is about to lock tables, or still has them locked.
 
         Raises:
-            WolfScaleError: transactions may still owe locks.
+            WolfScaleError: transactions may still have deferred locks.
         """
         try:
             await self._call(LOCK_TABLES, (term, begins))
         except RpcFailed as error:
-            # No transaction owes a lock to a leader of an older release.
+            # No transaction defers a lock under a leader of an older release.
             if error.kind != UNKNOWN_CALL:
                 raise
 
@@ -190,16 +191,19 @@ class LockCalls:
                     await node.call(member.address, DEMAND, payload, timeout=SILENT_SECONDS) == b"\x01"
                 )
             except RpcFailed as error:
-                return error.kind == UNKNOWN_CALL  # The transactions of an older release owe no locks.
+                return error.kind == UNKNOWN_CALL  # The transactions of an older release defer no locks.
 
         assert self._nursery is not None
         calls: dict[Hashable, Callable[[], Awaitable[bool]]] = {
-            member.id: partial(tell, member) for member in node.membership.members if self._may_owe(member)
+            member.id: partial(tell, member)
+            for member in node.membership.members
+            if self._may_defer_locks(member)
         }
         return await self._members_roll.ask(self._nursery, calls)
 
-    def _may_owe(self, member: Member) -> bool:
-        # The leader knows of a promotion before the member does, and of a demotion before the debts are paid.
+    def _may_defer_locks(self, member: Member) -> bool:
+        # The leader knows of a promotion before the member does, and of a demotion before the deferred locks
+        # are taken.
         notice = None if member.suffrage is Suffrage.VOTER else self._node.notices.get(member.id)
         return notice is None or not decode_notice(notice.data).locks_first
 
@@ -217,7 +221,7 @@ class LockCalls:
             await sleep_aligned(VOTE_SECONDS)
 
     async def _tell_workers(self, seconds: float) -> bool:
-        # A standalone proxy owes no locks.
+        # A standalone proxy defers no locks.
         calls: dict[Hashable, Callable[[], Awaitable[bool]]] = {
             worker: partial(worker.request, "take_locks", seconds=seconds)
             for worker in self._workers

@@ -365,7 +365,7 @@ class MemberFacts(Orders, frozen=True, kw_only=True):
         hears: whether the member receives each other member's notices, by id; empty for an old version.
         backups: the member's part in the automatic backups.
         accepts_compressed: whether the member reads compressed fragments, and wants its log compressed.
-        locks_first: whether the member's transactions owe the leader no metadata locks, and incur none.
+        locks_first: whether the member's transactions have no deferred metadata locks, and defer none.
         is_awaited: whether clients or tasks have lately waited for the member's replica; None for a witness,
             and for a release that announces commits before its primary shows them.
         last_resorts: what the member knows of last resorts; None for a witness, and for an old version.

@@ -27,7 +27,7 @@ class LocalPhase(Enum):
     OPEN = auto()
     """The local server may serve the tables that have not changed between the floor and the ceiling."""
     CLOSED = auto()
-    """The local transaction has ended, and no other takes its place. Locks may still be owed."""
+    """The local transaction has ended, and no other takes its place. Locks may still be deferred."""
 
 
 _IN_TRANSACTION = (LocalPhase.OPEN, LocalPhase.OPENING)
@@ -53,10 +53,10 @@ class LocalPart:
         reads: the number of local reads whose responses the client has got.
         same: the tables that are the same in both snapshots; none in READ COMMITTED.
         locked: the tables whose metadata locks the leader's transaction holds.
-        owed: the tables that were read locally without such a lock.
+        deferred: the tables that were read locally without such a lock.
         fresh: those of them that only the current read names.
-        owed_since: a GTID sequence up to which no DDL has changed the owed tables.
-        is_overtaken: whether a statement may have used a table whose lock was owed.
+        deferred_since: a GTID sequence up to which no DDL has changed the tables in `deferred`.
+        is_overtaken: whether a statement may have used a table whose lock was deferred.
     """
 
     reader: BackendConnection
@@ -72,9 +72,9 @@ class LocalPart:
     reads: int = 0
     same: set[TableName] = field(default_factory=set)
     locked: set[TableName] = field(default_factory=set)
-    owed: set[TableName] = field(default_factory=set)
+    deferred: set[TableName] = field(default_factory=set)
     fresh: Set[TableName] = _NO_TABLES
-    owed_since: int = 0
+    deferred_since: int = 0
     is_overtaken: bool = False
 
     @property
@@ -107,28 +107,28 @@ class LocalPart:
         if self.is_repeatable:
             self.same |= tables
 
-    def on_owed(self, tables: Set[TableName]) -> None:
+    def on_deferred(self, tables: Set[TableName]) -> None:
         """Note that a local read is about to use tables without their locks on the leader."""
-        if not self.owed:
-            self.owed_since = self.ceiling
-        self.owed |= tables
+        if not self.deferred:
+            self.deferred_since = self.ceiling
+        self.deferred |= tables
         self.fresh = tables
 
     def on_read(self) -> None:
-        """Note that the client gets a local read's response, so the debts of that read stand."""
+        """Note that the client gets a local read's response, so that read's locks stay deferred."""
         self.reads += 1
         self.fresh = _NO_TABLES
 
     def on_unread(self) -> None:
-        """Forget the debts of a read whose response the client has not got."""
+        """Forget the deferred locks of a read whose response the client has not got."""
         if self.fresh:
-            self.owed -= self.fresh
+            self.deferred -= self.fresh
             self.same -= self.fresh
             self.fresh = _NO_TABLES
 
     def on_paid(self, tables: Set[TableName], *, is_overtaken: bool) -> None:
-        """Note that owed locks are taken, or never will be."""
-        self.owed -= tables
+        """Note that deferred locks are taken, or never will be."""
+        self.deferred -= tables
         self.locked |= tables
         self.is_overtaken |= is_overtaken
 

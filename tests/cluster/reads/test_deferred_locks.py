@@ -59,11 +59,11 @@ def silent_proxy(cluster, number):
 
 @pytest.mark.parametrize("level", LEVELS)
 @pytest.mark.parametrize("sql", ["ALTER TABLE b FORCE", "LOCK TABLES b WRITE", "CALL empty()"])
-def test_statement_that_needs_an_owed_lock_waits_for_the_transaction(scene, level, sql):
+def test_statement_that_needs_a_deferred_lock_waits_for_the_transaction(scene, level, sql):
     rows(scene.other, "CREATE OR REPLACE PROCEDURE empty() TRUNCATE b")
     rows(scene.other, "SET lock_wait_timeout = 0")
     scene.run(f"SET SESSION TRANSACTION ISOLATION LEVEL {level}")
-    scene.owing("b")
+    scene.deferring("b")
     with pytest.raises(pymysql.OperationalError, match="1205"):
         rows(scene.other, sql)
     assert scene.read("b") == (0, True)
@@ -76,7 +76,7 @@ def test_statement_that_needs_an_owed_lock_waits_for_the_transaction(scene, leve
 
 
 def test_locks_are_taken_while_a_local_read_runs(scene, cluster):
-    scene.owing("b")
+    scene.deferring("b")
     running = "SELECT id FROM information_schema.processlist WHERE info LIKE 'SELECT SLEEP(600) FROM a'"
     with ThreadPoolExecutor() as threads:
         read = threads.submit(scene.run, "SELECT SLEEP(600) FROM a")
@@ -87,13 +87,13 @@ def test_locks_are_taken_while_a_local_read_runs(scene, cluster):
     assert scene.read("b") == (0, True)
 
 
-def test_first_write_takes_the_owed_locks(scene):
-    scene.owing("b")
+def test_first_write_takes_the_deferred_locks(scene):
+    scene.deferring("b")
     scene.run("UPDATE C SET n = 1")
     assert scene.held() == {"a", "b", "C"}
 
 
-def test_table_that_may_not_be_read_is_not_owed(scene, cluster):
+def test_table_that_may_not_be_read_has_no_deferred_lock(scene, cluster):
     rows(scene.other, "CREATE OR REPLACE USER limited IDENTIFIED BY 'secret'")
     rows(scene.other, "GRANT SELECT, UPDATE ON a TO limited")
     rows(scene.other, "GRANT SELECT (n) ON b TO limited")
@@ -101,7 +101,7 @@ def test_table_that_may_not_be_read_is_not_owed(scene, cluster):
     scene.run("COMMIT")
     with cluster.clients.connect(scene.follower, user="limited", password="secret") as scene.client:
         scene.client.autocommit(False)
-        scene.owing("b")
+        scene.deferring("b")
         with pytest.raises(pymysql.OperationalError, match="1142"):
             scene.read("C")
         scene.run("UPDATE a SET n = 1")
@@ -112,7 +112,7 @@ def test_table_that_may_not_be_read_is_not_owed(scene, cluster):
 def test_transaction_that_an_event_has_overtaken_gets_its_rows_or_1213(scene, level):
     scene.run(f"SET SESSION TRANSACTION ISOLATION LEVEL {level}")
     swap = event_for(scene, SWAP)
-    scene.owing("b")
+    scene.deferring("b")
     swap()
     if level == "REPEATABLE READ":
         assert scene.read("b") == (0, True)
@@ -123,7 +123,7 @@ def test_transaction_that_an_event_has_overtaken_gets_its_rows_or_1213(scene, le
 
 def test_ddl_of_an_event_on_other_tables_costs_a_transaction_nothing(scene):
     alter = event_for(scene, "ALTER TABLE C ADD more INT DEFAULT 7")
-    scene.owing("b")
+    scene.deferring("b")
     alter()
     assert scene.run("SELECT * FROM C") == [(1, 5, 7)]
     scene.run("UPDATE b SET n = 1")
@@ -132,7 +132,7 @@ def test_ddl_of_an_event_on_other_tables_costs_a_transaction_nothing(scene):
 
 @pytest.mark.parametrize("sql", [SWAP, "LOCK TABLES b WRITE; UPDATE b SET n = 5; UNLOCK TABLES"])
 def test_silent_proxy_holds_no_statement_up_and_its_transaction_cannot_write(scene, cluster, sql):
-    scene.owing("b")
+    scene.deferring("b")
     with silent_proxy(cluster, scene.follower):
         for each in sql.split(";"):
             rows(scene.other, each)
@@ -142,9 +142,9 @@ def test_silent_proxy_holds_no_statement_up_and_its_transaction_cannot_write(sce
     assert scene.read("b")[0] == 5
 
 
-async def test_transaction_that_owes_locks_is_replayed(cluster, scene):
+async def test_transaction_that_defers_locks_is_replayed(cluster, scene):
     leader = await cluster.wait_writable()
-    scene.owing("b")
+    scene.deferring("b")
     cluster.kill_together([leader])
     await cluster.wait_successor(leader)
     scene.run("UPDATE b SET n = n + 5")

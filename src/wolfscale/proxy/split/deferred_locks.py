@@ -1,4 +1,6 @@
-"""A worker has its sessions take the locks that they owe, and reports those that hold table locks."""
+"""A worker has its sessions take the locks that they have deferred, and reports those that hold
+table locks.
+"""
 
 from collections.abc import Callable, Sequence
 from contextlib import suppress
@@ -19,27 +21,27 @@ class LockingSession(Protocol):
     """The functions of this module need this much of a session."""
 
     @property
-    def owes_locks(self) -> bool:
+    def has_deferred_locks(self) -> bool:
         """Return whether the session has read tables locally that it has not locked on the leader."""
 
     @property
     def locks_tables(self) -> bool:
         """Return whether the session holds or awaits table locks."""
 
-    async def take_owed_locks(self) -> bool:
-        """Take the owed locks; return False if the connection to the leader is in use."""
+    async def take_deferred_locks(self) -> bool:
+        """Take the deferred locks; return False if the connection to the leader is in use."""
 
 
-async def take_owed_locks(sessions: Sequence[LockingSession]) -> None:
-    """Wait until none of the sessions owes a lock. They must incur no new debts meanwhile."""
+async def take_deferred_locks(sessions: Sequence[LockingSession]) -> None:
+    """Wait until none of the sessions has a deferred lock. They must defer no more meanwhile."""
 
     async def take(session: LockingSession) -> None:
-        while session.owes_locks and not await session.take_owed_locks():
+        while session.has_deferred_locks and not await session.take_deferred_locks():
             await trio.sleep(RETRY_SECONDS)
 
     async with trio.open_nursery() as nursery:
         for session in sessions:
-            if session.owes_locks:
+            if session.has_deferred_locks:
                 nursery.start_soon(take, session)
 
 
