@@ -25,7 +25,7 @@ def _why_not_sent(returned: dict[str, object]) -> str:
     if route := returned.get("route"):
         if route.wait.name != "NOTHING" or route.confirms:
             return f"waits for {route.wait.name}: {route.reason}"
-        if returned.get("is_passable") is False:
+        if returned.get("is_relayable") is False:
             return f"the {route.target.name} connection lacks settings or is busy"
     if "find" in returned:
         statement = returned["find"]

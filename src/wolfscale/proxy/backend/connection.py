@@ -163,7 +163,7 @@ class BackendConnection:
         """Return whether a transaction is open on the connection."""
         return bool(self.tracker.status & _IN_TRANS)
 
-    def is_passable(self, applied_settings: int) -> bool:
+    def is_relayable(self, applied_settings: int) -> bool:
         """Return whether the connection has the session's settings and the relay may use its raw socket."""
         return (
             not self.closed

@@ -52,7 +52,7 @@ class PreparedStatements:
     """This class holds a session's prepared statements and executes the COM_STMT_* commands on them.
 
     Attributes:
-        passable: the statements whose executions can be relayed directly, keyed by the client's statement id
+        relayable: the statements whose executions can be relayed directly, keyed by the client's statement id
             as it appears in a command.
     """
 
@@ -60,14 +60,14 @@ class PreparedStatements:
         self._executor = executor
         self._context = context
         self._statements: dict[int, Prepared] = {}
-        self.passable: dict[bytes, Prepared] = {}
+        self.relayable: dict[bytes, Prepared] = {}
         self._numbers = itertools.count(1)
         self._last = 0
 
     def clear(self) -> None:
         """Forget all prepared statements, as the servers do on COM_RESET_CONNECTION or COM_CHANGE_USER."""
         self._statements.clear()
-        self.passable.clear()
+        self.relayable.clear()
         self._last = 0
 
     @property
@@ -133,7 +133,7 @@ class PreparedStatements:
             and prepared.level is None
             and not (prepared.node or prepared.statement.unparsed)
         ):
-            self.passable[prepared.handle.to_bytes(4, "little")] = prepared
+            self.relayable[prepared.handle.to_bytes(4, "little")] = prepared
 
     async def _maybe_parse(self, prepared: Prepared) -> None:
         """Parse a query that was prepared unparsed, if there is time now or this execution needs it."""
@@ -313,7 +313,7 @@ class PreparedStatements:
         """Handle COM_STMT_CLOSE, which has no response."""
         prepared = self._statements.pop(statement_id(payload), None)
         if prepared is not None:
-            self.passable.pop(payload[1:5], None)
+            self.relayable.pop(payload[1:5], None)
             await self._forget(prepared)
 
     def close_at_once(self, number: int) -> bool:
@@ -330,7 +330,7 @@ class PreparedStatements:
             del connection.statement_ids[prepared.handle]
             connection.types_sent.pop(prepared.handle, None)
         del self._statements[number]
-        self.passable.pop(number.to_bytes(4, "little"), None)
+        self.relayable.pop(number.to_bytes(4, "little"), None)
         return True
 
     async def _forget(self, prepared: Prepared) -> None:

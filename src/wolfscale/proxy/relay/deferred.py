@@ -120,7 +120,7 @@ class Deferral:
             self._context.exchange.command
             or not _sets_names(sql)
             or connection.variables.get(b"character_set_client") != b"utf8mb4"
-            or not connection.is_passable(self._journal.last_number)
+            or not connection.is_relayable(self._journal.last_number)
             or self._facts.chosen_node
             or not self._is_possible()
         ):

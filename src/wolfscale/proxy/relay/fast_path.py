@@ -157,7 +157,7 @@ class FastPath(ResponsePath):
 
     def _execute(self, data: bytes) -> Verdict:
         """Decide what the relay does with a COM_STMT_EXECUTE."""
-        prepared = self._prepared.passable.get(data[5:9])
+        prepared = self._prepared.relayable.get(data[5:9])
         if prepared is None or prepared.long_data or prepared.failure:
             return FALL_BACK
         has_same_schema = prepared.schema == self._schema
@@ -211,7 +211,7 @@ class FastPath(ResponsePath):
         ):
             return None  # The task may move the session's reads to another node.
         connection = connections.reader if statement.kind is _READ else None
-        return connection if connection and connection.is_passable(context.journal.last_number) else None
+        return connection if connection and connection.is_relayable(context.journal.last_number) else None
 
     def _keeps_diagnostics(self, statement: Statement) -> bool:
         """Return whether the proxy holds FOUND_ROWS() or the like, which a statement reads or replaces."""
@@ -240,7 +240,7 @@ class FastPath(ResponsePath):
             or waits_for_followers(statement, facts, context.consistency, self._views.current)
         ):
             return None
-        return connection if connection.is_passable(context.journal.last_number) else None
+        return connection if connection.is_relayable(context.journal.last_number) else None
 
     def _begin_steps(self, code: int, statement: Statement, send: _Sender) -> Verdict:
         """Begin a read's confirmation or wait, or the steps of a split transaction, if these suffice."""
@@ -256,7 +256,7 @@ class FastPath(ResponsePath):
             (wait is not _SPLIT and wait is not _SPLIT_END)
             or self._writer_for(statement) is None
             or reader is None
-            or not reader.is_passable(reader.applied_settings)
+            or not reader.is_relayable(reader.applied_settings)
         ):
             return FALL_BACK
         elif wait is _SPLIT_END:
@@ -277,7 +277,7 @@ class FastPath(ResponsePath):
             return None
         if chosen is not None and chosen.target is LOCAL:
             reader, self.exchange.plain_at = context.connections.reader, self._views.names.rebound
-            return reader if reader and reader.is_passable(context.journal.last_number) else None
+            return reader if reader and reader.is_relayable(context.journal.last_number) else None
         waits = wait_for_leader(statement, context.facts, self._views.current) is not NO_WAIT
         return None if waits else self._writer_for(statement)
 

@@ -112,7 +112,7 @@ class ResponsePath:
     def record(self, command: bytes) -> None:
         """Note that the command that has begun is sent now, given the client's packet."""
         exchange = self.exchange
-        prepared = self._prepared.passable[command[5:9]] if exchange.command == _STMT_EXECUTE else None
+        prepared = self._prepared.relayable[command[5:9]] if exchange.command == _STMT_EXECUTE else None
         exchange.note_sent(exchange.connection, exchange.statement, command[4:], prepared)
 
     def response(self, data: bytes) -> Verdict:
