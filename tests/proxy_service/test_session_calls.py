@@ -6,7 +6,7 @@ import pytest
 
 from wolfscale.node.errors import RpcUnavailable
 from wolfscale.proxy.cluster.kill_calls import KillCall, Killed
-from wolfscale.proxy.cluster.processes import SPARE
+from wolfscale.proxy.cluster.processes import POOLED
 from wolfscale.proxy.session.ids import FIRST_ID
 from wolfscale.proxy_service.session_calls import SessionCalls
 
@@ -52,7 +52,7 @@ async def test_kill_of_a_number_with_two_meanings_is_refused(sessions):
         ([NAMED], 7),
         ([OTHER], NUMBER),
         ([NAMED | {"Leader_id": str(NUMBER)}], NUMBER),
-        ([NAMED, OTHER | {SPARE: "yes"}], NUMBER),
+        ([NAMED, OTHER | {POOLED: "yes"}], NUMBER),
     ],
     ids=["only a session", "only on the leader", "the same session", "pooled connection"],
 )

@@ -13,7 +13,7 @@ from wolfscale.mysql.constants import Capability, Command
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.results import parse_error
 from wolfscale.proxy.backend import pool
-from wolfscale.proxy.cluster.processes import SPARE
+from wolfscale.proxy.cluster.processes import POOLED
 from wolfscale.proxy.login import recent_accounts
 
 pytestmark = pytest.mark.mariadb
@@ -36,10 +36,10 @@ def _leader_ids(proxy: Cluster) -> list[int]:
     return [id for (id,) in proxy.pair.primary.execute(who)]
 
 
-async def _spare(proxy: Cluster) -> int:
-    """The primary's id of the one connection that is spare, once it is."""
-    spare = await proxy.until_sessions(lambda found: [row for row in found if SPARE in row])
-    [row] = spare
+async def _pooled(proxy: Cluster) -> int:
+    """The primary's id of the one connection that is pooled, once it is."""
+    pooled = await proxy.until_sessions(lambda found: [row for row in found if POOLED in row])
+    [row] = pooled
     return int(row["Leader_id"])
 
 
@@ -57,19 +57,19 @@ def _write(proxy: Cluster, **options: Any) -> tuple[Any, ...]:
     return tuple(state)
 
 
-async def test_session_begins_anew_on_a_spare_connection(servers: Pair) -> None:
+async def test_session_begins_anew_on_a_pooled_connection(servers: Pair) -> None:
     async with cluster(servers, leads=True) as proxy:
         first = await proxy.run(_write, proxy)
-        id = await _spare(proxy)
+        id = await _pooled(proxy)
         assert await proxy.run(_write, proxy) == first
-        assert await _spare(proxy) == id
+        assert await _pooled(proxy) == id
         without_schema = await proxy.run(lambda: _write(proxy, database=None))
         assert without_schema == (*first[:3], None, *first[4:])
-        assert await _spare(proxy) == id
+        assert await _pooled(proxy) == id
         assert proxy.listener.statistics.reused_connections == 2
 
 
-async def test_options_of_a_login_hold_on_a_spare_connection(servers: Pair) -> None:
+async def test_options_of_a_login_hold_on_a_pooled_connection(servers: Pair) -> None:
     options = int(Capability.IGNORE_SPACE | Capability.INTERACTIVE)
 
     def client(proxy: Cluster) -> object:
@@ -83,7 +83,7 @@ async def test_options_of_a_login_hold_on_a_spare_connection(servers: Pair) -> N
         async with cluster(servers, leads=True) as proxy:
             for _ in range(2):
                 assert await proxy.run(client, proxy) == [(1, "IGNORE_SPACE", 777)]
-                await _spare(proxy)
+                await _pooled(proxy)
     finally:
         servers.primary.execute("SET GLOBAL interactive_timeout = DEFAULT, sql_mode = DEFAULT")
 
@@ -98,16 +98,16 @@ async def test_next_session_has_the_privileges_of_now(servers: Pair) -> None:
         servers.primary.execute(create, "GRANT ALL ON demo.* TO other@'%'")
         servers.catch_up()
         await proxy.run(write)
-        id = await _spare(proxy)
+        id = await _pooled(proxy)
         await proxy.run(write)
-        assert await _spare(proxy) == id
+        assert await _pooled(proxy) == id
         servers.primary.execute("REVOKE ALL ON demo.* FROM other@'%'", "GRANT SELECT ON demo.* TO other@'%'")
         servers.catch_up()
         with pytest.raises(pymysql.err.OperationalError, match="UPDATE command denied"):
             await proxy.run(write)
 
 
-async def test_what_was_set_before_the_first_write_holds_on_a_spare_connection(servers: Pair) -> None:
+async def test_what_was_set_before_the_first_write_holds_on_a_pooled_connection(servers: Pair) -> None:
     def write(number: int) -> tuple[Any, ...]:
         with proxy.connect() as connection:
             rows(connection, "SET NAMES latin1")
@@ -120,7 +120,7 @@ async def test_what_was_set_before_the_first_write_holds_on_a_spare_connection(s
         ids = set()
         for number in range(1, 5):
             assert await proxy.run(write, number) == ("latin1", f"+0{number}:00", number, "ü", "demo")
-            ids.add(await _spare(proxy))
+            ids.add(await _pooled(proxy))
         assert len(ids) == 1
 
 
@@ -149,7 +149,7 @@ async def test_option_to_send_several_statements_ends_with_its_session(
         async with raw_client(proxy, capabilities) as client:
             await client.command(bytes((Command.SET_OPTION, at_first, 0)))
             await client.query("UPDATE t SET v = v")
-        await _spare(proxy)
+        await _pooled(proxy)
         async with raw_client(proxy, capabilities) as client:
             assert await takes_several(client) is at_first
 
@@ -172,7 +172,7 @@ async def test_connection_with_something_left_on_it_is_closed(servers: Pair) -> 
         await _until_leader_ids(proxy, lambda ids: not ids)
 
 
-async def test_no_list_shows_spare_connections(servers: Pair) -> None:
+async def test_no_list_shows_pooled_connections(servers: Pair) -> None:
     def listed() -> tuple[int, int]:
         with proxy.connect() as connection:
             shown = len(rows(connection, "SHOW WOLFSCALE SESSIONS"))
@@ -180,14 +180,14 @@ async def test_no_list_shows_spare_connections(servers: Pair) -> None:
 
     async with cluster(servers, leads=True) as proxy:
         await proxy.run(_write, proxy)
-        await _spare(proxy)
+        await _pooled(proxy)
         assert await proxy.run(listed) == (1, 1)
 
 
-async def test_spare_connections_are_closed_with_a_change_of_leader(servers: Pair) -> None:
+async def test_pooled_connections_are_closed_with_a_change_of_leader(servers: Pair) -> None:
     async with cluster(servers, leads=True) as proxy:
         await proxy.run(_write, proxy)
-        id = await _spare(proxy)
+        id = await _pooled(proxy)
         proxy.change(term=2)
         await proxy.run(_write, proxy)
         await _until_leader_ids(proxy, lambda ids: id not in ids)

@@ -72,8 +72,8 @@ def _ask(proxy: Cluster, *statements: str, **options: Any) -> list[tuple[Any, ..
 
 async def _until_left(proxy: Cluster) -> None:
     """The last session's connection is there for the next one."""
-    spares = proxy.listener._worker.pool
-    await until(lambda: any(spares._spare.values()))
+    pools = proxy.listener._worker.pool
+    await until(lambda: any(pools._pooled.values()))
 
 
 async def test_next_session_finds_nothing_of_the_one_before(

@@ -14,7 +14,7 @@ from tests.support.proxy.pair import PASSWORD, Pair, cluster, rows
 from tests.support.waiting import until
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.errors import ServerError
-from wolfscale.proxy.cluster.processes import SPARE
+from wolfscale.proxy.cluster.processes import POOLED
 from wolfscale.proxy.execution.release import ConnectionRelease
 from wolfscale.proxy.session import held_connections
 from wolfscale.proxy.session.held_connections import MIN_IDLE_SECONDS, HeldConnections
@@ -128,7 +128,7 @@ async def test_idle_session_has_no_connection_and_gets_one_again(servers: Pair) 
         await proxy.run(rows, connection, "INSERT INTO t (v) VALUES ('released')")
         before = await proxy.run(rows, connection, "SELECT LAST_INSERT_ID(), CONNECTION_ID()")
         await until(lambda: proxy.listener.statistics.released_connections >= 2)
-        [session] = [row for row in await proxy.sessions() if SPARE not in row]
+        [session] = [row for row in await proxy.sessions() if POOLED not in row]
         assert (session["Command"], session["Leader_id"]) == ("Sleep", "")
         assert await proxy.run(rows, connection, "SELECT LAST_INSERT_ID(), CONNECTION_ID()") == before
         await proxy.run(connection.close)
@@ -209,7 +209,7 @@ async def test_state_that_a_stored_program_has_left_is_restored_or_keeps_the_con
             with await proxy.run(proxy.connect) as connection:
                 await proxy.run(rows, connection, "SELECT 1 FOR UPDATE")
                 await _until_decided(decided, proxy.run(rows, connection, way))
-                [session] = [row for row in await proxy.sessions() if SPARE not in row]
+                [session] = [row for row in await proxy.sessions() if POOLED not in row]
                 assert (not session["Leader_id"]) is is_released
                 assert await proxy.run(rows, connection, "SHOW WARNINGS") == []
                 assert await proxy.run(rows, connection, question) == expected

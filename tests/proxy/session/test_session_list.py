@@ -1,6 +1,6 @@
 """SHOW WOLFSCALE SESSIONS merges what the proxies of all nodes report, whatever their release."""
 
-from wolfscale.proxy.cluster.processes import SPARE, NodeProcesses, merged
+from wolfscale.proxy.cluster.processes import POOLED, NodeProcesses, merged
 from wolfscale.proxy.session.admin.session_list import SESSION_COLUMNS, session_row
 
 RELEASED = {
@@ -23,6 +23,6 @@ def test_released_columns_keep_their_positions():
 
 
 def test_session_of_an_older_release_shows_what_is_known():
-    sessions = [RELEASED | {"Server": "b.1f", "Reader_id": "9"}, RELEASED | {"Id": "8", SPARE: ""}]
+    sessions = [RELEASED | {"Server": "b.1f", "Reader_id": "9"}, RELEASED | {"Id": "8", POOLED: ""}]
     [session] = merged([NodeProcesses(node="b.1f", sessions=sessions)]).sessions
     assert session_row(session, "a.2e") == [*RELEASED.values(), "b", "b", "unknown", "unknown", "b", "9"]

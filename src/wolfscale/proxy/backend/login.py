@@ -105,12 +105,12 @@ async def log_in(
 
 
 async def log_in_again(
-    spare: PooledConnection, credentials: Credentials, *, database: bytes = b""
+    pooled: PooledConnection, credentials: Credentials, *, database: bytes = b""
 ) -> tuple[BackendConnection, bytes]:
     """Log in on a pooled connection with COM_CHANGE_USER.
 
     Args:
-        spare: a pooled connection that fits the client.
+        pooled: a pooled connection that fits the client.
         credentials: the client's credentials.
         database: the default schema, in the client's character set; empty for none.
 
@@ -119,8 +119,12 @@ async def log_in_again(
 
     Raises: as `log_in`, and `ConnectionLost` if the connection differs from a new one. It is closed then.
     """
-    packets, challenge, sha1 = spare.connection.packets, spare.connection.challenge, credentials.sha1_password
-    again = spare.connection.for_next_session()
+    packets, challenge, sha1 = (
+        pooled.connection.packets,
+        pooled.connection.challenge,
+        credentials.sha1_password,
+    )
+    again = pooled.connection.for_next_session()
     ok = b""
 
     async def read_login() -> None:
@@ -139,7 +143,7 @@ async def log_in_again(
             # The schema is not sent in COM_CHANGE_USER, after whose failure the server sleeps for a second.
             packets.queue(bytes((Command.INIT_DB,)) + database, sequence=0)
         settings = _of_login(credentials.response.capabilities)
-        await again.setup(settings, log_in=read_login, identity=spare.identity)
+        await again.setup(settings, log_in=read_login, identity=pooled.identity)
     except BaseException:
         await packets.aclose_forcefully()
         raise

@@ -28,7 +28,7 @@ from wolfscale.mysql.session_reset import END_SESSION, parse_ended
 from wolfscale.net.streams import NonblockingStream
 from wolfscale.proxy.backend.connection import BackendConnection
 from wolfscale.proxy.backend.credentials import Credentials
-from wolfscale.proxy.cluster.processes import SPARE
+from wolfscale.proxy.cluster.processes import POOLED
 from wolfscale.proxy.cluster.view import View
 from wolfscale.tasks.timers import sleep_aligned
 
@@ -75,7 +75,7 @@ class ConnectionPool:
 
     def __init__(self) -> None:
         self.taken = 0
-        self._spare: dict[bytes, deque[PooledConnection]] = defaultdict(deque)
+        self._pooled: dict[bytes, deque[PooledConnection]] = defaultdict(deque)
         self._count = 0
         self._runs = False
 
@@ -102,7 +102,7 @@ class ConnectionPool:
         if ended is None or ended.is_restricted or not self._runs:
             return False
         until = time.monotonic() + LOCAL_SECONDS
-        self._spare[key].append(PooledConnection(connection, credentials, ended.identity, until))
+        self._pooled[key].append(PooledConnection(connection, credentials, ended.identity, until))
         self._count += 1
         return True
 
@@ -115,7 +115,7 @@ class ConnectionPool:
             return False
         if not isinstance(connection.packets.stream, NonblockingStream) or credentials.tls:
             return False
-        of_host = self._spare.get(key, deque())
+        of_host = self._pooled.get(key, deque())
         if self._count < MAX_ENTRIES and len(of_host) < MAX_LOCAL:
             return True
         if not of_host or of_host[0].fits(credentials.response):
@@ -126,7 +126,7 @@ class ConnectionPool:
 
     def has_local(self, proxy_header: bytes) -> bool:
         """Return whether the pool has a connection for the client's address."""
-        return bool(self._spare.get(_host(proxy_header)))
+        return bool(self._pooled.get(_host(proxy_header)))
 
     def take_local(
         self, proxy_header: bytes, response: HandshakeResponse, view: View
@@ -135,7 +135,7 @@ class ConnectionPool:
         key, leads = _host(proxy_header), view.is_leader and view.writable
         found, gone = None, []
         # Take the newest connection, so that the others expire when fewer are needed.
-        for pooled in reversed(self._spare.get(key, ())):
+        for pooled in reversed(self._pooled.get(key, ())):
             if pooled.connection.term != view.term or not pooled.connection.is_alive():
                 gone.append(pooled)
             elif pooled.connection.leader is leads and pooled.fits(response):
@@ -143,7 +143,7 @@ class ConnectionPool:
                 break
         self.taken += found is not None
         for pooled in gone if found is None else (*gone, found):
-            self._spare[key].remove(pooled)
+            self._pooled[key].remove(pooled)
             self._count -= 1
         for pooled in gone:
             pooled.connection.close()
@@ -164,9 +164,9 @@ class ConnectionPool:
                 "Runs_on": "",
                 "Connected_seconds": "0",
                 "Leader_id": str(pooled.connection.connection_id),
-                SPARE: "yes",
+                POOLED: "yes",
             }
-            for of_host in self._spare.values()
+            for of_host in self._pooled.values()
             for pooled in of_host
             if pooled.connection.leader
         ]
@@ -183,12 +183,12 @@ class ConnectionPool:
             self._close_until(math.inf)
 
     def _close_until(self, moment: float) -> None:
-        for key, of_host in list(self._spare.items()):
+        for key, of_host in list(self._pooled.items()):
             while of_host and of_host[0].until <= moment:
                 self._count -= 1
                 of_host.popleft().connection.close()
             if not of_host:
-                del self._spare[key]
+                del self._pooled[key]
 
 
 def _host(proxy_header: bytes) -> bytes:

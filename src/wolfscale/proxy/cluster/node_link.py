@@ -12,7 +12,7 @@ from wolfscale.proxy.cluster.accounts import Account, parse_accounts
 from wolfscale.proxy.cluster.declared_calls import UNKNOWN_REQUEST
 from wolfscale.proxy.cluster.id_requests import IdRequests
 from wolfscale.proxy.cluster.node_calls import Ask, NodeCalls, ZoneVerdict
-from wolfscale.proxy.cluster.processes import SPARE, Processes
+from wolfscale.proxy.cluster.processes import POOLED, Processes
 from wolfscale.proxy.cluster.shared_numbers import SharedNumbers
 from wolfscale.proxy.cluster.standing_marks import StandingMarks
 from wolfscale.proxy.cluster.stateless_procedures import StatelessProcedures
@@ -80,7 +80,7 @@ class NodeLink(NodeCalls):
         processes = await self.process_list(described=described)
         if described and processes.rows:
             # Such a node ignores `described`, and describes only its own sessions.
-            sessions = [row for row in await self.sessions() if SPARE not in row]
+            sessions = [row for row in await self.sessions() if POOLED not in row]
             return msgspec.structs.replace(processes, sessions=sessions, silent=["other nodes"])
         return processes
 

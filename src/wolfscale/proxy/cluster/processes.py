@@ -24,7 +24,7 @@ MAX_TEXT = 1 << 16
 ALL_TEXTS = 1 << 20
 """After this many characters of statements in a list, each further one is cut as in SHOW PROCESSLIST."""
 SHORT_TEXT = 100
-SPARE = "Spare"
+POOLED = "Spare"
 """This key marks a session row that stands for a pooled connection to the leader."""
 REPLAYABLE = "Replayable"
 """This key of a session row is not empty if the proxy could repeat the session's work on another leader."""
@@ -107,7 +107,7 @@ def merged(told: Sequence[NodeProcesses], silent: Sequence[str] = ()) -> Process
         reading = (session.get("Server", ""), session.get("Reader_id", ""))
         chosen = (ids.get(session.get("Chosen_node", ""), ""), session.get("Chosen_id", ""))
         proxied |= {on_leader, reading, chosen}
-        if SPARE in session:
+        if POOLED in session:
             continue
         runs_on_leader = session["Runs_on"] == "leader" or reading not in threads
         place = on_leader if runs_on_leader else reading
@@ -120,14 +120,14 @@ def merged(told: Sequence[NodeProcesses], silent: Sequence[str] = ()) -> Process
         if node == leader and (node, id) not in proxied:
             rows.setdefault(id, row)
     listed = _shortened([rows[id] for id in sorted(rows, key=int)])
-    sessions = [{"Node": node.node} | row for node in told for row in node.sessions if SPARE not in row]
+    sessions = [{"Node": node.node} | row for node in told for row in node.sessions if POOLED not in row]
     sessions.sort(key=lambda session: int(session["Id"]))
     return Processes(rows=listed, silent=list(silent), places=places, sessions=sessions)
 
 
 def by_leader_connection(told: Sequence[NodeProcesses], leader: str) -> dict[str, dict[str, str]]:
     """Return the sessions by the ids of their connections to the leader's MariaDB, for writes or reads."""
-    rows = [row for node in told for row in node.sessions if SPARE not in row]
+    rows = [row for node in told for row in node.sessions if POOLED not in row]
     readers = {row["Reader_id"]: row for row in rows if row.get("Server") == leader}
     return readers | {row["Leader_id"]: row for row in rows if row["Leader_id"]}
 
@@ -136,8 +136,8 @@ def is_ambiguous(told: Sequence[NodeProcesses], number: int) -> bool:
     """Return whether a number is one session's id and also another client's connection id on the leader."""
     id = str(number)
     rows = [row for node in told for row in node.sessions]
-    pooled = [row for row in rows if SPARE in row]
-    named = [row for row in rows if SPARE not in row and row["Id"] == id]
+    pooled = [row for row in rows if POOLED in row]
+    named = [row for row in rows if POOLED not in row and row["Id"] == id]
     is_on_leader = any(node.leads and id in node.by_id for node in told)
     return bool(named) and is_on_leader and all(row["Leader_id"] != id for row in named + pooled)
 

@@ -539,16 +539,16 @@ class Connections:
         self.writer = self.reader = None
         self._statistics.released_connections += held
 
-    async def aclose(self, *, spare: bool = False) -> None:
+    async def aclose(self, *, to_pool: bool = False) -> None:
         """Close both connections, with COM_QUIT if they are alive.
 
         Args:
-            spare: whether to pool the connections for other sessions if they hold no state.
+            to_pool: whether to pool the connections for other sessions if they hold no state.
         """
         await self.drop_chosen()
-        spare = spare and self.reusable
+        to_pool = to_pool and self.reusable
         for connection in (self.writer, self.reader):
             if connection is not None and not (
-                spare and await self._opening.leave(connection, self.credentials)
+                to_pool and await self._opening.leave(connection, self.credentials)
             ):
                 await connection.quit()

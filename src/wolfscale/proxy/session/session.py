@@ -109,7 +109,7 @@ class Session:
             self._lifetime.close()
             self._held_connections.forget(self)
             self.interruption.ended.set()
-            await self.connections.aclose(spare=has_left)
+            await self.connections.aclose(to_pool=has_left)
 
     async def _serve(self) -> bool:
         """Serve commands until the session ends, and return whether the client has sent COM_QUIT."""
