@@ -11,7 +11,7 @@ from wolfscale.cli.common.exits import CommandError
 from wolfscale.cli.import_source import choices_of
 from wolfscale.importing.check.engines import engine_findings
 from wolfscale.importing.errors import ImportFailed
-from wolfscale.importing.follow.statements import Query, Scope, Verdict, judge
+from wolfscale.importing.follow.statements import Query, Scope, Verdict, classify
 from wolfscale.importing.records import Phase, Plan, State
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.observation.status.imports import announced_import, for_notice
@@ -24,7 +24,7 @@ RUN, IGNORE, STOP = Verdict.RUN, Verdict.IGNORE, None
 
 def judged(sql, *, folds=False):
     query = Query(timestamp=1, database="app", sql=sql.encode(), variables={})
-    verdict = judge(query, Scope(["app"], folds, CHOICES))
+    verdict = classify(query, Scope(["app"], folds, CHOICES))
     return verdict if isinstance(verdict, Verdict) else STOP
 
 

@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 
 from wolfscale.errors import WolfScaleError
 from wolfscale.importing.follow.reader import End, Reader
-from wolfscale.importing.follow.statements import Query, Scope, Verdict, judge
+from wolfscale.importing.follow.statements import Query, Scope, Verdict, classify
 from wolfscale.importing.source import Position
 from wolfscale.mysql.binlog.events import build_rotate
 from wolfscale.mysql.binlog.header import EventType, build_event
@@ -18,7 +18,7 @@ RUN, BARE, IGNORE, STOP = Verdict.RUN, Verdict.RUN_WITHOUT_DATABASE, Verdict.IGN
 
 
 def judged(sql, database, scope=SHOP):
-    verdict = judge(Query(timestamp=1, database=database, sql=sql.encode(), variables={}), scope)
+    verdict = classify(Query(timestamp=1, database=database, sql=sql.encode(), variables={}), scope)
     return verdict if isinstance(verdict, Verdict) else STOP
 
 
@@ -44,7 +44,7 @@ def judged(sql, database, scope=SHOP):
         ("other", "SELECT `shop`.`f`()", STOP),
     ],
 )
-def test_statement_is_judged_by_the_databases_of_its_objects(database, sql, verdict):
+def test_statement_is_classified_by_the_databases_of_its_objects(database, sql, verdict):
     assert judged(sql, database) is verdict
 
 
@@ -70,7 +70,7 @@ WORDS = "CREATE ALTER DROP RENAME TRUNCATE TABLE INDEX PACKAGE ON TO LIKE IF , .
 
 
 @given(st.lists(st.sampled_from(WORDS.split()), max_size=8), st.sampled_from(["", "shop"]))
-def test_any_statement_is_judged_and_runs_only_if_it_concerns_the_import(words, database):
+def test_any_statement_is_classified_and_runs_only_if_it_concerns_the_import(words, database):
     assert judged(" ".join(words), database) in (IGNORE, STOP) or "shop" in [database, *words]
 
 

@@ -163,7 +163,7 @@ def _forget_peak(process: int) -> None:
     Path(f"/proc/{process}/clear_refs").write_text("5", encoding="ascii")
 
 
-JUDGED_MEBIBYTES = 20
+CLASSIFIED_MEBIBYTES = 20
 
 
 @pytest.mark.parametrize(
@@ -177,11 +177,11 @@ JUDGED_MEBIBYTES = 20
     ],
     ids=["set", "immediate", "several", "rows", "comment"],
 )
-async def test_text_that_is_judged_whole_costs_little_more_than_twice_its_length(
+async def test_text_that_is_classified_whole_costs_little_more_than_twice_its_length(
     mariadb: ScratchMariaDB, head: bytes, inside: bytes, tail: bytes
 ) -> None:
     mariadb.execute("CREATE OR REPLACE TABLE demo.lengths (n INT)")
-    text = head + inside * (JUDGED_MEBIBYTES * MEBIBYTE // len(inside)) + tail
+    text = head + inside * (CLASSIFIED_MEBIBYTES * MEBIBYTE // len(inside)) + tail
     with proxy_process(mariadb) as (process, port):
         async with clients_of(port, 1) as (client,):
             await client.query("SET @b = 5")

@@ -271,7 +271,7 @@ async def test_client_that_is_gone_ends_the_ride() -> None:
 
 
 @pytest.mark.parametrize("text", [READ, WRITE])
-async def test_command_whose_server_cannot_be_written_to_is_judged_by_what_it_is(text: bytes) -> None:
+async def test_command_whose_server_cannot_be_written_to_is_treated_by_what_it_is(text: bytes) -> None:
     async with lane_rig() as r:
         r.local.broken = r.leader.broken = True
         r.client_sends(text)

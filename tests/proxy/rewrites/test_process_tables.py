@@ -8,7 +8,7 @@ import pytest
 from wolfscale.mysql.lexer import LexerMode
 from wolfscale.proxy.cluster.processes import COLUMNS, NodeProcesses, Row, merged
 from wolfscale.proxy.rewrites.process_tables import (
-    judged,
+    for_classification,
     shows_processes,
     with_process_table,
     with_processes,
@@ -95,7 +95,7 @@ def test_show_is_known_in_both_forms() -> None:
 
 
 def test_query_over_the_list_is_a_plain_read_with_rows_in_any_sql_mode() -> None:
-    assert Classifier().classify(judged(ROWS, MODE), MODE).kind is Kind.READ
+    assert Classifier().classify(for_classification(ROWS, MODE), MODE).kind is Kind.READ
     rows: list[Row] = [["1", "o'\\"]]
     filled = with_processes(ROWS, rows)
     assert b"X'" + json.dumps(rows).encode().hex().encode() + b"'" in filled

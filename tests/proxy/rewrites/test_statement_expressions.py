@@ -98,7 +98,7 @@ async def test_a_mode_for_one_statement_hides_nothing(servers: Pair) -> None:
 
 
 @pytest.mark.mariadb
-async def test_what_another_statement_of_the_text_has_put_together_is_judged(servers: Pair) -> None:
+async def test_what_another_statement_of_the_text_has_put_together_is_classified(servers: Pair) -> None:
     text = "SET @q = 'SET sql_log_bin = 0'; PREPARE s FROM @q; EXECUTE s"
 
     async with cluster(servers) as proxy:

@@ -346,7 +346,7 @@ def test_plain_read_in_a_bound_session_goes_to_the_leader(facts: RoutingFacts) -
     assert found.reason
 
 
-def test_statements_that_differ_in_literals_only_are_judged_once() -> None:
+def test_statements_that_differ_in_literals_only_are_classified_once() -> None:
     classifier = Classifier()
     first = classifier.classify(b"SELECT a FROM t WHERE b = 1 AND c = 'x'", MODE)
     second = classifier.classify(b"SELECT a FROM t WHERE b = 22.5 AND c = 'it''s'", MODE)
@@ -459,7 +459,7 @@ HOSTILE = (
 
 @pytest.mark.parametrize("piece", HOSTILE)
 @pytest.mark.parametrize("count", [50, 1000])
-def test_hostile_nesting_is_judged_without_a_parse(piece: str, count: int) -> None:
+def test_hostile_nesting_is_classified_without_a_parse(piece: str, count: int) -> None:
     for sql in ("SELECT " + piece * count, "SELECT 1 FROM t " + piece * count + "1"):
         assert classified(sql) is not None
 

@@ -213,7 +213,9 @@ async def test_compressed_command_arrives(allowing: Pair) -> None:
         assert await stored(other) == [told(value)]
 
 
-async def test_several_statements_that_begin_early_are_judged_whole(allowing: Pair, long_bytes: int) -> None:
+async def test_several_statements_that_begin_early_are_classified_whole(
+    allowing: Pair, long_bytes: int
+) -> None:
     async with client_of(allowing) as (_, client):
         payload, value = insert(long_bytes)
         await client.command(QUERY + b"SET @a = 5; " + payload[1:])
@@ -224,7 +226,7 @@ async def test_several_statements_that_begin_early_are_judged_whole(allowing: Pa
         assert await stored(client) == [told(value)]
 
 
-async def test_what_needs_judging_whole_is_refused_beyond_a_bound(allowing: Pair) -> None:
+async def test_what_must_be_classified_whole_is_refused_beyond_a_bound(allowing: Pair) -> None:
     async with client_of(allowing) as (_, client):
         await client.command(QUERY + b"SET @a = '" + b"x" * (20 * MEBIBYTE) + b"'")
         assert b"20971520" in b"".join(await client.query("SELECT LENGTH(@a)"))
@@ -275,7 +277,7 @@ async def test_what_is_refused_is_refused_behind_long_data(allowing: Pair, text:
         assert await stored(client) == []
 
 
-async def test_long_texts_that_are_judged_whole_do_what_they_say(allowing: Pair) -> None:
+async def test_long_texts_that_are_classified_whole_do_what_they_say(allowing: Pair) -> None:
     value = b"it''s" + b"v" * (3 * MEBIBYTE)
     insert_it = b"INSERT INTO long_ones (v) VALUES ('" + value + b"')"
     inside = insert_it.replace(b"'", b"''")

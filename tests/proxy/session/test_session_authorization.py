@@ -36,14 +36,14 @@ async def test_session_of_another_account_goes_on_with_the_leader_alone(
     servers: Pair, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """What follows it in the proxy; another SET stands in for the statement, which older servers lack."""
-    judged = classification._judge_set
+    classified = classification._classify_set
 
-    def judge_set(tokens: Any, mode: Any, node_account: str, *, parses: bool) -> Statement:
+    def classify_set(tokens: Any, mode: Any, node_account: str, *, parses: bool) -> Statement:
         if tuple(tokens) == tokenize(STANDS_IN, mode).tokens:
             return Statement(kind=Kind.OTHER, reason="", effects=Effect.NEW_ACCOUNT, cacheable=False)
-        return judged(tokens, mode, node_account, parses=parses)
+        return classified(tokens, mode, node_account, parses=parses)
 
-    monkeypatch.setattr(classification, "_judge_set", judge_set)
+    monkeypatch.setattr(classification, "_classify_set", classify_set)
     async with cluster(servers) as proxy:
         connection = await proxy.run(proxy.connect)
         read = "SELECT v FROM demo.t WHERE id = 1"

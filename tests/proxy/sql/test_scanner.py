@@ -1,4 +1,4 @@
-"""A long text that was condensed is judged like the whole of it."""
+"""A long text that was condensed is classified like the whole of it."""
 
 from collections.abc import Iterator
 from dataclasses import replace
@@ -79,8 +79,8 @@ def shortened(text: str, mode: LexerMode = MODES[0], step: int | None = None) ->
     return condenser.finish()
 
 
-def judged(tokens: Tokens, mode: LexerMode) -> Statement:
-    """The judgement, without what depends on where in the text something stands."""
+def classified(tokens: Tokens, mode: LexerMode) -> Statement:
+    """The classification, without what depends on where in the text something stands."""
     statement = classify_tokens(tokens, mode, "wolfscale")
     return replace(
         statement,
@@ -101,9 +101,9 @@ def judged(tokens: Tokens, mode: LexerMode) -> Statement:
 @example("UPDATE t SET row_count = 1, a = ROW_COUNT (), b = 2", MODES[0], 1)
 @example("INSERT INTO t (row_count) VALUES (1), (FOUND_ROWS/**/()), (row_count())", MODES[0], 50)
 @settings(deadline=None, max_examples=2000)
-def test_condensed_text_is_judged_like_the_whole(text: str, mode: LexerMode, step: int) -> None:
+def test_condensed_text_is_classified_like_the_whole(text: str, mode: LexerMode, step: int) -> None:
     short = shortened(text, mode, step)
-    of_short, of_whole = judged(tokenize(short, mode), mode), judged(tokenize(text, mode), mode)
+    of_short, of_whole = classified(tokenize(short, mode), mode), classified(tokenize(text, mode), mode)
     assert replace(of_short, traits=of_whole.traits) == of_whole, short
     # A word without its context counts in doubt, and so does a verb anywhere in a block.
     assert of_short.traits >= of_whole.traits or of_whole.effects & Effect.PERHAPS_TEMPORARY_TABLES, short

@@ -10,7 +10,14 @@ from wolfscale.importing.errors import StatementStop
 from wolfscale.importing.follow.definitions import Definitions
 from wolfscale.importing.follow.dump import Dump
 from wolfscale.importing.follow.reader import End, Format, Reader, Savepoint, Step
-from wolfscale.importing.follow.statements import Query, Scope, Verdict, is_about_trigger, judge, named_tables
+from wolfscale.importing.follow.statements import (
+    Query,
+    Scope,
+    Verdict,
+    classify,
+    is_about_trigger,
+    named_tables,
+)
 from wolfscale.importing.follow.transactions import Transactions
 from wolfscale.importing.records import Comparison, Decision, Trouble, deleting, read_state
 from wolfscale.importing.source import Position
@@ -116,7 +123,7 @@ class Applier:
             await transactions.commit()
             await self._session.query(step.sql)
             await self._session.query("SET time_zone=DEFAULT")  # for generated columns (MARIADB.md, 40.3)
-        elif (verdict := judge(step, self._scope)) is not Verdict.IGNORE:
+        elif (verdict := classify(step, self._scope)) is not Verdict.IGNORE:
             try:
                 await self._define(step, verdict, position)
             except StatementStop as stop:

@@ -50,7 +50,9 @@ _ROWS = ROWS_EVENTS | {30, 31, 32}
 _PASSED_ON = _ROWS | {EventType.TABLE_MAP}
 _COUNTED = _PASSED_ON | {EventType.QUERY}
 _WITHOUT_CHANGES = frozenset({3, 5, 9, 11, 13, 14, 17, 28, 29, 33, 34, 35, 42, 160, 161, 163, 164})
-"""These events carry GTIDs, comments and marks, or the context of a statement, which is judged by itself."""
+"""These events carry GTIDs, comments and marks, or the context of a statement, which is
+classified by itself.
+"""
 _ABOUT_THE_DUMP = frozenset({EventType.HEARTBEAT, EventType.ROTATE, EventType.FORMAT_DESCRIPTION})
 # An enum's member takes as long to look up as a header to unpack.
 _TABLE_MAP, _GTID, _XID, _QUERY = map(

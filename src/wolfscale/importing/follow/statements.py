@@ -138,7 +138,7 @@ class Verdict(Enum):
     """The statement runs without a default database, since its own is absent or may be."""
 
 
-def judge(query: Query, scope: Scope) -> Verdict | str:
+def classify(query: Query, scope: Scope) -> Verdict | str:
     """Return what to do with a statement that controls no transaction, or why the import must stop."""
     tokens = query.tokens
     words = [token.word for token in tokens]

@@ -142,7 +142,7 @@ def _names(tokens: Sequence[Token], sql: bytes, changes: Sequence[_Change]) -> I
             yield end, end, as_named(sql[start:end])
 
 
-def judged(sql: bytes, mode: LexerMode) -> bytes:
+def for_classification(sql: bytes, mode: LexerMode) -> bytes:
     """Return the SQL to classify, in which an ordinary table name replaces each process list JSON_TABLE."""
     return sql.replace(_rows(mode.server_version), b"processes")
 

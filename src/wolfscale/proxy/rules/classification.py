@@ -192,7 +192,7 @@ def _classify_by_words(
         return _row_change(tokens)
     match first:
         case "SET":
-            return _judge_set(tokens, mode, node_account, parses=parses)
+            return _classify_set(tokens, mode, node_account, parses=parses)
         case "USE":
             return Statement(kind=Kind.SETTINGS, reason="changes the default schema", schema=True)
         case "SHOW":
@@ -292,7 +292,7 @@ def _row_change(tokens: Sequence[Token]) -> Statement:
     return Statement(kind=Kind.WRITE, reason="a change of rows", may_write=True)
 
 
-def _judge_set(tokens: Sequence[Token], mode: LexerMode, node_account: str, *, parses: bool) -> Statement:
+def _classify_set(tokens: Sequence[Token], mode: LexerMode, node_account: str, *, parses: bool) -> Statement:
     if starts_with(tokens, ("SET", "STATEMENT")):
         position = next((number for number, token in enumerate(tokens) if token.word == "FOR"), None)
         if position is None or position + 1 >= len(tokens):

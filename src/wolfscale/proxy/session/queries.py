@@ -30,7 +30,7 @@ from wolfscale.proxy.rewrites.fixed_variables import mentions_fixed_variables, w
 from wolfscale.proxy.rewrites.new_ids import IdTemplate, id_template, mentions_ids, take_ids, with_ids
 from wolfscale.proxy.rewrites.pattern_grants import mentions_grants, with_closed_schemas
 from wolfscale.proxy.rewrites.process_tables import (
-    judged,
+    for_classification,
     mentions_processes,
     shows_processes,
     with_process_table,
@@ -179,7 +179,7 @@ class QueryHandler:
             with context.connections.waits.interruptible("Waiting for ids"):
                 sql = await with_ids(sql, settings.mode, settings.character_set, self._backends)
         sql = _with_variables(sql, short, settings)
-        to_classify = judged(sql, settings.mode) if lists_sessions else sql
+        to_classify = for_classification(sql, settings.mode) if lists_sessions else sql
         statement = await self._classify(to_classify, short if to_classify is read else None)
         if may_divide(statement, asked, context) and await self._run_divided(statement, asked):
             return
@@ -478,7 +478,7 @@ class QueryHandler:
         if ids is not None:
             sql = ids.example()
         sql = _with_variables(sql, short, settings)
-        to_classify = judged(sql, settings.mode) if lists_sessions else sql
+        to_classify = for_classification(sql, settings.mode) if lists_sessions else sql
         statement = await self._classify(to_classify, short if to_classify is read else None, prepared=True)
         if statement.refusal is not None:
             self._statistics.refused_statements += 1

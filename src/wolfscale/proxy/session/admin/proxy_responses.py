@@ -10,7 +10,7 @@ from wolfscale.proxy.errors import ControlLost, ProxyError
 from wolfscale.proxy.execution.context import SessionContext
 from wolfscale.proxy.execution.unparsed_reads import parsed
 from wolfscale.proxy.rewrites.new_ids import id_template
-from wolfscale.proxy.rewrites.process_tables import judged, mentions_processes, with_process_table
+from wolfscale.proxy.rewrites.process_tables import for_classification, mentions_processes, with_process_table
 from wolfscale.proxy.routing import Target, Wait, may_split
 from wolfscale.proxy.rules.classifier import Classifier
 from wolfscale.proxy.rules.statement import Kind, Statement
@@ -111,7 +111,9 @@ class ProxyResponses:
         settings = self._context.settings
         if mentions_processes(sql) and not settings.character_set:
             in_schema = self._context.facts.system_schema
-            sql = judged(with_process_table(sql, settings.mode, in_schema=in_schema) or sql, settings.mode)
+            sql = for_classification(
+                with_process_table(sql, settings.mode, in_schema=in_schema) or sql, settings.mode
+            )
         ids = id_template(sql, settings.mode, settings.character_set)
         statement = self._classifier.classify(
             ids.example() if ids else sql, settings.mode, character_set=settings.character_set, parses=False
