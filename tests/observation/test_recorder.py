@@ -1,4 +1,4 @@
-"""What a node's recorder takes down once a second: rates, pace, gaps, refusals."""
+"""What a node's recorder takes down once a second: rates, commit latency, gaps, refusals."""
 
 import os
 from collections.abc import AsyncIterator
@@ -20,7 +20,7 @@ from wolfscale.config import parse
 from wolfscale.coordination.announcement import Announcement
 from wolfscale.node import ClusterSecret, Node, NodeOptions, RaftStorage
 from wolfscale.observation.recorder import Rates, Recorder, lag_groups, take_regularly
-from wolfscale.replication.members.notice import MemberNotice, Pace
+from wolfscale.replication.members.notice import CommitLatency, MemberNotice
 from wolfscale.wal import WalOptions
 from wolfscale.wal.errors import WalFull
 
@@ -83,7 +83,7 @@ async def recording(directory: Path) -> AsyncIterator[Recorded]:
         storage.close()
 
 
-async def test_leader_takes_down_rates_and_tells_the_pace_of_its_commits(tmp_path: Path) -> None:
+async def test_leader_takes_down_rates_and_tells_the_latency_of_its_commits(tmp_path: Path) -> None:
     async with recording(tmp_path) as recorded:
         await recorded.wait_samples(1)
         recorded.counters["local_statements"] = 0
@@ -162,13 +162,13 @@ def test_rates_are_unknown_without_an_earlier_value_and_never_negative() -> None
     assert rates.since(15.0, {"a": 4, "b": 4}) == {"a": None, "b": 0.0}
 
 
-def test_announcement_adds_machine_and_pace_to_a_notice(tmp_path: Path) -> None:
+def test_announcement_adds_machine_and_commit_latency_to_a_notice(tmp_path: Path) -> None:
     announced = announcement(tmp_path)
-    pace = Pace(commit_p50_ms=1.0, commit_p99_ms=2.0)
-    announced.show(pace=pace)
+    commit_latency = CommitLatency(commit_p50_ms=1.0, commit_p99_ms=2.0)
+    announced.show(pace=commit_latency)
     announced.show_of_host(log_held_for=("db2",))
     notice = announced.complete(MemberNotice(applied_sequence=7))
-    assert (notice.applied_sequence, notice.pace, notice.host.log_held_for) == (7, pace, ("db2",))
+    assert (notice.applied_sequence, notice.pace, notice.host.log_held_for) == (7, commit_latency, ("db2",))
     assert notice.host.disk_total_bytes >= notice.host.disk_free_bytes > 0
     assert notice.host.version
     assert not notice.host.fsync

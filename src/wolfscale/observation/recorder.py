@@ -18,7 +18,7 @@ from wolfscale.node.storage.raft_storage import RaftStorage
 from wolfscale.observation.events import EventLog
 from wolfscale.observation.loads import Loads
 from wolfscale.replication.lifecycle.lifecycle import Lifecycle
-from wolfscale.replication.members.notice import Load, Pace, decode_notice
+from wolfscale.replication.members.notice import CommitLatency, Load, decode_notice
 from wolfscale.reports.histogram import counts_between, quantile
 from wolfscale.tasks.timers import next_aligned, sleep_aligned
 
@@ -143,15 +143,15 @@ class Recorder:
         await take_regularly(self._take, self._samples.add_gap)
 
     def _withdraw(self) -> None:
-        self._announcement.show(pace=Pace(), sessions=None)
+        self._announcement.show(commit_latency=CommitLatency(), sessions=None)
         self._announcement.show_of_host(process_load=Load(), worker_loads=())
 
     def _take(self) -> None:
         node, lifecycle = self._node, self._lifecycle
-        pace = self._commit_latency()
+        latency = self._commit_latency()
         proxy = self._proxy()
         sessions = proxy.sessions if proxy is not None else None
-        self._announcement.show(pace=pace if node.is_leader else Pace(), sessions=sessions)
+        self._announcement.show(pace=latency if node.is_leader else CommitLatency(), sessions=sessions)
         counters = proxy.counters if proxy is not None else {}
         now = time.monotonic()
         own, *workers = self._loads.measure(now, [os.getpid(), *self._worker_ids()])
@@ -172,8 +172,8 @@ class Recorder:
             time.time(),
             {
                 **rates,
-                "commit_p50_ms": pace.commit_p50_ms,
-                "commit_p99_ms": pace.commit_p99_ms,
+                "commit_p50_ms": latency.commit_p50_ms,
+                "commit_p99_ms": latency.commit_p99_ms,
                 "sessions": sessions,
                 "lag_groups": lag,
                 "lag_seconds": _lag_seconds(lifecycle) if lifecycle is not None else None,
@@ -182,7 +182,7 @@ class Recorder:
         self._report_refusals(counters.get("refused_statements", 0), now)
         self._report_diverged(counters.get("programs_cut_loose", 0))
 
-    def _commit_latency(self) -> Pace:
+    def _commit_latency(self) -> CommitLatency:
         """Return the commit latency of the last second, measured here or taken from the leader's notice."""
         node = self._node
         measured = node.statistics.commit_seconds
@@ -192,14 +192,14 @@ class Recorder:
         held = self._lifecycle.statistics.capture.held_seconds if self._lifecycle is not None else None
         self._held_shares.append(self._held.since(time.monotonic(), {"held": held})["held"] or 0.0)
         if node.is_leader:
-            return Pace(
+            return CommitLatency(
                 commit_p50_ms=_milliseconds(quantile(measured.bounds, fresh, 0.5)),
                 commit_p99_ms=_milliseconds(quantile(measured.bounds, fresh, 0.99)),
                 flow_control_share=round(min(1.0, sum(self._held_shares) / len(self._held_shares)), 2),
             )
         leader = node.leader
         notice = node.notices.get(leader.id) if leader is not None else None
-        return decode_notice(notice.data).pace if notice is not None else Pace()
+        return decode_notice(notice.data).pace if notice is not None else CommitLatency()
 
     def _report_refusals(self, refused: int, now: float) -> None:
         count = refused - self._refused_seen

@@ -132,7 +132,7 @@ class OptionEffect(msgspec.Struct, frozen=True, kw_only=True):
     harmful: bool = False
 
 
-class Pace(msgspec.Struct, frozen=True, kw_only=True):
+class CommitLatency(msgspec.Struct, frozen=True, kw_only=True):
     """A leader reports its commit latency over the last second; a percentile is None without commits.
 
     Attributes:
@@ -442,7 +442,7 @@ class MemberNotice(MemberFacts, frozen=True, kw_only=True):
     api_url: str = ""
     mysql_address: str = ""
     option_effects: tuple[OptionEffect, ...] = ()
-    pace: Pace = Pace()
+    pace: CommitLatency = CommitLatency()
     sessions: int | None = None
     import_state: bytes = b""
 
