@@ -282,7 +282,7 @@ async def test_fact_26_write_that_comes_after_the_drain_is_noticed_before_the_te
             intent_mark=node.intent_mark,
             intents=None,
         )
-        role = PrimaryRole(cast("DatabaseContext", context), term=5, announce=lambda _pacing: None)
+        role = PrimaryRole(cast("DatabaseContext", context), term=5, announce=lambda _throttled: None)
         await drained(node, primary)
         position = Position(gtid=node.log.newest(), index=node.log.commit_index)
         node.log.held = True

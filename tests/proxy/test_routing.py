@@ -5,7 +5,7 @@ import pytest
 
 from tests.support.proxy.fast_path_session import PLAIN_READ, PLAIN_WRITE
 from wolfscale.mysql.lexer import LexerMode
-from wolfscale.orders.pacing import Pacing
+from wolfscale.orders.throttled_sessions import ThrottledSessions
 from wolfscale.proxy.cluster.consistency import Level, SessionConsistency
 from wolfscale.proxy.cluster.limits import SessionLimits
 from wolfscale.proxy.cluster.view import View, Views
@@ -112,7 +112,7 @@ UPDATE, SELECT, ALTER = "UPDATE t SET a = 1", "SELECT * FROM t", "ALTER TABLE t 
     ],
 )
 def test_large_writer_and_alter_wait_for_followers_only_without_locks(sql, wrote, facts, waits):
-    view = msgspec.structs.replace(FOLLOWER, pacing=Pacing(writers=(7,), alters=True))
+    view = msgspec.structs.replace(FOLLOWER, pacing=ThrottledSessions(writers=(7,), alters=True))
     consistency = SessionConsistency()
     for sequence in wrote:
         consistency.on_written(sequence)

@@ -70,7 +70,7 @@ def build_database_parts(
 
     async def after_not_plain(gtid: Gtid, index: int) -> None:
         await lifecycle.feed_barriers.after_not_plain(gtid, index)
-        lifecycle.notify_peers()  # the leader throttles DDL by this notice, see `Pacer`
+        lifecycle.notify_peers()  # the leader throttles DDL by this notice, see `Throttler`
 
     feed = Feed(
         node.log,

@@ -15,8 +15,8 @@ def waits_for_followers(
     statement: Statement, facts: RoutingFacts, consistency: SessionConsistency, view: View
 ) -> bool:
     """Return whether flow control delays a statement that begins a large writer's next transaction."""
-    pacing = view.pacing
-    if not pacing.writers or not view.writable or facts.chosen_node or Trait.ALTERS in statement.traits:
+    throttled = view.pacing
+    if not throttled.writers or not view.writable or facts.chosen_node or Trait.ALTERS in statement.traits:
         return False
     may_open = not facts.autocommit or facts.transaction.state.in_trans
     return (
@@ -25,7 +25,7 @@ def waits_for_followers(
             or statement.intent
             or (may_open and Trait.USES_TABLES in statement.traits)
         )
-        and any(sequence in pacing.writers for sequence in consistency.written)
+        and any(sequence in throttled.writers for sequence in consistency.written)
         and holds_no_lock(facts)
     )
 

@@ -8,7 +8,7 @@ import trio
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.node.node import Node
 from wolfscale.proxy_service.split.lock_calls import LockCalls
-from wolfscale.replication.capture.pacer import MAX_DDL_WAIT_SECONDS
+from wolfscale.replication.capture.throttler import MAX_DDL_WAIT_SECONDS
 from wolfscale.replication.errors import DatabaseUnavailable
 from wolfscale.replication.lifecycle.lifecycle import Lifecycle
 
@@ -82,7 +82,7 @@ class IntentCalls:
         call = msgspec.msgpack.decode(payload, type=IntentCall)
         lifecycle = await self._primary_of(call)
         with trio.move_on_after(MAX_DDL_WAIT_SECONDS):
-            await lifecycle.changes.wait_until(lambda: not lifecycle.pacing.ddl)
+            await lifecycle.changes.wait_until(lambda: not lifecycle.throttled.ddl)
         # That wait is long enough for a switchover.
         await self._primary_of(call)
         await lifecycle.open_intents.begin(call.connection_id, call.tables)

@@ -18,7 +18,7 @@ from wolfscale.coordination.leadership.leader_change import missing_for_majority
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.node.node import Node
 from wolfscale.orders.locked_slots import LockedSlots
-from wolfscale.orders.pacing import Pacing
+from wolfscale.orders.throttled_sessions import ThrottledSessions
 from wolfscale.proxy.cluster.isolation import Contact, Isolation
 from wolfscale.proxy.cluster.progress import Progress
 from wolfscale.proxy.cluster.shared_numbers import SharedNumbers
@@ -230,7 +230,7 @@ class ViewPublisher:
             leader_address=leader.address if leader else None,
             writable=writable,
             ending=ending,
-            pacing=self._pacing(orders),
+            pacing=self._throttled(orders),
             holds_alters=orders.holds_alters or (lifecycle is not None and lifecycle.long_work.holds_alters),
             closed=self._closed(orders) if writable else self.views.current.closed,
             requires_tls=any(map(requires_tls, hardenings)),
@@ -280,10 +280,10 @@ class ViewPublisher:
         is_own = self._lifecycle is not None and self._lifecycle.writable
         return self._announcement.closed if is_own else orders.closed
 
-    def _pacing(self, orders: Orders) -> Pacing:
+    def _throttled(self, orders: Orders) -> ThrottledSessions:
         """Return which sessions the leader makes wait for the followers."""
         lifecycle = self._lifecycle
-        return lifecycle.pacing if lifecycle is not None and lifecycle.writable else orders.pacing
+        return lifecycle.throttled if lifecycle is not None and lifecycle.writable else orders.pacing
 
     def _leader_orders(self) -> Orders:
         """Return the leader's latest orders, which are empty if this node leads or has heard none."""

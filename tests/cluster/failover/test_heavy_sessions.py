@@ -11,7 +11,7 @@ from tests.support.waiting import until_equal
 from wolfscale.mysql.errors import ServerError
 from wolfscale.proxy.delays import FOR_FOLLOWERS
 from wolfscale.proxy.execution.follower_waits import AFTER_COMMIT
-from wolfscale.replication.capture.pacer import MAX_UNSETTLED
+from wolfscale.replication.capture.throttler import MAX_UNSETTLED
 
 pytestmark = pytest.mark.cluster
 

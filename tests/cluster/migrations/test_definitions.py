@@ -13,7 +13,7 @@ from tests.support.cluster.under_test import ClusterUnderTest
 from tests.support.seeds import CHAOS
 from tests.support.waiting import PATIENCE, until
 from wolfscale.demo.cluster import Part
-from wolfscale.replication.capture.pacer import MAX_UNSETTLED
+from wolfscale.replication.capture.throttler import MAX_UNSETTLED
 
 pytestmark = pytest.mark.cluster
 

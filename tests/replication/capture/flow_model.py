@@ -25,7 +25,7 @@ FIRST_SEQUENCE = 1000
 class Transaction:
     """Its size, and how long it takes a writer and a follower of speed 1.
 
-    `waits` is the field of `Pacing` that its writer obeys, or empty if it cannot wait.
+    `waits` is the field of `ThrottledSessions` that its writer obeys, or empty if it cannot wait.
     """
 
     size: int
@@ -132,7 +132,7 @@ class Model:
     def _note_heavy(self, sequence: int, transaction: Transaction) -> None:
         if not transaction.plain:
             group = HeavyGroup(sequence=sequence, seconds=transaction.apply_seconds)
-            self.flow.pacer.add_ddl(sequence, group.seconds)
+            self.flow.throttler.add_ddl(sequence, group.seconds)
         elif transaction.size > MAX_SLICE_BYTES:
             group = HeavyGroup(sequence=sequence, size_bytes=transaction.size)
         else:
@@ -144,7 +144,7 @@ class Model:
         if self._waiting:
             self.flow.poll(self.now)
         for sequence, transaction in list(self._waiting.items()):
-            if sequence not in getattr(self.flow.pacer.pacing, transaction.waits, ()):
+            if sequence not in getattr(self.flow.throttler.throttled, transaction.waits, ()):
                 self.write(self._waiting.pop(sequence))
 
     def _apply(self, replica: Replica) -> None:
@@ -156,7 +156,7 @@ class Model:
         while positions[0][0] < self.now - replica.delay:
             positions.popleft()
         is_due = self.now >= replica.next_notice
-        if is_due or (self.flow.pacer.pacing.writers and self.now % URGENT_SECONDS < STEP_SECONDS):
+        if is_due or (self.flow.throttler.throttled.writers and self.now % URGENT_SECONDS < STEP_SECONDS):
             replica.next_notice += is_due
             replica.notice = self._notice(replica, positions[0][1])
 

@@ -8,7 +8,7 @@ import trio
 
 from wolfscale.net.host_names import Hosts
 from wolfscale.orders.locked_slots import LockedSlots
-from wolfscale.orders.pacing import Pacing
+from wolfscale.orders.throttled_sessions import ThrottledSessions
 from wolfscale.proxy.cluster.plain_names import PlainNames
 from wolfscale.proxy.cluster.progress import Progress
 from wolfscale.proxy.cluster.read_lease import ReadLease
@@ -71,7 +71,7 @@ class View(msgspec.Struct, frozen=True, kw_only=True):
     leader_address: str | None = None
     writable: bool = False
     ending: bool = False
-    pacing: Pacing = Pacing()
+    pacing: ThrottledSessions = ThrottledSessions()
     holds_alters: bool = False
     is_leader: bool = False
     committed_sequence: int = 0

@@ -4,7 +4,7 @@ A failover lasts as long as the successor needs to apply its backlog. When the b
 the limit, the leader's rate is reduced to that follower's rate or below, but never below half of it. So
 writers never stop. A follower that is stuck on one statement has no known speed, and throttles nobody.
 
-This slows all writers alike, so it is the second resort: first `pacer` makes those of large groups wait.
+This slows all writers alike, so it is the second resort: first `throttler` makes those of large groups wait.
 
 Groups wait before they are proposed, not before their ACK. MariaDB releases all commits of a group commit
 together, so late ACKs would let one transaction of each writer into the log at once, however many writers
@@ -24,9 +24,9 @@ from wolfscale.mysql.binlog.groups import GroupSlice
 from wolfscale.mysql.binlog.gtid import Gtid
 from wolfscale.mysql.binlog.primary_dump import Checkpoint
 from wolfscale.mysql.binlog.rows import main_table
-from wolfscale.orders.pacing import Pacing
+from wolfscale.orders.throttled_sessions import ThrottledSessions
 from wolfscale.replication.capture.groups import CaptureStatistics
-from wolfscale.replication.capture.pacer import Pacer
+from wolfscale.replication.capture.throttler import Throttler
 from wolfscale.replication.capture.work_history import GROUP_WORK, LARGE_BYTES, WorkHistory
 from wolfscale.replication.members.notice import MemberFacts
 
@@ -72,7 +72,7 @@ class FlowControl:
 
     Attributes:
         rate: the work that may enter the log per second; infinite while commits are not throttled.
-        pacer: names those sessions.
+        throttler: names those sessions.
     """
 
     def __init__(
@@ -82,11 +82,11 @@ class FlowControl:
         *,
         now: float,
         sequence: int,
-        announce: Callable[[Pacing], None] = lambda _pacing: None,
+        announce: Callable[[ThrottledSessions], None] = lambda _throttled: None,
     ) -> None:
         self.rate = math.inf
         self._history = WorkHistory(sequence)
-        self.pacer = Pacer(limit_seconds(), self._history, announce)
+        self.throttler = Throttler(limit_seconds(), self._history, announce)
         self._limit_seconds = limit_seconds()
         self._configured_limit = limit_seconds
         self._has_ended = False
@@ -98,11 +98,11 @@ class FlowControl:
         self._large: list[int] = []  # the sequences of groups whose wait was cut short
 
     def poll(self, now: float) -> bool:
-        """Update the pacer while no group arrives, and return whether it needs that again."""
+        """Update the throttler while no group arrives, and return whether it needs that again."""
         follower = self._best_follower()
         self._observe(now, follower)
         is_applying = follower is not None and follower.applied_sequence < self._history.sequence
-        return is_applying or self.pacer.pacing != Pacing()
+        return is_applying or self.throttler.throttled != ThrottledSessions()
 
     def wait_seconds(self, now: float) -> float:
         """Return how long the next group must wait before the next check, or 0 if it may enter the log."""
@@ -116,7 +116,7 @@ class FlowControl:
     def note_size(self, now: float, sequence: int, size: int, table: str) -> None:
         """Note a group's size so far, so that the proxies hear of a large one before its commit."""
         if size >= LARGE_BYTES and sequence > self._history.sequence:
-            self.pacer.add(now, sequence, size, table)
+            self.throttler.add(now, sequence, size, table)
 
     def count(self, now: float, sequence: int, size: int, table: str) -> None:
         """Count a group of `size` bytes that has entered the log."""
@@ -129,7 +129,7 @@ class FlowControl:
         seconds, longest = (size + GROUP_WORK) / self.rate, LONG_WAIT_SECONDS * 2 ** len(self._large)
         if seconds > longest:
             self._large.append(sequence)
-        if size < LARGE_BYTES or self.pacer.is_overrun(PACED_GROUPS):
+        if size < LARGE_BYTES or self.throttler.is_overrun(PACED_GROUPS):
             self._free_at = max(self._free_at, now - BURST_SECONDS) + min(seconds, longest)
 
     def end(self) -> None:
@@ -139,8 +139,8 @@ class FlowControl:
 
     def _observe(self, now: float, follower: MemberFacts | None) -> None:
         if not self._has_ended:
-            self._limit_seconds = self.pacer.limit_seconds = self._configured_limit()
-        self.pacer.observe(now, follower)
+            self._limit_seconds = self.throttler.limit_seconds = self._configured_limit()
+        self.throttler.observe(now, follower)
 
     def _look(self, now: float) -> None:
         elapsed, self._polled_at = now - self._polled_at, now

@@ -1,6 +1,6 @@
 """The node tracks its MariaDB's state, the reason for that state and its lag, and reports them to peers."""
 
-from wolfscale.orders.pacing import Pacing
+from wolfscale.orders.throttled_sessions import ThrottledSessions
 from wolfscale.replication.lifecycle.clone_need import Cloning
 from wolfscale.replication.lifecycle.context import DatabaseContext
 from wolfscale.replication.lifecycle.leadership_transfer import LeadershipTransfer
@@ -30,7 +30,7 @@ class Condition:
         primary_term: the term in which this MariaDB is primary; None if it is not primary.
         writable_term: the term in which the server accepts writes; 0 if it accepts none.
         ending: whether the server still lets open transactions finish, but accepts no new ones.
-        pacing: the sessions that this primary makes wait for the followers.
+        throttled: the sessions that this primary makes wait for the followers.
         alter_holds: the number of switchovers for which ALTER statements wait.
         tracker: follows the replica's applied position; None until the server first becomes a replica.
         committed: the GTID sequence number of the newest group that this node knows to be committed.
@@ -50,7 +50,7 @@ class Condition:
         self.primary_term: int | None = None
         self.writable_term = 0
         self.ending = False
-        self.pacing = Pacing()
+        self.throttled = ThrottledSessions()
         self.alter_holds = 0
         self.tracker: AppliedTracker | None = None
         self.committed = CommittedSequence(context.cluster.log)
@@ -80,9 +80,9 @@ class Condition:
             self._unconfirmed_sequence = sequence
             self.publish()
 
-    def note_pacing(self, pacing: Pacing) -> None:
+    def note_throttled(self, throttled: ThrottledSessions) -> None:
         """Publish which sessions wait for the followers."""
-        self.pacing = pacing
+        self.throttled = throttled
         self.publish()
 
     def need_clone(self, needed: CloneNeeded) -> None:
@@ -164,7 +164,7 @@ class Condition:
             writable=self.writable,
             term=self.writable_term,
             ending=self.ending,
-            pacing=self.pacing,
+            pacing=self.throttled,
             holds_alters=self.alter_holds > 0,
             applied_sequence=self.applied_sequence,
             applied_index=cluster.log.find_sequence(self.applied_sequence) or 0,

@@ -11,7 +11,7 @@ import trio
 
 from wolfscale import logs
 from wolfscale.errors import InvariantError, WolfScaleError
-from wolfscale.orders.pacing import Pacing
+from wolfscale.orders.throttled_sessions import ThrottledSessions
 from wolfscale.replication.alters.open_alters import OpenAlters
 from wolfscale.replication.alters.schema_changes import SchemaChanges
 from wolfscale.replication.comparison.arbiter import Arbiter
@@ -258,9 +258,9 @@ class Lifecycle:
         return self._condition.ending
 
     @property
-    def pacing(self) -> Pacing:
+    def throttled(self) -> ThrottledSessions:
         """Return which sessions this primary makes wait for the followers."""
-        return self._condition.pacing
+        return self._condition.throttled
 
     async def takes_statements_of(self, connection_id: int) -> bool:
         """Return whether a session may run any statement; during a drain, only an open transaction may."""

@@ -14,7 +14,7 @@ from wolfscale.errors import WolfScaleError
 from wolfscale.mysql.binlog.gtid import Gtid
 from wolfscale.mysql.binlog.two_phase_alter import Phase
 from wolfscale.mysql.errors import ConnectionLost, ServerError
-from wolfscale.orders.pacing import Pacing
+from wolfscale.orders.throttled_sessions import ThrottledSessions
 from wolfscale.replication.capture.capture import Capture
 from wolfscale.replication.capture.flow_control import FlowControl
 from wolfscale.replication.capture.groups import CapturedGroup
@@ -101,7 +101,9 @@ class PrimaryRole:
         settler: makes the acknowledged groups durable.
     """
 
-    def __init__(self, context: DatabaseContext, term: int, announce: Callable[[Pacing], None]) -> None:
+    def __init__(
+        self, context: DatabaseContext, term: int, announce: Callable[[ThrottledSessions], None]
+    ) -> None:
         commits = EngineCommits(context.database, context.cluster.log)
         self._announced = AnnouncedCommits(context.cluster, context.database, commits)
         reader = primary_position(commits, self._acknowledged)
@@ -182,14 +184,16 @@ class PrimaryRole:
 
     async def _pace(self, flow_control: FlowControl, capture: Capture) -> None:
         """Release the waiting sessions when the followers catch up, even if nobody else commits."""
-        self._announce(flow_control.pacer.pacing)  # an earlier term may have ended during a pause of DDL
+        self._announce(
+            flow_control.throttler.throttled
+        )  # an earlier term may have ended during a pause of DDL
         try:
             while True:
                 if not flow_control.poll(trio.current_time()):
                     await capture.changes.wait()
                 await trio.sleep(PACE_SECONDS)
         finally:
-            flow_control.pacer.observe(trio.current_time(), None)
+            flow_control.throttler.observe(trio.current_time(), None)
 
     async def create_missing(self) -> None:
         """Create the application's database and first account that the configuration names.
@@ -275,12 +279,12 @@ class PrimaryRole:
                 self._newest_start = group.gtid
                 return
         assert self._flow_control is not None
-        cluster, pacer = self._context.cluster, self._flow_control.pacer
+        cluster, throttler = self._context.cluster, self._flow_control.throttler
         if group.is_ddl:
             for heavy in heavy_groups(cluster.log, group.index, group.index)[0]:
-                pacer.add_ddl(heavy.sequence, heavy.seconds)
+                throttler.add_ddl(heavy.sequence, heavy.seconds)
         delays_repair = group.is_ddl and any(peer.notice.repair_applies_ddl for peer in cluster.peers())
-        pacer.add_not_plain(trio.current_time(), group.index, delays_repair=delays_repair)
+        throttler.add_not_plain(trio.current_time(), group.index, delays_repair=delays_repair)
         if group.statement is not None:
             self._sequence_marks.note_definition(group.statement.sql)
 

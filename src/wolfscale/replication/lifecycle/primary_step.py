@@ -77,7 +77,7 @@ class PrimaryStep:
                 group.
         """
         context, condition = self._context, self._condition
-        role = PrimaryRole(context, context.cluster.term, condition.note_pacing)
+        role = PrimaryRole(context, context.cluster.term, condition.note_throttled)
         stepped_down = trio.current_time()
         drained: Position | None = None
         try:

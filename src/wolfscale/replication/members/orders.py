@@ -3,7 +3,7 @@
 import msgspec
 
 from wolfscale.orders.locked_slots import LockedSlots
-from wolfscale.orders.pacing import Pacing
+from wolfscale.orders.throttled_sessions import ThrottledSessions
 
 
 class Orders(msgspec.Struct, frozen=True, kw_only=True):
@@ -26,7 +26,7 @@ class Orders(msgspec.Struct, frozen=True, kw_only=True):
     writable: bool = False
     term: int = 0
     ending: bool = False
-    pacing: Pacing = Pacing()
+    pacing: ThrottledSessions = ThrottledSessions()
     holds_alters: bool = False
     closed: tuple[str, ...] = ()
     locked_until: int = 0

@@ -6,9 +6,9 @@ from dataclasses import replace
 import pytest
 
 from tests.replication.capture.flow_model import LIMIT_SECONDS, Model, Replica, Transaction
-from wolfscale.orders.pacing import Pacing
+from wolfscale.orders.throttled_sessions import ThrottledSessions
 from wolfscale.replication.capture.flow_control import FlowControl
-from wolfscale.replication.capture.pacer import (
+from wolfscale.replication.capture.throttler import (
     MAX_DDL_WAIT_SECONDS,
     MAX_SECONDS,
     MAX_UNSETTLED,
@@ -62,17 +62,17 @@ def test_job_that_the_follower_keeps_up_with_keeps_its_speed(size):
     assert len(paced.commits) > 0.9 * len(free.commits)
 
 
-def pacer_after(*groups, limit_seconds=LIMIT_SECONDS):
+def throttler_after(*groups, limit_seconds=LIMIT_SECONDS):
     """The follower is at sequence 1, and these pairs of size and table follow."""
     flow = FlowControl(lambda: limit_seconds, lambda: MemberNotice(applied_sequence=1), now=0, sequence=1)
     flow.poll(0)
     for sequence, (size, table) in enumerate(groups, 2):
         flow.count(0, sequence, size, table)
-    return flow.pacer
+    return flow.throttler
 
 
 def behind(limit_seconds=LIMIT_SECONDS):
-    return pacer_after((HUGE, "t"), (LARGE_BYTES, "t"), limit_seconds=limit_seconds)
+    return throttler_after((HUGE, "t"), (LARGE_BYTES, "t"), limit_seconds=limit_seconds)
 
 
 def lagging(bytes_per_second):
@@ -85,64 +85,64 @@ def lagging(bytes_per_second):
 
 
 def test_fast_load_earns_no_credit_for_the_job_after_it():
-    pacer = pacer_after((25 << 20, "t"))
-    pacer.observe(2, lagging(HUGE))
-    assert pacer.pacing.writers == (2,)
+    throttler = throttler_after((25 << 20, "t"))
+    throttler.observe(2, lagging(HUGE))
+    assert throttler.throttled.writers == (2,)
 
 
 @pytest.mark.parametrize("bytes_per_second", [10e6, None], ids=["current", "0.5.0"])
 def test_upload_does_not_wait_for_ddl(bytes_per_second):
-    pacer = pacer_after((200, ""), (100_000, "files"), (4 << 20, "files"))
-    pacer.add_ddl(2, 60)
-    pacer.observe(6, lagging(bytes_per_second))
-    assert pacer.pacing == Pacing(alters=True)
+    throttler = throttler_after((200, ""), (100_000, "files"), (4 << 20, "files"))
+    throttler.add_ddl(2, 60)
+    throttler.observe(6, lagging(bytes_per_second))
+    assert throttler.throttled == ThrottledSessions(alters=True)
 
 
 def test_upload_does_not_wait_for_a_job_on_another_table():
-    pacer = pacer_after((HUGE, "t"), (4 << 20, "files"), (4 << 20, "t"))
-    assert pacer.pacing == Pacing(writers=(2, 4), responses=(4,), alters=True)
+    throttler = throttler_after((HUGE, "t"), (4 << 20, "files"), (4 << 20, "t"))
+    assert throttler.throttled == ThrottledSessions(writers=(2, 4), responses=(4,), alters=True)
 
 
 def test_job_that_changes_its_table_is_held_at_the_same_backlog():
-    pacer = pacer_after(*((3 << 20, table) for table in "abcdefgh"))
-    assert pacer.pacing == pacer_after(*[(3 << 20, "t")] * 8).pacing != Pacing()
+    throttler = throttler_after(*((3 << 20, table) for table in "abcdefgh"))
+    assert throttler.throttled == throttler_after(*[(3 << 20, "t")] * 8).throttled != ThrottledSessions()
 
 
 def test_waits_are_bounded_by_the_size_of_the_commit_while_the_follower_stands_still():
-    pacer = behind()
-    assert pacer.pacing == Pacing(writers=(2, 3), responses=(3,), alters=True)
-    pacer.observe(0.25, MemberNotice(applied_sequence=1))
-    assert pacer.pacing == Pacing(writers=(2,), alters=True)
-    pacer.observe(MAX_SECONDS, MemberNotice(applied_sequence=1))
-    assert pacer.pacing == Pacing()
+    throttler = behind()
+    assert throttler.throttled == ThrottledSessions(writers=(2, 3), responses=(3,), alters=True)
+    throttler.observe(0.25, MemberNotice(applied_sequence=1))
+    assert throttler.throttled == ThrottledSessions(writers=(2,), alters=True)
+    throttler.observe(MAX_SECONDS, MemberNotice(applied_sequence=1))
+    assert throttler.throttled == ThrottledSessions()
 
 
 @pytest.mark.parametrize(
     "follower", [None, MemberNotice(applied_sequence=1, lock=LockNotice()), MemberNotice(applied_sequence=3)]
 )
 def test_nobody_waits_for_a_follower_that_is_gone_blocked_or_done(follower):
-    pacer = behind()
-    pacer.observe(0.1, follower)
-    assert pacer.pacing == Pacing()
+    throttler = behind()
+    throttler.observe(0.1, follower)
+    assert throttler.throttled == ThrottledSessions()
 
 
 def test_nobody_waits_without_flow_control():
-    pacer = behind(math.inf)
-    pacer.add_ddl(4, 3600)
-    pacer.observe(100, MemberNotice(applied_sequence=1, catch_up_seconds=3600))
-    assert pacer.pacing == Pacing()
+    throttler = behind(math.inf)
+    throttler.add_ddl(4, 3600)
+    throttler.observe(100, MemberNotice(applied_sequence=1, catch_up_seconds=3600))
+    assert throttler.throttled == ThrottledSessions()
 
 
 def test_alter_waits_for_a_long_one_before_it_and_for_any_long_backlog():
-    pacer = pacer_after()
+    throttler = throttler_after()
 
     def waits(**notice):
-        pacer.observe(0, MemberNotice(**notice))
-        return pacer.pacing.alters
+        throttler.observe(0, MemberNotice(**notice))
+        return throttler.throttled.alters
 
-    pacer.add_ddl(2, 1)
+    throttler.add_ddl(2, 1)
     assert not waits(applied_sequence=1)
-    pacer.add_ddl(3, 60)
+    throttler.add_ddl(3, 60)
     assert waits(applied_sequence=1)
     assert not waits(applied_sequence=3)
     assert waits(applied_sequence=3, catch_up_seconds=30)
@@ -150,21 +150,21 @@ def test_alter_waits_for_a_long_one_before_it_and_for_any_long_backlog():
 
 @pytest.mark.parametrize("follower", [None, MemberNotice(settled_index=1)])
 def test_ddl_waits_until_the_follower_has_settled_enough_or_is_gone(follower):
-    pacer = pacer_after(limit_seconds=math.inf)
+    throttler = throttler_after(limit_seconds=math.inf)
     for index in range(MAX_UNSETTLED):
-        assert not pacer.pacing.ddl
-        pacer.add_not_plain(0, index + 1, delays_repair=False)
-    assert pacer.pacing.ddl
-    pacer.observe(0, follower)
-    assert not pacer.pacing.ddl
+        assert not throttler.throttled.ddl
+        throttler.add_not_plain(0, index + 1, delays_repair=False)
+    assert throttler.throttled.ddl
+    throttler.observe(0, follower)
+    assert not throttler.throttled.ddl
 
 
 @pytest.mark.parametrize(("count", "seconds"), [(4, 4 * REPAIR_PAUSE_SECONDS), (40, MAX_DDL_WAIT_SECONDS)])
 def test_pauses_for_a_repair_add_up_to_a_bound(count, seconds):
-    pacer = pacer_after()
+    throttler = throttler_after()
     for index in range(count):
-        pacer.add_not_plain(0, index, delays_repair=True)
-    pacer.observe(seconds - 0.01, None)
-    assert pacer.pacing.ddl
-    pacer.observe(seconds + 0.01, None)
-    assert not pacer.pacing.ddl
+        throttler.add_not_plain(0, index, delays_repair=True)
+    throttler.observe(seconds - 0.01, None)
+    assert throttler.throttled.ddl
+    throttler.observe(seconds + 0.01, None)
+    assert not throttler.throttled.ddl

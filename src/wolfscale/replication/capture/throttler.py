@@ -1,4 +1,4 @@
-"""The pacer names the sessions and statements that wait for the followers, so that others need not.
+"""The throttler names the sessions and statements that wait for the followers, so that others need not.
 
 A group that waits in the capture holds its locks, and all commits behind it. So the writers of large groups
 wait earlier, in their proxies and between their transactions. The leader names them by the GTIDs that they
@@ -11,7 +11,7 @@ from collections import Counter, deque
 from collections.abc import Callable
 from typing import NamedTuple
 
-from wolfscale.orders.pacing import Pacing
+from wolfscale.orders.throttled_sessions import ThrottledSessions
 from wolfscale.replication.capture.work_history import WorkHistory
 from wolfscale.replication.members.notice import MemberFacts
 
@@ -27,7 +27,9 @@ MAX_GROUPS, MAX_NAMED = 1 << 16, 512
 MAX_UNSETTLED = 50
 """The follower may lag by this many non-transactional groups, which it applies serially and with syncs."""
 MAX_DDL_WAIT_SECONDS = 3.0
-"""`Pacing.ddl` delays no statement longer than this, because a follower may apply one that takes hours."""
+"""`ThrottledSessions.ddl` delays no statement longer than this, because a follower may apply one that takes
+hours.
+"""
 REPAIR_PAUSE_SECONDS = 0.2
 """Each DDL statement is followed by this pause while a repair applies DDL; concurrent pauses add up."""
 
@@ -42,19 +44,21 @@ class _Group(NamedTuple):
     deadline: float
 
 
-class Pacer:
-    """A pacer follows the large groups and the DDL that the best follower has yet to apply, during one term.
+class Throttler:
+    """A throttler follows the large groups and the DDL that the best follower has yet to apply, during one
+    term.
 
     Args:
-        limit_seconds: the backlog that the best follower may have; if infinite, only `Pacing.ddl` is set.
+        limit_seconds: the backlog that the best follower may have; if infinite, only `ThrottledSessions.ddl`
+            is set.
         history: the work in the log.
-        announce: called with each new value of `pacing`.
+        announce: called with each new value of `throttled`.
     """
 
     def __init__(
-        self, limit_seconds: float, history: WorkHistory, announce: Callable[[Pacing], None]
+        self, limit_seconds: float, history: WorkHistory, announce: Callable[[ThrottledSessions], None]
     ) -> None:
-        self.pacing = Pacing()
+        self.throttled = ThrottledSessions()
         self.limit_seconds = limit_seconds
         self._history = history
         self._announce = announce
@@ -136,15 +140,15 @@ class Pacer:
             )
         self._behind_since = min(self._behind_since, now) if is_behind else math.inf
         oldest = self._unsettled[0] if len(self._unsettled) == MAX_UNSETTLED else 0
-        pacing = Pacing(
+        throttled = ThrottledSessions(
             writers=tuple(group.sequence for group in named),
             responses=tuple(group.sequence for group in named if group.start > self._reach),
             alters=is_behind and now - self._behind_since < MAX_SECONDS,
             ddl=now < self._paused_until or (follower is not None and follower.settled_index < oldest),
         )
-        if pacing != self.pacing:
-            self.pacing = pacing
-            self._announce(pacing)
+        if throttled != self.throttled:
+            self.throttled = throttled
+            self._announce(throttled)
 
     def _is_late(self, group: _Group) -> bool:
         return group.start + group.size > self._reach

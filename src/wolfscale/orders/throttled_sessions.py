@@ -3,7 +3,7 @@
 import msgspec
 
 
-class Pacing(msgspec.Struct, frozen=True, kw_only=True):
+class ThrottledSessions(msgspec.Struct, frozen=True, kw_only=True):
     """The leader tells the proxies who waits for the followers to apply the log.
 
     Attributes:
