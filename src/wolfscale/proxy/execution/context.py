@@ -45,7 +45,7 @@ class SessionContext:
         facts: the session state that routing depends on.
         settings: the tracker that updates the journal and the facts, and knows the session's dialect.
         zone_checks: the checker for writes outside the global time zone.
-        earlier: the diagnostics of earlier statements, which the next statement may read.
+        diagnostics: the diagnostics of earlier statements, which the next statement may read.
         user_variable_reads: the reader of the session's user variables.
         outcomes: the object that applies the leader's responses to the session.
         exchange: the books of the current command, which the relay keeps too.
@@ -86,16 +86,16 @@ class SessionContext:
         self.meter = StatementMeter(statements or StatementTable(), connections, facts)
         self.settings = SettingsTracker(journal, facts, self.consistency, first)
         self.zone_checks = ZoneChecks(backends, self.settings)
-        self.earlier = Diagnostics(first, connections, facts)
-        self.user_variable_reads = UserVariableReads(connections, journal, self.settings, self.earlier)
-        self.settings.on_counts = self.earlier.note_counts
+        self.diagnostics = Diagnostics(first, connections, facts)
+        self.user_variable_reads = UserVariableReads(connections, journal, self.settings, self.diagnostics)
+        self.settings.on_counts = self.diagnostics.note_counts
         self.exchange = Exchange(
             first,
             client_capabilities=client_capabilities,
             connections=connections,
             settings=self.settings,
             consistency=self.consistency,
-            earlier=self.earlier,
+            diagnostics=self.diagnostics,
             meter=self.meter,
             head_start=self.head_start,
             statistics=statistics,

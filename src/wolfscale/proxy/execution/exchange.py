@@ -62,7 +62,7 @@ class Exchange:
     """
 
     __slots__ = (
-        *("_backends", "_capabilities", "_connections", "_consistency", "_deprecates_eof", "_earlier"),
+        *("_backends", "_capabilities", "_connections", "_consistency", "_deprecates_eof", "_diagnostics"),
         *("_facts", "_head_start", "_meter", "_records", "_rewriter", "_rewrites", "_settings"),
         *("_statistics", "_transaction", "_unlocked", "calls", "command", "connection", "runs_again", "sql"),
         *("_flags", "_opens", "may_be_rebound", "plain_at", "statement"),
@@ -77,7 +77,7 @@ class Exchange:
         connections: Connections,
         settings: SettingsTracker,
         consistency: SessionConsistency,
-        earlier: Diagnostics,
+        diagnostics: Diagnostics,
         meter: StatementMeter,
         head_start: WriteDelay,
         statistics: Statistics,
@@ -107,7 +107,7 @@ class Exchange:
         self._facts = settings.facts
         self._transaction = settings.facts.transaction
         self._consistency = consistency
-        self._earlier = earlier
+        self._diagnostics = diagnostics
         self._meter = meter
         self._head_start = head_start
         self._statistics = statistics
@@ -295,10 +295,10 @@ class Exchange:
         prepares = self.command == _STMT_PREPARE
         sql, self.sql, self.runs_again = self.sql, b"", False
         self._meter.note_response(connection)
-        if connection is not self._earlier.only:
-            self._earlier.note(connection, statement, prepares=prepares)
+        if connection is not self._diagnostics.only:
+            self._diagnostics.note(connection, statement, prepares=prepares)
         if prepares and connection.tracker.error is not None:
-            self._earlier.note_failed_prepare()
+            self._diagnostics.note_failed_prepare()
         if connection.leader:
             self._statistics.leader_statements += 1
         else:
@@ -324,8 +324,8 @@ class Exchange:
             return False
         connection, self.sql, self.runs_again = self.connection, b"", False
         self._meter.note_response(connection)
-        if connection is not self._earlier.only:
-            self._earlier.note(connection, self.statement)
+        if connection is not self._diagnostics.only:
+            self._diagnostics.note(connection, self.statement)
         if connection.leader:
             self._statistics.leader_statements += 1
             connection.last_insert_id = connection.tracker.last_insert_id or connection.last_insert_id

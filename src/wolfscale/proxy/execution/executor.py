@@ -221,7 +221,7 @@ class Executor:
 
     async def _ask_local(self, statement: Statement, request: Request, sql: bytes) -> bool:
         """Run a diagnostics statement locally; return False if the local connection lacks the values."""
-        knows = self._context.earlier.who_knows(statement.asks)
+        knows = self._context.diagnostics.who_knows(statement.asks)
         if knows.leader or knows not in self._connections.held or knows.closed:
             return False
         try:

@@ -242,7 +242,7 @@ class PreparedStatements:
         """Execute a prepared statement, substituting FOUND_ROWS() and ROW_COUNT() where necessary."""
         context = self._context
         sql, handle = prepared.sql, prepared.handle
-        await context.earlier.gather(statement)
+        await context.diagnostics.gather(statement)
         if context.user_variable_reads.is_active:
             short = await shortened(sql, context.settings.mode, context.settings.character_set)
             counted = await context.user_variable_reads.before(sql, short)

@@ -131,7 +131,7 @@ class LocalTransactions:
                 kind is Kind.TRANSACTION
                 and (Trait.ENDS_TRANSACTION in statement.traits or not state.logs_savepoints)
             )
-            or (kind is Kind.DIAGNOSTICS and context.earlier.who_knows(statement.asks) is reader)
+            or (kind is Kind.DIAGNOSTICS and context.diagnostics.who_knows(statement.asks) is reader)
             or (
                 kind is Kind.SETTINGS
                 and not belongs_to_leader(statement.assignments)

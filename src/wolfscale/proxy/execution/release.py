@@ -65,16 +65,16 @@ class ConnectionRelease:
         Args:
             idle_since: the end of the session's last command, on the monotonic clock.
         """
-        connections, earlier = self._connections, self._context.earlier
+        connections, diagnostics = self._connections, self._context.diagnostics
         if not self._is_possible():
             return True
-        await earlier.keep_numbers()
+        await diagnostics.keep_numbers()
         last_insert_id = 0
         # After an error, the connection's next use deals with the consequences.
         with contextlib.suppress(ConnectionLost, RemoteProtocolError, ServerError):
             for connection in connections.held:
                 warnings, insert_id, next_insert_id = await connection.ask(_ASK)
-                if (connection is earlier.warnings and warnings != b"0") or next_insert_id != b"0":
+                if (connection is diagnostics.warnings and warnings != b"0") or next_insert_id != b"0":
                     return True
                 if connection is connections.writer:
                     last_insert_id = int(insert_id or 0)

@@ -70,12 +70,12 @@ class UserVariableReads:
         connections: Connections,
         journal: SettingsJournal,
         settings: SettingsTracker,
-        earlier: Diagnostics,
+        diagnostics: Diagnostics,
     ) -> None:
         self._connections = connections
         self._journal = journal
         self._settings = settings
-        self._earlier = earlier
+        self._diagnostics = diagnostics
         self._waits = False
         self._sees_locks = True
         """This flag is cleared once the server turns out to lack the plugin that lists named locks."""
@@ -83,12 +83,12 @@ class UserVariableReads:
     @property
     def is_active(self) -> bool:
         """Return whether the SQL of the next command must be passed through `before`."""
-        return self._earlier.counts is not None or self._waits
+        return self._diagnostics.counts is not None or self._waits
 
     @property
     def keeps_only_found_rows(self) -> bool:
         """Return whether only FOUND_ROWS() is saved, so SQL that neither reads nor sets it skips `before`."""
-        counts = self._earlier.counts
+        counts = self._diagnostics.counts
         if counts is None or counts.found_rows is None or self._waits:
             return False
         return counts == StatementCounts(found_rows=counts.found_rows)
@@ -100,7 +100,7 @@ class UserVariableReads:
 
     def clear(self) -> None:
         """Drop the saved counts and any deferred read when the session is reset."""
-        self._earlier.counts = None
+        self._diagnostics.counts = None
         self._waits = False
 
     async def after_command(self) -> None:
@@ -127,18 +127,18 @@ class UserVariableReads:
         """
         if self._waits and not leaves_warnings(short, self._settings.mode):
             await self._read(may_clear_warnings=True)
-        counts, self._earlier.counts = self._earlier.counts, None
+        counts, self._diagnostics.counts = self._diagnostics.counts, None
         if counts is None:
             return sql
         if counts.found_rows is not None and leaves_found_rows(short, self._settings.mode):
-            self._earlier.counts = StatementCounts(found_rows=counts.found_rows)
+            self._diagnostics.counts = StatementCounts(found_rows=counts.found_rows)
         return with_counts(sql, self._settings.mode, counts) if mentions_counts(short) else sql
 
     def before_retry(self, statement: Statement) -> None:
         """Drop the counts that a replay has saved, as far as the statement that runs again replaces them."""
-        counts, self._earlier.counts = self._earlier.counts, None
+        counts, self._diagnostics.counts = self._diagnostics.counts, None
         if counts is not None and counts.found_rows is not None and statement.keeps_found_rows:
-            self._earlier.counts = StatementCounts(found_rows=counts.found_rows)
+            self._diagnostics.counts = StatementCounts(found_rows=counts.found_rows)
 
     async def take_over(self, reader: BackendConnection, statement: Statement) -> None:
         """Copy the user variables that GET DIAGNOSTICS assigned on the local connection to the leader."""
@@ -146,7 +146,7 @@ class UserVariableReads:
         variables, writer = self._journal.user_variables, self._connections.writer
         with contextlib.suppress(ConnectionLost, RemoteProtocolError, ServerError):
             [row] = await reader.run((_QUERY + values_query(names),), columns)
-            self._earlier.note_counts(row[0], row[1])
+            self._diagnostics.note_counts(row[0], row[1])
             found = [variable for variable in read_values(names, columns, row) if variable is not None]
             variables.keep(found)
             if writer is None or writer.closed:
@@ -191,7 +191,7 @@ class UserVariableReads:
             columns: list[Column] = []
             [row] = await self._ask(writer, some, values_query(some), columns)
             if not has_counts:
-                self._earlier.note_counts(row[0], row[1])
+                self._diagnostics.note_counts(row[0], row[1])
                 has_counts = True
             found = read_values(some, columns, row)
             short = [name for name, variable in zip(some, found, strict=True) if variable is not None]
@@ -255,7 +255,7 @@ class UserVariableReads:
             variables.on_unlisted()
             return False
         [(role, *counts), *rows], _, *others = results
-        self._earlier.note_counts(*counts)
+        self._diagnostics.note_counts(*counts)
         self._settings.on_role(writer, role)
         if misreports:
             writer.keep_misreported(others.pop(0)[0])

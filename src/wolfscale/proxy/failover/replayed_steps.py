@@ -180,7 +180,7 @@ class ReplayedSteps:
             await self._inquiry.run(*statements)
         await self._close_prepared()
         if self._inquiry.counts is not None:
-            context.earlier.note_counts(*self._inquiry.counts)
+            context.diagnostics.note_counts(*self._inquiry.counts)
         context.journal.note_applied(writer)
         writer.profiles = context.facts.profiles
         context.exchange.connection = writer
@@ -238,11 +238,14 @@ class ReplayedSteps:
             raise ReplayFailed("a statement has an effect outside the transaction")
         if tracker.schema is not None:
             self._journal.add_schema(tracker.schema)
-        earlier = self._context.earlier
-        if self._inquiry.counts is not None and earlier.found_rows is writer:
-            earlier.found_rows, earlier.only = self._lost, None  # the proxy's queries have overwritten it
+        diagnostics = self._context.diagnostics
+        if self._inquiry.counts is not None and diagnostics.found_rows is writer:
+            diagnostics.found_rows, diagnostics.only = (
+                self._lost,
+                None,
+            )  # the proxy's queries have overwritten it
         self._inquiry.counts = None
-        earlier.note(writer, step.statement)
+        diagnostics.note(writer, step.statement)
         return step.summarize(checksum)
 
     async def _to_prepare(self, step: Step) -> Prepared:

@@ -160,9 +160,9 @@ class Deferral:
 
     def _ok(self, connection: BackendConnection, session_data: bytes = b"") -> bytes:
         self._context.exchange.connection = connection
-        earlier = self._context.earlier
-        if connection is not earlier.only:
-            earlier.note_unseen(connection)
+        diagnostics = self._context.diagnostics
+        if connection is not diagnostics.only:
+            diagnostics.note_unseen(connection)
         return ok_packet(self._context.settings.status, self._capabilities, session_data)
 
 

@@ -168,7 +168,7 @@ class QueryHandler:
         has_counts = False
         read, short = sql, await shortened(sql, settings.mode, settings.character_set)
         if mentions_counts(short):
-            await context.earlier.gather(await self._classify(sql, short))
+            await context.diagnostics.gather(await self._classify(sql, short))
         if context.user_variable_reads.is_active:
             counted = await context.user_variable_reads.before(sql, short)
             has_counts = counted is not sql

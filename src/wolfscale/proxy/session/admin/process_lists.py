@@ -175,4 +175,4 @@ class ProcessLists:
                 await last.run((bytes((Command.QUERY,)) + signal.encode(),))
             except (ConnectionLost, ServerError):
                 return
-            self._context.earlier.note(last, _SIGNAL)
+            self._context.diagnostics.note(last, _SIGNAL)

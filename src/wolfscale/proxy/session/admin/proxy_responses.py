@@ -142,7 +142,7 @@ class ProxyResponses:
         if chosen.target is Target.CHOSEN:
             return self._context.facts.chosen_node, chosen.reason
         if chosen.target is Target.PREVIOUS:
-            knows = self._context.earlier.who_knows(statement.asks)
+            knows = self._context.diagnostics.who_knows(statement.asks)
             if (node := self._context.connections.chosen) is not None and knows is node.connection:
                 return node.name, chosen.reason
             return ("leader" if knows.leader else self._here), chosen.reason
