@@ -13,7 +13,7 @@ import trio
 from wolfscale.administration.leader_sessions import open_leader_sessions
 from wolfscale.config import Config, find_secret, parse_address
 from wolfscale.coordination.identity import node_account, peer_dialer
-from wolfscale.importing.target import RETRY_SECONDS, is_passing
+from wolfscale.importing.target import RETRY_SECONDS, is_transient
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.replication.mariadb.server.password_rules import query_unchecked
@@ -55,7 +55,7 @@ async def run_on_leader(config: Config, work: Callable[[Connection], Awaitable[S
                 break
             except (ConnectionLost, ServerError) as error:
                 give_up = min(give_up, trio.current_time() + WAIT_SECONDS)
-                if not is_passing(error) or trio.current_time() > give_up:
+                if not is_transient(error) or trio.current_time() > give_up:
                     raise
             await trio.sleep(RETRY_SECONDS)
 

@@ -9,7 +9,7 @@ from wolfscale.api.errors import ApiError
 NOT_SOUND = "not_sound"
 """A switchover fails with this word if the named member's data is worse than the leader's."""
 BUSY, NOT_CAUGHT_UP, UNDER_WAY = "busy", "not_caught_up", "under_way"
-PASSING = frozenset({BUSY, NOT_CAUGHT_UP, UNDER_WAY})
+TRANSIENT = frozenset({BUSY, NOT_CAUGHT_UP, UNDER_WAY})
 """A switchover that waits tries again after a failure with one of these words."""
 RETRY_SECONDS = 1.0
 

@@ -6,7 +6,7 @@ import trio
 import typer
 
 from wolfscale.api.client import Access, switch_over
-from wolfscale.api.switching import PASSING, RETRY_SECONDS, SwitchedOver, SwitchOverFailed
+from wolfscale.api.switching import RETRY_SECONDS, TRANSIENT, SwitchedOver, SwitchOverFailed
 from wolfscale.cli.common.configuration import ConfigOption
 from wolfscale.cli.common.endpoint import (
     AuthorityOption,
@@ -66,7 +66,7 @@ def _ask(url: str, to: str | None, credentials: Access, *, wait: bool) -> Switch
                     wait_seconds=0 if wait else None,
                 )
             except SwitchOverFailed as error:
-                if not wait or error.word not in PASSING:
+                if not wait or error.word not in TRANSIENT:
                     raise
                 if str(error) != told:
                     told = str(error)

@@ -15,7 +15,7 @@ from wolfscale.importing.from_mysql import COLLATIONS, sql_mode_of, translated
 from wolfscale.importing.grant_tables import account_of, named
 from wolfscale.importing.records import Events, locked, storing
 from wolfscale.importing.source import SESSION, is_mysql
-from wolfscale.importing.target import Target, is_passing, on_leader
+from wolfscale.importing.target import Target, is_transient, on_leader
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.error_numbers import Errno
@@ -133,7 +133,7 @@ async def copy_events(source: Connection, target: Target, databases: Sequence[st
             try:
                 await _change(target, cluster, name, ours, theirs, is_from_mysql=is_mysql(source))
             except (ServerError, ImportFailed) as error:
-                if is_passing(error):
+                if is_transient(error):
                     raise
                 raise ImportFailed(
                     f"the event {quoted(name)} cannot be copied: {error}; change or drop it on the source"

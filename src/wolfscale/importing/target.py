@@ -13,7 +13,7 @@ from wolfscale.mysql.errors import ConnectionLost, ServerError
 
 RETRY_SECONDS = 0.2
 
-_PASSING = frozenset(
+_TRANSIENT = frozenset(
     {
         Errno.CONNECTION_KILLED,
         Errno.LOCK_DEADLOCK,
@@ -65,18 +65,18 @@ class Target(Protocol):
         """
 
 
-def is_passing(error: BaseException) -> bool:
+def is_transient(error: BaseException) -> bool:
     """Return whether an error comes from a lock or a change of leader, so that another attempt may work."""
-    return isinstance(error, ConnectionLost) or (isinstance(error, ServerError) and error.errno in _PASSING)
+    return isinstance(error, ConnectionLost) or (isinstance(error, ServerError) and error.errno in _TRANSIENT)
 
 
 async def on_leader(target: Target, work: Callable[[Connection], Awaitable[_Result]]) -> _Result:
-    """Run idempotent work in a new session on the leader, and again after each passing error."""
+    """Run idempotent work in a new session on the leader, and again after each transient error."""
     while True:
         try:
             async with await target.connect() as connection:
                 return await work(connection)
         except (ConnectionLost, ServerError) as error:
-            if not is_passing(error):
+            if not is_transient(error):
                 raise
         await trio.sleep(RETRY_SECONDS)

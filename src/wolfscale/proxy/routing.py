@@ -169,7 +169,9 @@ def route(
         wait = wait_for_leader(statement, facts, view)
         # Only the response would tell the value of a statement's own `wsrep_sync_wait`.
         confirms = (
-            bool(statement.passing) and statement.kind is Kind.OTHER and has_own_mask(statement.passing)
+            bool(statement.statement_scoped)
+            and statement.kind is Kind.OTHER
+            and has_own_mask(statement.statement_scoped)
         )
         if view.is_leader and statement.evaluates and not (confirms or is_confirmed):
             confirms = _may_be_deposed(statement, consistency.now, views)

@@ -97,7 +97,7 @@ def test_traits_at_the_end_of_long_sql_are_kept() -> None:
         ("XA PREPARE 'x'", "prepares"),
         ("USE a", "schema"),
         ("SET time_zone = '+01:00'", "assignments"),
-        ("SET STATEMENT sql_mode = '' FOR DO 1", "passing"),
+        ("SET STATEMENT sql_mode = '' FOR DO 1", "statement_scoped"),
     ],
 )
 def test_wrapped_statement_keeps_its_effect_on_the_session(sql: str, field: str) -> None:

@@ -17,7 +17,7 @@ from wolfscale.replication.mariadb.database import Database
 
 TERM = 7
 LIMIT_SECONDS = 60.0
-PASSING_ERRNOS = ("0", "2003", "2013")
+TRANSIENT_ERRNOS = ("0", "2003", "2013")
 """No error, or one of a connection that the replica opens again."""
 USER, PASSWORD = "feeder", "s3cret"
 
@@ -111,7 +111,7 @@ async def applied(server: ScratchMariaDB, sequence: int) -> None:
             errors = {
                 name: value
                 for name, value in status.items()
-                if "Errno" in name and value not in PASSING_ERRNOS
+                if "Errno" in name and value not in TRANSIENT_ERRNOS
             }
             assert not errors, f"{errors} {status['Last_IO_Error']} {status['Last_SQL_Error']}"
     raise AssertionError(f"sequence {sequence} was not applied in time")

@@ -13,8 +13,8 @@ from wolfscale.api.switching import (
     BUSY,
     NOT_CAUGHT_UP,
     NOT_SOUND,
-    PASSING,
     RETRY_SECONDS,
+    TRANSIENT,
     UNDER_WAY,
     SwitchedOver,
     SwitchOverFailed,
@@ -114,7 +114,7 @@ class SwitchOvers:
         started = trio.current_time()
         call = Call(to=to, accept_damage=accept_damage)
         outcome = await self._ask(SWITCH_OVER if wait_seconds is None else WHEN_IDLE, call)
-        while outcome.word in PASSING and trio.current_time() < started + (wait_seconds or 0):
+        while outcome.word in TRANSIENT and trio.current_time() < started + (wait_seconds or 0):
             await trio.sleep(RETRY_SECONDS)
             outcome = await self._ask(WHEN_IDLE, call)
         if outcome.word:

@@ -9,7 +9,7 @@ from wolfscale.importing.check.servers import Server, rows_of
 from wolfscale.importing.copy.catalog import Kind, Name, objects_in, show_create
 from wolfscale.importing.errors import ImportFailed
 from wolfscale.importing.from_mysql import sql_mode_of, translated
-from wolfscale.importing.target import Target, is_passing
+from wolfscale.importing.target import Target, is_transient
 from wolfscale.mysql.catalog import Catalog, TableStatus
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.error_numbers import Errno
@@ -217,7 +217,7 @@ async def _refusal(
     except ImportFailed as error:
         return Finding(f"the cluster refuses a statement ({error}) in", _CHANGE_IT)
     except ServerError as error:
-        if is_passing(error):
+        if is_transient(error):
             raise
         if error.errno not in _NOT_THERE_YET:
             problem = f"the cluster's MariaDB responds with error {error.errno} to the definition of"

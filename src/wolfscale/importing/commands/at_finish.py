@@ -23,7 +23,7 @@ from wolfscale.importing.errors import ImportFailed
 from wolfscale.importing.keys import unsealed
 from wolfscale.importing.records import Plan, State, read_state, storing
 from wolfscale.importing.source import is_mysql
-from wolfscale.importing.target import Target, is_passing, on_leader
+from wolfscale.importing.target import Target, is_transient, on_leader
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.literals import literal
@@ -89,7 +89,7 @@ async def copy_unfollowed(cluster: Cluster, plan: Plan, say: Callable[[str], Non
 
 
 def _failure(plan: Plan, table: TableName, error: BaseException) -> BaseException:
-    if is_passing(error) or not isinstance(error, WolfScaleError):
+    if is_transient(error) or not isinstance(error, WolfScaleError):
         return error
     advice = "The source is still followed: fix the cause, and run `wolfscale import finish` again"
     return ImportFailed(f"{table} was not copied: {error}" + ("" if plan.is_dump else f". {advice}"))

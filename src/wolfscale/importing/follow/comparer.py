@@ -20,7 +20,7 @@ from wolfscale.importing.source import (
     open_snapshots,
     release_locks_early,
 )
-from wolfscale.importing.target import Target, is_passing
+from wolfscale.importing.target import Target, is_transient
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.errors import ProtocolError, ServerError
 
@@ -56,7 +56,7 @@ async def keep_compared(
         except (Outdated, SourceUnavailable, ProtocolError, ServerError) as error:
             if times := failures.times(str(error)):
                 log.info("the comparison with the source is interrupted", reason=str(error), times=times)
-            if isinstance(error, ServerError) and not is_passing(error):
+            if isinstance(error, ServerError) and not is_transient(error):
                 failed = Comparison(differing=(f"the comparison has failed: {error}",), ended_at=time.time())
                 await _store(records, await _stored(records), failed)
 

@@ -12,7 +12,7 @@ from wolfscale.importing.errors import ImportFailed, StatementStop
 from wolfscale.importing.follow.statements import Query, created_routine
 from wolfscale.importing.follow.transactions import Transactions
 from wolfscale.importing.records import Attempt
-from wolfscale.importing.target import Target, is_passing
+from wolfscale.importing.target import Target, is_transient
 from wolfscale.mysql.binlog.gtid import parse_gtid_position
 from wolfscale.mysql.binlog.status_variables import Variable
 from wolfscale.mysql.changed_tables import changed_tables
@@ -79,7 +79,7 @@ class Definitions:
             except ServerError as error:
                 if error.errno in (Errno.LOCK_WAIT_TIMEOUT, Errno.LOCK_DEADLOCK):
                     await self._transactions.commit(attempt=None)
-                if is_passing(error):
+                if is_transient(error):
                     raise
                 raise StatementStop(f"the source's DDL has failed on the cluster: {error}") from error
 

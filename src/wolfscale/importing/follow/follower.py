@@ -20,7 +20,7 @@ from wolfscale.importing.follow.transactions import Transactions
 from wolfscale.importing.keys import unsealed
 from wolfscale.importing.records import Applied, Phase, State, Trouble, locked, read_state, storing
 from wolfscale.importing.source import Position, Source, is_mysql
-from wolfscale.importing.target import Target, is_passing, on_leader
+from wolfscale.importing.target import Target, is_transient, on_leader
 from wolfscale.mysql.binlog.errors import BinlogError
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.errors import ProtocolError, RemoteProtocolError, ServerError
@@ -150,7 +150,7 @@ def trouble_of(error: BaseException) -> Trouble | None:
         return Trouble(reason=str(error), has_stopped=True)
     if isinstance(error, BinlogError | RemoteProtocolError):
         return Trouble(reason=f"the source's binary log cannot be read: {error}", has_stopped=True)
-    if isinstance(error, ServerError) and not is_passing(error):
+    if isinstance(error, ServerError) and not is_transient(error):
         return Trouble(
             reason=f"the source's changes do not fit the cluster's data: {error}", has_stopped=True
         )

@@ -407,11 +407,11 @@ class BackendConnection:
             return []
         return text_rows(received, self.capabilities, definitions)[:MAX_ROWS]
 
-    def note_changes(self, passing: frozenset[bytes] = frozenset()) -> dict[bytes, bytes]:
+    def note_changes(self, statement_scoped: frozenset[bytes] = frozenset()) -> dict[bytes, bytes]:
         """Store the tracked variables that the last response reported.
 
         Args:
-            passing: the variables to ignore, because their values held for that statement only.
+            statement_scoped: the variables to ignore, because their values held for that statement only.
 
         Returns:
             The stored variables, under the names that the server reported.
@@ -419,7 +419,7 @@ class BackendConnection:
         if self.tracker.changes is None:
             return {}
         reported = self.tracker.changes.variables
-        lasting = {name: value for name, value in reported.items() if name not in passing}
+        lasting = {name: value for name, value in reported.items() if name not in statement_scoped}
         self.keep_variables(lasting)
         if b"autocommit" in reported and not self.reports_each_option:
             for name in CHECKS:

@@ -125,7 +125,7 @@ class Freshness:
         Raises:
             Unconfirmed: no majority confirms the leader.
         """
-        if (chosen := self._route(read)).confirms and has_own_mask(read.passing):
+        if (chosen := self._route(read)).confirms and has_own_mask(read.statement_scoped):
             await self._confirm()
         elif chosen.confirms:
             await self._confirmed(read)

@@ -54,7 +54,7 @@ class ZoneChecks:
         """Return whether a statement that the relay could send is known to need no check."""
         if not statement.may_write:
             return True
-        if _ZONE in statement.passing:
+        if _ZONE in statement.statement_scoped:
             return False
         zone, view = connection.variables.get(_ZONE, b"").decode("latin-1"), self._backends.views.current
         if zone == view.time_zone or not zone:

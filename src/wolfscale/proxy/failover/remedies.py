@@ -65,7 +65,9 @@ class Loss(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def is_logged_change(self) -> bool:
         """Return whether the statement is DML or DDL that can be recognized in the log."""
-        return (self.statement.kind is Kind.WRITE or self.statement.defines) and not self.statement.passing
+        return (
+            self.statement.kind is Kind.WRITE or self.statement.defines
+        ) and not self.statement.statement_scoped
 
     @property
     def is_alone(self) -> bool:

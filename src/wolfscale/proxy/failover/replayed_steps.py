@@ -233,7 +233,7 @@ class ReplayedSteps:
         while not (tracker.done or tracker.awaiting_client):
             data = await writer.packets.receive_raw()
             checksum.feed(data[: tracker.feed(data)])
-        writer.note_changes(step.statement.passing)
+        writer.note_changes(step.statement.statement_scoped)
         if tracker.awaiting_client or tracker.gtid or writer.forbidden_changes:
             raise ReplayFailed("a statement has an effect outside the transaction")
         if tracker.schema is not None:

@@ -139,7 +139,7 @@ def _combine(classified: list[Statement], tokens: Tokens, mode: LexerMode, node_
         releases=classified[-1].releases,
         # How the SQL parses in the other mode depends on its literals.
         cacheable=all(statement.cacheable for statement in classified) and not assigns_mode(assignments),
-        passing=frozenset().union(*(statement.passing for statement in classified))
+        statement_scoped=frozenset().union(*(statement.statement_scoped for statement in classified))
         - reported_names(assignments),
     )
 
@@ -300,12 +300,12 @@ def _classify_set(tokens: Sequence[Token], mode: LexerMode, node_account: str, *
         inner = _classify_one(tokens[position + 1 :], mode, node_account, parses=parses)
         settings = parse_assignments(tokens[2:position]) or ()
         if (inner.reads is not None or inner.unparsed) and settings and all(map(_only_limits, settings)):
-            return replace(inner, passing=reported_names(settings))
+            return replace(inner, statement_scoped=reported_names(settings))
         outer = Statement(
             kind=Kind.WRITE if inner.kind is Kind.WRITE else Kind.OTHER,
             reason="runs with its own settings (SET STATEMENT)",
             source=inner.source,
-            passing=reported_names(settings),
+            statement_scoped=reported_names(settings),
         )
         return running(outer, inner)
     if starts_with(tokens, ("SET", "SESSION", "AUTHORIZATION")):

@@ -20,7 +20,7 @@ def running(outer: Statement, inner: Statement) -> Statement:
         source=outer.source,
         effects=outer.effects | inner.effects,
         traits=outer.traits | inner.traits,
-        passing=outer.passing | inner.passing,
+        statement_scoped=outer.statement_scoped | inner.statement_scoped,
         cacheable=outer.cacheable and inner.cacheable,
         refusal=NESTED_KILL if inner.kill else inner.refusal,
         asks=Asked.NOTHING,

@@ -163,8 +163,8 @@ class Statement:
         sets_globals: whether it sets global variables, which must be sent to the other nodes.
         relayable: whether it can be sent to the leader without preparation and leaves no session state.
         head: a cache of the packets that started its last result set; not part of the classification.
-        passing: the variables, in lower case, that it sets only for itself (SET STATEMENT). MariaDB reports
-            the temporary value in the response, but not that the old value is restored.
+        statement_scoped: the variables, in lower case, that it sets only for itself (SET STATEMENT). MariaDB
+            reports the temporary value in the response, but not that the old value is restored.
         asks: the diagnostics of earlier statements that it reads.
         keeps_found_rows: whether it leaves FOUND_ROWS() unchanged.
         keeps_warnings: whether it leaves earlier warnings in place if it causes none.
@@ -205,7 +205,7 @@ class Statement:
     user_variables: frozenset[str] | None = None
     defines: bool = False
     tables: LoggedTables | None = None
-    passing: frozenset[bytes] = frozenset()
+    statement_scoped: frozenset[bytes] = frozenset()
     asks: Asked = Asked.NOTHING
     keeps_found_rows: bool = False
     keeps_warnings: bool = False

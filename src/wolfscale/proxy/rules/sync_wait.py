@@ -17,6 +17,6 @@ def covers_reads(mask: bytes | None) -> bool:
     return bool(int(mask or 0) & (_SELECT | _SHOW))
 
 
-def has_own_mask(passing: frozenset[bytes]) -> bool:
+def has_own_mask(statement_scoped: frozenset[bytes]) -> bool:
     """Return whether the variables of a SET STATEMENT include the mask."""
-    return not _REPORTED_NAMES.isdisjoint(passing)
+    return not _REPORTED_NAMES.isdisjoint(statement_scoped)

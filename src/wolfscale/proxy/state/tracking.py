@@ -125,7 +125,7 @@ class SettingsTracker:
         if changes is not None:
             if changes.schema is not None:
                 self.on_schema(connection, changes.schema)
-            variables = connection.note_changes(_passing(statement))
+            variables = connection.note_changes(_statement_scoped(statement))
             if b"autocommit" in variables and _may_set_misreported(connection, statement):
                 misreported, found_rows, row_count = await connection.ask_misreported()
                 variables |= misreported
@@ -359,12 +359,12 @@ def _may_set_misreported(connection: BackendConnection, statement: Statement) ->
     )
 
 
-def _passing(statement: Statement) -> frozenset[bytes]:
+def _statement_scoped(statement: Statement) -> frozenset[bytes]:
     """Return the variables that were changed only for the duration of a statement."""
     tables = statement.tables
     if tables is not None and tables.from_query and tables.alone:
-        return statement.passing | {b"sql_mode"}  # see `table_definitions.LOSSLESS`
-    return statement.passing
+        return statement.statement_scoped | {b"sql_mode"}  # see `table_definitions.LOSSLESS`
+    return statement.statement_scoped
 
 
 def _engine_of(connection: BackendConnection) -> str:

@@ -42,7 +42,7 @@ RETRY_SECONDS = 0.2
 FRESH_SECONDS = 60.0
 """A small table that was compared ahead of its turn counts as equal for this long."""
 
-PASSING_ERRNOS = frozenset(
+TRANSIENT_ERRNOS = frozenset(
     {Errno.LOCK_WAIT_TIMEOUT, Errno.LOCK_DEADLOCK, Errno.TABLE_DEF_CHANGED, Errno.QUERY_INTERRUPTED}
 )
 """These errors come from other sessions' locks and DDL, and say nothing about the data."""
@@ -396,7 +396,7 @@ class Comparison:
             try:
                 sequence, found = await self._at_one_position(locked, read)
             except ServerError as error:
-                if error.errno not in PASSING_ERRNOS:
+                if error.errno not in TRANSIENT_ERRNOS:
                     raise
                 reason = "other sessions keep it locked, or wait for it"
                 continue
@@ -429,7 +429,7 @@ class Comparison:
                     if member.name not in self._corrupt:
                         results[member.name] = await read(member.reader)
             except ServerError as error:
-                if error.errno in PASSING_ERRNOS:
+                if error.errno in TRANSIENT_ERRNOS:
                     raise
                 results[member.name] = error.errno
             with self._reading(member):

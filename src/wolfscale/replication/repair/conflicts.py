@@ -28,7 +28,11 @@ from wolfscale.replication.errors import DatabaseUnavailable
 from wolfscale.replication.log.group_reader import GroupReader, LoggedGroup
 from wolfscale.replication.log.group_tables import group_tables
 from wolfscale.replication.mariadb.replica.applier_limits import lift_limits
-from wolfscale.replication.mariadb.replica.replica_errors import PASSING_ERRNOS, RETRY_SECONDS, ReplicaBroken
+from wolfscale.replication.mariadb.replica.replica_errors import (
+    RETRY_SECONDS,
+    TRANSIENT_ERRNOS,
+    ReplicaBroken,
+)
 from wolfscale.replication.members.damage import DEFINITIONS
 from wolfscale.replication.members.notice import Cause
 from wolfscale.replication.recovery.boot import move
@@ -73,7 +77,7 @@ class Conflicts:
             try:
                 await _Batch(context, reader, groups, self._saved, report).run()
             except ServerError as error:
-                if error.errno not in PASSING_ERRNOS or not applier.is_attached:
+                if error.errno not in TRANSIENT_ERRNOS or not applier.is_attached:
                     raise
                 if times := self._repetition.times(error.errno):
                     log.warning("replica stopped, trying again", errno=error.errno, times=times)

@@ -15,7 +15,7 @@ from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.error_numbers import is_corruption
 from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.mysql.literals import identifier
-from wolfscale.replication.comparison.comparison import PASSING_ERRNOS
+from wolfscale.replication.comparison.comparison import TRANSIENT_ERRNOS
 from wolfscale.replication.comparison.reader import (
     LocalReader,
     Reader,
@@ -126,7 +126,7 @@ class CorruptionChecks:
             try:
                 await _read_whole(reader, table)
             except ServerError as error:
-                return None if error.errno in PASSING_ERRNOS else is_corruption(error.errno, error.message)
+                return None if error.errno in TRANSIENT_ERRNOS else is_corruption(error.errno, error.message)
         return False
 
 

@@ -10,7 +10,7 @@ from wolfscale import logs
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.errors import ServerError
 from wolfscale.mysql.mariadb_versions import series_of
-from wolfscale.replication.comparison.comparison import PASSING_ERRNOS, is_redefined
+from wolfscale.replication.comparison.comparison import TRANSIENT_ERRNOS, is_redefined
 from wolfscale.replication.comparison.definitions import STATEMENT_TABLES, reached_by_cascades
 from wolfscale.replication.comparison.reader import ReaderLost, on_each, rows_of
 from wolfscale.replication.comparison.remote import RemoteReader
@@ -126,7 +126,7 @@ class OwnCopies:
                         )
                 return True
         except (ReaderLost, ServerError) as error:
-            if isinstance(error, ServerError) and error.errno in PASSING_ERRNOS:
+            if isinstance(error, ServerError) and error.errno in TRANSIENT_ERRNOS:
                 raise
             log.info("a third member cannot be asked", member=peer.name, table=str(table.name))
             return None

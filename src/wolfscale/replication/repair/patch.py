@@ -21,7 +21,7 @@ from wolfscale.mysql.errors import ServerError
 from wolfscale.mysql.generated_columns import IN_GLOBAL_ZONE, staging
 from wolfscale.mysql.literals import identifier
 from wolfscale.net.frames import HEADER
-from wolfscale.replication.comparison.comparison import PASSING_ERRNOS
+from wolfscale.replication.comparison.comparison import TRANSIENT_ERRNOS
 from wolfscale.replication.comparison.definitions import (
     Definition,
     as_far_as,
@@ -160,7 +160,7 @@ class Patch:
         try:
             await alter_locally(self.database, name, REBUILD)
         except ServerError as error:
-            if error.errno not in PASSING_ERRNOS:  # not every table can be rebuilt in place
+            if error.errno not in TRANSIENT_ERRNOS:  # not every table can be rebuilt in place
                 self.corrupt.add(name)
             raise
 
@@ -181,7 +181,7 @@ class Patch:
         try:
             return await read_definition(self.local, name)
         except ServerError as error:
-            if error.errno in PASSING_ERRNOS:
+            if error.errno in TRANSIENT_ERRNOS:
                 raise
             [files] = await read_files(self.local, [name]) if name.name else [None]
             return Definition(statement="", files=files)  # a table that does not open equals no other
@@ -353,7 +353,7 @@ class Patch:
                 await self._save(table, "TRUE")
         except ServerError as error:
             # What a damaged table does not give cannot be saved, and is no reason to keep the table.
-            if error.errno in PASSING_ERRNOS:
+            if error.errno in TRANSIENT_ERRNOS:
                 raise
 
     async def _save_files(self, name: TableName, found: Definition) -> None:

@@ -15,7 +15,7 @@ import trio
 from wolfscale import logs
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.errors import ServerError
-from wolfscale.replication.comparison.comparison import PASSING_ERRNOS, is_redefined
+from wolfscale.replication.comparison.comparison import TRANSIENT_ERRNOS, is_redefined
 from wolfscale.replication.comparison.definitions import (
     STATEMENT_TABLES,
     as_shown,
@@ -174,7 +174,7 @@ class Repair:
                 try:
                     found = await read_definition(reader, name)
                 except ServerError as error:
-                    return error if error.errno in PASSING_ERRNOS else error.errno
+                    return error if error.errno in TRANSIENT_ERRNOS else error.errno
                 if found is None or not has_files:
                     return comparable(as_shown(found))
                 # DDL on a table has put it in doubt by name. If any other one differs only in its file, this
@@ -211,7 +211,7 @@ class Repair:
         if await self._is_redefined(unit, before):
             self._disturbed[unit[0]] += trio.current_time() < began + BRIEF_SECONDS
             return ""
-        if not errno or errno in PASSING_ERRNOS:
+        if not errno or errno in TRANSIENT_ERRNOS:
             return ""
         if self._keeps is not None and not any(self._failed_patches[name] for name in unit):
             # A last resort may have left the leader with a table that does not even open.
@@ -288,7 +288,7 @@ class Repair:
                 await patch.run()
             except ServerError as error:
                 name = patch.changed[0]
-                self._failed_patches[name] += error.errno not in PASSING_ERRNOS
+                self._failed_patches[name] += error.errno not in TRANSIENT_ERRNOS
                 if self._failed_patches[name] >= MAX_FAILED_PATCHES:
                     raise BeyondRepair(f"{name} gives error {error.errno}") from None
                 raise

@@ -17,7 +17,7 @@ from wolfscale.mysql.client import Connection
 from wolfscale.mysql.error_numbers import Errno, is_corruption
 from wolfscale.mysql.errors import ServerError
 from wolfscale.replication.mariadb.database import Database
-from wolfscale.replication.mariadb.replica.replica_errors import OF_THE_TABLE, PASSING_ERRNOS, ReplicaBroken
+from wolfscale.replication.mariadb.replica.replica_errors import OF_THE_TABLE, TRANSIENT_ERRNOS, ReplicaBroken
 from wolfscale.replication.members.notice import Cause
 from wolfscale.replication.repair.displaced_rows import DisplacedRows
 
@@ -98,7 +98,7 @@ class RowApplier:
         except BinlogError:
             await self._leave_out(table)
         except ServerError as error:
-            if error.errno in PASSING_ERRNOS - OF_THE_TABLE:
+            if error.errno in TRANSIENT_ERRNOS - OF_THE_TABLE:
                 raise
             if is_corrupt := is_corruption(error.errno, error.message):
                 await self._report(Cause.CORRUPTION, [table])

@@ -34,7 +34,9 @@ _HEAD = re.compile(
     rf"(?:({_NAME}) \. )?({_NAME}) ",
     re.IGNORECASE,
 )
-_STEP = other_statement("a definer's grants", intent=True, may_write=True, passing=frozenset({b"sql_mode"}))
+_STEP = other_statement(
+    "a definer's grants", intent=True, may_write=True, statement_scoped=frozenset({b"sql_mode"})
+)
 # In ORACLE, GRANT knows packages and creates no account. An account that may not grant gets 1370.
 # GRANT clears the warnings, so the first is raised again; the CAST makes it a note or a warning.
 _RUN = b"SET STATEMENT sql_mode=ORACLE,max_statement_time=0 FOR EXECUTE IMMEDIATE x'%b'"

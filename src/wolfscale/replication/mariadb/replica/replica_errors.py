@@ -17,7 +17,7 @@ RETRY_SECONDS = 2.0
 MAX_RETRIES = 10
 """A row change that has failed this often in a row leads to a repair."""
 
-PASSING_ERRNOS = frozenset(
+TRANSIENT_ERRNOS = frozenset(
     {
         Errno.DISK_FULL,
         Errno.ERROR_ON_WRITE,
@@ -135,7 +135,7 @@ def passes(status: ReplicaStatus) -> bool:
         return False
     if status.sql_errno or (status.sql_error and not status.sql_running):
         return (
-            errno in PASSING_ERRNOS
+            errno in TRANSIENT_ERRNOS
             or errno == Errno.SLAVE_RELAY_LOG_READ_FAILURE
             or _NO_ROOM_FOR_INDEX in message
         )

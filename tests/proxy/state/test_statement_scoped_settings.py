@@ -51,7 +51,7 @@ async def test_session_reads_on_in_its_own_sql_mode(servers: Pair, sql: str, mod
         await proxy.run(client, proxy)
 
 
-async def test_mode_that_is_set_behind_a_passing_one_stays(servers: Pair) -> None:
+async def test_mode_that_is_set_behind_a_statement_scoped_one_stays(servers: Pair) -> None:
     def client(proxy: Cluster) -> None:
         with proxy.connect(client_flag=CLIENT.MULTI_STATEMENTS) as connection, connection.cursor() as cursor:
             cursor.execute(
