@@ -23,7 +23,7 @@ def run(*arguments: str) -> int:
 
 
 def events(
-    index: int, term: int, sequence: int, *, number: int = 0, last: bool = True, plain: bool = True
+    index: int, term: int, sequence: int, *, number: int = 0, last: bool = True, transactional: bool = True
 ) -> Record:
     data = encode_fragment(
         Fragment(
@@ -31,7 +31,7 @@ def events(
             flags2=0,
             number=number,
             is_last=last,
-            plain=last and plain,
+            transactional=last and transactional,
             file="bin.000001" if last else "",
             end_position=4711 if last else 0,
             format=FORMAT if number == 0 else None,
@@ -55,7 +55,7 @@ def log(tmp_path: Path) -> Path:
             events(4, 1, 2, last=False),
         ]
     )
-    wal.append([events(4, 2, 2, plain=False), events(5, 2, 3, last=False), events(6, 2, 3, number=1)])
+    wal.append([events(4, 2, 2, transactional=False), events(5, 2, 3, last=False), events(6, 2, 3, number=1)])
     wal.close()
     return tmp_path
 

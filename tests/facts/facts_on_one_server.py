@@ -11,7 +11,7 @@ from wolfscale.errors import WolfScaleError
 from wolfscale.mysql.binlog.gtid import Gtid
 from wolfscale.mysql.client import DEFAULT_CAPABILITIES, Connection
 from wolfscale.mysql.errors import ServerError
-from wolfscale.replication.feed.dump import NotPlainHook
+from wolfscale.replication.feed.dump import NonTransactionalHook
 from wolfscale.replication.feed.feed import Feed
 from wolfscale.replication.mariadb.database import Database
 from wolfscale.replication.mariadb.server.process import Account
@@ -53,10 +53,16 @@ async def capturing_primary(*statements: str, term: int = 5) -> AsyncIterator[tu
 
 @asynccontextmanager
 async def following(
-    node: Node, before: NotPlainHook | None = None, after: NotPlainHook | None = None
+    node: Node, before: NonTransactionalHook | None = None, after: NonTransactionalHook | None = None
 ) -> AsyncIterator[None]:
     """Have the node's booted server replicate from a feed of the node's log."""
-    feed = Feed(node.log, user="feeder", password=PASSWORD, before_not_plain=before, after_not_plain=after)
+    feed = Feed(
+        node.log,
+        user="feeder",
+        password=PASSWORD,
+        before_non_transactional=before,
+        after_non_transactional=after,
+    )
     async with node.database.applier.running(), trio.open_nursery() as nursery:
         await nursery.start(feed.run)
         host, port = await feed.wait_listening()

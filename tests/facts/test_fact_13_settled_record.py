@@ -94,7 +94,7 @@ async def test_fact_16_torn_replication_files_do_not_stop_a_recovery() -> None:
 
 
 @pytest.mark.parametrize("moment", ["before it is sent", "after it is applied"])
-async def test_fact_16_replica_killed_in_a_group_that_is_not_plain_is_cloned(moment: str) -> None:
+async def test_fact_16_replica_killed_in_a_group_that_is_non_transactional_is_cloned(moment: str) -> None:
     async with capturing_primary() as (donor, primary), fresh_node() as node:
         node.log = donor.log
         await node.boot()
@@ -105,7 +105,7 @@ async def test_fact_16_replica_killed_in_a_group_that_is_not_plain_is_cloned(mom
         reached = trio.Event()
 
         async def before(gtid: Gtid, index: int) -> None:
-            await settler.before_not_plain(gtid, index)
+            await settler.before_non_transactional(gtid, index)
             if gtid == made and moment == "before it is sent":
                 reached.set()
                 await trio.sleep_forever()
@@ -115,7 +115,7 @@ async def test_fact_16_replica_killed_in_a_group_that_is_not_plain_is_cloned(mom
                 await applied(node.database, gtid)
                 reached.set()
                 await trio.sleep_forever()
-            await settler.after_not_plain(gtid, index)
+            await settler.after_non_transactional(gtid, index)
 
         async with following(node, before, after):
             with trio.fail_after(60):
@@ -139,7 +139,7 @@ async def test_fact_16_intent_mark_is_on_the_disk_before_the_statement_and_alone
         assert "DDL-in-progress marker" in str(outcome)
 
 
-async def test_fact_16_full_durability_keeps_the_rule_about_what_is_not_plain(
+async def test_fact_16_full_durability_keeps_the_rule_about_what_is_non_transactional(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     full = replace(single_server.OPTIONS, durability=Durability.FULL)

@@ -1,4 +1,4 @@
-"""Each kind of statement whose group is no plain transaction, and what must exist before it."""
+"""Each kind of statement whose group is non-transactional, and what must exist before it."""
 
 from tests.support.seeds import CHAOS
 

@@ -104,8 +104,8 @@ class Member:
             self.view,
             user=FEED_LOGIN.user,
             password=FEED_LOGIN.password,
-            before_not_plain=self._before_not_plain,
-            after_not_plain=self._after_not_plain,
+            before_non_transactional=self._before_non_transactional,
+            after_non_transactional=self._after_non_transactional,
         )
         self.lifecycle = Lifecycle(
             cluster=self,
@@ -120,15 +120,15 @@ class Member:
             bootstraps=lambda: False,
         )
 
-    async def _before_not_plain(self, gtid: Gtid, index: int) -> None:
-        await self.lifecycle.feed_barriers.before_not_plain(gtid, index)
+    async def _before_non_transactional(self, gtid: Gtid, index: int) -> None:
+        await self.lifecycle.feed_barriers.before_non_transactional(gtid, index)
         if self._after_mark is not None and index > self._hooked_after:
             await self._after_mark(self)
 
-    async def _after_not_plain(self, gtid: Gtid, index: int) -> None:
+    async def _after_non_transactional(self, gtid: Gtid, index: int) -> None:
         if self._before_settling is not None and index > self._hooked_after:
             await self._before_settling(self)
-        await self.lifecycle.feed_barriers.after_not_plain(gtid, index)
+        await self.lifecycle.feed_barriers.after_non_transactional(gtid, index)
 
     # Its life
 

@@ -1,4 +1,4 @@
-"""A follower is killed while it applies a group that is no plain transaction, and rejoins equal."""
+"""A follower is killed while it applies a group that is non-transactional, and rejoins equal."""
 
 import pytest
 import trio

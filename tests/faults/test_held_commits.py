@@ -31,7 +31,7 @@ async def test_primary_killed_with_commits_held_at_each_stage_rejoins_equal() ->
             for stage in stages[:CYCLES]:
                 await _cycle(rig, workload, stage, chance)
                 await _check(rig, workload)
-        # Nothing but plain transactions was under way, so that recovery was exact each time.
+        # Nothing but transactional groups was under way, so that recovery was exact each time.
         assert [reason for member in rig.members.values() for reason in member.clone_reasons] == []
 
 

@@ -1,4 +1,4 @@
-"""The primary loses power right after a statement that is no plain transaction was sent: the mark says clone.
+"""The primary loses power right after a statement that is non-transactional was sent: the mark says clone.
 
 The power cut takes the end of the binlog with it, and the group never reached the log: often nothing but the
 intent mark, which was on the disk before the statement was sent, knows that there was one.

@@ -124,7 +124,7 @@ async def test_follower_killed_while_worker_threads_apply_goes_on_from_its_exact
             await assert_equal_without_a_clone(rig)
 
 
-async def test_what_is_no_plain_transaction_meets_no_worker_thread() -> None:
+async def test_what_is_non_transactional_meets_no_worker_thread() -> None:
     chance = chance_from(SEED)
     async with busy_rig() as (rig, follower):
         await rig.on_leader(*SETUP)

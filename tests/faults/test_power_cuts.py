@@ -39,7 +39,7 @@ async def test_power_cuts_of_leader_and_follower_under_load_lose_nothing() -> No
                 await _cut_leader(disks, workload, chance)
                 await _cut_follower(disks, workload, chance)
             await _cut_everybody(disks, workload, chance)
-        # Nothing but plain transactions was under way, so that recovery was exact each time.
+        # Nothing but transactional groups was under way, so that recovery was exact each time.
         assert disks.clones() == []
 
 
@@ -115,7 +115,7 @@ async def test_power_cuts_of_everybody_during_ddl_need_no_hand() -> None:
 def _run_ddl(
     disks: DiskCluster, number: int, turn: int, began: threading.Event, cut: threading.Event
 ) -> None:
-    """Run through a node's proxy what is no plain transaction, until the power is gone; blocks."""
+    """Run through a node's proxy what is non-transactional, until the power is gone; blocks."""
     try:
         connection = connect(disks.cluster.node(number).mysql_port)
     except pymysql.MySQLError as error:

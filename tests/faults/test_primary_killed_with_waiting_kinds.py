@@ -1,4 +1,4 @@
-"""The primary is killed while a statement that is no plain transaction waits: never a silent difference.
+"""The primary is killed while a statement that is non-transactional waits: never a silent difference.
 
 Either the recovered server, given the rest of the log, holds exactly what an untouched replica holds, or the
 decision is to clone it.

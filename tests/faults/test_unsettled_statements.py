@@ -70,10 +70,10 @@ async def die_after(rig, monkeypatch, statements):
             await session.query(statement)
         async with trio.open_nursery() as nursery:
             # The node's own transactions must not be the ones that wait.
-            with member.lifecycle.not_plain_captured.calling(lambda: rig.log.hold(Stage.COMMITTED)):
-                captured = member.lifecycle.statistics.capture.not_plain
+            with member.lifecycle.non_transactional_captured.calling(lambda: rig.log.hold(Stage.COMMITTED)):
+                captured = member.lifecycle.statistics.capture.non_transactional
                 nursery.start_soon(run_until_killed, session, last)
-                await rig.until(lambda: member.lifecycle.statistics.capture.not_plain > captured)
+                await rig.until(lambda: member.lifecycle.statistics.capture.non_transactional > captured)
                 await rig.until(lambda: rig.log.commit_index > rig.log.acknowledged_index)
             member.kill()
             rig.log.depose()
@@ -127,7 +127,7 @@ async def test_generated_xa_transactions_end_as_on_a_plain_server(monkeypatch):
     setup = "CREATE DATABASE app; CREATE TABLE app.t (n INT PRIMARY KEY)"
     steps = xa_steps(chance := chance_from(SEED))
 
-    async def on_plain(step):
+    async def on_transactional(step):
         async with await plain.database.connect() as session:
             for statement in step.split(";"):
                 await session.query(statement)
@@ -135,14 +135,14 @@ async def test_generated_xa_transactions_end_as_on_a_plain_server(monkeypatch):
     async with running_rig(members=1) as rig, fresh_node() as plain:
         await plain.boot()
         await rig.on_leader(*setup.split(";"))
-        await on_plain(setup)
+        await on_transactional(setup)
         for _ in range(2 * CRASHES):
             drawn = list(itertools.islice(steps, chance.randint(1, 6)))
             while "XA" not in drawn[-1]:
                 drawn.append(next(steps))
             member = await die_after(rig, monkeypatch, drawn)
             for step in drawn:
-                await on_plain(step)
+                await on_transactional(step)
             for query in ("SELECT n FROM app.t", "XA RECOVER"):
                 found, wanted = await member.database.query(query), await plain.database.query(query)
                 assert sorted(found.rows) == sorted(wanted.rows), (query, drawn)

@@ -1,9 +1,11 @@
-"""The router's decisions for a plain read and for a write, by the state of the session and the cluster."""
+"""The router's decisions for a read-only query and for a write, by the state of the session and
+the cluster.
+"""
 
 import msgspec
 import pytest
 
-from tests.support.proxy.fast_path_session import PLAIN_READ, PLAIN_WRITE
+from tests.support.proxy.fast_path_session import PLAIN_WRITE, READ_ONLY_QUERY
 from wolfscale.mysql.lexer import LexerMode
 from wolfscale.orders.throttled_sessions import ThrottledSessions
 from wolfscale.proxy.cluster.consistency import Level, SessionConsistency
@@ -21,7 +23,7 @@ FOLLOWER = View(term=1, writable=True, database_ready=True, committed_sequence=9
 BEGIN = Statement(kind=Kind.TRANSACTION, reason="", begins=True)
 
 
-def routed(statement=PLAIN_READ, *, level=Level.NODE, wrote=0, facts=None, max_lag=0, **view):
+def routed(statement=READ_ONLY_QUERY, *, level=Level.NODE, wrote=0, facts=None, max_lag=0, **view):
     views = Views(msgspec.structs.replace(FOLLOWER, **view))
     consistency = SessionConsistency(level, views=views)
     consistency.on_written(wrote)
@@ -45,7 +47,7 @@ def routed(statement=PLAIN_READ, *, level=Level.NODE, wrote=0, facts=None, max_l
         ({"max_lag": 4}, Target.LOCAL, Wait.NOTHING),
     ],
 )
-def test_plain_read_follows_the_cluster(given, target, wait):
+def test_read_only_query_follows_the_cluster(given, target, wait):
     chosen = routed(**given)
     assert (chosen.target, chosen.wait, chosen.confirms) == (target, wait, False)
 

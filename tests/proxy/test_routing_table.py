@@ -41,7 +41,7 @@ ROWS = [
     ),
     *((sql.replace("\\|", "|"), "refused", False, why) for sql, why in _REFUSED_ROW.findall(REFUSED)),
 ]
-PLAIN_READS = [sql for sql, where, _, _ in ROWS if where == "this node"]
+READ_ONLY_QUERIES = [sql for sql, where, _, _ in ROWS if where == "this node"]
 
 
 def classifier() -> Classifier:
@@ -81,8 +81,8 @@ def test_row_of_the_routing_table_holds(sql: str, where: str, intent: bool, why:
     ],
     ids=["transaction", "autocommit=0", "next", "temporary", "perhaps", "locks", "system schema", "syntax"],
 )
-@pytest.mark.parametrize("sql", PLAIN_READS)
-def test_plain_read_is_the_leaders_in_such_a_session(sql: str, facts: RoutingFacts) -> None:
+@pytest.mark.parametrize("sql", READ_ONLY_QUERIES)
+def test_read_only_query_is_the_leaders_in_such_a_session(sql: str, facts: RoutingFacts) -> None:
     statement = classifier().classify(sql.encode(), LexerMode())
     # A transaction that is begun does not depend on autocommit.
     begun = statement.read_only_start and not facts.autocommit

@@ -65,19 +65,19 @@ def build_database_parts(
     records = RecordStore.open(config.data_dir / RECORD_FILE)
     login = Account(user=FEED_USER, password=secrets.token_hex(16))
 
-    async def before_not_plain(gtid: Gtid, index: int) -> None:
-        await lifecycle.feed_barriers.before_not_plain(gtid, index)
+    async def before_non_transactional(gtid: Gtid, index: int) -> None:
+        await lifecycle.feed_barriers.before_non_transactional(gtid, index)
 
-    async def after_not_plain(gtid: Gtid, index: int) -> None:
-        await lifecycle.feed_barriers.after_not_plain(gtid, index)
+    async def after_non_transactional(gtid: Gtid, index: int) -> None:
+        await lifecycle.feed_barriers.after_non_transactional(gtid, index)
         lifecycle.notify_peers()  # the leader throttles DDL by this notice, see `Throttler`
 
     feed = Feed(
         node.log,
         user=login.user,
         password=login.password,
-        before_not_plain=before_not_plain,
-        after_not_plain=after_not_plain,
+        before_non_transactional=before_non_transactional,
+        after_non_transactional=after_non_transactional,
         applies=lambda version: not is_newer(version, database.version),
     )
     lifecycle = Lifecycle(

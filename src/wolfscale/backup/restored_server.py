@@ -83,11 +83,11 @@ class _Unsettled:
     def __init__(self, database: Database) -> None:
         self._database = database
 
-    async def before_not_plain(self, gtid: Gtid, index: int) -> None:
+    async def before_non_transactional(self, gtid: Gtid, index: int) -> None:
         del gtid, index
         await trio.lowlevel.checkpoint()
 
-    async def after_not_plain(self, gtid: Gtid, index: int) -> None:
+    async def after_non_transactional(self, gtid: Gtid, index: int) -> None:
         del index
         await self._database.replica.wait_applied(gtid.sequence)
 
@@ -196,8 +196,8 @@ class RestoredServer:
                 log,
                 user=login.user,
                 password=login.password,
-                before_not_plain=barriers.before_not_plain,
-                after_not_plain=barriers.after_not_plain,
+                before_non_transactional=barriers.before_non_transactional,
+                after_non_transactional=barriers.after_non_transactional,
             ),
             feed_login=login,
             barriers=barriers,

@@ -148,7 +148,7 @@ class Selection:
                 flags2=flags2,
                 number=0,
                 is_last=True,
-                plain=True,
+                transactional=True,
                 format=binlog_format,
                 body=events,
             )

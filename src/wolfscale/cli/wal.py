@@ -160,7 +160,7 @@ def _content(entry: InspectedEntry) -> tuple[str, str]:
                 return "", f"{place}, checkpoint"
             if not fragment.is_last:
                 return str(fragment.gtid), f"fragment {fragment.number}, continued"
-            return str(fragment.gtid), place if fragment.plain else f"{place}, non-transactional"
+            return str(fragment.gtid), place if fragment.transactional else f"{place}, non-transactional"
     except WolfScaleError as error:
         return "?", f"cannot be read: {error}"
     return "", ""

@@ -66,7 +66,7 @@ class ImportDuty:
     async def run(self) -> None:
         """Watch the import whenever this node is the writable leader, until cancelled."""
         lifecycle = self._lifecycle
-        with lifecycle.not_plain_captured.calling(self._expect_table):
+        with lifecycle.non_transactional_captured.calling(self._expect_table):
             while True:
                 await lifecycle.changes.wait_until(lambda: lifecycle.writable)
                 with lifecycle.changes.move_on_when(lambda: not lifecycle.writable):

@@ -84,7 +84,8 @@ class Route(msgspec.Struct, frozen=True):
         confirms: a majority must first confirm what is committed: the read is strong, or has no lease.
         remark: the continuation of `reason`. EXPLAIN fills in `{here}`, `{lag}` and `{required}`.
         lags: the local server would run the statement if it were not too far behind.
-        asks_names: after `wait`, the node must say that the read's names are plain, or the leader runs it.
+        asks_names: after `wait`, the node must say that the read's names are replica-safe, or the leader runs
+            it.
         awaits_replica: the read waits until a replica can run it, since its user's reads do not fall back.
     """
 
@@ -101,11 +102,11 @@ class Route(msgspec.Struct, frozen=True):
 # Looking a member up in its enum costs as much as evaluating a routing rule.
 LOCAL, LEADER, FALLBACK, PREVIOUS, EITHER, CHOSEN, NOWHERE = Target
 NO_WAIT = Wait.NOTHING
-NOT_A_PLAIN_READ = "only replica-safe reads can run on a follower"
+NOT_READ_ONLY = "only replica-safe reads can run on a follower"
 _READ, _TAKEN = Kind.READ, Snapshot.TAKEN
 _DIAGNOSTICS, _SETTINGS = Kind.DIAGNOSTICS, Kind.SETTINGS
 _CLUSTER, _STRONG, _ON_LEADER, _EVENTUAL = Level.CLUSTER, Level.STRONG, Level.LEADER, Level.EVENTUAL
-_PLAIN_READ = Statement(kind=_READ, reason="a replica-safe read")
+_READ_ONLY_QUERY = Statement(kind=_READ, reason="a replica-safe read")
 ACCESS = Statement(kind=_READ, reason="checks access", reads=frozenset())
 """A login, USE and SET ROLE are routed as this read of the accounts and databases, and of no table."""
 _PINNED = int(Effect.TEMPORARY_TABLES | Effect.PERHAPS_TEMPORARY_TABLES | Effect.TABLE_LOCKS)
@@ -113,7 +114,7 @@ THIS_NODE_LEADS = ", and this node is the leader"
 _TOO_OLD = ", but the data of {here} may be too old (max_staleness_seconds)"
 _TOO_FAR = ", but this node's MariaDB is {lag} behind (max_lag)"
 _COUNTERS = ", but only the leader knows the next AUTO_INCREMENT value"
-_NOT_PLAIN = ", but it uses a view or a virtual column that needs the leader"
+_NOT_REPLICA_SAFE = ", but it uses a view or a virtual column that needs the leader"
 _UNPARSED = ", but the proxy had no time to parse it"
 _LOCKED = ", but {here} may show unfinished changes of LOCK TABLES ... WRITE"
 BEFORE_WRITE = "a replica-safe read before the transaction's first write"
@@ -195,11 +196,11 @@ def _by_replica(
     """
     view, state = views.current, facts.transaction.state
     snapshot = state.snapshot if state is not IDLE and isinstance(state, ReadOnly) else None
-    is_plain = not statement.opens or views.names.are_plain(statement.opens, schema)
+    is_safe = not statement.opens or views.names.are_replica_safe(statement.opens, schema)
     if snapshot and has_locked_snapshot(statement, facts, consistency, views, schema):
         return Route(FALLBACK, reason, Wait.REPLICA, remark=_LOCKED)
-    if snapshot is _TAKEN and is_plain is not False:
-        return Route(LOCAL, reason, asks_names=not is_plain)
+    if snapshot is _TAKEN and is_safe is not False:
+        return Route(LOCAL, reason, asks_names=not is_safe)
 
     level, lease, progress = consistency.now, views.lease, views.progress
     confirms = sees_all = level is _STRONG
@@ -212,8 +213,8 @@ def _by_replica(
     ):
         confirms, sees_all = lease is None or not lease.holds(view.term), True
     remark = "" if snapshot else _why_not_local(view)
-    if is_plain is False:
-        remark = _NOT_PLAIN
+    if is_safe is False:
+        remark = _NOT_REPLICA_SAFE
     elif statement.unparsed:
         remark = remark or _UNPARSED
     lags = False
@@ -223,7 +224,7 @@ def _by_replica(
         elif snapshot is None and limits.exceeds_max_lag(progress) and statement is not ACCESS:
             remark, lags = _TOO_FAR, True
     if remark:
-        if not (consistency.may_fall_back or remark in (THIS_NODE_LEADS, _NOT_PLAIN, _UNPARSED)):
+        if not (consistency.may_fall_back or remark in (THIS_NODE_LEADS, _NOT_REPLICA_SAFE, _UNPARSED)):
             remark += _NO_FALLBACK
             return Route(FALLBACK, reason, Wait.REPLICA, confirms, remark, lags, awaits_replica=True)
         wait = wait_for_leader(statement, facts, view) if view.is_leader and view.writable else Wait.REPLICA
@@ -254,7 +255,7 @@ def _by_replica(
         remark = ", once the local server has applied transaction {required}"
     elif wait is Wait.RECEIVED:
         remark = ", once the local server has applied the latest changes to its tables"
-    return Route(LOCAL, reason, wait, confirms, remark, asks_names=not is_plain)
+    return Route(LOCAL, reason, wait, confirms, remark, asks_names=not is_safe)
 
 
 def tables_to_see(read: Statement, facts: RoutingFacts) -> frozenset[TableName] | None:
@@ -288,10 +289,10 @@ def may_split(facts: RoutingFacts, limits: SessionLimits) -> bool:
 
 
 def why_reads_stay(facts: RoutingFacts, consistency: SessionConsistency) -> str:
-    """Return which state of a session ties its plain reads to the leader, or "" if none does."""
+    """Return which state of a session ties its read-only queries to the leader, or "" if none does."""
     if facts.node and not facts.transaction.state.on_leader:
         return ""
-    target, reason = _by_session(_PLAIN_READ, facts)
+    target, reason = _by_session(_READ_ONLY_QUERY, facts)
     if target is LEADER:
         return _why_pinned(facts) or reason  # the state that outlasts a transaction tells more
     return "wolfscale_consistency is 'leader'" if consistency.level is Level.LEADER else ""
@@ -358,7 +359,7 @@ def _by_session(statement: Statement, facts: RoutingFacts) -> tuple[Target, str]
     if ends and facts.autocommit and (transaction.is_clean or transaction.is_read_only):
         # Pools send a ROLLBACK or COMMIT when a connection is returned. That must not need a leader.
         return EITHER, "there is no transaction on the leader to end"
-    return LEADER, NOT_A_PLAIN_READ
+    return LEADER, NOT_READ_ONLY
 
 
 def _why_on_leader(read: Statement, facts: RoutingFacts) -> str:

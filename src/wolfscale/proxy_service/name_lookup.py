@@ -1,4 +1,4 @@
-"""A node tells its proxies which names of its MariaDB are plain (`proxy.cluster.plain_names`).
+"""A node tells its proxies which names of its MariaDB are replica-safe (`proxy.cluster.replica_safe_names`).
 
 It reads only the definitions that a name reaches, with its own account, which sees all of them.
 """
@@ -12,13 +12,13 @@ from wolfscale.errors import WolfScaleError
 from wolfscale.mysql.catalog import Query, is_table
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.literals import literal
-from wolfscale.proxy.cluster.plain_names import Plainness
+from wolfscale.proxy.cluster.replica_safe_names import ReplicaSafety
 from wolfscale.proxy.cluster.table_changes import slot_of
 from wolfscale.proxy.cluster.view import Views
-from wolfscale.proxy.rules.query_tokens import tables_of_plain_view
+from wolfscale.proxy.rules.query_tokens import tables_of_replica_safe_view
 from wolfscale.replication.log.recent_changes import Rebindings
 
-_tables_of = functools.lru_cache(maxsize=256)(tables_of_plain_view)
+_tables_of = functools.lru_cache(maxsize=256)(tables_of_replica_safe_view)
 SHARES_ROWS = (
     "engine NOT IN ('InnoDB', 'MyISAM', 'Aria', 'MEMORY', 'CSV', 'ARCHIVE', 'BLACKHOLE', 'SEQUENCE')"
 )
@@ -36,7 +36,7 @@ class _InDoubt(WolfScaleError):
 
 
 class NameLookup:
-    """This class responds to the call `plain_names`.
+    """This class responds to the call `replica_safe_names`.
 
     Args:
         query: runs a statement on the node's MariaDB, with the node's account.
@@ -50,8 +50,8 @@ class NameLookup:
         self._views = views
         self._one_query = trio.Lock()
 
-    async def plain_names(self, names: Sequence[TableName], since: int | None) -> Plainness:
-        """Return which names are plain; see `NodeCalls.plain_names`."""
+    async def plain_names(self, names: Sequence[TableName], since: int | None) -> ReplicaSafety:
+        """Return which names are replica-safe; see `NodeCalls.plain_names`."""
         applied = self._views.progress.applied_sequence
         stable = applied if since is None else min(applied, since)
         found: list[tuple[bool | None, list[TableName]]] = []
@@ -59,17 +59,17 @@ class NameLookup:
         for name in names:
             try:
                 reached = await self._meanings(name)
-                verdict = await self._is_plain(reached, stable)
+                verdict = await self._is_replica_safe(reached, stable)
                 slots.append(await self._slots(reached) if verdict else None)
                 found.append((verdict, reached))
             except _InDoubt:
                 slots.append(None)
                 found.append((None, []))
         # The server may have applied DDL while it was asked.
-        plain = [is_plain if self._are_stable(reached, stable) else None for is_plain, reached in found]
-        if None in plain:
+        safe = [is_safe if self._are_stable(reached, stable) else None for is_safe, reached in found]
+        if None in safe:
             self._views.follow_server()
-        return Plainness(rebound=self._rebindings.newest, plain=plain, slots=slots)
+        return ReplicaSafety(rebound=self._rebindings.newest, plain=safe, slots=slots)
 
     async def _slots(self, tables: list[TableName]) -> tuple[int, ...] | None:
         """Return the slots of some tables, or None if a write to another table can change one of them."""
@@ -85,8 +85,10 @@ class NameLookup:
     def _are_stable(self, tables: list[TableName], sequence: int) -> bool:
         return all(self._rebindings.sequence_of(table) <= sequence for table in tables)
 
-    async def _is_plain(self, reached: list[TableName], stable: int) -> bool:
-        """Return whether some tables or views are plain, and append all that they reach to the list."""
+    async def _is_replica_safe(self, reached: list[TableName], stable: int) -> bool:
+        """Return whether some tables or views are replica-safe, and append all that they reach to
+        the list.
+        """
         for table in reached:
             if not self._are_stable([table], stable):
                 raise _InDoubt

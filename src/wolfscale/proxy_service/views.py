@@ -107,7 +107,9 @@ class ViewPublisher:
         with ExitStack() as stack:
             if self._lifecycle is not None:
                 stack.enter_context(
-                    self._lifecycle.not_plain_captured.calling(self._progress.next_definitions_version)
+                    self._lifecycle.non_transactional_captured.calling(
+                        self._progress.next_definitions_version
+                    )
                 )
                 self._progress.next_definitions_version()
             for changes in moving:

@@ -19,7 +19,7 @@ from wolfscale.mysql.framing import pieces
 
 RECORDED = Path(__file__).parent / "recorded.bin"
 
-PLAIN = {3, 4, 16, 21}
+TRANSACTIONAL = {3, 4, 16, 21}
 GROUPS = 21
 
 
@@ -53,7 +53,7 @@ def query_event(sql: bytes, *, database: bytes = b"t", variables: bytes = b"", k
 
 
 def transaction(sequence: int, *sizes: int, flags2: int = 0x0C) -> list[bytes]:
-    """A plain transaction with row events of these sizes."""
+    """A transactional group with row events of these sizes."""
     return [
         gtid_event(sequence, flags2),
         *(rows_event(size) for size in sizes),

@@ -21,7 +21,7 @@ def test_other_statement_is_no_marker(sql: bytes) -> None:
     assert not is_marker(marker(1, sql))
 
 
-def test_marked_group_cut_anywhere_is_captured_whole_and_plain() -> None:
+def test_marked_group_cut_anywhere_is_captured_whole_and_transactional() -> None:
     *rows, end = events(1, 10)
     group = [*rows, marker(30), end]
     data = b"".join(packet(b"\0\xef\0" + event, number) for number, event in enumerate(group))
@@ -29,7 +29,7 @@ def test_marked_group_cut_anywhere_is_captured_whole_and_plain() -> None:
         dump = PrimaryDump()
         dump.assembler.format = FORMAT
         [piece] = dump.feed(b"") + dump.feed(data[:cut]) + dump.feed(data[cut:])
-        assert (piece.data, piece.end.plain, piece.end.statement) == (b"".join(group), True, None)
+        assert (piece.data, piece.end.transactional, piece.end.statement) == (b"".join(group), True, None)
 
 
 @given(st.binary(max_size=40), st.integers(0, 70), st.integers(0, 70))

@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from tests.mysql.binlog.binlog_samples import GROUPS, PLAIN, RECORDED, transaction
+from tests.mysql.binlog.binlog_samples import GROUPS, RECORDED, TRANSACTIONAL, transaction
 from tests.support.mariadb import ScratchMariaDB
 from wolfscale.mysql.binlog.errors import BinlogError
 from wolfscale.mysql.binlog.files import FileScan, scan_file
@@ -22,13 +22,13 @@ def scan(tmp_path: Path, data: bytes, **options: object) -> FileScan:
 def test_recorded_file_is_read_whole() -> None:
     found = scan_file(RECORDED)
     assert [group.gtid.sequence for group in found.groups] == list(range(1, GROUPS + 1))
-    assert {group.gtid.sequence for group in found.groups if group.plain} == PLAIN
+    assert {group.gtid.sequence for group in found.groups if group.transactional} == TRANSACTIONAL
     assert (found.damage, found.incomplete, found.end_position) == (None, None, found.size)
 
 
-def test_only_groups_that_are_not_plain_are_kept_when_asked() -> None:
-    found = scan_file(RECORDED, only_not_plain=True)
-    assert {group.gtid.sequence for group in found.groups} == set(range(1, GROUPS + 1)) - PLAIN
+def test_only_groups_that_are_non_transactional_are_kept_when_asked() -> None:
+    found = scan_file(RECORDED, only_non_transactional=True)
+    assert {group.gtid.sequence for group in found.groups} == set(range(1, GROUPS + 1)) - TRANSACTIONAL
 
 
 def test_scan_from_a_groups_end_gives_what_follows() -> None:
@@ -55,12 +55,12 @@ def test_file_cut_anywhere_gives_the_groups_before_the_cut(tmp_path: Path) -> No
 def test_incomplete_group_is_told_with_what_its_flags_say(tmp_path: Path) -> None:
     data = RECORDED.read_bytes()
     ends = [group.end_position for group in scan_file(RECORDED).groups]
-    plain = scan(tmp_path, data[: ends[3] - 10]).incomplete
-    assert plain is not None
-    assert (plain.gtid.sequence, plain.plain) == (4, True)
+    transactional = scan(tmp_path, data[: ends[3] - 10]).incomplete
+    assert transactional is not None
+    assert (transactional.gtid.sequence, transactional.transactional) == (4, True)
     other = scan(tmp_path, data[: ends[11] - 10]).incomplete
     assert other is not None
-    assert (other.gtid.sequence, other.plain) == (12, False)
+    assert (other.gtid.sequence, other.transactional) == (12, False)
 
 
 def test_tail_of_zeros_is_torn_off(tmp_path: Path) -> None:
@@ -97,7 +97,7 @@ def test_file_without_checksums_is_read(tmp_path: Path) -> None:
         length = len(event) - 4
         events.append(event[:9] + length.to_bytes(4, "little") + event[13:-4])
     found = scan(tmp_path, b"\xfebin" + b"".join(events))
-    assert [(group.gtid, group.plain) for group in found.groups] == [
+    assert [(group.gtid, group.transactional) for group in found.groups] == [
         (Gtid(domain=0, server_id=7, sequence=5), True)
     ]
 
@@ -133,7 +133,7 @@ def test_file_of_a_killed_server_is_read_to_its_end() -> None:
         )
         server.kill9()
         found = scan_file(server.data_directory / "bin.000001")
-    assert [(group.gtid.sequence, group.plain) for group in found.groups] == [
+    assert [(group.gtid.sequence, group.transactional) for group in found.groups] == [
         (1, False),
         (2, False),
         (3, True),

@@ -7,7 +7,7 @@ from hypothesis import strategies as st
 
 from tests.mysql.binlog.binlog_samples import (
     GROUPS,
-    PLAIN,
+    TRANSACTIONAL,
     gtid_event,
     query_event,
     recorded_events,
@@ -47,7 +47,9 @@ def test_groups_of_a_recorded_file_are_found_with_their_kinds() -> None:
     slices = assembled(recorded_events(), GroupAssembler(file="bin.000001"))
     ends = {piece.gtid: piece.end for piece in slices}
     assert list(ends) == [Gtid(domain=0, server_id=7, sequence=number + 1) for number in range(GROUPS)]
-    assert {gtid.sequence for gtid, end in ends.items() if end is not None and end.plain} == PLAIN
+    assert {
+        gtid.sequence for gtid, end in ends.items() if end is not None and end.transactional
+    } == TRANSACTIONAL
     assert all(end is not None and end.file == "bin.000001" for end in ends.values())
     statements = {
         gtid.sequence: end.statement.sql for gtid, end in ends.items() if end is not None and end.statement
@@ -148,7 +150,7 @@ def test_event_in_parts_cut_at_every_byte_is_whole_and_checked() -> None:
         assembler.receive(gtid_event(1, 0x0C))
         assembler.receive(event[:cut], first=True, last=False)
         assembler.receive(event[cut:], first=False, last=True)
-        assert only_end(assembler.receive(xid_event(1))).plain
+        assert only_end(assembler.receive(xid_event(1))).transactional
         assembler = GroupAssembler()
         assembler.receive(gtid_event(1, 0x0C))
         assembler.receive(damaged[:cut], first=True, last=False)
@@ -157,7 +159,7 @@ def test_event_in_parts_cut_at_every_byte_is_whole_and_checked() -> None:
 
 
 @pytest.mark.parametrize(
-    ("flags2", "plain"),
+    ("flags2", "transactional"),
     [
         (0x04, True),
         (0x0C, True),
@@ -170,13 +172,13 @@ def test_event_in_parts_cut_at_every_byte_is_whole_and_checked() -> None:
         (0x8C, False),
     ],
 )
-def test_group_that_ends_in_xid_is_plain_by_its_flags(flags2: int, plain: bool) -> None:
-    assert only_end(assembled(transaction(1, 10, flags2=flags2))).plain is plain
+def test_group_that_ends_in_xid_is_transactional_by_its_flags(flags2: int, transactional: bool) -> None:
+    assert only_end(assembled(transaction(1, 10, flags2=flags2))).transactional is transactional
 
 
-def test_group_over_two_engines_that_ends_in_commit_is_not_plain() -> None:
+def test_group_over_two_engines_that_ends_in_commit_is_non_transactional() -> None:
     slices = assembled([gtid_event(1, 0x0C), rows_event(5), query_event(b"COMMIT")])
-    assert not only_end(slices).plain
+    assert not only_end(slices).transactional
 
 
 @pytest.mark.parametrize(
@@ -193,18 +195,18 @@ def test_group_does_not_end_with_another_statement(sql: bytes) -> None:
     assert assembler.open_group == (Gtid(domain=0, server_id=7, sequence=1), 0x08)
 
 
-def test_ack_flag_on_an_event_that_looks_inner_ends_the_group_as_not_plain() -> None:
+def test_ack_flag_on_an_event_that_looks_inner_ends_the_group_as_non_transactional() -> None:
     assembler = GroupAssembler()
     assembler.receive(gtid_event(1, 0x0C))
     end = only_end(assembler.receive(rows_event(5, end_position=77), acknowledge=True))
-    assert (end.plain, end.acknowledge, end.end_position) == (False, True, 77)
+    assert (end.transactional, end.acknowledge, end.end_position) == (False, True, 77)
     assert assembler.ends_by_flag == 1
-    assert only_end(assembled(transaction(2, 1), assembler)).plain
+    assert only_end(assembled(transaction(2, 1), assembler)).transactional
 
 
 def test_group_without_ack_flag_is_no_less_complete() -> None:
     end = only_end(assembled(transaction(1, 1)))
-    assert end.plain
+    assert end.transactional
     assert not end.acknowledge
 
 

@@ -8,7 +8,7 @@ import msgspec
 import pytest
 import trio
 
-from tests.support.proxy.fast_path_session import PLAIN_READ
+from tests.support.proxy.fast_path_session import READ_ONLY_QUERY
 from wolfscale.proxy.cluster.acknowledged import Acknowledged
 from wolfscale.proxy.cluster.consistency import SessionConsistency
 from wolfscale.proxy.cluster.limits import SessionLimits
@@ -127,7 +127,7 @@ async def test_read_that_loses_the_leader_goes_back_to_a_server_that_lacks_anoth
         reselect_reader=reselect_reader,
     )
     consistency = beside_a_writer(13)
-    routed = partial(route, PLAIN_READ, RoutingFacts(), consistency, views, SessionLimits())
+    routed = partial(route, READ_ONLY_QUERY, RoutingFacts(), consistency, views, SessionLimits())
     read = ReadAwaitingLeader(connections, consistency, routed, SessionLimits().leader_seconds, 0)
     with trio.fail_at(read.until), pytest.raises(ReplicaAvailable):
         await read.until_writable()

@@ -97,7 +97,7 @@ async def test_changes_are_refused_inside_and_made_behind(servers: Pair) -> None
         await proxy.run(use)
 
 
-async def test_what_is_no_plain_read_runs_beside_it_on_the_leader_and_may_write_nothing(
+async def test_what_is_no_read_only_query_runs_beside_it_on_the_leader_and_may_write_nothing(
     servers: Pair,
 ) -> None:
     servers.primary.execute(

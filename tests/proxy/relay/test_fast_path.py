@@ -9,9 +9,9 @@ import pytest
 from tests.mysql import response_scenarios as rs
 from tests.support.proxy.fast_path_session import (
     ANYTHING,
-    PLAIN_READ,
     PLAIN_WRITE,
     READ,
+    READ_ONLY_QUERY,
     WRITE,
     Following,
     following,
@@ -255,7 +255,7 @@ def test_ok_is_held_until_the_log_has_committed_its_gtid() -> None:
 def test_read_on_the_leader_requires_the_commits_that_the_follower_has_yet_to_hear_of():
     session = following(TRACKING, committed_sequence=6)
     session.writer._heads = heads = Heads()
-    session.begin(session.writer, PLAIN_READ, Command.QUERY)
+    session.begin(session.writer, READ_ONLY_QUERY, Command.QUERY)
     assert session.fast_path.response(heads.feed(confirmed(result(TRACKING, b"x"), 7))) is Verdict.DONE
     assert session.context.consistency.required == 7
 
@@ -380,7 +380,7 @@ def test_error_of_the_replica_is_the_clients_unless_the_leader_may_know_better(
     errno: int, verdict: Verdict
 ) -> None:
     session = following(TRACKING)
-    session.begin(session.reader, PLAIN_READ, Command.QUERY)
+    session.begin(session.reader, READ_ONLY_QUERY, Command.QUERY)
     assert session.fast_path.response(wire(build_error(errno, "HY000", "x"))) is verdict
     assert session.statistics.misjudged_reads == 0, "the task counts it when it hears the same"
 
@@ -388,9 +388,9 @@ def test_error_of_the_replica_is_the_clients_unless_the_leader_may_know_better(
 @pytest.mark.parametrize(
     ("on_leader", "statement", "sent", "verdict"),
     [
-        (False, PLAIN_READ, False, Verdict.REPLAY),
-        (False, PLAIN_READ, True, Verdict.BROKEN),
-        (True, PLAIN_READ, False, Verdict.REPLAY),
+        (False, READ_ONLY_QUERY, False, Verdict.REPLAY),
+        (False, READ_ONLY_QUERY, True, Verdict.BROKEN),
+        (True, READ_ONLY_QUERY, False, Verdict.REPLAY),
         (True, PLAIN_WRITE, False, Verdict.UNKNOWN),
         (True, PLAIN_WRITE, True, Verdict.BROKEN),
     ],
@@ -408,14 +408,14 @@ def test_connection_that_breaks_means_what_it_must(
 
 def test_nonsense_from_a_server_counts_as_a_broken_connection() -> None:
     session = following(TRACKING)
-    session.begin(session.reader, PLAIN_READ, Command.QUERY)
+    session.begin(session.reader, READ_ONLY_QUERY, Command.QUERY)
     assert session.fast_path.response(b"\0\0\0\1") is Verdict.REPLAY
     assert session.reader.closed
 
 
 def test_what_a_server_says_behind_its_response_is_for_nobody() -> None:
     session = following(TRACKING)
-    session.begin(session.reader, PLAIN_READ, Command.QUERY)
+    session.begin(session.reader, READ_ONLY_QUERY, Command.QUERY)
     answer = result(TRACKING, b"x")
     assert session.fast_path.response(answer + wire(build_error(1927, "70100", "killed"))) is Verdict.DONE
     assert session.fast_path.data == answer

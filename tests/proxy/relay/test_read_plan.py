@@ -17,11 +17,11 @@ from wolfscale.mysql.framing import packet
 from wolfscale.mysql.mimic import build_text_result
 from wolfscale.mysql.results import Column, Ok, build_error, build_ok
 from wolfscale.mysql.session_track import SessionChanges, build_session_changes
-from wolfscale.proxy.cluster import plain_names
+from wolfscale.proxy.cluster import replica_safe_names
 from wolfscale.proxy.cluster.consistency import Level
-from wolfscale.proxy.cluster.plain_names import PlainNames, Plainness
 from wolfscale.proxy.cluster.progress import Progress
 from wolfscale.proxy.cluster.read_lease import ReadLease
+from wolfscale.proxy.cluster.replica_safe_names import ReplicaSafeNames, ReplicaSafety
 from wolfscale.proxy.cluster.shared_numbers import SharedNumbers
 from wolfscale.proxy.cluster.table_changes import TableChanges
 from wolfscale.proxy.execution import exchange, freshness, statement_meter
@@ -85,7 +85,7 @@ class Run:
         self.tables = TableChanges(None, self.numbers)
         views = session.views
         views.progress, views._comes_with_views = Progress(self.numbers), False
-        views.names = PlainNames(views.progress)
+        views.names = ReplicaSafeNames(views.progress)
         views.lease = None if place == "standalone" else ReadLease(self.numbers, self.requests, self.tables)
         session.change(confirms_reads=True, node="here.1", leader="there.2", **PLACES[place])
         self.usual_view = views.current
@@ -117,7 +117,7 @@ class Run:
             number[0] = position
         numbers.lease_until[0], numbers.lease_term[0], numbers.committed_by_term[1] = FOREVER, 1, FOREVER
         session.views.update(self.usual_view)
-        self.learn_names(is_plain=True)
+        self.learn_names(is_safe=True)
         self.poll(0)
         for connection in (session.reader, session.writer):
             connection.tracker.__init__(self.capabilities)
@@ -132,11 +132,11 @@ class Run:
         context.consistency.choose(chance.choice(list(Level)) if chance.random() < 0.1 else self.level)
         session.fast_path.take_over()
 
-    def learn_names(self, *, is_plain: bool) -> None:
+    def learn_names(self, *, is_safe: bool) -> None:
         names = self.session.views.names
         names.clear()
         names.note(
-            self.names, b"", Plainness(rebound=self.numbers.rebound[0], plain=[is_plain] * len(self.names))
+            self.names, b"", ReplicaSafety(rebound=self.numbers.rebound[0], plain=[is_safe] * len(self.names))
         )
 
     def poll(self, committed: int) -> None:
@@ -164,7 +164,7 @@ class Run:
             setting(numbers.lease_term, 2),
             lambda: self.receive(ahead),
             lambda: self.poll(ahead),
-            lambda: self.learn_names(is_plain=False),
+            lambda: self.learn_names(is_safe=False),
             session.views.names.clear,
             lambda: session.context.consistency._acknowledged.note(ahead),
             lambda: session.change(**{flag: not getattr(session.views.current, flag)}),
@@ -247,7 +247,7 @@ class Run:
 
 def play(seed: int, place: str, level: Level, monkeypatch: pytest.MonkeyPatch) -> Run:
     with closing(Run(seed, place, level)) as run:
-        for module in (freshness, fast_path, response_path, exchange, plain_names):
+        for module in (freshness, fast_path, response_path, exchange, replica_safe_names):
             monkeypatch.setattr(module, "monotonic", lambda: run.now)
         monkeypatch.setattr(statement_meter, "time", lambda: run.now)
         for _ in range(STEPS):

@@ -94,7 +94,7 @@ def test_show_is_known_in_both_forms() -> None:
     ] == [False, True, None]
 
 
-def test_query_over_the_list_is_a_plain_read_with_rows_in_any_sql_mode() -> None:
+def test_query_over_the_list_is_a_read_only_query_with_rows_in_any_sql_mode() -> None:
     assert Classifier().classify(for_classification(ROWS, MODE), MODE).kind is Kind.READ
     rows: list[Row] = [["1", "o'\\"]]
     filled = with_processes(ROWS, rows)

@@ -23,7 +23,7 @@ def classified(sql: str, mode: LexerMode = MODE, *, prepared: bool = False) -> S
     return Classifier(node_account="wolfscale").classify(sql.encode(), mode, prepared=prepared)
 
 
-PLAIN_READS = (
+READ_ONLY_QUERIES = (
     "SELECT 1",
     "select c from sbtest1 where id=5;",
     "SELECT c FROM sbtest1 WHERE id BETWEEN 1 AND 100 ORDER BY c",
@@ -280,8 +280,8 @@ REFUSED = (
 )
 
 
-@pytest.mark.parametrize("sql", PLAIN_READS)
-def test_plain_read_stays_local(sql: str) -> None:
+@pytest.mark.parametrize("sql", READ_ONLY_QUERIES)
+def test_read_only_query_stays_local(sql: str) -> None:
     statement = classified(sql)
     assert route_on_follower(statement, RoutingFacts()).target is LOCAL, statement.reason
     assert not statement.intent
@@ -340,7 +340,7 @@ def test_variable_of_an_oracle_program_may_have_the_name_of_a_refused_statement(
         RoutingFacts(foreign_syntax="Oracle"),
     ],
 )
-def test_plain_read_in_a_bound_session_goes_to_the_leader(facts: RoutingFacts) -> None:
+def test_read_only_query_in_a_bound_session_goes_to_the_leader(facts: RoutingFacts) -> None:
     found = route_on_follower(classified("SELECT 1"), facts)
     assert found.target is LEADER
     assert found.reason

@@ -28,7 +28,7 @@ async def test_long_row_change_needs_no_more_care_than_a_short_one() -> None:
     assert assigning.user_variables == frozenset({"A", "B"})
 
 
-async def test_long_query_is_a_plain_read_if_it_would_be_as_a_short_one() -> None:
+async def test_long_query_is_a_read_only_query_if_it_would_be_as_a_short_one() -> None:
     classifier = Classifier()
     values = b", ".join(b"'%036d'" % number for number in range(1500))
     for hits in range(2):

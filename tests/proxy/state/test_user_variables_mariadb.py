@@ -245,7 +245,7 @@ async def test_variables_with_names_that_are_not_ascii_come_back(servers: Pair, 
             await proxy.run(rows, connection, "SELECT @plain, @@character_set_client FOR UPDATE") == counted
         )
         assert counted == [("x", character_set)]
-        # A plain read on this node, in the same character set.
+        # A read-only query on this node, in the same character set.
         assert await proxy.run(rows, connection, "SELECT @@character_set_client") == [(character_set,)]
         await proxy.run(rows, connection, "SET NAMES utf8mb4")
         ask = "SELECT @e, @\u00e9, @`\u20ac \u0416`, @\u00df, @ss FOR UPDATE"

@@ -31,7 +31,7 @@ class Transaction:
     size: int
     write_seconds: float
     apply_seconds: float
-    plain: bool = True
+    transactional: bool = True
     waits: str = ""
     table: str = "t"
 
@@ -130,7 +130,7 @@ class Model:
         self._batch, self._proposed = [], 0
 
     def _note_heavy(self, sequence: int, transaction: Transaction) -> None:
-        if not transaction.plain:
+        if not transaction.transactional:
             group = HeavyGroup(sequence=sequence, seconds=transaction.apply_seconds)
             self.flow.throttler.add_ddl(sequence, group.seconds)
         elif transaction.size > MAX_SLICE_BYTES:

@@ -68,7 +68,7 @@ async def test_commit_is_neither_visible_nor_answered_before_the_log_has_it(
         assert await run(server, "SELECT COUNT(*) FROM t.a") != before
         group = capture.acknowledged_group
         assert group is not None
-        assert (group.gtid, group.index, group.plain) == (capture.acknowledged, 1, True)
+        assert (group.gtid, group.index, group.transactional) == (capture.acknowledged, 1, True)
     assert capture.statistics.acknowledgements == 1
 
 
@@ -275,7 +275,7 @@ async def test_start_that_the_primary_does_not_know_is_a_gap(server: ScratchMari
     assert error.after == unknown
 
 
-async def test_hook_is_called_in_order_for_what_is_not_plain_and_holds_nobody_up(
+async def test_hook_is_called_in_order_for_what_is_non_transactional_and_holds_nobody_up(
     server: ScratchMariaDB, start: Gtid
 ) -> None:
     calls, noted = [], []
@@ -287,7 +287,7 @@ async def test_hook_is_called_in_order_for_what_is_not_plain_and_holds_nobody_up
 
     log = MemoryLog(term=TERM)
     async with capturing(
-        server, log, start=start, on_not_plain=noted.append, after_not_plain=after
+        server, log, start=start, on_non_transactional=noted.append, after_non_transactional=after
     ) as capture:
         await run(
             server,
@@ -308,7 +308,7 @@ async def test_hook_is_called_in_order_for_what_is_not_plain_and_holds_nobody_up
     assert texts[0].startswith("CREATE TABLE m")
     assert "event e ON SCHEDULE" in texts[2] or "EVENT e ON SCHEDULE" in texts[2]
     assert texts[3] == "DROP EVENT e"
-    assert capture.statistics.not_plain == 5
+    assert capture.statistics.non_transactional == 5
 
 
 async def test_reading_waits_while_the_disk_is_behind(server: ScratchMariaDB, start: Gtid) -> None:

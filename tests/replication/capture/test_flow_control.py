@@ -15,7 +15,7 @@ from wolfscale.replication.members.steps import DatabaseState
 
 SMALL = Transaction(size=300, write_seconds=0.1, apply_seconds=0.02)
 """A follower applies 50 a second, and each writer makes about 9."""
-ALTER = Transaction(size=200, write_seconds=0, apply_seconds=60, plain=False)
+ALTER = Transaction(size=200, write_seconds=0, apply_seconds=60, transactional=False)
 LONG_STATEMENTS = {
     "DDL": ALTER,
     "huge transaction": Transaction(size=1 << 30, write_seconds=0, apply_seconds=60),

@@ -153,7 +153,7 @@ def test_ddl_waits_until_the_follower_has_settled_enough_or_is_gone(follower):
     throttler = throttler_after(limit_seconds=math.inf)
     for index in range(MAX_UNSETTLED):
         assert not throttler.throttled.ddl
-        throttler.add_not_plain(0, index + 1, delays_repair=False)
+        throttler.add_non_transactional(0, index + 1, delays_repair=False)
     assert throttler.throttled.ddl
     throttler.observe(0, follower)
     assert not throttler.throttled.ddl
@@ -163,7 +163,7 @@ def test_ddl_waits_until_the_follower_has_settled_enough_or_is_gone(follower):
 def test_pauses_for_a_repair_add_up_to_a_bound(count, seconds):
     throttler = throttler_after()
     for index in range(count):
-        throttler.add_not_plain(0, index, delays_repair=True)
+        throttler.add_non_transactional(0, index, delays_repair=True)
     throttler.observe(seconds - 0.01, None)
     assert throttler.throttled.ddl
     throttler.observe(seconds + 0.01, None)

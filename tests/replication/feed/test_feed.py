@@ -227,24 +227,28 @@ class Hooks:
 def mixed_log() -> MemoryLog:
     log = MemoryLog()
     append_group(log, 1, 5)
-    append_group(log, 2, plain=False)
+    append_group(log, 2, transactional=False)
     append_group(log, 3, 5)
     log.commit()
     return log
 
 
-@pytest.mark.parametrize("plain", [True, False])
-async def test_fact_34_group_that_a_newer_server_wrote_waits_for_the_replicas_upgrade(plain: bool) -> None:
+@pytest.mark.parametrize("transactional", [True, False])
+async def test_fact_34_group_that_a_newer_server_wrote_waits_for_the_replicas_upgrade(
+    transactional: bool,
+) -> None:
     version = "10.11.19-MariaDB-log"
     log, hooks = log_of(1), Hooks()
     newer = BinlogFormat(server_version="11.8.9-MariaDB-log")
-    for data in fragments(2, *([10] if plain else []), plain=plain, binlog_format=newer):
+    for data in fragments(
+        2, *([10] if transactional else []), transactional=transactional, binlog_format=newer
+    ):
         log.append(data, term=7)
     log.commit()
     async with feeding(
         log,
-        before_not_plain=hooks.before,
-        after_not_plain=hooks.after,
+        before_non_transactional=hooks.before,
+        after_non_transactional=hooks.after,
         applies=lambda wrote: not is_newer(wrote, version),
     ) as feed:
         async with feed_client(feed) as client:
@@ -258,18 +262,18 @@ async def test_fact_34_group_that_a_newer_server_wrote_waits_for_the_replicas_up
         assert feed.held == ""
         async with feed_client(feed) as client:
             await client.start("0-7-1")
-            expected = events(2, 10) if plain else events(2, plain=False)
+            expected = events(2, 10) if transactional else events(2, transactional=False)
             assert await client.data_events(len(expected)) == expected
 
 
-async def test_group_that_is_not_plain_is_served_between_its_hooks() -> None:
+async def test_group_that_is_non_transactional_is_served_between_its_hooks() -> None:
     hooks, log = Hooks(), mixed_log()
     async with (
-        feeding(log, before_not_plain=hooks.before, after_not_plain=hooks.after) as feed,
+        feeding(log, before_non_transactional=hooks.before, after_non_transactional=hooks.after) as feed,
         feed_client(feed) as client,
     ):
         await client.start("", heartbeat_seconds=0.01)
-        assert await client.data_events(3 + 2) == events(1, 5) + events(2, plain=False)
+        assert await client.data_events(3 + 2) == events(1, 5) + events(2, transactional=False)
         with trio.fail_after(LIMIT_SECONDS):
             await hooks.called.wait()
         assert hooks.calls == ["before 0-7-2 at 2", "after 0-7-2 at 2"]
@@ -279,9 +283,9 @@ async def test_group_that_is_not_plain_is_served_between_its_hooks() -> None:
         assert feed.served == Gtid(domain=0, server_id=7, sequence=2)
         hooks.settle(2)
         assert await client.data_events(3) == events(3, 5)
-        append_group(log, 4, plain=False)
+        append_group(log, 4, transactional=False)
         log.commit()
-        assert await client.data_events(2) == events(4, plain=False)
+        assert await client.data_events(2) == events(4, transactional=False)
         hooks.settle(4)
         await until(lambda: len(hooks.calls) >= 6, every=0.001)
     assert hooks.calls == [
@@ -292,43 +296,45 @@ async def test_group_that_is_not_plain_is_served_between_its_hooks() -> None:
         "after 0-7-4 at 4",
         "settled 0-7-4",
     ]
-    assert feed.statistics.not_plain == 2
+    assert feed.statistics.non_transactional == 2
 
 
 async def test_rows_without_transactions_are_settled_together_and_each_statement_alone() -> None:
     log = MemoryLog()
-    plain, definitions = {1, 3, 7}, {5, 6}
+    transactional, definitions = {1, 3, 7}, {5, 6}
     for sequence in range(1, 8):
         if sequence in definitions:
-            append_group(log, sequence, plain=False)
+            append_group(log, sequence, transactional=False)
         else:
-            append_group(log, sequence, 5, plain=sequence in plain)
+            append_group(log, sequence, 5, transactional=sequence in transactional)
     log.commit()
     hooks = Hooks()
     async with (
-        feeding(log, before_not_plain=hooks.before, after_not_plain=hooks.after) as feed,
+        feeding(log, before_non_transactional=hooks.before, after_non_transactional=hooks.after) as feed,
         feed_client(feed) as client,
     ):
         await client.start("")
         assert await client.data_events(3) == events(1, 5)
-        assert await client.data_events(3) == events(2, 5, plain=False)
+        assert await client.data_events(3) == events(2, 5, transactional=False)
         assert await client.data_events(3) == events(3, 5)
-        assert await client.data_events(3) == events(4, 5, plain=False)
+        assert await client.data_events(3) == events(4, 5, transactional=False)
         for sequence in (4, 5, 6):
             await until(lambda: hooks.calls[-1].startswith("after"), every=0.001)
             assert hooks.calls[-2:] == [
                 f"{hook} 0-7-{sequence} at {sequence}" for hook in ("before", "after")
             ]
             hooks.settle(sequence)
-            following = events(7, 5) if sequence == 6 else events(sequence + 1, plain=False)
+            following = events(7, 5) if sequence == 6 else events(sequence + 1, transactional=False)
             assert await client.data_events(len(following)) == following
     assert len(hooks.calls) == 9
-    assert feed.statistics.not_plain == 4
+    assert feed.statistics.non_transactional == 4
 
 
 async def test_replica_that_reconnects_gets_nothing_until_what_it_was_sent_is_settled() -> None:
     hooks = Hooks()
-    async with feeding(mixed_log(), before_not_plain=hooks.before, after_not_plain=hooks.after) as feed:
+    async with feeding(
+        mixed_log(), before_non_transactional=hooks.before, after_non_transactional=hooks.after
+    ) as feed:
         async with feed_client(feed) as client:
             await client.start("")
             await client.data_events(5)
@@ -351,7 +357,9 @@ async def test_replica_that_reconnects_gets_nothing_until_what_it_was_sent_is_se
 
 async def test_replica_that_reconnects_before_the_group_is_served_it_again() -> None:
     hooks = Hooks()
-    async with feeding(mixed_log(), before_not_plain=hooks.before, after_not_plain=hooks.after) as feed:
+    async with feeding(
+        mixed_log(), before_non_transactional=hooks.before, after_non_transactional=hooks.after
+    ) as feed:
         async with feed_client(feed) as client:
             await client.start("")
             await client.data_events(5)
@@ -359,7 +367,7 @@ async def test_replica_that_reconnects_before_the_group_is_served_it_again() -> 
                 await hooks.called.wait()
         async with feed_client(feed) as client:
             await client.start("0-7-1")
-            assert await client.data_events(2) == events(2, plain=False)
+            assert await client.data_events(2) == events(2, transactional=False)
             hooks.settle(2)
             assert await client.data_events(3) == events(3, 5)
     assert hooks.calls[-4:-1] != []
@@ -369,7 +377,7 @@ class HookFailed(Exception):
     pass
 
 
-@pytest.mark.parametrize("which", ["before_not_plain", "after_not_plain"])
+@pytest.mark.parametrize("which", ["before_non_transactional", "after_non_transactional"])
 async def test_error_of_a_hook_ends_the_feed(which: str) -> None:
     async def fail(gtid: Gtid, index: int) -> None:
         raise HookFailed
@@ -419,7 +427,7 @@ class MadeUpLog(MemoryLog):
             flags2=0x0C,
             number=first - 1,
             is_last=first == self.slices,
-            plain=first == self.slices,
+            transactional=first == self.slices,
             format=FORMAT if first == 1 else None,
             body=body,
         )
@@ -462,26 +470,28 @@ async def test_what_is_committed_while_a_definition_is_settled_has_the_next_turn
     monkeypatch.setattr(batches, "MIN_SECONDS", 10 * LIMIT_SECONDS)
     hooks, log = Hooks(), log_of(1)
     async with (
-        feeding(log, before_not_plain=hooks.before, after_not_plain=hooks.after) as feed,
+        feeding(log, before_non_transactional=hooks.before, after_non_transactional=hooks.after) as feed,
         feed_client(feed) as client,
     ):
         await client.start("")
         await client.data_events(3)
         await trio.testing.wait_all_tasks_blocked()
-        append_group(log, 2, plain=False)
+        append_group(log, 2, transactional=False)
         log.commit()
         feed.demand.renew()
         await client.data_events(2)
         await until(lambda: not feed.demand.lasts)
-        append_group(log, 3, 5, plain=False)
+        append_group(log, 3, 5, transactional=False)
         log.commit()
         hooks.settle(2)
         await trio.testing.wait_all_tasks_blocked()
         assert hooks.calls[-1] == "settled 0-7-2"
-        append_group(log, 4, 5, plain=False)
+        append_group(log, 4, 5, transactional=False)
         log.commit()
         feed.demand.renew()
-        assert await client.data_events(6) == events(3, 5, plain=False) + events(4, 5, plain=False)
+        assert await client.data_events(6) == events(3, 5, transactional=False) + events(
+            4, 5, transactional=False
+        )
     assert hooks.calls[3] == "before 0-7-4 at 4"
 
 

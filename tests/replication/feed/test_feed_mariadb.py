@@ -158,7 +158,7 @@ async def test_rows_of_every_kind_and_definitions_reach_the_replica(
 
     async with (
         capturing(primary, log) as capture,
-        feeding(log, before_not_plain=before, after_not_plain=after) as feed,
+        feeding(log, before_non_transactional=before, after_non_transactional=after) as feed,
     ):
         await follow(replica, feed)
         await run(primary, *SCHEMA)
@@ -171,13 +171,15 @@ async def test_rows_of_every_kind_and_definitions_reach_the_replica(
         await stop(replica)
     assert capture.statistics.ends_by_flag == 0
     fragments = [decode_fragment(entry.data) for entry in log.entries]
-    not_plain = [fragment.gtid for fragment in fragments if fragment.is_last and not fragment.plain]
+    non_transactional = [
+        fragment.gtid for fragment in fragments if fragment.is_last and not fragment.transactional
+    ]
     marked = [gtid for when, gtid in calls if when == "before"]
     assert calls == [(when, gtid) for gtid in marked for when in ("before", "after")]
     # Several may share a mark, which is the last one's.
-    assert set(marked) <= set(not_plain)
-    assert marked[-1] == not_plain[-1]
-    assert len(not_plain) > 20
+    assert set(marked) <= set(non_transactional)
+    assert marked[-1] == non_transactional[-1]
+    assert len(non_transactional) > 20
     assert feed.statistics.groups == capture.statistics.groups
 
 

@@ -39,10 +39,15 @@ def rows(sequence, size=10, flags=1):
     return build_event(EventType.WRITE_ROWS, body, server_id=TERM)
 
 
-def logged(sequence, body, *, server_id=TERM, plain=True, binlog_format=FORMAT):
+def logged(sequence, body, *, server_id=TERM, transactional=True, binlog_format=FORMAT):
     gtid = Gtid(domain=0, server_id=server_id, sequence=sequence)
     return LoggedGroup(
-        gtid=gtid, plain=plain, format=binlog_format, first_index=sequence, index=sequence, bodies=(body,)
+        gtid=gtid,
+        transactional=transactional,
+        format=binlog_format,
+        first_index=sequence,
+        index=sequence,
+        bodies=(body,),
     )
 
 
@@ -111,7 +116,7 @@ def test_joined_transaction_is_not_said_to_be_committed_together_with_others():
 @pytest.mark.parametrize(
     "apart",
     [
-        group(3, plain=False),
+        group(3, transactional=False),
         group(3, server_id=TERM + 1),
         group(3, binlog_format=BinlogFormat(server_version="11.8.3-MariaDB-log")),
         group(3, rows(3, flags=7)),

@@ -138,10 +138,10 @@ def _members(draw: st.DrawFn) -> Member:
     return Member(kind, has, draw(st.integers(1, has)))
 
 
-def _log(first: int, not_plain: set[int]) -> MemoryLog:
+def _log(first: int, non_transactional: set[int]) -> MemoryLog:
     log = MemoryLog()
     for sequence in range(1, NEWEST + 1):
-        append_group(log, sequence, 10, term=TERM, plain=sequence not in not_plain)
+        append_group(log, sequence, 10, term=TERM, transactional=sequence not in non_transactional)
     log.commit()
     log.purge(first)
     return log
@@ -182,19 +182,19 @@ def _taken(members: Sequence[Member], ranks: Sequence[DataRank], leader: int) ->
     members=st.lists(_members(), min_size=1, max_size=5),
     leader=st.integers(0, 4),
     shortened=st.booleans(),
-    not_plain=st.sets(st.integers(2, NEWEST)),
+    non_transactional=st.sets(st.integers(2, NEWEST)),
 )
 @example([Member(kind) for kind in COMPLETE], 0, False, set())
 @example([Member("replica that somebody wrote to", 5, 3)] * 3, 0, True, set())
 @example([Member("replica that cannot apply the log", 5, 3)] * 2, 0, True, set())
 @example([Member("does not start"), Member("primary that committed without a quorum")], 0, False, set())
 def test_members_that_all_need_a_copy_take_the_data_of_one_and_lose_nothing(
-    members: list[Member], leader: int, shortened: bool, not_plain: set[int]
+    members: list[Member], leader: int, shortened: bool, non_transactional: set[int]
 ) -> None:
     present = [member for member in members if member.kind not in GONE]
     # The log is kept from what every member's disk has.
     first = min((member.settled for member in present), default=1) if shortened else 1
-    log = _log(first, not_plain)
+    log = _log(first, non_transactional)
     found = [member.found(log) for member in members]
     taken = _taken(
         members, [DataRank.of(needed, record) for needed, record, _ in found], leader % len(members)

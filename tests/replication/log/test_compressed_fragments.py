@@ -92,15 +92,20 @@ def test_changed_bytes_give_a_whole_slice_or_are_refused(at: int, removed: int, 
             assert len(decode_fragment(data).body) == MIB
 
 
-@pytest.mark.parametrize("plain", [True, False])
+@pytest.mark.parametrize("transactional", [True, False])
 @pytest.mark.parametrize("megabytes", [3, 9])
-def test_partly_compressed_group_after_an_unfinished_one_has_its_events(megabytes: int, plain: bool) -> None:
-    datas = fragments(1, megabytes * MIB, plain=plain)
+def test_partly_compressed_group_after_an_unfinished_one_has_its_events(
+    megabytes: int, transactional: bool
+) -> None:
+    datas = fragments(1, megabytes * MIB, transactional=transactional)
     mixed = [*datas[:2], *compressed(datas[2:])]
     reader, found = GroupReader(log_of([*mixed[:-1], *mixed, *fragments(2, 10)]), 1), []
     while reader.has_more:
         found += [b"".join(reader.bodies(group)) for group in reader.read()]
-    assert found == [b"".join(events(1, megabytes * MIB, plain=plain)), b"".join(events(2, 10))]
+    assert found == [
+        b"".join(events(1, megabytes * MIB, transactional=transactional)),
+        b"".join(events(2, 10)),
+    ]
 
 
 def test_one_read_decompresses_one_slice() -> None:
@@ -112,7 +117,7 @@ def test_one_read_decompresses_one_slice() -> None:
 
 
 def test_damage_in_a_group_without_rollback_is_found_before_the_group_is_returned() -> None:
-    datas = compressed(fragments(1, 9 * MIB, plain=False))
+    datas = compressed(fragments(1, 9 * MIB, transactional=False))
     datas[8] = datas[8][:-1]
     reader = GroupReader(log_of(datas), 1)
     while reader.next_index < 9:

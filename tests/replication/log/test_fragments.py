@@ -38,7 +38,7 @@ def fragments(draw: st.DrawFn) -> Fragment:
         flags2=draw(st.integers(0, 255)),
         number=number,
         is_last=is_last,
-        plain=is_last and draw(st.booleans()),
+        transactional=is_last and draw(st.booleans()),
         file=draw(st.text(max_size=60)) if is_last else "",
         end_position=draw(uint64) if is_last else 0,
         format=draw(formats) if number == 0 else None,
@@ -79,9 +79,9 @@ def test_long_body_of_a_decoded_fragment_is_no_copy() -> None:
 def test_fragment_of_a_first_slice_has_the_format_and_of_a_last_one_the_place() -> None:
     first = fragment_of(GroupSlice(gtid=GTID, flags2=4, number=0, data=b"a", end=None), FORMAT)
     assert (first.format, first.is_last, first.file, first.end_position) == (FORMAT, False, "", 0)
-    end = GroupEnd(plain=True, file="bin.000002", end_position=77, acknowledge=True, statement=None)
+    end = GroupEnd(transactional=True, file="bin.000002", end_position=77, acknowledge=True, statement=None)
     last = fragment_of(GroupSlice(gtid=GTID, flags2=4, number=1, data=b"b", end=end), FORMAT)
-    assert (last.format, last.is_last, last.plain, last.file, last.end_position) == (
+    assert (last.format, last.is_last, last.transactional, last.file, last.end_position) == (
         None,
         True,
         True,
@@ -93,7 +93,14 @@ def test_fragment_of_a_first_slice_has_the_format_and_of_a_last_one_the_place() 
 def test_header_of_a_usual_fragment_is_small() -> None:
     usual = BinlogFormat(server_version="10.11.19-MariaDB-0+deb12u1-log")
     fragment = Fragment(
-        gtid=GTID, flags2=4, number=0, is_last=True, plain=True, file="bin.000001", format=usual, body=b""
+        gtid=GTID,
+        flags2=4,
+        number=0,
+        is_last=True,
+        transactional=True,
+        file="bin.000001",
+        format=usual,
+        body=b"",
     )
     assert len(encode_fragment(fragment)) < 90
     assert MAX_SLICE_BYTES == SLICE_BYTES == 1 << 20

@@ -31,18 +31,18 @@ def body(reader: GroupReader, group: LoggedGroup) -> bytes:
 def test_groups_come_in_order_with_their_events() -> None:
     log = MemoryLog()
     for sequence in (1, 2, 5):
-        append_group(log, sequence, 10, plain=sequence != 2)
+        append_group(log, sequence, 10, transactional=sequence != 2)
     log.commit()
     reader = GroupReader(log, 1)
     groups = read_all(reader)
-    assert [(group.gtid.sequence, group.plain, group.index) for group in groups] == [
+    assert [(group.gtid.sequence, group.transactional, group.index) for group in groups] == [
         (1, True, 1),
         (2, False, 2),
         (5, True, 3),
     ]
     assert [body(reader, group) for group in groups] == [
         b"".join(events(1, 10)),
-        b"".join(events(2, 10, plain=False)),
+        b"".join(events(2, 10, transactional=False)),
         b"".join(events(5, 10)),
     ]
     assert all(group.format == FORMAT for group in groups)
@@ -127,14 +127,14 @@ def test_large_group_is_read_a_second_time_instead_of_kept() -> None:
     assert KEPT_BYTES < 9_000_000
 
 
-@pytest.mark.parametrize("plain", [True, False])
-def test_middle_of_a_large_group_is_read_ahead_only_if_it_cannot_be_rolled_back(plain: bool) -> None:
+@pytest.mark.parametrize("transactional", [True, False])
+def test_middle_of_a_large_group_is_read_ahead_only_if_it_cannot_be_rolled_back(transactional: bool) -> None:
     log = MemoryLog()
-    append_group(log, 1, 9_000_000, plain=plain)
+    append_group(log, 1, 9_000_000, transactional=transactional)
     log.commit()
     with patch.object(log, "read", wraps=log.read) as read:
         (group,) = read_all(GroupReader(log, 1))
-    assert (group.index - 1 in {call.args[0] for call in read.call_args_list}) != plain
+    assert (group.index - 1 in {call.args[0] for call in read.call_args_list}) != transactional
 
 
 @pytest.mark.parametrize("between", ["Raft's entry", "second attempt", "next term"])

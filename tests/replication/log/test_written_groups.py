@@ -28,7 +28,7 @@ async def test_groups_of_a_connection_are_found_between_all_others() -> None:
     log = MemoryLog()
     append_group(log, 1, term=6, thread=30)
     for sequence, thread in ((2, 30), (3, 31), (4, 30), (6, 32)):
-        append_group(log, sequence, 10, thread=thread, plain=sequence != 2)
+        append_group(log, sequence, 10, thread=thread, transactional=sequence != 2)
     begin_term(log, 8)
     append_group(log, 7, term=8, thread=31)
     log.commit()
@@ -110,7 +110,7 @@ async def test_commit_marker_names_the_connection_however_its_group_is_sliced(
 async def test_definition_is_found_in_the_log_of_any_server() -> None:
     log = MemoryLog()
     append_group(log, 1)
-    append_group(log, 2, plain=False)  # by connection 1
+    append_group(log, 2, transactional=False)  # by connection 1
     append_group(log, 3)
     begin_term(log, 8)
     assert await ask(log, thread=1, definition=True) == [2]
@@ -120,7 +120,7 @@ async def test_definition_is_found_in_the_log_of_any_server() -> None:
 
 async def test_change_in_a_table_without_transactions_may_be_anything() -> None:
     log = MemoryLog()
-    append_group(log, 1, 10, plain=False)
+    append_group(log, 1, 10, transactional=False)
     begin_term(log, 8)
     assert await ask(log, thread=30, definition=True) is None
 

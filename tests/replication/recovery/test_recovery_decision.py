@@ -63,8 +63,10 @@ class FakeLog:
     def groups_of_term(self, term: int, after: int) -> Sequence[LogGroup]:
         return [group for group in self._known() if group.index > after and group.gtid.server_id == term]
 
-    def last_plain(self, term: int, index: int) -> LogGroup | None:
-        found = [g for g in self._known() if g.index <= index and g.gtid.server_id == term and g.plain]
+    def last_transactional(self, term: int, index: int) -> LogGroup | None:
+        found = [
+            g for g in self._known() if g.index <= index and g.gtid.server_id == term and g.transactional
+        ]
         return found[-1] if found else None
 
 
@@ -76,14 +78,16 @@ def _end(sequence: int) -> BinlogPosition:
     return BinlogPosition(file=FILE, offset=sequence * 100)
 
 
-def _group(sequence: int, *, term: int = 7, plain: bool = True) -> LogGroup:
-    return LogGroup(gtid=_gtid(sequence, term), index=sequence * 2, plain=plain, end=_end(sequence))
+def _group(sequence: int, *, term: int = 7, transactional: bool = True) -> LogGroup:
+    return LogGroup(
+        gtid=_gtid(sequence, term), index=sequence * 2, transactional=transactional, end=_end(sequence)
+    )
 
 
-def _log(*not_plain: int, last: int = 12) -> FakeLog:
+def _log(*non_transactional: int, last: int = 12) -> FakeLog:
     """Groups 1 to 3 of term 5, which ended long ago, then those of term 7."""
     old = [_group(n, term=5) for n in range(1, 4)]
-    return FakeLog([*old, *(_group(n, plain=n not in not_plain) for n in range(4, last + 1))])
+    return FakeLog([*old, *(_group(n, transactional=n not in non_transactional) for n in range(4, last + 1))])
 
 
 def _settled(sequence: int, term: int = 7) -> Settled:
@@ -174,7 +178,7 @@ ROWS: dict[str, tuple[Recovery, NodeRecord, FakeLog, Outcome | CloneReason | typ
     "primary: groups of other primaries that are not plain do not matter": (
         _recovered(last=4, replicated=3),
         _primary(settled=Settled(gtid="0-5-3", index=6)),
-        FakeLog([*_log(last=4).groups, _group(5, term=9, plain=False)]),
+        FakeLog([*_log(last=4).groups, _group(5, term=9, transactional=False)]),
         _stands_at(4),
     ),
     "replica: gtid_slave_pos": (
@@ -307,43 +311,43 @@ def test_doubt_says_whether_the_log_is_too_short_for_a_repair(first_index, is_go
     committed=st.integers(4, 12),
     settled=st.integers(4, 12),
     captured=st.integers(4, 12),
-    not_plain=st.sets(st.integers(4, 12)),
+    non_transactional=st.sets(st.integers(4, 12)),
     seen_in_binlog=st.integers(0, 12),
 )
 def test_decision_about_a_primary_is_the_truth_or_a_clone(
-    committed: int, settled: int, captured: int, not_plain: set[int], seen_in_binlog: int
+    committed: int, settled: int, captured: int, non_transactional: set[int], seen_in_binlog: int
 ) -> None:
     """Whatever was lost, a position is only given when it is exactly what the engine holds."""
     settled = min(settled, committed)
-    log = _log(*not_plain, last=captured)
-    plain = [n for n in range(4, committed + 1) if n not in not_plain]
+    log = _log(*non_transactional, last=captured)
+    transactional = [n for n in range(4, committed + 1) if n not in non_transactional]
     unsettled = range(settled + 1, max(captured, committed) + 1)
     in_binlog = [n for n in unsettled if n <= seen_in_binlog]
     recovery = Recovery(
-        last_binlog=_end(plain[-1]) if plain else START,
+        last_binlog=_end(transactional[-1]) if transactional else START,
         replicated=_gtid(3, 5),
         tail=TailEvidence(
             groups=len(in_binlog),
-            first_not_plain=next((str(_gtid(n)) for n in in_binlog if n in not_plain), ""),
+            first_not_plain=next((str(_gtid(n)) for n in in_binlog if n in non_transactional), ""),
         ),
     )
-    # What the log does not hold is named by the intent mark if it is not plain.
-    marked = any(n in not_plain for n in unsettled if n > captured)
+    # What the log does not hold is named by the intent mark if it is non-transactional.
+    marked = any(n in non_transactional for n in unsettled if n > captured)
     record = _primary(settled=_settled(settled), intent="DDL" if marked else "")
     outcome = decide(recovery, record, log)
     if isinstance(outcome, Position):
         assert outcome.gtid == _gtid(committed)
-        assert not any(n in not_plain for n in unsettled)
+        assert not any(n in non_transactional for n in unsettled)
     else:
         assert isinstance(outcome, CloneNeeded)
-        doubtful = any(n in not_plain for n in unsettled)
-        hidden = plain[-1:] == [] or START.offset >= (plain[-1] * 100)
+        doubtful = any(n in non_transactional for n in unsettled)
+        hidden = transactional[-1:] == [] or START.offset >= (transactional[-1] * 100)
         assert doubtful or committed > captured or hidden
 
 
-def _without_majority(*not_plain: int, committed: int) -> FakeLog:
+def _without_majority(*non_transactional: int, committed: int) -> FakeLog:
     """The log has 12 groups, and knows so many to be committed."""
-    return replace(_log(*not_plain), complete=False, committed=committed * 2)
+    return replace(_log(*non_transactional), complete=False, committed=committed * 2)
 
 
 def test_primary_of_this_process_whose_binlog_showed_all_needs_no_majority() -> None:
@@ -383,10 +387,10 @@ def test_data_that_waits_for_the_log_is_read_only_if_known_to_be_committed(name:
     sequences=st.lists(st.integers(4, 12), min_size=3, max_size=3).map(sorted),
     in_engine=st.integers(4, 12),
     seen_in_binlog=st.integers(0, 12),
-    not_plain=st.sets(st.integers(5, 12), max_size=1),
+    non_transactional=st.sets(st.integers(5, 12), max_size=1),
 )
 def test_decision_without_a_majority_is_the_one_that_any_majority_would_bring(
-    sequences: list[int], in_engine: int, seen_in_binlog: int, not_plain: set[int]
+    sequences: list[int], in_engine: int, seen_in_binlog: int, non_transactional: set[int]
 ) -> None:
     settled, committed, proposed = sequences
     in_binlog = range(settled + 1, min(seen_in_binlog, proposed) + 1)
@@ -395,14 +399,14 @@ def test_decision_without_a_majority_is_the_one_that_any_majority_would_bring(
         replicated=3,
         groups=len(in_binlog),
         last_sequence=max(in_binlog, default=0),
-        first_not_plain=next((str(_gtid(n)) for n in in_binlog if n in not_plain), ""),
+        first_not_plain=next((str(_gtid(n)) for n in in_binlog if n in non_transactional), ""),
     )
     record = _primary(settled=_settled(settled))
-    alone = replace(_log(*not_plain, last=proposed), complete=False, committed=committed * 2)
+    alone = replace(_log(*non_transactional, last=proposed), complete=False, committed=committed * 2)
     outcome = decide(replace(recovery, own_primary_term=True), record, alone)
     if isinstance(outcome, Position):
         assert in_engine <= committed
     if not isinstance(outcome, LogBehind):
         for kept in range(committed, proposed + 1):
-            later = decide(recovery, record, _log(*not_plain, last=kept))
+            later = decide(recovery, record, _log(*non_transactional, last=kept))
             assert later == outcome if isinstance(outcome, Position) else isinstance(later, CloneNeeded)

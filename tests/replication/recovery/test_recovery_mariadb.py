@@ -252,7 +252,7 @@ WAITING: dict[str, tuple[str, ...]] = {
 
 @pytest.mark.parametrize("in_log", [True, False], ids=["in the log", "not in the log"])
 @pytest.mark.parametrize("kind", WAITING)
-async def test_facts_17_and_18_waiting_group_that_is_not_plain_asks_for_a_clone(
+async def test_facts_17_and_18_waiting_group_that_is_non_transactional_asks_for_a_clone(
     kind: str, in_log: bool
 ) -> None:
     async with fresh_node() as node:
@@ -282,7 +282,7 @@ async def test_facts_17_and_18_waiting_group_that_is_not_plain_asks_for_a_clone(
 
 @pytest.mark.parametrize("kind", ["CREATE TABLE", "CREATE SELECT", "Aria insert"])
 @pytest.mark.parametrize("order", ["ahead", "behind"])
-async def test_fact_19_waiting_row_change_beside_one_that_is_not_plain_asks_for_a_clone(
+async def test_fact_19_waiting_row_change_beside_one_that_is_non_transactional_asks_for_a_clone(
     kind: str, order: str
 ) -> None:
     async with fresh_node() as node:
@@ -309,7 +309,7 @@ async def test_fact_19_waiting_row_change_beside_one_that_is_not_plain_asks_for_
 
 
 @pytest.mark.parametrize("kind", WAITING)
-async def test_fact_20_settled_group_that_is_not_plain_is_whole_after_a_kill(kind: str) -> None:
+async def test_fact_20_settled_group_that_is_non_transactional_is_whole_after_a_kill(kind: str) -> None:
     async with fresh_node() as node:
         await node.boot()
         async with node.primary(5) as primary:

@@ -117,18 +117,18 @@ async def test_settle_now_waits_for_the_group_and_flushes_before_it_syncs(
     assert store.current.settled == _at(5)
 
 
-async def test_replica_marks_a_group_that_is_not_plain_until_it_is_settled(
+async def test_replica_marks_a_group_that_is_non_transactional_until_it_is_settled(
     database: FakeDatabase, tmp_path: Path
 ) -> None:
     store = RecordStore.open(tmp_path / "record")
     settler, _ = _replica(database, store)
     gtid = Gtid(domain=0, server_id=7, sequence=5)
-    await settler.before_not_plain(gtid, 50)
+    await settler.before_non_transactional(gtid, 50)
     assert RecordStore.open(tmp_path / "record").current.unsettled == Unsettled(gtid="0-7-5", index=50)
     marked = []
     database.on_sync = lambda: marked.append(store.current.unsettled)
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(settler.after_not_plain, gtid, 50)
+        nursery.start_soon(settler.after_non_transactional, gtid, 50)
         database.applied = 5
     assert marked == [Unsettled(gtid="0-7-5", index=50)]
     assert store.current.unsettled is None
@@ -140,7 +140,7 @@ async def test_primary_settles_what_it_was_given_last_as_a_replica(
 ) -> None:
     store = RecordStore.open(tmp_path / "record")
     replica, intent_mark = _replica(database, store)
-    await replica.before_not_plain(Gtid(domain=0, server_id=7, sequence=3), 30)
+    await replica.before_non_transactional(Gtid(domain=0, server_id=7, sequence=3), 30)
     # It is promoted as soon as that is applied.
     real = cast("Database", database)
     primary = Settler(real, store, intent_mark, primary_position(database, lambda: _at(4, 400)))
@@ -281,7 +281,7 @@ async def test_settler_never_vouches_for_anything_after_a_sync_that_failed(
         with pytest.raises(WritebackLost, match="check the disk"):
             await settler.settle()
     with pytest.raises(WritebackLost):
-        await settler.after_not_plain(Gtid(domain=0, server_id=7, sequence=2), 20)
+        await settler.after_non_transactional(Gtid(domain=0, server_id=7, sequence=2), 20)
     assert store.current.settled == Settled()
 
 

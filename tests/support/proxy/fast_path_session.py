@@ -17,7 +17,7 @@ from wolfscale.proxy.backend.credentials import Credentials
 from wolfscale.proxy.backend.pool import ConnectionPool
 from wolfscale.proxy.cluster.consistency import SessionConsistency
 from wolfscale.proxy.cluster.limits import SessionLimits
-from wolfscale.proxy.cluster.plain_names import Plainness
+from wolfscale.proxy.cluster.replica_safe_names import ReplicaSafety
 from wolfscale.proxy.cluster.view import View, Views
 from wolfscale.proxy.execution.connections import Connections
 from wolfscale.proxy.execution.context import SessionContext
@@ -59,7 +59,7 @@ class Following:
         for text in texts:
             names = list(self.classifier.classify(text, self.context.settings.mode).opens)
             self.views.names.note(
-                names, self.context.journal.schema, Plainness(rebound=0, plain=[True] * len(names))
+                names, self.context.journal.schema, ReplicaSafety(rebound=0, plain=[True] * len(names))
             )
 
     def change(self, **fields: object) -> None:
@@ -179,6 +179,6 @@ def route_on_follower(statement: Statement, facts: RoutingFacts) -> Route:
     return route(statement, facts, SessionConsistency(), views, SessionLimits())
 
 
-PLAIN_READ = Statement(kind=Kind.READ, reason="")
+READ_ONLY_QUERY = Statement(kind=Kind.READ, reason="")
 PLAIN_WRITE = Statement(kind=Kind.WRITE, reason="", may_write=True)
 ANYTHING = Statement(kind=Kind.OTHER, reason="", may_write=True, one_result=False)

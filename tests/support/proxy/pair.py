@@ -228,7 +228,7 @@ class Cluster:
         self.tables = TableChanges(NodeCalls(_without_log))
         self.zones = NodeLink(_knows_no_request, None).zones
         self.rebindings = Rebindings()
-        """No log fills this index, so a name that a proxy has found plain stays so."""
+        """No log fills this index, so a name that a proxy has found replica-safe stays so."""
         self.plain_names = NameLookup(self._query_local, self.rebindings, self.views).plain_names
         self.intents: list[tuple[str, int]] = []
         self.address = ("127.0.0.1", 0)
@@ -388,7 +388,7 @@ class Cluster:
             while (header := parse_header(content, start)).type != EventType.GTID:
                 start += header.length
             events, start = content[start : group.end_position], group.end_position
-            written = WrittenGroup(sequence=group.gtid.sequence, plain=group.plain, events=events)
+            written = WrittenGroup(sequence=group.gtid.sequence, plain=group.transactional, events=events)
             yield written, thread_of_group(events)
 
     async def write_locks(self, *, term: int, holder: int, holds: bool, locks: object) -> None:

@@ -17,8 +17,8 @@ from wolfscale.net.streams import open_unix_stream
 from wolfscale.proxy.cluster.accounts import Account, Method
 from wolfscale.proxy.cluster.kill_calls import KillCall, Killed
 from wolfscale.proxy.cluster.limits import SessionLimits
-from wolfscale.proxy.cluster.plain_names import Plainness
 from wolfscale.proxy.cluster.processes import Processes
+from wolfscale.proxy.cluster.replica_safe_names import ReplicaSafety
 from wolfscale.proxy.cluster.settings import ProxySettings
 from wolfscale.proxy.cluster.view import View, Views
 from wolfscale.proxy.listener import Listener
@@ -75,8 +75,8 @@ class OneServer:
     async def lock_tables(self, *, term: int, begins: bool) -> None:
         pass
 
-    async def plain_names(self, names, since) -> Plainness:
-        return Plainness(rebound=0, plain=[True] * len(names))
+    async def plain_names(self, names, since) -> ReplicaSafety:
+        return ReplicaSafety(rebound=0, plain=[True] * len(names))
 
     async def members(self) -> Sequence[Mapping[str, str]]:
         return []

@@ -59,8 +59,8 @@ async def replicating(node: Node) -> AsyncIterator[None]:
         node.log,
         user="feed",
         password="secret",
-        before_not_plain=settler.before_not_plain,
-        after_not_plain=settler.after_not_plain,
+        before_non_transactional=settler.before_non_transactional,
+        after_non_transactional=settler.after_non_transactional,
     )
     async with node.database.applier.running(), trio.open_nursery() as nursery:
         nursery.start_soon(feed.run)

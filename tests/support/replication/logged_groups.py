@@ -12,19 +12,20 @@ FORMAT = BinlogFormat(server_version="10.11.19-MariaDB-log")
 
 
 def events(
-    sequence: int, *sizes: int, plain: bool = True, server_id: int = 7, thread: int | None = None
+    sequence: int, *sizes: int, transactional: bool = True, server_id: int = 7, thread: int | None = None
 ) -> list[bytes]:
     """A group: its Gtid event, row events of these sizes, and its end; as of 11.5 if it names a thread.
 
-    One that is not plain is a definition without row events, else a change in a table without transactions.
+    One that is non-transactional is a definition without row events, else a change in a table without
+    transactions.
     """
-    flags2 = 0x0C if plain else 0x08 if sizes else 0x29
+    flags2 = 0x0C if transactional else 0x08 if sizes else 0x29
     more = bytes(6) if thread is None else struct.pack("<BIx", 0x10, thread)
     gtid = build_event(
         162, struct.pack("<QIB", sequence, 0, flags2) + more, server_id=server_id, timestamp=sequence
     )
     rows = [build_event(23, bytes((sequence & 0xFF,)) * size, server_id=server_id) for size in sizes]
-    if plain:
+    if transactional:
         end = build_event(16, struct.pack("<Q", 1), server_id=server_id, end_position=sequence * 100)
     else:
         sql = (
@@ -54,7 +55,7 @@ def append_events(
 def fragments(
     sequence: int,
     *sizes: int,
-    plain: bool = True,
+    transactional: bool = True,
     server_id: int = 7,
     slice_bytes: int = 1 << 20,
     binlog_format: BinlogFormat = FORMAT,
@@ -63,7 +64,7 @@ def fragments(
     """The entries' data of a group."""
     assembler = GroupAssembler(slice_bytes=slice_bytes, file="bin.000001")
     slices = []
-    for event in events(sequence, *sizes, plain=plain, server_id=server_id, thread=thread):
+    for event in events(sequence, *sizes, transactional=transactional, server_id=server_id, thread=thread):
         if len(event) < 1 << 20:
             slices += assembler.receive(event)
             continue
@@ -73,10 +74,15 @@ def fragments(
 
 
 def append_group(
-    log: MemoryLog, sequence: int, *sizes: int, term: int = 7, plain: bool = True, thread: int | None = None
+    log: MemoryLog,
+    sequence: int,
+    *sizes: int,
+    term: int = 7,
+    transactional: bool = True,
+    thread: int | None = None,
 ) -> int:
     """Append a whole group and return the index of its last fragment."""
     index = 0
-    for data in fragments(sequence, *sizes, plain=plain, server_id=term, thread=thread):
+    for data in fragments(sequence, *sizes, transactional=transactional, server_id=term, thread=thread):
         index = log.append(data, term=term)
     return index

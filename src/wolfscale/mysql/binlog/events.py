@@ -72,7 +72,9 @@ class MoreFlag(IntFlag):
     THREAD = 0x10
 
 
-NOT_PLAIN_FLAGS = GroupFlag.STANDALONE | GroupFlag.DDL | GroupFlag.PREPARED_XA | GroupFlag.COMPLETED_XA
+NON_TRANSACTIONAL_FLAGS = (
+    GroupFlag.STANDALONE | GroupFlag.DDL | GroupFlag.PREPARED_XA | GroupFlag.COMPLETED_XA
+)
 """A group with any of these flags counts as non-transactional."""
 
 

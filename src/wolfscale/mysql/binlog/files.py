@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import BinaryIO
 
 from wolfscale.mysql.binlog.errors import BinlogError, ChecksumMismatch
-from wolfscale.mysql.binlog.events import NOT_PLAIN_FLAGS, GroupFlag, Statement
+from wolfscale.mysql.binlog.events import NON_TRANSACTIONAL_FLAGS, GroupFlag, Statement
 from wolfscale.mysql.binlog.groups import GroupAssembler
 from wolfscale.mysql.binlog.gtid import Gtid
 from wolfscale.mysql.binlog.header import HEADER_BYTES, EventType, parse_header
@@ -23,15 +23,15 @@ class ScannedGroup:
     Attributes:
         gtid: the group's GTID.
         flags2: the flags of the group's Gtid event.
-        plain: whether the group is transactional; see `groups.GroupEnd`. If the group's end is missing, its
-            flags alone decide.
+        transactional: whether the group is transactional; see `groups.GroupEnd`. If the group's end is
+            missing, its flags alone decide.
         end_position: the offset at which the group ends; the end of the file if the group's end is missing.
         statement: the group's first statement; None if it has only row events.
     """
 
     gtid: Gtid
     flags2: int
-    plain: bool
+    transactional: bool
     end_position: int
     statement: Statement | None
 
@@ -57,7 +57,7 @@ class FileScan:
     damage: str | None
 
 
-def scan_file(path: Path, *, start: int = 0, only_not_plain: bool = False) -> FileScan:
+def scan_file(path: Path, *, start: int = 0, only_non_transactional: bool = False) -> FileScan:
     """Read the event groups of a binlog file.
 
     A file that ends in the middle of an event, or in bytes that are not an event, is torn: the groups before
@@ -67,22 +67,23 @@ def scan_file(path: Path, *, start: int = 0, only_not_plain: bool = False) -> Fi
     Args:
         path: the binlog file.
         start: the offset at which to begin, which must be the end of a group; 0 for the whole file.
-        only_not_plain: whether to leave out the transactional groups, of which there may be a million.
+        only_non_transactional: whether to leave out the transactional groups, of which there may be a
+            million.
 
     Raises:
         BinlogError: the file is encrypted, or is not a binlog at all.
         OSError: the file cannot be read.
     """
     with path.open("rb") as file:
-        return _Scan(path.name, file, start, only_not_plain=only_not_plain).run()
+        return _Scan(path.name, file, start, only_non_transactional=only_non_transactional).run()
 
 
 class _Scan:
-    def __init__(self, name: str, file: BinaryIO, start: int, *, only_not_plain: bool) -> None:
+    def __init__(self, name: str, file: BinaryIO, start: int, *, only_non_transactional: bool) -> None:
         self._name = name
         self._file = file
         self._start = start
-        self._only_not_plain = only_not_plain
+        self._only_non_transactional = only_non_transactional
         self._size = os.fstat(file.fileno()).st_size
         self._position = len(MAGIC)
         self._groups: list[ScannedGroup] = []
@@ -110,7 +111,8 @@ class _Scan:
             incomplete = ScannedGroup(
                 gtid=gtid,
                 flags2=flags2,
-                plain=flags2 & (GroupFlag.TRANSACTIONAL | NOT_PLAIN_FLAGS) == GroupFlag.TRANSACTIONAL,
+                transactional=flags2 & (GroupFlag.TRANSACTIONAL | NON_TRANSACTIONAL_FLAGS)
+                == GroupFlag.TRANSACTIONAL,
                 end_position=self._size,
                 statement=None,
             )
@@ -167,13 +169,13 @@ class _Scan:
                 raise BinlogError(f"{self._name}: {error}") from error
             raise _TornError(f"at offset {self._position}: {error}") from error
         for piece in slices:
-            if piece.end is None or (piece.end.plain and self._only_not_plain):
+            if piece.end is None or (piece.end.transactional and self._only_non_transactional):
                 continue
             self._groups.append(
                 ScannedGroup(
                     gtid=piece.gtid,
                     flags2=piece.flags2,
-                    plain=piece.end.plain,
+                    transactional=piece.end.transactional,
                     end_position=end,
                     statement=piece.end.statement,
                 )

@@ -16,7 +16,7 @@ import msgspec
 from wolfscale.mysql.binlog.commit_marker import LOGGED_MARKERS
 from wolfscale.mysql.binlog.errors import BinlogError, ChecksumMismatch
 from wolfscale.mysql.binlog.events import (
-    NOT_PLAIN_FLAGS,
+    NON_TRANSACTIONAL_FLAGS,
     GroupFlag,
     Statement,
     parse_gtid_event,
@@ -44,7 +44,7 @@ _GTID = int(EventType.GTID)
 _XID = int(EventType.XID)
 _STANDALONE = int(GroupFlag.STANDALONE)
 _TRANSACTIONAL = int(GroupFlag.TRANSACTIONAL)
-_CLASSIFYING_FLAGS = int(GroupFlag.TRANSACTIONAL | NOT_PLAIN_FLAGS)
+_CLASSIFYING_FLAGS = int(GroupFlag.TRANSACTIONAL | NON_TRANSACTIONAL_FLAGS)
 CONTROL_EVENTS = frozenset(
     {
         EventType.STOP,
@@ -74,16 +74,16 @@ class GroupEnd(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     """This record holds the facts about an event group that are known once the group is complete.
 
     Attributes:
-        plain: whether the group is transactional, i.e. only a transaction in engines that can roll back. It
-            then ends in Xid, and its flags have TRANSACTIONAL and none of STANDALONE, DDL, PREPARED_XA and
-            COMPLETED_XA.
+        transactional: whether the group is transactional, i.e. only a transaction in engines that can roll
+            back. It then ends in Xid, and its flags have TRANSACTIONAL and none of STANDALONE, DDL,
+            PREPARED_XA and COMPLETED_XA.
         file: the name of the group's binlog file, without its directory; empty if it is unknown.
         end_position: the offset at which the group ends in that file.
         acknowledge: whether the primary waits for an ACK of this position.
         statement: the group's first statement other than BEGIN and the like; None if it has only row events.
     """
 
-    plain: bool
+    transactional: bool
     file: str
     end_position: int
     acknowledge: bool
@@ -303,7 +303,7 @@ class GroupAssembler:
             ends = self._take_query(group, head, event_type, whole=whole)
         elif group.flags2 & _STANDALONE and event_type in _ENDS_STANDALONE:
             ends = True
-        plain = event_type == _XID and is_transactional(group.flags2)
+        transactional = event_type == _XID and is_transactional(group.flags2)
         if acknowledge and not ends:
             self.ends_by_flag += 1
             ends = True
@@ -312,7 +312,7 @@ class GroupAssembler:
         self._group = None
         slices = self._full_slices(group)
         end = GroupEnd(
-            plain=plain,
+            transactional=transactional,
             file=self.file,
             end_position=self._whole_position(group, end_position),
             acknowledge=acknowledge,

@@ -134,7 +134,7 @@ class PrimaryDump:
         if position - length >= _LAST_BEGIN or not is_transactional(flags2):
             return None
         end = GroupEnd(
-            plain=True,
+            transactional=True,
             file=self.assembler.file,
             end_position=_END_POSITION.unpack_from(events[-1])[0],
             acknowledge=acknowledge,

@@ -5,7 +5,9 @@ from wolfscale.replication.capture.groups import CaptureStatistics
 from wolfscale.replication.feed.feed import Feed
 
 GROUPS = counter("capture_groups", "Transactions that were captured from the primary.")
-NOT_PLAIN = counter("capture_not_plain_groups", "Captured groups that are non-transactional (DDL, accounts).")
+NON_TRANSACTIONAL = counter(
+    "capture_not_plain_groups", "Captured groups that are non-transactional (DDL, accounts)."
+)
 FRAGMENTS = counter("capture_fragments", "Log entries that captured transactions became.")
 BYTES = counter("capture_bytes", "Bytes of binlog events in captured transactions.")
 RESENT = counter("capture_resent_groups", "Transactions that the primary sent again after a reconnect.")
@@ -20,7 +22,9 @@ ACK_SECONDS = histogram(
 )
 
 FED_GROUPS = counter("feed_groups", "Transactions that were served to this node's MariaDB.")
-FED_NOT_PLAIN = counter("feed_not_plain_groups", "Groups served apart, as they are non-transactional.")
+FED_NON_TRANSACTIONAL = counter(
+    "feed_not_plain_groups", "Groups served apart, as they are non-transactional."
+)
 FED_BYTES = counter("feed_bytes", "Bytes that were sent to this node's MariaDB.")
 FEED_CONNECTED = gauge("feed_connected", "1 while MariaDB's replica threads are connected.")
 FEED_CONNECTIONS = counter("feed_connections", "Connections of MariaDB's replica threads.")
@@ -29,15 +33,15 @@ FEED_REFUSED = counter(
 )
 
 METRICS = (
-    *(GROUPS, NOT_PLAIN, FRAGMENTS, BYTES, RESENT, CONNECTIONS, ACKS, PAUSES, HELD, ACK_SECONDS),
-    *(FED_GROUPS, FED_NOT_PLAIN, FED_BYTES, FEED_CONNECTED, FEED_CONNECTIONS, FEED_REFUSED),
+    *(GROUPS, NON_TRANSACTIONAL, FRAGMENTS, BYTES, RESENT, CONNECTIONS, ACKS, PAUSES, HELD, ACK_SECONDS),
+    *(FED_GROUPS, FED_NON_TRANSACTIONAL, FED_BYTES, FEED_CONNECTED, FEED_CONNECTIONS, FEED_REFUSED),
 )
 
 
 def capture_samples(counted: CaptureStatistics) -> Samples:
     """Yield the metric samples for binlog capture, summed over all of this node's terms as primary."""
     yield Sample(GROUPS, counted.groups)
-    yield Sample(NOT_PLAIN, counted.not_plain)
+    yield Sample(NON_TRANSACTIONAL, counted.non_transactional)
     yield Sample(FRAGMENTS, counted.fragments)
     yield Sample(BYTES, counted.bytes)
     yield Sample(RESENT, counted.resent)
@@ -52,7 +56,7 @@ def feed_samples(feed: Feed) -> Samples:
     """Yield the metric samples for the feed, the binlog server that this node's MariaDB replicates from."""
     counted = feed.statistics
     yield Sample(FED_GROUPS, counted.groups)
-    yield Sample(FED_NOT_PLAIN, counted.not_plain)
+    yield Sample(FED_NON_TRANSACTIONAL, counted.non_transactional)
     yield Sample(FED_BYTES, counted.bytes)
     yield Sample(FEED_CONNECTED, feed.connected)
     yield Sample(FEED_CONNECTIONS, counted.connections)

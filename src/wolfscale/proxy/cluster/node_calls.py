@@ -13,8 +13,8 @@ from wolfscale.mysql.writes import Write
 from wolfscale.proxy.cluster.declared_calls import OnNewTerm, call
 from wolfscale.proxy.cluster.error_reports import ErrorReport
 from wolfscale.proxy.cluster.kill_calls import KillCall, Killed
-from wolfscale.proxy.cluster.plain_names import Plainness
 from wolfscale.proxy.cluster.processes import Processes
+from wolfscale.proxy.cluster.replica_safe_names import ReplicaSafety
 from wolfscale.reports.statements import StatementOrder, StatementReport
 
 Ask = Callable[..., Awaitable[Any]]
@@ -107,8 +107,10 @@ class NodeCalls:
         """Return the slots in which the changes of these tables are published."""
 
     @call("plain_names")
-    async def plain_names(self, names: Sequence[TableName], since: int | None) -> Plainness:
-        """Return which names are plain, and have been since the GTID sequence `since` if one is given."""
+    async def plain_names(self, names: Sequence[TableName], since: int | None) -> ReplicaSafety:
+        """Return which names are replica-safe, and have been since the GTID sequence `since` if
+        one is given.
+        """
 
     @call("intent_begin", needs_leader=True, on_new_term=OnNewTerm.FAIL)
     async def set_mark(

@@ -9,9 +9,9 @@ import trio
 from wolfscale.net.host_names import Hosts
 from wolfscale.orders.locked_slots import LockedSlots
 from wolfscale.orders.throttled_sessions import ThrottledSessions
-from wolfscale.proxy.cluster.plain_names import PlainNames
 from wolfscale.proxy.cluster.progress import Progress
 from wolfscale.proxy.cluster.read_lease import ReadLease
+from wolfscale.proxy.cluster.replica_safe_names import ReplicaSafeNames
 from wolfscale.tasks.changes import Changes
 
 
@@ -156,7 +156,7 @@ class Views:
             progress: positions that another process or task updates; None takes them from each view.
         """
         self.progress = progress or Progress()
-        self.names = PlainNames(self.progress)
+        self.names = ReplicaSafeNames(self.progress)
         self.changes, self.moves = Changes(), Changes()
         self.lease: ReadLease | None = None
         self.place = 0

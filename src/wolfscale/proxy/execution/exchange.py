@@ -56,7 +56,7 @@ class Exchange:
         command: the command's first byte.
         sql: the command's SQL, until it is finished.
         runs_again: the command may already have run on a leader that was lost; see `second_runs`.
-        plain_at: the value of `Progress.rebound` at which the names of a local read were plain.
+        safe_at: the value of `Progress.rebound` at which the names of a local read were replica-safe.
         may_be_rebound: that number had grown when the response began, so `NameChecks.confirm` is due.
         calls: the follower of CALL statements, which may replace `statement` at the end of the response.
     """
@@ -65,7 +65,7 @@ class Exchange:
         *("_backends", "_capabilities", "_connections", "_consistency", "_deprecates_eof", "_diagnostics"),
         *("_facts", "_head_start", "_meter", "_records", "_rewriter", "_rewrites", "_settings"),
         *("_statistics", "_transaction", "_unlocked", "calls", "command", "connection", "runs_again", "sql"),
-        *("_flags", "_opens", "may_be_rebound", "plain_at", "statement"),
+        *("_flags", "_opens", "may_be_rebound", "safe_at", "statement"),
         *("_applied", "_views"),
     )
 
@@ -85,7 +85,7 @@ class Exchange:
     ) -> None:
         self.connection, self.statement, self.command, self.sql = first, UNKNOWN, 0, b""
         self.runs_again = self.may_be_rebound = False
-        self.plain_at = 0
+        self.safe_at = 0
         self._opens = False
         """The current command is a local read whose names were admitted, and it has no response yet."""
         self._capabilities = client_capabilities
@@ -191,7 +191,7 @@ class Exchange:
             )
 
     def begin_again(self, read: Statement, command: int, sql: bytes, now: float) -> None:
-        """Note that a plain read is sent on the connection of the last one, and expect its response.
+        """Note that a read-only query is sent on the connection of the last one, and expect its response.
 
         The session must be outside a transaction, and unchanged since it sent that read.
         """
@@ -205,7 +205,7 @@ class Exchange:
             )
             self._settings.journal.user_variables.on_sent(read)
         else:
-            self._applied, self.plain_at = self._views.progress.applied_sequence, self._views.names.rebound
+            self._applied, self.safe_at = self._views.progress.applied_sequence, self._views.names.rebound
             self._opens = bool(read.opens)
         if self._rewrites and (self._deprecates_eof or connection.tracks_characteristics):
             self._rewriter = Rewriter(connection.capabilities, self._capabilities)
@@ -217,7 +217,7 @@ class Exchange:
             RemoteProtocolError: the server has broken the protocol, or its response must not be used.
         """
         if self._opens:
-            self._opens, self.may_be_rebound = False, self._views.progress.rebound > self.plain_at
+            self._opens, self.may_be_rebound = False, self._views.progress.rebound > self.safe_at
         if self._unlocked is not None:
             self._check_definitions(self._unlocked)
         connection = self.connection
@@ -315,7 +315,7 @@ class Exchange:
         return response
 
     def accept_read(self) -> bool:
-        """Accept and finish a plain read outside a transaction, whose response tells nothing new.
+        """Accept and finish a read-only query outside a transaction, whose response tells nothing new.
 
         Returns:
             False, with nothing changed, if DDL or a write lock may have come in the read's way.

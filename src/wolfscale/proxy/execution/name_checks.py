@@ -1,4 +1,6 @@
-"""A read is local only if its names are plain, from before it is sent until its server has opened them."""
+"""A read is local only if its names are replica-safe, from before it is sent until its server has opened
+them.
+"""
 
 from collections.abc import Iterable
 from contextlib import suppress
@@ -19,7 +21,7 @@ MIN_SECONDS = 2.0
 
 
 class NameChecks:
-    """This class asks the node that serves a session's reads which names are plain."""
+    """This class asks the node that serves a session's reads which names are replica-safe."""
 
     def __init__(
         self, backends: Backends, journal: SettingsJournal, exchange: Exchange, seconds: float
@@ -30,16 +32,16 @@ class NameChecks:
         self._seconds = max(seconds, MIN_SECONDS)
 
     async def admit(self, read: Statement) -> bool:
-        """Return whether a read's names are plain, after asking the node if that is not known."""
+        """Return whether a read's names are replica-safe, after asking the node if that is not known."""
         names, schema = self._backends.views.names, self._journal.schema
-        is_plain = not read.opens or names.are_plain(read.opens, schema)
-        if is_plain is None:
+        is_safe = not read.opens or names.are_replica_safe(read.opens, schema)
+        if is_safe is None:
             with trio.move_on_after(self._seconds), suppress(ControlLost):
                 async with names.asking:
-                    is_plain = names.are_plain(read.opens, schema)
-                    is_plain = await self._ask(read) if is_plain is None else is_plain
-        self._exchange.plain_at = names.rebound
-        return bool(is_plain)
+                    is_safe = names.are_replica_safe(read.opens, schema)
+                    is_safe = await self._ask(read) if is_safe is None else is_safe
+        self._exchange.safe_at = names.rebound
+        return bool(is_safe)
 
     async def confirm(self) -> None:
         """Check a response that has begun, before the client gets any of it.
@@ -52,7 +54,7 @@ class NameChecks:
             return
         exchange.may_be_rebound, names = False, self._qualified(exchange.statement.opens)
         with trio.move_on_after(self._seconds), suppress(ControlLost):
-            if node is not None and all((await node.plain_names(names, exchange.plain_at)).plain):
+            if node is not None and all((await node.plain_names(names, exchange.safe_at)).plain):
                 return
         raise RemoteProtocolError("DDL was applied during the read")
 

@@ -155,10 +155,10 @@ class Runner:
             ReplicaAvailable: a replica can run the read now.
             ProxyError: see `Executor.execute`, which also lists the other errors.
         """
-        is_plain = not statement.opens or self._views.names.are_plain(
+        is_safe = not statement.opens or self._views.names.are_replica_safe(
             statement.opens, self.context.journal.schema
         )
-        if statement is self.answers.misjudged or (read is not None and is_plain is False):
+        if statement is self.answers.misjudged or (read is not None and is_safe is False):
             # The query may write through a function in a view, so it must not run twice.
             statement = replace(statement, may_write=True)
         exchange, transaction = self.context.exchange, self._facts.transaction

@@ -9,7 +9,7 @@ from wolfscale.proxy.cluster.statement_totals import Entry, StatementTable
 from wolfscale.proxy.cluster.view import View
 from wolfscale.proxy.execution.authorship import Authorship
 from wolfscale.proxy.execution.connections import Connections
-from wolfscale.proxy.routing import FALLBACK, LEADER, LOCAL, NOT_A_PLAIN_READ, Route
+from wolfscale.proxy.routing import FALLBACK, LEADER, LOCAL, NOT_READ_ONLY, Route
 from wolfscale.proxy.rules.statement import UNKNOWN, Effect, Kind, Statement
 from wolfscale.proxy.sql.digest_text import INVALID, DigestText
 from wolfscale.proxy.state.facts import RoutingFacts
@@ -87,7 +87,7 @@ class StatementMeter:
 
     def note_divided(self, query: Statement) -> None:
         """Note that the statements sent since `begin` were one query, which counts in their place."""
-        self._statement, self.route = query, Route(LEADER, NOT_A_PLAIN_READ)
+        self._statement, self.route = query, Route(LEADER, NOT_READ_ONLY)
 
     def note_response(self, connection: BackendConnection) -> None:
         """Note the response that the client gets, before the proxy's own queries replace it."""
@@ -147,6 +147,6 @@ class StatementMeter:
             return chosen.reason + chosen.remark.format(here="this node", lag="too many transactions")
         if chosen.target is LOCAL and self._leader:
             return f"{chosen.reason}, but the local server lagged or could not run it"
-        if chosen.target is LEADER and chosen.reason == NOT_A_PLAIN_READ:
+        if chosen.target is LEADER and chosen.reason == NOT_READ_ONLY:
             return self._statement.reason
         return chosen.reason

@@ -3,7 +3,7 @@
 It takes a statement whose digest is known, whose route has nothing to wait for, and whose connection is open
 and up to date. It also takes the steps of a split transaction that need no task (`execution.steps`). For
 everything else it falls back to the task, which can then run the command from its start.
-A run of plain reads outside a transaction is routed only once (`read_plan`).
+A run of read-only queries outside a transaction is routed only once (`read_plan`).
 """
 
 import struct
@@ -203,7 +203,7 @@ class FastPath(ResponsePath):
             return None
         if chosen.target is not LOCAL:
             return self._writer_for(statement)
-        connections, self.exchange.plain_at = context.connections, views.names.rebound
+        connections, self.exchange.safe_at = context.connections, views.names.rebound
         if (
             views.current.crowded
             and connections.credentials.reopens
@@ -276,7 +276,7 @@ class FastPath(ResponsePath):
         if context.connections.phase is not _OPEN or (chosen is not None and chosen.confirms):
             return None
         if chosen is not None and chosen.target is LOCAL:
-            reader, self.exchange.plain_at = context.connections.reader, self._views.names.rebound
+            reader, self.exchange.safe_at = context.connections.reader, self._views.names.rebound
             return reader if reader and reader.is_relayable(context.journal.last_number) else None
         waits = wait_for_leader(statement, context.facts, self._views.current) is not NO_WAIT
         return None if waits else self._writer_for(statement)

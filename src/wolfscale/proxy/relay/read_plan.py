@@ -1,4 +1,4 @@
-"""A session keeps the route of a plain read outside a transaction as a plan for its next reads (no I/O).
+"""A session keeps the route of a read-only query outside a transaction as a plan for its next reads (no I/O).
 
 Whatever may change the session ends the plan: another statement, a response that tells something new, and
 the session's task. So a read checks only what changes from outside, and what differs between reads. A plan
@@ -44,7 +44,9 @@ class ReadPlan:
         self._limits = limits if limits.max_lag or limits.staleness.max_seconds else None
 
     def admits(self, read: Statement) -> bool:
-        """Return whether a statement is a plain read that can take the plan's route now, without a wait."""
+        """Return whether a statement is a read-only query that can take the plan's route now,
+        without a wait.
+        """
         views, connection = self._views, self.connection
         if read.kind is not _READ or not (read.relayable and read.one_result) or read.shows_counters:
             return False
@@ -55,12 +57,12 @@ class ReadPlan:
             lease = views.lease
             if lease is None or not lease.holds(self._view.term):
                 return False
-        is_plain = not read.opens or views.names.are_plain(read.opens, self._schema)
+        is_safe = not read.opens or views.names.are_replica_safe(read.opens, self._schema)
         if connection.leader:
-            return is_plain is not False
+            return is_safe is not False
         progress, limits = views.progress, self._limits
         applied = progress.applied_sequence
-        if not is_plain or applied < progress.locked_until:
+        if not is_safe or applied < progress.locked_until:
             return False
         if limits is not None and (limits.staleness.is_exceeded(applied) or limits.exceeds_max_lag(progress)):
             return False

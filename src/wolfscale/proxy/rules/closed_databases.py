@@ -51,7 +51,7 @@ def closed_database(
     for part in split_statements(tokenize(sql[:MAX_CHARACTERS], mode).tokens):
         if part[0].word == "USE":
             schema = part[-1].value
-        # A plain read comes this far only after a replica has found that it writes.
+        # A read-only query comes this far only after a replica has found that it writes.
         elif statement.kind is Kind.READ or not _only_reads(part):
             for name in (schema, *named_databases(part, mode)):
                 if name.lower() in names:
@@ -62,5 +62,5 @@ def closed_database(
 def _only_reads(tokens: Sequence[Token]) -> bool:
     """Return whether one statement changes no database, though it may change accounts or the session."""
     head = "".join(f"{token.word} " for token in without_settings(tokens)[:5])
-    is_plain = _HARMLESS(head) or (_EVALUATES(head) and not may_call_a_writer(tokens))
-    return bool(is_plain) and not is_compound(tokens)
+    is_safe = _HARMLESS(head) or (_EVALUATES(head) and not may_call_a_writer(tokens))
+    return bool(is_safe) and not is_compound(tokens)

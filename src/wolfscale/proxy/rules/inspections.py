@@ -1,7 +1,8 @@
 """An inspection is a statement that reads one server's data or state, and leaves nothing on its connection.
 
-Unlike a plain read, it may have another result on each server. A node that the client has chosen runs it on a
-read-only connection, so MariaDB refuses what these rules cannot see, such as a view whose function writes.
+Unlike a read-only query, it may have another result on each server. A node that the client has chosen runs it
+on a read-only connection, so MariaDB refuses what these rules cannot see, such as a view whose function
+writes.
 """
 
 from collections.abc import Sequence

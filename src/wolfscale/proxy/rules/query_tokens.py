@@ -72,7 +72,7 @@ def reads_counters(tokens: Sequence[Token]) -> bool:
 
 
 def only_reads(tokens: Sequence[Token]) -> bool:
-    """Return whether tokens would be a plain read if all system tables and variables were safe."""
+    """Return whether tokens would be a read-only query if all system tables and variables were safe."""
     try:
         check_tokens(tokens, same_everywhere=False)
     except LeaderOnly:
@@ -255,7 +255,7 @@ def opened_tables(tokens: Sequence[Token]) -> frozenset[TableName] | None:
     return frozenset(table for table in tables if table.schema.upper() not in SYSTEM_SCHEMAS)
 
 
-def tables_of_plain_view(definition: str) -> frozenset[TableName] | None:
+def tables_of_replica_safe_view(definition: str) -> frozenset[TableName] | None:
     """Return what a view's query opens, or None if it needs the leader.
 
     MariaDB prints the query in one form, with the name of each stored function in quotes, and allows no

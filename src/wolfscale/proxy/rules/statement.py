@@ -100,9 +100,9 @@ class Trait(Enum):
     """The statement reads the value that a sequence last gave to the session."""
     READS_USER_VARIABLES = auto()
     FROM_TABLE = auto()
-    """Each row of this plain read comes from a named table or view, unless it has `AGGREGATES` too."""
+    """Each row of this read-only query comes from a named table or view, unless it has `AGGREGATES` too."""
     AGGREGATES = auto()
-    """This plain read may aggregate without GROUP BY, and so return a row without having read one."""
+    """This read-only query may aggregate without GROUP BY, and so return a row without having read one."""
 
 
 _OF_READS = frozenset({Trait.FROM_TABLE, Trait.AGGREGATES})
@@ -150,7 +150,7 @@ class Statement:
         read_only_start: whether it is START TRANSACTION READ ONLY.
         shows_counters: whether it is a read that shows the next AUTO_INCREMENT values of tables.
         inspects: whether a node that the client has chosen may run it; see `inspections`.
-        reads: the tables of a plain query, with "" for the default schema; None if they are not certain.
+        reads: the tables of a read-only query, with "" for the default schema; None if they are not certain.
         opens: each name in a read that may be a user's table or view, with one character for each byte.
         calls: the procedure of a CALL that runs nothing else; see `procedures.called_procedure`.
         profile: what transactions that began with this digest did; not part of the classification.

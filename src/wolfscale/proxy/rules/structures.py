@@ -2,7 +2,7 @@
 
 Applications with a table for each tenant, generated aliases or generated conditions have few structures, but
 digests without end. A structure keeps the words of the `vocabulary` and all symbols. Of the other words only
-those that name the tables of a plain read reach a classification, so a `Template` knows their places.
+those that name the tables of a read-only query reach a classification, so a `Template` knows their places.
 
 Only queries, DML and savepoints have a structure, and only as one statement without variables. No step here
 tokenizes a statement whose structure is known.

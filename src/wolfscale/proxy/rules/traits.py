@@ -147,7 +147,7 @@ def _of_verb(words: Sequence[str], start: int) -> Iterator[Trait]:
 
 
 def traits_of_read(tokens: Sequence[Token], *, has_tables: bool) -> frozenset[Trait]:
-    """Return the traits that say what a row in the result of a plain read proves.
+    """Return the traits that say what a row in the result of a read-only query proves.
 
     Args:
         tokens: the tokens of the query.

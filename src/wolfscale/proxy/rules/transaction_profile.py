@@ -29,7 +29,9 @@ class TransactionProfile:
         return self._writing_turns >= WRITING_TURNS
 
     def note_end_of_reads(self, *, writes: bool, local_reads: int) -> None:
-        """Record whether a transaction goes on to write after its plain reads, wherever these have run."""
+        """Record whether a transaction goes on to write after its read-only queries, wherever
+        these have run.
+        """
         self._writing_turns = self._writing_turns + 1 if writes and local_reads <= OWN_QUERIES else 0
 
     def note_first_read(self, *, found_rows: bool) -> None:

@@ -92,7 +92,7 @@ class SplitTransactions:
         return True
 
     def before_read(self, read: Statement) -> Steps[Route]:
-        """Prepare the server that must run a plain read whose tables are known, and return its route."""
+        """Prepare the server that must run a read-only query whose tables are known, and return its route."""
         try:
             state = self._transaction.state
             split = state.local if isinstance(state, Split) else (yield from self._new_part(read))

@@ -40,7 +40,7 @@ def heeds_write_locks(
     is_first = isinstance(state, ReadOnly) and state.snapshot is Snapshot.NEXT_READ
     if sent_at is None and (is_first or read.read_only_start):
         slots = None  # Later reads of any table would be bound to this snapshot.
-    elif sent_at is None and views.names.are_plain(read.opens, schema) is None:
+    elif sent_at is None and views.names.are_replica_safe(read.opens, schema) is None:
         # The node is asked only for a read with a local route, which is checked again afterwards.
         default = schema.decode(errors="replace")
         slots = [slot_of(TableName(name.schema or default, name.name)) for name in read.opens]

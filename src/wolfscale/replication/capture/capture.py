@@ -74,7 +74,7 @@ Connect = Callable[[], Awaitable[Connection]]
 
 It raises `ConnectionLost` or `ServerError` on failure.
 """
-AfterNotPlain = Callable[[Gtid], Awaitable[None]]
+AfterNonTransactional = Callable[[Gtid], Awaitable[None]]
 
 
 class Capture:
@@ -94,9 +94,9 @@ class Capture:
         log: ReplicatedLog,
         term: int,
         start: Gtid | None,
-        before_not_plain: Callable[[], None] = lambda: None,
-        on_not_plain: Callable[[CapturedGroup], None] = lambda _group: None,
-        after_not_plain: AfterNotPlain | None = None,
+        before_non_transactional: Callable[[], None] = lambda: None,
+        on_non_transactional: Callable[[CapturedGroup], None] = lambda _group: None,
+        after_non_transactional: AfterNonTransactional | None = None,
         unpersisted_limit_bytes: int = UNPERSISTED_LIMIT_BYTES,
         statistics: CaptureStatistics | None = None,
         flow_control: FlowControl | None = None,
@@ -111,10 +111,10 @@ class Capture:
             term: the term that this node leads; the primary's server id must equal it.
             start: the last group that both the log and the primary have; None if the log has no group and the
                 primary's binlog has everything.
-            before_not_plain: called for each non-transactional group before it is proposed.
-            on_not_plain: called with each non-transactional group when it is acknowledged.
-            after_not_plain: awaited after the ACK of each non-transactional group, in order and one at a
-                time; later groups are captured and acknowledged meanwhile.
+            before_non_transactional: called for each non-transactional group before it is proposed.
+            on_non_transactional: called with each non-transactional group when it is acknowledged.
+            after_non_transactional: awaited after the ACK of each non-transactional group, in order and one
+                at a time; later groups are captured and acknowledged meanwhile.
             unpersisted_limit_bytes: the number of bytes that may wait for the node's disk.
             statistics: the counters of earlier captures, which this capture continues.
             flow_control: decides when a group may be proposed; with None, groups are proposed at once.
@@ -126,9 +126,9 @@ class Capture:
         self._connect = connect
         self._log = log
         self._term = term
-        self._before_not_plain = before_not_plain
-        self._on_not_plain = on_not_plain
-        self._after_not_plain = after_not_plain
+        self._before_non_transactional = before_non_transactional
+        self._on_non_transactional = on_non_transactional
+        self._after_non_transactional = after_non_transactional
         self._unpersisted_limit_bytes = unpersisted_limit_bytes
         self._flow_control = flow_control
         self._sync = sync
@@ -143,8 +143,8 @@ class Capture:
         # This maps the GTID sequence of each unacknowledged group to the index of its last fragment.
         self._indexes: dict[int, int] = {}
         self._log_may_hold_more = True
-        self._not_plain: deque[CapturedGroup] = deque()
-        self._not_plain_arrived = Changes()
+        self._non_transactional: deque[CapturedGroup] = deque()
+        self._non_transactional_arrived = Changes()
 
     @property
     def captured(self) -> Gtid | None:
@@ -194,8 +194,8 @@ class Capture:
         """
         try:
             async with trio.open_nursery() as nursery:
-                if self._after_not_plain is not None:
-                    nursery.start_soon(self._call_after_not_plain, self._after_not_plain)
+                if self._after_non_transactional is not None:
+                    nursery.start_soon(self._call_after_non_transactional, self._after_non_transactional)
                 await self._keep_connected()
         except BaseExceptionGroup as group:
             raise _first_error(group) from None
@@ -318,8 +318,8 @@ class Capture:
             datas.append(encode(fragment_of(piece, assembler.format)))
             self.statistics.bytes += len(piece.data)
             if piece.end is not None:
-                if not piece.end.plain:
-                    self._before_not_plain()
+                if not piece.end.transactional:
+                    self._before_non_transactional()
                 ended.append((piece, piece.end, len(datas) - 1))
                 self._captured, self._proposed_end = piece.gtid, piece.end
         if not datas:
@@ -333,8 +333,8 @@ class Capture:
         first = last - len(datas) + 1
         for piece, end, offset in ended:
             index = self._indexes[piece.gtid.sequence] = first + offset
-            if not end.plain:
-                self.statistics.not_plain += 1
+            if not end.transactional:
+                self.statistics.non_transactional += 1
             dump.queue(captured_group(piece, end, index), end, read_at)
         if ended:
             self.changes.notify()
@@ -379,14 +379,14 @@ class Capture:
         if not waiting or waiting[0][0].index > commit_index or dump.failure is not None:
             return
         newest = flagged = None
-        not_plain: list[CapturedGroup] = []
+        non_transactional: list[CapturedGroup] = []
         read_at: dict[float, int] = {}
         while waiting and waiting[0][0].index <= commit_index:
             newest, wants_ack, at = waiting.popleft()
             read_at[at] = read_at.get(at, 0) + 1
             flagged = newest if wants_ack else flagged
-            if not newest.plain:
-                not_plain.append(newest)
+            if not newest.transactional:
+                non_transactional.append(newest)
         assert newest is not None
         try:
             # Another leader may have replaced the entry at that index.
@@ -403,9 +403,9 @@ class Capture:
         now = time.perf_counter()
         for at, groups in read_at.items():
             self.statistics.ack_seconds.observe(now - at, groups)
-        self._on_acknowledged(newest, not_plain)
+        self._on_acknowledged(newest, non_transactional)
 
-    def _on_acknowledged(self, newest: CapturedGroup, not_plain: list[CapturedGroup]) -> None:
+    def _on_acknowledged(self, newest: CapturedGroup, non_transactional: list[CapturedGroup]) -> None:
         sequence = newest.gtid.sequence
         if self._acknowledged is not None and sequence <= self._acknowledged.sequence:
             return
@@ -416,18 +416,18 @@ class Capture:
         before = self._acknowledged.sequence if self._acknowledged is not None else 0
         self._acknowledged = newest.gtid
         self._acknowledged_group = newest
-        fresh = [group for group in not_plain if group.gtid.sequence > before]
+        fresh = [group for group in non_transactional if group.gtid.sequence > before]
         for group in fresh:
-            self._on_not_plain(group)
-        if fresh and self._after_not_plain is not None:
-            self._not_plain.extend(fresh)
-            self._not_plain_arrived.notify()
+            self._on_non_transactional(group)
+        if fresh and self._after_non_transactional is not None:
+            self._non_transactional.extend(fresh)
+            self._non_transactional_arrived.notify()
         self.changes.notify()
 
-    async def _call_after_not_plain(self, hook: AfterNotPlain) -> None:
+    async def _call_after_non_transactional(self, hook: AfterNonTransactional) -> None:
         while True:
-            await self._not_plain_arrived.wait_until(lambda: bool(self._not_plain))
-            await hook(self._not_plain.popleft().gtid)
+            await self._non_transactional_arrived.wait_until(lambda: bool(self._non_transactional))
+            await hook(self._non_transactional.popleft().gtid)
 
 
 def _first_error(group: BaseExceptionGroup[BaseException]) -> BaseException:

@@ -247,7 +247,7 @@ class Gate:
             for place, piece in enumerate(self._pieces):
                 if isinstance(piece, Checkpoint):
                     continue
-                if piece.end is not None and not piece.end.plain and self._needs_sync(piece):
+                if piece.end is not None and not piece.end.transactional and self._needs_sync(piece):
                     self._unsynced = piece.gtid
                     return place
                 if piece.number == 0:

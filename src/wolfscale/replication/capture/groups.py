@@ -18,7 +18,7 @@ class CapturedGroup(msgspec.Struct, frozen=True, kw_only=True, gc=False):
         index: the log index of the group's last fragment.
         file: the primary's binlog file.
         end_position: the group's end offset in that file.
-        plain: true if the group is transactional.
+        transactional: true if the group is transactional.
         is_ddl: true if the group has a statement that MariaDB marks as DDL.
         statement: the group's first statement; None if the group has only rows.
     """
@@ -27,7 +27,7 @@ class CapturedGroup(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     index: int
     file: str
     end_position: int
-    plain: bool
+    transactional: bool
     is_ddl: bool
     statement: Statement | None
 
@@ -39,7 +39,7 @@ class CaptureStatistics:
     Attributes:
         connections: binlog dumps begun.
         groups: groups proposed to the log completely.
-        not_plain: non-transactional groups proposed.
+        non_transactional: non-transactional groups proposed.
         fragments: entries proposed.
         bytes: bytes of events proposed.
         resent: groups that the primary resent and the log already had.
@@ -52,7 +52,7 @@ class CaptureStatistics:
 
     connections: int = 0
     groups: int = 0
-    not_plain: int = 0
+    non_transactional: int = 0
     fragments: int = 0
     bytes: int = 0
     resent: int = 0
@@ -70,7 +70,7 @@ def captured_group(piece: GroupSlice, end: GroupEnd, index: int) -> CapturedGrou
         index=index,
         file=end.file,
         end_position=end.end_position,
-        plain=end.plain,
+        transactional=end.transactional,
         is_ddl=end.statement is not None and bool(piece.flags2 & GroupFlag.DDL),
         statement=end.statement,
     )

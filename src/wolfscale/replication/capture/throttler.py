@@ -90,7 +90,7 @@ class Throttler:
         if seconds > self.limit_seconds:
             self._long_ddl = sequence
 
-    def add_not_plain(self, now: float, index: int, *, delays_repair: bool) -> None:
+    def add_non_transactional(self, now: float, index: int, *, delays_repair: bool) -> None:
         """Add the non-transactional group at a log index.
 
         A member under repair must reach the leader's position, and gains no ground at a follower's speed.

@@ -22,10 +22,10 @@ RETRY_SECONDS = 1.0
 class Settler(Protocol):
     """A settler gets a non-transactional group's GTID and log index; see `recovery.settler`."""
 
-    async def before_not_plain(self, gtid: Gtid, index: int) -> None:
+    async def before_non_transactional(self, gtid: Gtid, index: int) -> None:
         """Return when the group may be sent."""
 
-    async def after_not_plain(self, gtid: Gtid, index: int) -> None:
+    async def after_non_transactional(self, gtid: Gtid, index: int) -> None:
         """Return when the group is applied, and later ones may be sent."""
 
 
@@ -55,7 +55,7 @@ class FeedBarriers:
         self._ddl_held = False
         self._changes.notify()
 
-    async def before_not_plain(self, gtid: Gtid, index: int) -> None:
+    async def before_non_transactional(self, gtid: Gtid, index: int) -> None:
         """Make the mark durable before the feed serves a non-transactional group.
 
         The group is not served while a full disk keeps the mark from being written.
@@ -65,14 +65,14 @@ class FeedBarriers:
         """
         await self._changes.wait_until(lambda: not self._ddl_held)
         try:
-            await self._until_written(lambda settler: settler.before_not_plain(gtid, index))
+            await self._until_written(lambda settler: settler.before_non_transactional(gtid, index))
         except (ServerError, ConnectionLost) as error:
             raise ReplicaGone(str(error)) from error
 
-    async def after_not_plain(self, gtid: Gtid, index: int) -> None:
+    async def after_non_transactional(self, gtid: Gtid, index: int) -> None:
         """Wait until a non-transactional group that the feed has served is applied and settled."""
         try:
-            await self._until_written(lambda settler: settler.after_not_plain(gtid, index))
+            await self._until_written(lambda settler: settler.after_non_transactional(gtid, index))
         except (ServerError, ConnectionLost, WritebackLost):
             # The server is gone or about to go, and so is its connection to the feed; nothing more may be
             # sent on it. The settler's next round also detects any writes that the disk lost.

@@ -44,7 +44,7 @@ Whenever its worker threads start or stop, all unapplied events are sent again.
 
 _T = TypeVar("_T")
 
-NotPlainHook = Callable[[Gtid, int], Awaitable[None]]
+NonTransactionalHook = Callable[[Gtid, int], Awaitable[None]]
 """A hook receives a non-transactional group's GTID and the log index of its last fragment."""
 
 
@@ -57,7 +57,7 @@ class FeedStatistics:
         dumps: binlog dumps begun.
         refused: dumps refused, mostly because the log does not have the replica's position.
         groups: groups sent.
-        not_plain: non-transactional groups sent.
+        non_transactional: non-transactional groups sent.
         bytes: bytes sent.
         sends: writes to the socket.
         heartbeats: heartbeats sent.
@@ -67,7 +67,7 @@ class FeedStatistics:
     dumps: int = 0
     refused: int = 0
     groups: int = 0
-    not_plain: int = 0
+    non_transactional: int = 0
     bytes: int = 0
     sends: int = 0
     heartbeats: int = 0
@@ -90,7 +90,7 @@ class Gate:
         left_out: the GTID sequence numbers of the groups that a repair does without; they become dummies.
     """
 
-    def __init__(self, before: NotPlainHook | None, after: NotPlainHook | None) -> None:
+    def __init__(self, before: NonTransactionalHook | None, after: NonTransactionalHook | None) -> None:
         self.pending: tuple[Gtid, int] | None = None
         self.preparation: Preparation | None = None
         self.applier: Applier | None = None
@@ -222,7 +222,7 @@ class FeedDump:
         self._files = files or FeedFiles()
         self._select = select or reader.bodies
         self._joined_bytes = joined_bytes
-        self._last_plain: Gtid | None = None
+        self._last_transactional: Gtid | None = None
         """This is the newest transactional group that was sent, unless it is known to be applied."""
         self._last_sent = position[0] if position else None
         self._encoder = DumpEncoder(sequence=packets.next_sequence)
@@ -296,7 +296,7 @@ class FeedDump:
                 for data in self._packets_of(group):
                     self._queue(data)
             self._flush_now()
-            self._last_plain = groups[-1].gtid
+            self._last_transactional = groups[-1].gtid
             self._statistics.groups += len(groups)
             self._on_served(groups[-1].gtid)
         return not (self._out or self._reader.has_more or self._is_at_milestone)
@@ -307,7 +307,7 @@ class FeedDump:
         if tables is not None and not tables.has_global_zone:
             return True
         return not all(
-            group.plain and group.first_index == group.index and group.format == self._format
+            group.transactional and group.first_index == group.index and group.format == self._format
             for group in groups
         )
 
@@ -347,13 +347,13 @@ class FeedDump:
                 await self._flush()
                 # After an upgrade, the server begins a new dump.
                 await self._with_heartbeats(trio.sleep_forever)
-            if last.plain:
+            if last.transactional:
                 await self._prepare(last)
                 await self._send_group(last)
-                self._last_plain = last.gtid
+                self._last_transactional = last.gtid
                 continue
             await self._flush()
-            before, self._last_plain = self._last_plain, None
+            before, self._last_transactional = self._last_transactional, None
             if before is not None:
                 self._on_served(before)
             if last.is_statement:
@@ -367,7 +367,7 @@ class FeedDump:
                     await self._prepare(group)
                     await self._send_group(group)
             await self._flush()
-            self._statistics.not_plain += sum(not group.plain for group in part)
+            self._statistics.non_transactional += sum(not group.transactional for group in part)
             self._on_served(last.gtid)
             await self._with_heartbeats(self._gate.leave)
         self._statistics.groups += len(groups)
@@ -381,7 +381,7 @@ class FeedDump:
         if not tables.has_global_zone:
             await self._flush()
             await self._with_heartbeats(partial(tables.restore_zone, self._last_sent))
-        if not (group.plain or tables.is_ready(group)):
+        if not (group.transactional or tables.is_ready(group)):
             await self._flush()
             await self._with_heartbeats(partial(tables.prepare, self._reader.bodies(group), self._last_sent))
 
@@ -545,11 +545,11 @@ def _parts(groups: list[LoggedGroup]) -> Iterator[list[LoggedGroup]]:
     start = 0
     while start < len(groups):
         end = start + 1
-        if not (groups[start].plain or groups[start].is_statement):
+        if not (groups[start].transactional or groups[start].is_statement):
             for index in range(end, len(groups)):
                 if groups[index].format != groups[start].format or groups[index].is_statement:
                     break
-                if not groups[index].plain:
+                if not groups[index].transactional:
                     end = index + 1
         yield groups[start:end]
         start = end

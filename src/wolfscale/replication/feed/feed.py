@@ -26,7 +26,7 @@ from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.mysql.transport import PacketStream
 from wolfscale.net.streams import NonblockingStream
 from wolfscale.replication.feed.batches import unread_pause_seconds
-from wolfscale.replication.feed.dump import FeedDump, FeedStatistics, Gate, NotPlainHook
+from wolfscale.replication.feed.dump import FeedDump, FeedStatistics, Gate, NonTransactionalHook
 from wolfscale.replication.feed.joining import JOINED_BYTES, PARALLEL_JOINED_BYTES, without_marker
 from wolfscale.replication.feed.session import FeedSession, ReplicaGone
 from wolfscale.replication.feed.stray_zones import without_stray_zones
@@ -66,8 +66,8 @@ class Feed:
         user: str,
         password: str,
         port: int = 0,
-        before_not_plain: NotPlainHook | None = None,
-        after_not_plain: NotPlainHook | None = None,
+        before_non_transactional: NonTransactionalHook | None = None,
+        after_non_transactional: NonTransactionalHook | None = None,
         applies: Callable[[str], bool] = lambda _version: True,
     ) -> None:
         """Set up the feed without listening yet.
@@ -77,8 +77,8 @@ class Feed:
             user: the user name with which a replica must log in.
             password: the password of that user.
             port: the TCP port to listen on; 0 for any free port.
-            before_not_plain: awaited before a non-transactional group is sent.
-            after_not_plain: awaited after such a group is sent; returns when the group is applied and
+            before_non_transactional: awaited before a non-transactional group is sent.
+            after_non_transactional: awaited after such a group is sent; returns when the group is applied and
                 settled. It is called again for the same group after a cancellation, or if an earlier
                 connection sent the group.
             applies: returns whether the replica may be sent groups that a given MariaDB version wrote.
@@ -89,7 +89,7 @@ class Feed:
         self.pace = Pace(log, self._pause_seconds)
         self.may_be_read: Callable[[], bool] = lambda: False
         self.statistics = FeedStatistics()
-        self.gate = Gate(before_not_plain, after_not_plain)
+        self.gate = Gate(before_non_transactional, after_non_transactional)
         self._applies = applies
         self._held = ""
         self._joins = True

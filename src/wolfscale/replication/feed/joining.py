@@ -77,7 +77,7 @@ def _is_alike(one: LoggedGroup, other: LoggedGroup) -> bool:
 
 def _part(group: LoggedGroup, max_bytes: int) -> _Part | None:
     """Return a group as a part to join, or None unless it is a Gtid event, row changes and an Xid event."""
-    if not group.plain or group.bodies is None or len(group.bodies) != 1:
+    if not group.transactional or group.bodies is None or len(group.bodies) != 1:
         return None
     [events] = group.bodies
     size = len(events)

@@ -109,7 +109,7 @@ class OutsideReplicas:
                 yield filler
             skipped, skip = skip, 0
             slices: Slices = reader.bodies(group)
-            if request.dummy_events and not group.plain and group.bodies is not None:
+            if request.dummy_events and not group.transactional and group.bodies is not None:
                 slices = [with_dummy_events(b"".join(group.bodies))]
             yield from select_events(
                 slices, annotations=request.annotations, gtids=request.gtids, skip=skipped

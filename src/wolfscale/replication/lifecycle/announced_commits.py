@@ -72,7 +72,7 @@ class AnnouncedCommits:
         self._doubts = Changes()
         self._acknowledged: Callable[[], CapturedGroup | None] = lambda: None
 
-    def note_not_plain(self, group: CapturedGroup) -> None:
+    def note_non_transactional(self, group: CapturedGroup) -> None:
         """Note an acknowledged non-transactional group, which may show late unless DDL's locks guard it."""
         if not group.is_ddl:
             self._late_sequence = group.gtid.sequence

@@ -41,7 +41,7 @@ class DatabaseContext(RepairContext):
         intent_mark: the DDL-in-progress marker on disk.
         intents: the sessions for which that marker is set.
         open_alters: the long ALTER statements that the primary is running.
-        not_plain_captured: the notifier for each non-transactional group, before it is acknowledged.
+        non_transactional_captured: the notifier for each non-transactional group, before it is acknowledged.
         emptied_tables: the MEMORY tables whose rows were lost when the server started.
         settings: global variables that clients have set for the cluster.
         application: the database and account that the primary creates if they do not exist.
@@ -58,7 +58,7 @@ class DatabaseContext(RepairContext):
     intent_mark: DurableIntentMark
     intents: OpenIntents
     open_alters: OpenAlters
-    not_plain_captured: Changes
+    non_transactional_captured: Changes
     emptied_tables: EmptiedTables
     settings: GlobalSettings
     application: Application

@@ -143,7 +143,7 @@ class Lifecycle:
         """The statistics count recoveries, promotions and clones since the node started."""
         self.open_intents = OpenIntents(database, intent_mark)
         """The open intents track the non-transactional statements that are running on this primary."""
-        self.not_plain_captured = Changes()
+        self.non_transactional_captured = Changes()
         """This notifier fires for each non-transactional group of the primary, before it is acknowledged."""
         self.settings = GlobalSettings(database, self.open_intents)
         """The settings are the global variables that clients have set for the cluster."""
@@ -179,7 +179,7 @@ class Lifecycle:
             intent_mark=intent_mark,
             intents=self.open_intents,
             open_alters=OpenAlters(),
-            not_plain_captured=self.not_plain_captured,
+            non_transactional_captured=self.non_transactional_captured,
             emptied_tables=EmptiedTables(database, self.open_intents),
             settings=self.settings,
             application=application,

@@ -142,9 +142,9 @@ class PrimaryRole:
                 log=context.cluster.log,
                 term=self.term,
                 start=start,
-                before_not_plain=context.not_plain_captured.notify,
-                on_not_plain=self._on_not_plain,
-                after_not_plain=self._after_not_plain,
+                before_non_transactional=context.non_transactional_captured.notify,
+                on_non_transactional=self._on_non_transactional,
+                after_non_transactional=self._after_non_transactional,
                 statistics=context.statistics.capture,
                 flow_control=self._flow_control,
                 sync=SchemaSync(context.database.data_directory).sync,
@@ -270,8 +270,8 @@ class PrimaryRole:
         end = BinlogPosition(file=group.file, offset=group.end_position)
         return Settled(gtid=str(group.gtid), index=group.index, binlog=end)
 
-    def _on_not_plain(self, group: CapturedGroup) -> None:
-        self._announced.note_not_plain(group)
+    def _on_non_transactional(self, group: CapturedGroup) -> None:
+        self._announced.note_non_transactional(group)
         logged = short_group(self._context.cluster.log, group.gtid.sequence) if group.is_ddl else None
         if logged is not None and logged.alter is not None:
             self._context.open_alters.note(logged.alter)
@@ -284,11 +284,11 @@ class PrimaryRole:
             for heavy in heavy_groups(cluster.log, group.index, group.index)[0]:
                 throttler.add_ddl(heavy.sequence, heavy.seconds)
         delays_repair = group.is_ddl and any(peer.notice.repair_applies_ddl for peer in cluster.peers())
-        throttler.add_not_plain(trio.current_time(), group.index, delays_repair=delays_repair)
+        throttler.add_non_transactional(trio.current_time(), group.index, delays_repair=delays_repair)
         if group.statement is not None:
             self._sequence_marks.note_definition(group.statement.sql)
 
-    async def _after_not_plain(self, gtid: Gtid) -> None:
+    async def _after_non_transactional(self, gtid: Gtid) -> None:
         """Settle a non-transactional group, and record the enabled events, which DDL may have changed.
 
         Settling takes as long as the statement itself and keeps the disk busy, so a burst of DDL, as from a

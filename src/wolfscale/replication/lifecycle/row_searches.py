@@ -182,10 +182,10 @@ class RowSearches:
         """Return the changed tables that lack a key, or none if the transaction cannot be rolled back."""
         condition = await self._applied_tables()
         tables = await self._database.tables(condition)
-        plain = await self._database.tables(
+        transactional = await self._database.tables(
             f"{condition} AND engine = 'InnoDB' AND table_type = 'BASE TABLE'"
         )
-        if len(plain) < len(tables):
+        if len(transactional) < len(tables):
             return []
         keys = await self._database.query(
             "SELECT table_schema, table_name FROM information_schema.statistics "

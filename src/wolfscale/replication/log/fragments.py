@@ -11,7 +11,7 @@ reader of groups, release 0.1.0 included, skips it as a group whose end never ca
 The layout is little-endian:
 
     version       u8   1, or 2 if the slice is compressed
-    flags         u8   LAST 1, PLAIN 2 (a transactional group; last fragment only), see `_Flag`
+    flags         u8   LAST 1, TRANSACTIONAL 2 (last fragment only), see `_Flag`
     flags2        u8   the flags of the group's Gtid event
     file length   u8   bytes of the binlog file's name; 0 unless LAST, or a checkpoint
     domain        u32
@@ -65,11 +65,11 @@ Compressing takes the time of the leader's event loop, which regains it only by 
 
 class _Flag(IntFlag):
     LAST = 1
-    PLAIN = 2
+    TRANSACTIONAL = 2
 
 
 _LAST = int(_Flag.LAST)
-_PLAIN = int(_Flag.PLAIN)
+_TRANSACTIONAL = int(_Flag.TRANSACTIONAL)
 _STATEMENT = int(GroupFlag.STANDALONE | GroupFlag.DDL)
 
 
@@ -81,7 +81,7 @@ class Fragment(msgspec.Struct, frozen=True, kw_only=True, gc=False):
         flags2: the flags of the group's Gtid event.
         number: the fragment's place in the group, from 0.
         is_last: true if this fragment completes the group.
-        plain: true if the group is transactional; known and set in the last fragment only.
+        transactional: true if the group is transactional; known and set in the last fragment only.
         file: the primary's binlog file; set in the last fragment and in a checkpoint only.
         end_position: the group's end offset in that file; set only where `file` is set.
         format: the binlog format of the events; set in the first fragment only.
@@ -92,7 +92,7 @@ class Fragment(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     flags2: int
     number: int
     is_last: bool
-    plain: bool = False
+    transactional: bool = False
     file: str = ""
     end_position: int = 0
     format: BinlogFormat | None = None
@@ -107,7 +107,7 @@ def fragment_of(piece: GroupSlice, binlog_format: BinlogFormat) -> Fragment:
         flags2=piece.flags2,
         number=piece.number,
         is_last=end is not None,
-        plain=end is not None and end.plain,
+        transactional=end is not None and end.transactional,
         file=end.file if end is not None else "",
         end_position=end.end_position if end is not None else 0,
         format=binlog_format if piece.number == 0 else None,
@@ -137,7 +137,7 @@ def encode_fragment(fragment: Fragment) -> bytes:
     """
     gtid = fragment.gtid
     file = _encode_file(fragment.file)
-    flags = (_LAST if fragment.is_last else 0) | (_PLAIN if fragment.plain else 0)
+    flags = (_LAST if fragment.is_last else 0) | (_TRANSACTIONAL if fragment.transactional else 0)
     head = _HEAD.pack(
         VERSION,
         flags,
@@ -234,7 +234,7 @@ def decode_fragment(data: bytes, *, decompress: bool = True) -> Fragment:
         flags2=flags2,
         number=number,
         is_last=flags & _LAST != 0,
-        plain=flags & _PLAIN != 0,
+        transactional=flags & _TRANSACTIONAL != 0,
         file=file,
         end_position=end_position,
         format=binlog_format,

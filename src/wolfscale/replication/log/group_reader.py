@@ -29,7 +29,7 @@ class LoggedGroup(msgspec.Struct, frozen=True, kw_only=True, gc=False):
 
     Attributes:
         gtid: the group's GTID.
-        plain: true if the group is transactional.
+        transactional: true if the group is transactional.
         format: the binlog format of the group's events.
         first_index: the log index of the group's first fragment.
         index: the log index of the group's last fragment.
@@ -41,7 +41,7 @@ class LoggedGroup(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     """
 
     gtid: Gtid
-    plain: bool
+    transactional: bool
     format: BinlogFormat
     first_index: int
     index: int
@@ -189,7 +189,7 @@ class GroupReader:
         self._last = gtid
         group = LoggedGroup(
             gtid=gtid,
-            plain=fragment.plain,
+            transactional=fragment.transactional,
             format=binlog_format,
             first_index=first_index,
             index=index,
@@ -200,9 +200,11 @@ class GroupReader:
         if not (fragment.flags2 & _MAY_BE_STATEMENT and is_statement(fragment.flags2)):
             return group
         if fragment.flags2 & GroupFlag.STANDALONE and (alter := read_alter(self.bodies(group))) is not None:
-            plain = alter.phase is not Phase.COMMIT
-            group = msgspec.structs.replace(group, plain=plain, bodies=(alter.in_one_phase,), alter=alter)
-        return msgspec.structs.replace(group, is_statement=not group.plain)
+            transactional = alter.phase is not Phase.COMMIT
+            group = msgspec.structs.replace(
+                group, transactional=transactional, bodies=(alter.in_one_phase,), alter=alter
+            )
+        return msgspec.structs.replace(group, is_statement=not group.transactional)
 
     def _add(self, index: int, fragment: Fragment) -> _Open:
         """Add a fragment to a group that consists of several fragments, and return the open group."""

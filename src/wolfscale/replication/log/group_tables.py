@@ -65,7 +65,12 @@ class GroupTables:
 
 
 async def visit_groups(
-    log: ReplicatedLog, after: int, until: int, visit: Callable[[GroupTables], None], *, plain: bool = False
+    log: ReplicatedLog,
+    after: int,
+    until: int,
+    visit: Callable[[GroupTables], None],
+    *,
+    transactional: bool = False,
 ) -> None:
     """Call `visit` for the non-transactional groups between two GTID sequence numbers, in order.
 
@@ -74,14 +79,14 @@ async def visit_groups(
         after: the sequence number before the first group.
         until: the sequence number of the last group.
         visit: receives each group.
-        plain: whether to visit the transactional groups too.
+        transactional: whether to visit the transactional groups too.
 
     Raises:
         GroupsDropped: the log no longer begins early enough.
     """
 
     def visit_tables(reader: GroupReader, group: LoggedGroup) -> None:
-        if plain or not group.plain:
+        if transactional or not group.transactional:
             visit(group_tables(group.gtid, reader.bodies(group)))
 
     await walk_groups(log, after, until, visit_tables)

@@ -60,12 +60,12 @@ async def groups_written(
     found = []
     while reader.has_more and log.term_at(reader.next_index) <= term:
         for group in reader.read():
-            if group.gtid.server_id != term or (group.alter is not None and group.plain):
+            if group.gtid.server_id != term or (group.alter is not None and group.transactional):
                 continue
             writer = thread_of_group(next(reader.bodies(group)))
             if writer is None and not definition:
                 writer = await _marked_thread(reader, group)
-            if not thread_id or (writer is None and not (marked or (definition and group.plain))):
+            if not thread_id or (writer is None and not (marked or (definition and group.transactional))):
                 return None
             if writer == thread_id:
                 bodies = group.bodies or ()
@@ -73,7 +73,7 @@ async def groups_written(
                 found.append(
                     WrittenGroup(
                         sequence=group.gtid.sequence,
-                        plain=group.plain,
+                        plain=group.transactional,
                         events=b"".join(bodies) if short else b"",
                     )
                 )

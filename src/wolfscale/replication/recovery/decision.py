@@ -128,13 +128,13 @@ class LogGroup:
     Attributes:
         gtid: the group's GTID.
         index: the log index of the group's last fragment.
-        plain: true if the group is an ordinary InnoDB transaction.
+        transactional: true if the group is an ordinary InnoDB transaction.
         end: the group's end in the binlog of the primary that wrote it.
     """
 
     gtid: Gtid
     index: int
-    plain: bool
+    transactional: bool
     end: BinlogPosition
 
 
@@ -164,7 +164,7 @@ class LogEvidence(Protocol):
     def groups_of_term(self, term: int, after: int) -> Sequence[LogGroup]:
         """Return the groups that the primary of a term wrote, after an index, in order."""
 
-    def last_plain(self, term: int, index: int) -> LogGroup | None:
+    def last_transactional(self, term: int, index: int) -> LogGroup | None:
         """Return the newest transactional group that the primary of a term wrote at or below an index."""
 
 
@@ -258,7 +258,7 @@ def _doubt(recovery: Recovery, record: NodeRecord, groups: Sequence[LogGroup], *
     if record.intent and not _left_no_trace(recovery, record):
         return f"a DDL-in-progress marker is set: {record.intent}"
     for group in groups:
-        if not group.plain:
+        if not group.transactional:
             return f"{group.gtid} in the log is a non-transactional change after the last checkpoint"
     if recovery.tail.first_not_plain:
         return (
@@ -341,8 +341,8 @@ def _engine_position(
             return group.gtid
     if settled_here and settled.binlog is not None and _key(last) <= _key(settled.binlog):
         # Non-transactional groups do not advance InnoDB's position, so it may be behind the record.
-        plain = log.last_plain(primary_term.term, settled.index)
-        if plain is not None and _key(plain.end) > _key(last):
+        transactional = log.last_transactional(primary_term.term, settled.index)
+        if transactional is not None and _key(transactional.end) > _key(last):
             return _contradiction(last, record)
         return None
     found = f"InnoDB committed a group that ends at {last.file}:{last.offset}"

@@ -69,13 +69,13 @@ class CommittedLog:
                 found.append(_log_group(index, fragment))
         return found
 
-    def last_plain(self, term: int, index: int) -> LogGroup | None:
+    def last_transactional(self, term: int, index: int) -> LogGroup | None:
         """Return the newest transactional group that the primary of a term wrote at or below an index."""
         last = min(index, self._log.commit_index)
         while last >= self._log.first_index:
             first = max(self._log.first_index, last - BACKWARD_ENTRIES + 1)
             for found, fragment in reversed(list(self._groups(first, last))):
-                if fragment.gtid.server_id == term and fragment.plain:
+                if fragment.gtid.server_id == term and fragment.transactional:
                     return _log_group(found, fragment)
             last = first - 1
         return None
@@ -95,6 +95,6 @@ def _log_group(index: int, fragment: Fragment) -> LogGroup:
     return LogGroup(
         gtid=fragment.gtid,
         index=index,
-        plain=fragment.plain,
+        transactional=fragment.transactional,
         end=BinlogPosition(file=fragment.file, offset=fragment.end_position),
     )

@@ -45,7 +45,7 @@ def scan_tail(directory: Path, record: NodeRecord) -> TailEvidence:
     settled_sequence = int(record.settled.gtid.rpartition("-")[2]) if record.settled.gtid else 0
     groups = last_sequence = 0
     own_change = ""
-    not_plain: list[ScannedGroup] = []
+    non_transactional: list[ScannedGroup] = []
     for path in files:
         start = 0
         if settled is not None:
@@ -66,18 +66,18 @@ def scan_tail(directory: Path, record: NodeRecord) -> TailEvidence:
             groups += 1
             if group is not scan.incomplete:
                 last_sequence = group.gtid.sequence
-            if not group.plain:
-                not_plain.append(group)
+            if not group.transactional:
+                non_transactional.append(group)
     # MariaDB notes DDL there before it runs it, also DROP DATABASE, which leaves no other file behind.
     ddl_log = directory / DDL_LOG
     return TailEvidence(
         groups=groups,
-        first_not_plain=str(not_plain[0].gtid) if not_plain else "",
+        first_not_plain=str(non_transactional[0].gtid) if non_transactional else "",
         own_change=own_change,
         half_changed=_half_changed(directory, record),
         last_sequence=last_sequence,
-        scope=_statements_scope(not_plain),
-        has_xa=any(group.flags2 & XA_FLAGS for group in not_plain),
+        scope=_statements_scope(non_transactional),
+        has_xa=any(group.flags2 & XA_FLAGS for group in non_transactional),
         has_ddl=ddl_log.exists() and ddl_log.stat().st_mtime >= record.settled_at - CLOCK_SECONDS,
     )
 

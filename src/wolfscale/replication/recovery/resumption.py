@@ -90,7 +90,7 @@ async def _decide(database: Database, record: NodeRecord, log: ReplicatedLog, po
     unknown = set()
 
     def visit(reader: GroupReader, group: LoggedGroup) -> None:
-        if not (group.plain or earlier.has_run(group.gtid.sequence)):
+        if not (group.transactional or earlier.has_run(group.gtid.sequence)):
             groups.append(describe(reader, group))
 
     try:

@@ -104,7 +104,7 @@ class Settler:
         await self._wait_committed(sequence)
         await self._round(at_once=True)
 
-    async def before_not_plain(self, gtid: Gtid, index: int) -> None:
+    async def before_non_transactional(self, gtid: Gtid, index: int) -> None:
         """Record durably that this replica is about to be sent non-transactional groups up to this GTID.
 
         The call waits while a backup of the server ends.
@@ -128,7 +128,7 @@ class Settler:
         mark = self._store.current.unsettled
         return mark is not None and mark.sequence > await self._database.replica.applied_sequence()
 
-    async def after_not_plain(self, gtid: Gtid, index: int) -> None:
+    async def after_non_transactional(self, gtid: Gtid, index: int) -> None:
         """Wait until a non-transactional group is applied, then settle it and clear the replica's mark.
 
         Raises:

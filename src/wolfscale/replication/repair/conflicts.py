@@ -109,7 +109,9 @@ class Conflicts:
         while reader.has_more and not groups:
             groups = reader.read()
             await trio.lowlevel.checkpoint()
-        alike = list(takewhile(lambda group: group.plain and group.format == groups[0].format, groups))
+        alike = list(
+            takewhile(lambda group: group.transactional and group.format == groups[0].format, groups)
+        )
         return reader, alike[: context.feed.gate.holds.admit(alike)] or groups[:1]
 
 
@@ -134,7 +136,7 @@ class _Batch:
 
     async def run(self) -> None:
         context, first, last = self._context, self._groups[0], self._groups[-1].gtid
-        named = None if first.plain else group_tables(first.gtid, self._reader.bodies(first))
+        named = None if first.transactional else group_tables(first.gtid, self._reader.bodies(first))
         if named is not None and named.is_statement:
             is_unknown = named.tables is None or named.is_xa
             await self._report(Cause.OMISSION, None if is_unknown else [*(named.tables or ()), DEFINITIONS])
@@ -185,7 +187,9 @@ class _Batch:
                 table_maps[event[TABLE_ID]] = event
             elif kind in ROWS_EVENTS:
                 if (table_map := table_maps.get(event[TABLE_ID])) is not None:  # or it only ends a statement
-                    await rows.apply(RowChange(table_map=table_map, event=event), again=not group.plain)
+                    await rows.apply(
+                        RowChange(table_map=table_map, event=event), again=not group.transactional
+                    )
             elif sql.startswith((b"SAVEPOINT ", b"ROLLBACK TO ")):
                 await session.query(sql)
             elif not (kind in _WITHOUT_CHANGES or sql == b"COMMIT" or sql.startswith(_XA_END)):

@@ -158,7 +158,7 @@ class DoubtfulApply:
                 kinds[group.tables] = group
 
         until = min(after + AHEAD_GROUPS, target)
-        await visit_groups(self._context.cluster.log, after, until, visit, plain=True)
+        await visit_groups(self._context.cluster.log, after, until, visit, transactional=True)
         if sequences:
             log.info("further transactions on these tables are left out", count=len(sequences))
             await self._doubt.add_failed(kinds.values(), difference=str(stop))
@@ -173,7 +173,7 @@ class DoubtfulApply:
                 raise BeyondRepair(f"the XA transaction {group.gtid} cannot be applied")
             groups.setdefault((group.tables, group.is_statement), group)
 
-        await visit_groups(self._context.cluster.log, after, until, visit, plain=True)
+        await visit_groups(self._context.cluster.log, after, until, visit, transactional=True)
         if not groups:
             raise BeyondRepair(f"the log has no transaction after sequence {after}")
         return list(groups.values())

@@ -35,7 +35,7 @@ _IN_TRANSACTION = (LocalPhase.OPEN, LocalPhase.OPENING)
 
 @dataclass(slots=True, kw_only=True)
 class LocalPart:
-    """A local part belongs to a transaction that has run only plain reads of InnoDB tables.
+    """A local part belongs to a transaction that has run only read-only queries of InnoDB tables.
 
     Its tables are named as in its statements, since a change of the default schema ends the split.
 

@@ -114,8 +114,8 @@ class Record(msgspec.Struct):
             self.running = Step(statement, payload)
         else:
             self.running = Step(statement, payload, prepared, prepared.sql, prepared.types)
-        is_plain = statement.relayable and (statement.kind is _READ or statement.kind is _WRITE)
-        return payload[0] in _RECORDED and (is_plain or is_replayable(statement))
+        is_safe = statement.relayable and (statement.kind is _READ or statement.kind is _WRITE)
+        return payload[0] in _RECORDED and (is_safe or is_replayable(statement))
 
     def feed(self, data: bytes | bytearray) -> None:
         """Add the next bytes of the response, as the server has sent them."""
