@@ -28,7 +28,7 @@ class Source:
 
 
 @dataclass(frozen=True)
-class Answer:
+class HttpResponse:
     status: int
     headers: dict[str, str]
     body: bytes
@@ -67,8 +67,8 @@ async def connect(port: int) -> trio.SocketStream:
     return await trio.open_tcp_stream("127.0.0.1", port)
 
 
-async def read_answer(stream: trio.abc.Stream, method: str = "GET") -> Answer:
-    """The next answer on a connection."""
+async def read_response(stream: trio.abc.Stream, method: str = "GET") -> HttpResponse:
+    """The next response on a connection."""
     connection = h11.Connection(h11.CLIENT)
     connection.send(h11.Request(method=method, target="/", headers=[("Host", "x")]))
     connection.send(h11.EndOfMessage())
@@ -83,10 +83,10 @@ async def read_answer(stream: trio.abc.Stream, method: str = "GET") -> Answer:
         elif isinstance(event, h11.Data):
             body += event.data
         elif isinstance(event, h11.EndOfMessage):
-            return Answer(status, headers, body)
+            return HttpResponse(status, headers, body)
 
 
-async def exchange(port: int, method: str, path: str, body: bytes = b"", /, **headers: str) -> Answer:
+async def exchange(port: int, method: str, path: str, body: bytes = b"", /, **headers: str) -> HttpResponse:
     """One request on a connection of its own."""
     named = {"host": f"localhost:{port}"} | {name.replace("_", "-"): value for name, value in headers.items()}
     if body and "transfer-encoding" not in named:
@@ -94,7 +94,7 @@ async def exchange(port: int, method: str, path: str, body: bytes = b"", /, **he
     head = "".join(f"{name}: {value}\r\n" for name, value in named.items())
     async with await connect(port) as stream:
         await stream.send_all(f"{method} {path} HTTP/1.1\r\n{head}\r\n".encode() + body)
-        return await read_answer(stream, method)
+        return await read_response(stream, method)
 
 
 async def is_closed(stream: trio.abc.Stream) -> bool:

@@ -65,10 +65,10 @@ def test_request_from_loopback_needs_no_token(peer: str) -> None:
 )
 @pytest.mark.parametrize(("method", "path"), [("GET", "/status"), ("POST", "/write/insert"), ("GET", "/x")])
 def test_request_from_elsewhere_needs_a_token(peer: str | None, method: str, path: str) -> None:
-    answer = refused(asked(method, path, peer=peer))
-    assert (answer.status, answer.error) == (401, "unauthorized")
-    assert "api-tokens" in answer.message
-    assert ("www-authenticate", 'Bearer realm="WolfScale"') in answer.headers
+    response = refused(asked(method, path, peer=peer))
+    assert (response.status, response.error) == (401, "unauthorized")
+    assert "api-tokens" in response.message
+    assert ("www-authenticate", 'Bearer realm="WolfScale"') in response.headers
 
 
 def test_loopback_needs_a_token_when_told_so() -> None:
@@ -93,9 +93,9 @@ def test_forwarding_header_from_elsewhere_is_never_believed() -> None:
 
 @pytest.mark.parametrize("peer", ["127.0.0.1", REMOTE])
 def test_token_counts_wherever_it_comes_from(peer: str) -> None:
-    answer = refused(asked("POST", "/write/insert", peer=peer, authorization=bearer("read")))
-    assert (answer.status, answer.error) == (403, "scope_too_small")
-    assert "needs write" in answer.message
+    response = refused(asked("POST", "/write/insert", peer=peer, authorization=bearer("read")))
+    assert (response.status, response.error) == (403, "scope_too_small")
+    assert "needs write" in response.message
     assert granted(asked("POST", "/write/insert", peer=peer, authorization=bearer("write")))
 
 
@@ -105,9 +105,9 @@ def test_token_counts_wherever_it_comes_from(peer: str) -> None:
 )
 def test_unusable_token_is_refused_from_loopback_too(value: str) -> None:
     for peer in ("127.0.0.1", REMOTE):
-        answer = refused(asked(peer=peer, authorization=value))
-        assert answer.status == 401
-        assert any(name == "www-authenticate" for name, _ in answer.headers)
+        response = refused(asked(peer=peer, authorization=value))
+        assert response.status == 401
+        assert any(name == "www-authenticate" for name, _ in response.headers)
 
 
 def test_two_tokens_are_none() -> None:
@@ -189,8 +189,8 @@ def test_page_of_another_origin_is_refused(origin: str, peer: str) -> None:
         ("GET", "/health"),
         ("OPTIONS", "/query"),
     ):
-        answer = refused(asked(method, path, peer=peer, origin=origin, authorization=bearer("admin")))
-        assert (answer.status, answer.error) == (403, "foreign_origin")
+        response = refused(asked(method, path, peer=peer, origin=origin, authorization=bearer("admin")))
+        assert (response.status, response.error) == (403, "foreign_origin")
 
 
 @pytest.mark.parametrize(
@@ -221,9 +221,9 @@ def test_page_of_an_allowed_origin_may_ask_and_read() -> None:
     assert headers["access-control-allow-origin"] == origin
     assert headers["vary"] == "Origin"
     request = asked("OPTIONS", "/query", peer=REMOTE, origin=origin, access_control_request_method="POST")
-    answer = decide(request, SHARING)
-    assert isinstance(answer, Preflight)
-    assert "Authorization" in dict(answer.headers)["access-control-allow-headers"]
+    response = decide(request, SHARING)
+    assert isinstance(response, Preflight)
+    assert "Authorization" in dict(response.headers)["access-control-allow-headers"]
     assert refused(asked(peer=REMOTE, origin=origin), SHARING).status == 401
     assert dict(refused(asked(peer=REMOTE, origin=origin), SHARING).headers)["access-control-allow-origin"]
     assert refused(asked(origin="http://intranet.example"), SHARING).status == 403
@@ -243,8 +243,8 @@ def test_fetch_of_another_site_is_refused_and_a_followed_link_is_not(site: str) 
     ["evil.example", "evil.example:8080", "localhost.evil.example", "127.0.0.1.evil.example", "", "a b"],
 )
 def test_name_that_was_made_to_point_here_is_refused(host: str) -> None:
-    answer = refused(asked(host=host))
-    assert (answer.status, answer.error) == (403, "unknown_host")
+    response = refused(asked(host=host))
+    assert (response.status, response.error) == (403, "unknown_host")
     assert granted(asked(host=host, authorization=bearer("read")))
     assert granted(asked(path="/health", host=host)).scope is Scope.NOTHING
 
@@ -263,7 +263,7 @@ def test_name_that_was_made_to_point_here_is_refused(host: str) -> None:
         "DB1.example.",
     ],
 )
-def test_address_and_own_name_are_answered_to(host: str) -> None:
+def test_address_and_own_name_are_accepted(host: str) -> None:
     assert granted(asked(host=host)).scope is Scope.ADMIN
 
 

@@ -1,4 +1,4 @@
-"""The client on what a node, or something else, may answer: tokens, certificates, the wrong protocol."""
+"""The client on the responses of a node, or of something else: tokens, certificates, the wrong protocol."""
 
 import datetime
 import ipaddress
@@ -32,8 +32,8 @@ def refusal(status: int) -> bytes:
 
 
 @asynccontextmanager
-async def answering(
-    answer: bytes, *, host: str = "127.0.0.1", context: ssl.SSLContext | None = None
+async def responding(
+    response: bytes, *, host: str = "127.0.0.1", context: ssl.SSLContext | None = None
 ) -> AsyncIterator[tuple[int, list[str]]]:
     """A port that reads one request a connection, keeps it, and sends these bytes."""
     requests: list[str] = []
@@ -42,7 +42,7 @@ async def answering(
         async with stream:
             try:
                 requests.append(bytes(await stream.receive_some(65536)).decode(errors="replace"))
-                await stream.send_all(answer)
+                await stream.send_all(response)
             except trio.BrokenResourceError:
                 return
 
@@ -96,7 +96,7 @@ def server_context(certificate: Path) -> ssl.SSLContext:
 async def test_token_is_sent_as_bearer_and_not_shown() -> None:
     access = Access(token="a-reading-token")
     assert "a-reading-token" not in repr(access)
-    async with answering(OK) as (port, requests):
+    async with responding(OK) as (port, requests):
         assert (await ask(f"http://127.0.0.1:{port}", "/status", access=access)).body == {"up": True}
         await ask(f"http://127.0.0.1:{port}", "/status")
     assert "authorization: bearer a-reading-token" in requests[0].lower()
@@ -108,25 +108,25 @@ async def test_token_is_sent_as_bearer_and_not_shown() -> None:
     [(401, None, "requires a token"), (401, "x", "does not know this token"), (403, "x", "does not allow")],
 )
 async def test_refusal_says_what_is_wrong_with_the_token(status: int, token: str | None, words: str) -> None:
-    async with answering(refusal(status)) as (port, _):
+    async with responding(refusal(status)) as (port, _):
         with pytest.raises(TokenRefusedError, match=words):
             await fetch_status(f"http://127.0.0.1:{port}", access=Access(token=token))
 
 
 async def test_host_header_of_an_ipv6_endpoint_has_brackets() -> None:
-    async with answering(OK, host="::1") as (port, requests):
+    async with responding(OK, host="::1") as (port, requests):
         await ask(f"http://[::1]:{port}", "/status")
     assert f"host: [::1]:{port}" in requests[0].lower()
 
 
 async def test_https_with_the_nodes_authority_is_trusted(certificate: Path) -> None:
-    async with answering(OK, context=server_context(certificate)) as (port, _):
-        answer = await ask(f"https://127.0.0.1:{port}", "/status", access=Access(ca_file=certificate))
-    assert answer.body == {"up": True}
+    async with responding(OK, context=server_context(certificate)) as (port, _):
+        response = await ask(f"https://127.0.0.1:{port}", "/status", access=Access(ca_file=certificate))
+    assert response.body == {"up": True}
 
 
 async def test_https_with_another_authority_is_refused(certificate: Path) -> None:
-    async with answering(OK, context=server_context(certificate)) as (port, requests):
+    async with responding(OK, context=server_context(certificate)) as (port, requests):
         with pytest.raises(CertificateNotTrustedError, match="its certificate is not trusted") as refused:
             await ask(f"https://127.0.0.1:{port}", "/status", access=Access(token="secret-token"))
     assert requests == []
@@ -134,12 +134,12 @@ async def test_https_with_another_authority_is_refused(certificate: Path) -> Non
 
 
 async def test_https_to_a_plain_port_says_so() -> None:
-    async with answering(OK) as (port, _):
+    async with responding(OK) as (port, _):
         with pytest.raises(NodeUnreachableError, match="it does not speak TLS: write http://"):
             await ask(f"https://127.0.0.1:{port}", "/status")
 
 
 async def test_http_to_a_port_of_another_protocol_says_so() -> None:
-    async with answering(b"\x15\x03\x03\x00\x02\x02\x46") as (port, _):
+    async with responding(b"\x15\x03\x03\x00\x02\x02\x46") as (port, _):
         with pytest.raises(NodeAnswerError, match=f"not HTTP .*https://127.0.0.1:{port}"):
             await ask(f"http://127.0.0.1:{port}", "/status")

@@ -1,4 +1,6 @@
-"""No bytes that a client sends harm the server: it answers or hangs up, complains of nothing, and goes on."""
+"""No bytes that a client sends harm the server: it responds or hangs up, complains of nothing,
+and goes on.
+"""
 
 import logging
 

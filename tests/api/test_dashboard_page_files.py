@@ -31,9 +31,9 @@ def test_every_file_is_packaged() -> None:
 async def test_files_are_for_everybody_and_the_data_is_not() -> None:
     async with serving(LOCKED) as port:
         for name, path in page_paths().items():
-            answer = await exchange(port, "GET", path)
-            assert answer.status == 200, path
-            assert answer.body == (FILES / name).read_bytes()
+            response = await exchange(port, "GET", path)
+            assert response.status == 200, path
+            assert response.body == (FILES / name).read_bytes()
         assert (await exchange(port, "GET", "/dashboard/data")).status == 401
 
 
@@ -48,18 +48,18 @@ async def test_files_are_for_everybody_and_the_data_is_not() -> None:
 )
 async def test_headers_forbid_what_the_page_does_not_need(name: str, kind: str) -> None:
     async with serving() as port:
-        answer = await exchange(port, "GET", page_paths()[name])
-    policy = dict(rule.split(" ", 1) for rule in answer.headers["content-security-policy"].split("; "))
+        response = await exchange(port, "GET", page_paths()[name])
+    policy = dict(rule.split(" ", 1) for rule in response.headers["content-security-policy"].split("; "))
     assert policy.pop("default-src") == "'none'"
     for directive in ("base-uri", "form-action", "frame-ancestors", "trusted-types"):
         assert policy.pop(directive) == "'none'"
     assert policy.pop("require-trusted-types-for") == "'script'"
     assert set(policy.values()) == {"'self'"}
-    assert answer.headers["content-type"] == f"{kind}; charset=utf-8"
-    assert answer.headers["x-content-type-options"] == "nosniff"
-    assert answer.headers["x-frame-options"] == "DENY"
-    assert answer.headers["referrer-policy"] == "no-referrer"
-    assert answer.headers["cache-control"] == "no-cache"
+    assert response.headers["content-type"] == f"{kind}; charset=utf-8"
+    assert response.headers["x-content-type-options"] == "nosniff"
+    assert response.headers["x-frame-options"] == "DENY"
+    assert response.headers["referrer-policy"] == "no-referrer"
+    assert response.headers["cache-control"] == "no-cache"
 
 
 async def test_browser_that_has_a_file_is_not_sent_it_again() -> None:

@@ -10,7 +10,7 @@ import trio
 from fastapi import APIRouter, FastAPI, Request
 from starlette.routing import Route
 
-from tests.api.api_serving import Source, connect, exchange, is_closed, read_answer, serving
+from tests.api.api_serving import Source, connect, exchange, is_closed, read_response, serving
 from tests.support.statuses import node
 from wolfscale.api import server
 from wolfscale.api.access import AccessPolicy
@@ -43,7 +43,7 @@ def echo(monkeypatch: pytest.MonkeyPatch) -> None:
     extra = APIRouter()
 
     @extra.post("/query")
-    async def answer(request: Request) -> dict[str, object]:
+    async def respond(request: Request) -> dict[str, object]:
         body = await request.body()
         return {"length": len(body), "scope": request.state.scope.word}
 
@@ -89,21 +89,21 @@ async def test_client_without_with_and_with_a_wrong_token() -> None:
 
 async def test_refusal_is_a_problem_with_a_challenge() -> None:
     async with serving(LOCKED) as port:
-        answer = await exchange(port, "GET", "/status")
-        assert answer.status == 401
-        assert answer.headers["www-authenticate"] == 'Bearer realm="WolfScale"'
-        assert answer.json["error"] == "unauthorized"
-        assert set(answer.json) == {"error", "message", "field", "errno", "sqlstate"}
-        answer = await exchange(port, "POST", "/write/insert", b"{}", authorization=f"Bearer {READ}")
-        assert (answer.status, answer.json["error"]) == (403, "scope_too_small")
+        response = await exchange(port, "GET", "/status")
+        assert response.status == 401
+        assert response.headers["www-authenticate"] == 'Bearer realm="WolfScale"'
+        assert response.json["error"] == "unauthorized"
+        assert set(response.json) == {"error", "message", "field", "errno", "sqlstate"}
+        response = await exchange(port, "POST", "/write/insert", b"{}", authorization=f"Bearer {READ}")
+        assert (response.status, response.json["error"]) == (403, "scope_too_small")
 
 
 async def test_route_learns_the_right_of_its_caller() -> None:
     async with serving(LOCKED) as port:
-        answer = await exchange(
+        response = await exchange(
             port, "POST", "/query", b"{}", content_type=JSON, authorization=f"Bearer {WRITE}"
         )
-        assert answer.json == {"length": 2, "scope": "write"}
+        assert response.json == {"length": 2, "scope": "write"}
 
 
 async def test_stranger_learns_of_health_only_whether_and_why_not() -> None:
@@ -119,10 +119,10 @@ async def test_unknown_path_is_hidden_from_strangers() -> None:
         assert (await exchange(port, "GET", "/nothing", authorization=f"Bearer {READ}")).status == 404
 
 
-# Answers
+# Responses
 
 
-async def test_every_answer_carries_the_headers_that_keep_other_sites_out() -> None:
+async def test_every_response_carries_the_headers_that_keep_other_sites_out() -> None:
     async with serving() as port:
         for path in ("/status", "/health", "/nothing", "/"):
             headers = (await exchange(port, "GET", path)).headers
@@ -133,12 +133,12 @@ async def test_every_answer_carries_the_headers_that_keep_other_sites_out() -> N
             assert "server" not in headers
 
 
-async def test_head_is_answered_like_get_without_a_body() -> None:
+async def test_head_gets_a_response_like_get_without_a_body() -> None:
     async with serving() as port:
         for path in ("/health", "/status", "/"):
-            answer = await exchange(port, "HEAD", path)
-            assert (answer.status, answer.body) == (200, b"")
-            assert int(answer.headers["content-length"]) > 0
+            response = await exchange(port, "HEAD", path)
+            assert (response.status, response.body) == (200, b"")
+            assert int(response.headers["content-length"]) > 0
 
 
 async def test_slash_at_the_end_is_not_redirected() -> None:
@@ -146,32 +146,32 @@ async def test_slash_at_the_end_is_not_redirected() -> None:
         assert (await exchange(port, "GET", "/status/")).status == 404
 
 
-async def test_method_that_a_path_does_not_know_is_answered_with_those_it_knows() -> None:
+async def test_response_to_an_unknown_method_lists_those_of_the_path() -> None:
     async with serving() as port:
         for method in ("DELETE", "PUT", "PATCH", "TRACE", "OPTIONS"):
-            answer = await exchange(port, method, "/status")
-            assert (answer.status, answer.json["error"]) == (405, "method_not_allowed")
-            assert "GET" in answer.headers["allow"]
+            response = await exchange(port, method, "/status")
+            assert (response.status, response.json["error"]) == (405, "method_not_allowed")
+            assert "GET" in response.headers["allow"]
 
 
-async def test_preflight_of_an_allowed_origin_is_answered_empty() -> None:
+async def test_preflight_of_an_allowed_origin_gets_an_empty_response() -> None:
     origin = "https://intranet.example"
     options = ServerOptions(policy=AccessPolicy(allowed_origins=(origin,)))
     async with serving(options) as port:
-        answer = await exchange(
+        response = await exchange(
             port, "OPTIONS", "/query", origin=origin, access_control_request_method="POST"
         )
-        assert (answer.status, answer.body) == (204, b"")
-        assert answer.headers["access-control-allow-origin"] == origin
-        answer = await exchange(port, "POST", "/query", b"{}", content_type=JSON, origin=origin)
-        assert answer.headers["access-control-allow-origin"] == origin
+        assert (response.status, response.body) == (204, b"")
+        assert response.headers["access-control-allow-origin"] == origin
+        response = await exchange(port, "POST", "/query", b"{}", content_type=JSON, origin=origin)
+        assert response.headers["access-control-allow-origin"] == origin
 
 
 async def test_route_that_fails_is_a_problem_and_the_node_goes_on(caplog: pytest.LogCaptureFixture) -> None:
     async with serving() as port:
-        answer = await exchange(port, "POST", "/write/insert", b"{}", content_type=JSON)
-        assert (answer.status, answer.json["error"]) == (500, "internal_error")
-        assert "broken on purpose" not in answer.body.decode()
+        response = await exchange(port, "POST", "/write/insert", b"{}", content_type=JSON)
+        assert (response.status, response.json["error"]) == (500, "internal_error")
+        assert "broken on purpose" not in response.body.decode()
         assert (await exchange(port, "GET", "/health")).status == 200
     assert "a request failed" in caplog.text
 
@@ -185,38 +185,40 @@ async def test_route_that_fails_is_a_problem_and_the_node_goes_on(caplog: pytest
 async def test_body_of_another_type_is_refused(kind: str) -> None:
     async with serving() as port:
         headers = {"content_type": kind} if kind else {}
-        answer = await exchange(port, "POST", "/query", b"{}", **headers)
-        assert (answer.status, answer.json["error"]) == (415, "unsupported_media_type")
-        answer = await exchange(port, "POST", "/query", b"{}", content_type="Application/JSON; charset=utf-8")
-        assert answer.status == 200
+        response = await exchange(port, "POST", "/query", b"{}", **headers)
+        assert (response.status, response.json["error"]) == (415, "unsupported_media_type")
+        response = await exchange(
+            port, "POST", "/query", b"{}", content_type="Application/JSON; charset=utf-8"
+        )
+        assert response.status == 200
 
 
 async def test_body_over_the_limit_is_refused_by_its_length_and_in_chunks() -> None:
     async with serving(SMALL) as port:
         assert (await exchange(port, "POST", "/query", b"x" * 1000, content_type=JSON)).json["length"] == 1000
-        answer = await exchange(port, "POST", "/query", b"x" * 1001, content_type=JSON)
-        assert (answer.status, answer.json["error"]) == (413, "body_too_large")
-        assert "1000 bytes" in answer.json["message"]
+        response = await exchange(port, "POST", "/query", b"x" * 1001, content_type=JSON)
+        assert (response.status, response.json["error"]) == (413, "body_too_large")
+        assert "1000 bytes" in response.json["message"]
         chunked = b"".join(b"64\r\n" + b"x" * 100 + b"\r\n" for _ in range(11)) + b"0\r\n\r\n"
-        answer = await exchange(
+        response = await exchange(
             port, "POST", "/query", chunked, content_type=JSON, transfer_encoding="chunked"
         )
-        assert (answer.status, answer.json["error"]) == (413, "body_too_large")
+        assert (response.status, response.json["error"]) == (413, "body_too_large")
 
 
 @pytest.mark.parametrize("path", ["/query", "/health", "/status"])
 @pytest.mark.parametrize("options", [SMALL, LOCKED], ids=["too large", "no token"])
-async def test_client_reads_the_answer_though_most_of_its_body_was_not_read(
+async def test_client_reads_the_response_though_most_of_its_body_was_not_read(
     path: str, options: ServerOptions
 ) -> None:
     length = 8 << 20
     async with serving(options) as port:
         for _ in range(2):
             method = "POST" if path == "/query" else "GET"
-            answer = await exchange(port, method, path, b"x" * length, content_type=JSON)
+            response = await exchange(port, method, path, b"x" * length, content_type=JSON)
             expected = 413 if options is SMALL or path == "/health" else 401
-            assert answer.status == expected
-            assert answer.headers["connection"] == "close"
+            assert response.status == expected
+            assert response.headers["connection"] == "close"
 
 
 async def test_refused_body_leaves_the_connection_open_when_it_is_short() -> None:
@@ -225,9 +227,9 @@ async def test_refused_body_leaves_the_connection_open_when_it_is_short() -> Non
             await stream.send_all(
                 b"POST /query HTTP/1.1\r\nHost: x\r\nContent-Length: 100\r\n\r\n" + b"x" * 100
             )
-            answer = await read_answer(stream)
-            assert answer.status == 401
-            assert "connection" not in answer.headers
+            response = await read_response(stream)
+            assert response.status == 401
+            assert "connection" not in response.headers
 
 
 async def test_body_that_does_not_come_is_given_up(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -238,8 +240,8 @@ async def test_body_that_does_not_come_is_given_up(monkeypatch: pytest.MonkeyPat
             f"POST /query HTTP/1.1\r\nHost: localhost\r\nContent-Type: {JSON}\r\nContent-Length: 9\r\n\r\n1"
         )
         await stream.send_all(head.encode())
-        answer = await read_answer(stream)
-        assert (answer.status, answer.json["error"]) == (408, "body_too_slow")
+        response = await read_response(stream)
+        assert (response.status, response.json["error"]) == (408, "body_too_slow")
         assert await is_closed(stream)
 
 
@@ -271,7 +273,7 @@ async def test_listener_on_every_address_knows_loopback_of_both_families(host: s
 async def test_upgrades_are_ignored() -> None:
     async with serving() as port:
         for upgrade in ("h2c", "websocket"):
-            answer = await exchange(
+            response = await exchange(
                 port,
                 "GET",
                 "/health",
@@ -281,7 +283,7 @@ async def test_upgrades_are_ignored() -> None:
                 sec_websocket_key="dGhlIHNhbXBsZSBub25jZQ==",
                 sec_websocket_version="13",
             )
-            assert answer.status == 200
+            assert response.status == 200
 
 
 @pytest.mark.parametrize(
@@ -298,12 +300,12 @@ async def test_upgrades_are_ignored() -> None:
         (b"POST /query HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: gzip\r\n\r\n", 501),
     ],
 )
-async def test_what_is_no_request_is_answered_as_a_problem(sent: bytes, status: int) -> None:
+async def test_what_is_no_request_gets_a_problem_in_response(sent: bytes, status: int) -> None:
     async with serving() as port, await connect(port) as stream:
         await stream.send_all(sent)
-        answer = await read_answer(stream)
-        assert answer.status == status
-        assert answer.json["message"]
+        response = await read_response(stream)
+        assert response.status == status
+        assert response.json["message"]
         if status in {400, 501}:
             assert await is_closed(stream)
 
@@ -347,13 +349,13 @@ async def test_further_connection_takes_the_place_of_the_one_idle_for_longest() 
         first, second = await connect(port), await connect(port)
         for stream in (first, second, first):
             await stream.send_all(b"GET /health HTTP/1.1\r\nHost: localhost\r\n\r\n")
-            assert (await read_answer(stream)).status == 200
+            assert (await read_response(stream)).status == 200
         third = await connect(port)
         await third.send_all(b"GET /health HTTP/1.1\r\nHost: localhost\r\n\r\n")
-        assert (await read_answer(third)).status == 200
+        assert (await read_response(third)).status == 200
         assert await is_closed(second)
         await first.send_all(b"GET /health HTTP/1.1\r\nHost: localhost\r\n\r\n")
-        assert (await read_answer(first)).status == 200
+        assert (await read_response(first)).status == 200
         await first.aclose()
         await third.aclose()
         await second.aclose()
@@ -379,7 +381,7 @@ async def test_further_connection_is_closed_while_all_are_busy() -> None:
             busy = await connect(port)
             await busy.send_all(head.encode())
         await busy.send_all(b"}")
-        assert (await read_answer(busy)).json["length"] == 2
+        assert (await read_response(busy)).json["length"] == 2
         await busy.aclose()
 
 
@@ -419,14 +421,14 @@ async def test_tls_offers_neither_http2_nor_an_old_version(tmp_path: Path) -> No
             await stream.do_handshake()
             assert stream.selected_alpn_protocol() is None
             await stream.send_all(b"GET /health HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n")
-            assert (await read_answer(stream)).status == 200
+            assert (await read_response(stream)).status == 200
 
 
 async def test_plain_request_where_https_is_spoken_is_told_so() -> None:
     made = ServerCertificate.from_secret(b"a secret", "node-1", ["localhost"])
     async with serving(ServerOptions(tls=made.context())) as port:
-        answer = await exchange(port, "GET", "/health")
-        assert (answer.status, answer.json["error"]) == (400, "https_wanted")
+        response = await exchange(port, "GET", "/health")
+        assert (response.status, response.json["error"]) == (400, "https_wanted")
         async with await connect(port) as stream:
             await stream.send_all(b"neither the one nor the other\r\n\r\n")
             assert await is_closed(stream)
@@ -444,8 +446,8 @@ async def test_certificate_of_the_operator_is_served(tmp_path: Path) -> None:
     chain = tmp_path / "chain.pem"
     chain.write_bytes(made.chain_pem)
     async with serving(ServerOptions(tls=GivenCertificate(chain, chain).context)) as port:
-        answer = await ask(
+        response = await ask(
             f"https://localhost:{port}", "/health", access=Access(ca_file=made.write_authority(tmp_path))
         )
-        assert answer.status == 200
-        assert json.dumps(answer.body)
+        assert response.status == 200
+        assert json.dumps(response.body)

@@ -32,9 +32,9 @@ def test_health_of_a_serving_node_is_good(status: NodeStatus) -> None:
     ],
 )
 def test_health_of_a_node_that_cannot_serve_says_why(status: NodeStatus, reason: str) -> None:
-    answer = health(status)
-    assert not answer.healthy
-    assert reason in answer.reason
+    response = health(status)
+    assert not response.healthy
+    assert reason in response.reason
 
 
 def test_health_as_leader_needs_leadership_and_writability() -> None:

@@ -29,7 +29,7 @@ class Cluster:
         return MemberRemoved(removed=member, members=("node-1", "node-2"), voters=2)
 
 
-async def test_removal_is_posted_and_answered() -> None:
+async def test_removal_is_posted_and_gets_a_response() -> None:
     cluster = Cluster()
     async with serving(services=Services(status=Source(), members=cluster)) as port:
         done = await remove_member(f"http://127.0.0.1:{port}", "node-3", timeout_seconds=30)
@@ -48,8 +48,8 @@ async def test_removal_refused_by_the_node_says_why() -> None:
 async def test_node_of_a_version_without_removals_is_named_as_the_cause(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    async def ask(*_: object, **__: object) -> client.Answer:
-        return client.Answer(status=404, body={"error": "not_found", "message": "Not Found"})
+    async def ask(*_: object, **__: object) -> client.HttpResponse:
+        return client.HttpResponse(status=404, body={"error": "not_found", "message": "Not Found"})
 
     monkeypatch.setattr(client, "ask", ask)
     with pytest.raises(RemovalFailed, match="db1:8080 runs an older WolfScale that cannot do this"):

@@ -35,24 +35,24 @@ async def served(services: Services) -> AsyncIterator[str]:
 
 
 async def get(address: str, path: str, *headers: str) -> tuple[str, str]:
-    """Head and body of an answer."""
+    """Head and body of a response."""
     host, _, port = address.rpartition(":")
     lines = [f"GET {path} HTTP/1.1", f"Host: {address}", "Connection: close", *headers, "", ""]
     async with await trio.open_tcp_stream(host, int(port)) as stream:
         await stream.send_all("\r\n".join(lines).encode())
-        answer = b"".join([bytes(part) async for part in stream])
-    head, _, body = answer.decode().partition("\r\n\r\n")
+        response = b"".join([bytes(part) async for part in stream])
+    head, _, body = response.decode().partition("\r\n\r\n")
     return head, body
 
 
-async def test_each_answer_is_counted_under_its_route() -> None:
+async def test_each_response_is_counted_under_its_route() -> None:
     services = Services(status=Source())  # type: ignore[arg-type]
     async with served(services) as address:
         await ask(address, "/status")
         await ask(address, "/status?x=1")
         await ask(address, "/health?role=king")
         await ask(address, "/made/up")
-    assert dict(services.requests.answers) == {
+    assert dict(services.requests.responses) == {
         ("GET", "/status", 200): 2,
         ("GET", "/health", 422): 1,
         ("other", "other", 404): 1,
@@ -66,10 +66,10 @@ async def test_what_the_gate_refuses_is_counted_too() -> None:
         head, _ = await get(address, "/status", "Origin: https://elsewhere.example")
         assert " 403 " in head.splitlines()[0]
         assert (await ask(address, "/status", access=Access(token="unknown"))).status == 401
-    assert services.requests.answers == {("GET", "/status", 403): 1, ("GET", "/status", 401): 1}
+    assert services.requests.responses == {("GET", "/status", 403): 1, ("GET", "/status", 401): 1}
 
 
-async def test_request_that_fails_before_an_answer_is_counted_and_raised() -> None:
+async def test_request_that_fails_before_a_response_is_counted_and_raised() -> None:
     counts = RequestCounts()
 
     async def fails(*_: object) -> None:
@@ -82,7 +82,7 @@ async def test_request_that_fails_before_an_answer_is_counted_and_raised() -> No
     scope = {"type": "http", "method": "GET", "path": "/status"}
     with pytest.raises(OSError, match="broken"):
         await counted(scope, nothing, nothing)  # type: ignore[arg-type]
-    assert dict(counts.answers) == {("GET", "/status", 0): 1}
+    assert dict(counts.responses) == {("GET", "/status", 0): 1}
 
 
 async def test_metrics_come_in_the_format_that_is_accepted() -> None:
@@ -99,7 +99,7 @@ async def test_metrics_come_in_the_format_that_is_accepted() -> None:
         assert body.endswith("# EOF\n")
 
 
-async def test_node_without_metrics_answers_with_none() -> None:
+async def test_node_without_metrics_responds_with_none() -> None:
     services = Services(status=Source())  # type: ignore[arg-type]
     async with served(services) as address:
         head, body = await get(address, "/metrics")

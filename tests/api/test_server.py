@@ -72,8 +72,8 @@ async def test_health_is_200_or_503() -> None:
     source = Source(follower())
     async with served(source) as endpoint:
         assert (await ask(endpoint, "/health")).status == 200
-        answer = await ask(endpoint, "/health?role=leader")
-        assert (answer.status, answer.body["reason"]) == (503, "the leader is node-1")
+        response = await ask(endpoint, "/health?role=leader")
+        assert (response.status, response.body["reason"]) == (503, "the leader is node-1")
         assert (await ask(endpoint, "/health?role=replica")).status == 200
         assert (await ask(endpoint, "/health?role=king")).status == 422
         source.shown = node(state=DatabaseState.STOPPED, writable=False)
@@ -109,14 +109,14 @@ def test_taken_address_is_refused_with_the_way_out() -> None:
             bind_http(address)
 
 
-async def _answer_once(answer: bytes) -> str:
+async def _respond_once(response: bytes) -> str:
     listeners = await trio.open_tcp_listeners(0, host="127.0.0.1")
     port = listeners[0].socket.getsockname()[1]
 
     async def reply(stream: trio.SocketStream) -> None:
         async with stream:
             await stream.receive_some(1000)
-            await stream.send_all(answer)
+            await stream.send_all(response)
 
     async with trio.open_nursery() as nursery:
         nursery.start_soon(trio.serve_listeners, reply, listeners)
@@ -134,7 +134,7 @@ def _http(body: bytes, status: bytes = b"200 OK") -> bytes:
 
 
 @pytest.mark.parametrize(
-    ("answer", "expected"),
+    ("response", "expected"),
     [
         (b"", "closed before the response"),
         (b"J\x00\x00\x00\x0a11.8-MariaDB", "not HTTP"),
@@ -145,8 +145,8 @@ def _http(body: bytes, status: bytes = b"200 OK") -> bytes:
         (b"HTTP/1.1 200 OK\r\nContent-Length: 100\r\n\r\n{", "not HTTP"),
     ],
 )
-async def test_answer_of_something_else_is_told_apart(answer: bytes, expected: str) -> None:
-    assert expected in await _answer_once(answer)
+async def test_response_of_something_else_is_told_apart(response: bytes, expected: str) -> None:
+    assert expected in await _respond_once(response)
 
 
 @pytest.mark.parametrize("endpoint", ["", "http://x", "ftp://127.0.0.1:1", "http://127.0.0.1:99999"])

@@ -1,4 +1,4 @@
-"""A server's errors as answers: unchanged, with a fitting status and the field that they speak of."""
+"""A server's errors as responses: unchanged, with a fitting status and the field that they speak of."""
 
 import pytest
 

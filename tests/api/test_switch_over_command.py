@@ -34,7 +34,7 @@ def run(*arguments: str) -> int:
 
 
 @pytest.mark.parametrize("to", ["node-2", None])
-async def test_switch_over_is_posted_and_answered(to: str | None) -> None:
+async def test_switch_over_is_posted_and_gets_a_response(to: str | None) -> None:
     switch = Switch()
     async with serving(services=Services(status=Source(), leader=switch)) as port:
         done = await switch_over(f"http://127.0.0.1:{port}", to, timeout_seconds=30)
@@ -51,56 +51,56 @@ async def test_switch_over_refused_by_the_node_says_why() -> None:
 
 
 @pytest.fixture
-def answers(monkeypatch: pytest.MonkeyPatch) -> list[SwitchedOver | Exception]:
+def responses(monkeypatch: pytest.MonkeyPatch) -> list[SwitchedOver | Exception]:
     """What the node says to the command, the first first."""
-    answers: list[SwitchedOver | Exception] = []
+    responses: list[SwitchedOver | Exception] = []
 
     async def ask(endpoint: str, to: str | None, **_: object) -> SwitchedOver:
         await trio.lowlevel.checkpoint()
-        answer = answers.pop(0)
-        if isinstance(answer, Exception):
-            raise answer
-        return answer
+        response = responses.pop(0)
+        if isinstance(response, Exception):
+            raise response
+        return response
 
     monkeypatch.setattr(module, "switch_over", ask)
-    return answers
+    return responses
 
 
 @pytest.mark.parametrize(
     ("changed", "words"), [(True, "is now the leader"), (False, "is already the leader")]
 )
 def test_command_says_who_takes_writes(
-    answers: list[SwitchedOver | Exception], capsys: pytest.CaptureFixture[str], changed: bool, words: str
+    responses: list[SwitchedOver | Exception], capsys: pytest.CaptureFixture[str], changed: bool, words: str
 ) -> None:
-    answers.append(SwitchedOver(leader="node-2", term=7, changed=changed, seconds=0.25))
+    responses.append(SwitchedOver(leader="node-2", term=7, changed=changed, seconds=0.25))
     assert run("--to", "node-2") == 0
     assert f"node-2 {words} and accepts writes (term 7" in capsys.readouterr().out
 
 
 def test_command_that_is_refused_ends_with_one_and_a_next_step(
-    answers: list[SwitchedOver | Exception], capsys: pytest.CaptureFixture[str]
+    responses: list[SwitchedOver | Exception], capsys: pytest.CaptureFixture[str]
 ) -> None:
-    answers.append(SwitchOverFailed("unreachable", 409, "node-2 has not been heard from"))
+    responses.append(SwitchOverFailed("unreachable", 409, "node-2 has not been heard from"))
     assert run("--to", "node-2") == 1
     said: Sequence[str] = capsys.readouterr().err.splitlines()
     assert said == ["wolfscale: node-2 has not been heard from", "  next: see `wolfscale status`"]
 
 
 def test_command_names_the_work_that_it_has_not_waited_for(
-    answers: list[SwitchedOver | Exception], capsys: pytest.CaptureFixture[str]
+    responses: list[SwitchedOver | Exception], capsys: pytest.CaptureFixture[str]
 ) -> None:
-    answers.append(SwitchedOver(leader="b", term=7, changed=True, seconds=9, running=["the backup on b"]))
+    responses.append(SwitchedOver(leader="b", term=7, changed=True, seconds=9, running=["the backup on b"]))
     assert run() == 0
     assert "did not wait for the backup on b" in capsys.readouterr().out
 
 
 def test_command_that_waits_says_each_reason_once_and_ends_at_one_that_stays(
-    answers: list[SwitchedOver | Exception],
+    responses: list[SwitchedOver | Exception],
     capsys: pytest.CaptureFixture[str],
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(module, "RETRY_SECONDS", 0)
-    answers += [
+    responses += [
         SwitchOverFailed(word, 409, word) for word in ("busy", "busy", "not_caught_up", "unreachable")
     ]
     assert run("--wait") == 1

@@ -47,7 +47,7 @@ def column(kind: int, *, text: bool = False, **more: Any) -> Column:
     return Column(name=b"c", type=kind, collation=collation, **more)
 
 
-def answered(result_column: Column, value: Any, **options: bool) -> Any:
+def in_response(result_column: Column, value: Any, **options: bool) -> Any:
     """What a client reads."""
     return json.loads(msgspec.json.encode([from_value(result_column, value, **options)]))[0]
 
@@ -79,7 +79,7 @@ def test_integer_survives_both_ways(number: int, as_text: bool) -> None:
     sent = parse_json(json.dumps(str(number) if as_text else number).encode())
     assert to_parameter(table_column(Holds.INTEGER), sent) == number
     flags = UNSIGNED_FLAG if number >= 0 else 0
-    read = answered(column(ColumnType.LONGLONG, flags=flags), number, integers_as_text=as_text)
+    read = in_response(column(ColumnType.LONGLONG, flags=flags), number, integers_as_text=as_text)
     assert read == (str(number) if as_text else number)
 
 
@@ -87,7 +87,7 @@ def test_integer_survives_both_ways(number: int, as_text: bool) -> None:
 def test_decimal_sent_as_a_number_or_a_string_keeps_every_digit(number: Decimal) -> None:
     for text in (f"{number:f}", f'"{number:f}"'):
         assert to_parameter(table_column(Holds.DECIMAL), parse_json(text.encode())) == number
-    assert answered(column(ColumnType.NEWDECIMAL), f"{number:f}".encode()) == f"{number:f}"
+    assert in_response(column(ColumnType.NEWDECIMAL), f"{number:f}".encode()) == f"{number:f}"
 
 
 @given(st.binary(max_size=100))
@@ -96,13 +96,13 @@ def test_bytes_survive_as_base64(data: bytes) -> None:
     assert to_parameter(table_column(Holds.BINARY), text) == data
     assert free_parameter({"base64": text}) == data
     for kind in (ColumnType.BLOB, ColumnType.STRING, ColumnType.VAR_STRING, ColumnType.GEOMETRY):
-        assert answered(column(kind), data) == text
+        assert in_response(column(kind), data) == text
 
 
 @given(st.text(max_size=100))
 def test_text_survives(text: str) -> None:
     assert to_parameter(table_column(Holds.TEXT), text) == text
-    assert answered(column(ColumnType.VAR_STRING, text=True), text.encode()) == text
+    assert in_response(column(ColumnType.VAR_STRING, text=True), text.encode()) == text
 
 
 @given(st.floats(width=32, allow_nan=False, allow_infinity=False))
@@ -117,7 +117,7 @@ def test_document_survives_both_ways(value: Any) -> None:
     bound = to_parameter(table_column(Holds.JSON), parse_json(json.dumps(value).encode()))
     assert isinstance(bound, str)
     assert json.loads(bound) == value
-    assert answered(column(ColumnType.BLOB, text=True, extended=b"\1\4json"), bound.encode()) == value
+    assert in_response(column(ColumnType.BLOB, text=True, extended=b"\1\4json"), bound.encode()) == value
 
 
 @pytest.mark.parametrize(
@@ -249,4 +249,4 @@ def test_column_of_a_result_is_described(described: Column, name: str, how: str)
     ],
 )
 def test_value_of_a_row_stands_in_its_form(described: Column, value: Any, shown: Any) -> None:
-    assert answered(described, value) == shown
+    assert in_response(described, value) == shown

@@ -60,7 +60,7 @@ def insert(values: dict[str, Any]) -> Insert:
     return Insert(table="users", values=values)
 
 
-def test_table_is_read_from_the_servers_answers() -> None:
+def test_table_is_read_from_the_servers_responses() -> None:
     table = users()
     assert table.keys == (
         UniqueKey(name="PRIMARY", columns=("id",)),

@@ -1,4 +1,6 @@
-"""Writes when a commit's answer is lost at every point, on a real MariaDB behind a gateway that loses it."""
+"""Writes when a commit's response is lost at every point, on a real MariaDB behind a gateway that
+loses it.
+"""
 
 import contextlib
 from collections.abc import AsyncIterator, Iterator
@@ -30,7 +32,7 @@ SESSION = (
 
 
 class LossyConnection(Connection):
-    """Loses the answer to a statement, or the statement itself."""
+    """Loses the response to a statement, or the statement itself."""
 
     lose: tuple[str, bool] | None = None
 
@@ -162,7 +164,7 @@ async def test_connection_lost_before_the_commit_is_no_matter(
 
 
 @pytest.mark.parametrize("fault", [("COMMIT", False), ("COMMIT", True), "unvouched"])
-async def test_commit_without_an_answer_is_unknown_without_a_key(
+async def test_commit_without_a_response_is_unknown_without_a_key(
     server: ScratchMariaDB, fault: tuple[str, bool] | str
 ) -> None:
     with pytest.raises(Problem, match="an Idempotency-Key would") as unknown:
@@ -174,7 +176,7 @@ async def test_commit_without_an_answer_is_unknown_without_a_key(
 @pytest.mark.parametrize(
     ("fault", "kept"), [(("COMMIT", False), False), (("COMMIT", True), True), ("unvouched", True)]
 )
-async def test_commit_without_an_answer_is_found_or_done_again_by_its_key(
+async def test_commit_without_a_response_is_found_or_done_again_by_its_key(
     server: ScratchMariaDB, fault: tuple[str, bool] | str, kept: bool
 ) -> None:
     gateway = OneServer(server, fault)
@@ -244,7 +246,7 @@ async def test_deadlock_is_tried_again(server: ScratchMariaDB) -> None:
     assert rows(server) == [1, 2]
 
 
-async def test_definition_without_an_answer_is_never_repeated(server: ScratchMariaDB) -> None:
+async def test_definition_without_a_response_is_never_repeated(server: ScratchMariaDB) -> None:
     ddl = "CREATE TABLE made (id INT)"
     request = DdlRequest(ddl=ddl)
     retry = key("d")
@@ -258,7 +260,7 @@ async def test_definition_without_an_answer_is_never_repeated(server: ScratchMar
 
 
 @pytest.mark.parametrize("reached", [False, True])
-async def test_definition_whose_key_was_written_without_an_answer_still_runs(
+async def test_definition_whose_key_was_written_without_a_response_still_runs(
     server: ScratchMariaDB, reached: bool
 ) -> None:
     request = DdlRequest(ddl="CREATE OR REPLACE TABLE made (id INT)")

@@ -77,13 +77,13 @@ def test_decisions_of_the_operator_reach_the_server(tmp_path: Path) -> None:
     assert (options.body_bytes, options.connections, options.tls) == (2048, 3, None)
 
 
-def test_node_answers_to_its_names_and_addresses(tmp_path: Path) -> None:
+def test_node_accepts_its_names_and_addresses(tmp_path: Path) -> None:
     names = own_names(config(tmp_path, 'tls = true\ntls_names = ["shop.example"]'))
     assert {"node-1", "db1.example", "10.0.0.1", "shop.example", socket.gethostname().lower()} <= set(names)
     assert "0.0.0.0" not in names
 
 
-def test_node_answers_to_the_machines_full_name(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_node_accepts_the_machines_full_name(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(socket, "gethostname", lambda: "DB1")
     hosts = tmp_path / "hosts"
     hosts.write_text(

@@ -283,7 +283,7 @@ def test_restore_says_what_is_wrong_with_its_options(
     assert why in capsys.readouterr().err
 
 
-def test_archive_that_is_stopped_before_a_node_answered_says_that_it_is_empty(tmp_path: Path) -> None:
+def test_archive_that_is_stopped_before_a_node_responded_says_that_it_is_empty(tmp_path: Path) -> None:
     (tmp_path / "cluster-secret").write_text("a secret of the cluster")
     config = tmp_path / "wolfscale.toml"
     address = f"127.0.0.1:{free_ports(1)[0]}"

@@ -106,7 +106,7 @@ def test_account_that_cannot_be_meant_is_refused(
 
 
 @pytest.mark.usefixtures("known_secret")
-def test_account_where_no_node_answers_says_so(
+def test_account_where_no_node_responds_says_so(
     config: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(as_owner, "WAIT_SECONDS", 0.3)

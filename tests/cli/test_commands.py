@@ -46,7 +46,7 @@ def config(tmp_path: Path) -> Path:
 
 
 @pytest.fixture
-def answering(monkeypatch: pytest.MonkeyPatch) -> dict[str, NodeStatus]:
+def responding(monkeypatch: pytest.MonkeyPatch) -> dict[str, NodeStatus]:
     """Nodes by endpoint, instead of real ones."""
     nodes: dict[str, NodeStatus] = {}
 
@@ -124,9 +124,9 @@ def test_option_before_its_command_is_told_its_place(option: str, capsys: pytest
 
 
 def test_status_shows_each_member_and_its_verdict(
-    answering: dict[str, NodeStatus], capsys: pytest.CaptureFixture[str]
+    responding: dict[str, NodeStatus], capsys: pytest.CaptureFixture[str]
 ) -> None:
-    answering["http://x:1"] = node(members=(member(1, writable=True), member(2, alive=False), member(3)))
+    responding["http://x:1"] = node(members=(member(1, writable=True), member(2, alive=False), member(3)))
     assert run("status", "--endpoint", "http://x:1") == 0
     out = capsys.readouterr().out
     assert all(f"node-{number}" in out for number in (1, 2, 3))
@@ -145,13 +145,13 @@ def test_status_shows_each_member_and_its_verdict(
     ],
 )
 def test_status_ends_with_what_a_failover_would_take(
-    answering: dict[str, NodeStatus],
+    responding: dict[str, NodeStatus],
     capsys: pytest.CaptureFixture[str],
     failover: FailoverStatus | None,
     expected: str,
 ) -> None:
     five = node(members=tuple(member(number, writable=number == 1) for number in range(1, 6)))
-    answering["http://x:1"] = five.model_copy(update={"failover": failover})
+    responding["http://x:1"] = five.model_copy(update={"failover": failover})
     assert run("status", "--endpoint", "http://x:1") == 0
     out = capsys.readouterr().out
     assert "2 (0.2 s)" in out
@@ -159,9 +159,9 @@ def test_status_ends_with_what_a_failover_would_take(
 
 
 def test_status_shows_each_members_progress_in_a_schema_change(
-    answering: dict[str, NodeStatus], capsys: pytest.CaptureFixture[str]
+    responding: dict[str, NodeStatus], capsys: pytest.CaptureFixture[str]
 ) -> None:
-    answering["http://x:1"] = altering(node(), "shop.[red]a\x1b[2J\nb")
+    responding["http://x:1"] = altering(node(), "shop.[red]a\x1b[2J\nb")
     assert run("status", "--endpoint", "http://x:1") == 0
     assert capsys.readouterr().out.splitlines()[-4:] == [
         "schema change of shop.[red]a?[2J?b",
@@ -184,28 +184,28 @@ def test_status_shows_what_is_wrong_and_what_to_do(
 
 
 def test_status_of_a_node_that_cannot_serve_exits_with_failure(
-    answering: dict[str, NodeStatus], capsys: pytest.CaptureFixture[str]
+    responding: dict[str, NodeStatus], capsys: pytest.CaptureFixture[str]
 ) -> None:
-    answering["http://x:1"] = node(state=DatabaseState.FAILED, reason="disk full", writable=False)
+    responding["http://x:1"] = node(state=DatabaseState.FAILED, reason="disk full", writable=False)
     assert run("status", "--endpoint", "http://x:1") == Exit.FAILED
     assert "disk full" in capsys.readouterr().out
 
 
-def test_status_as_json_is_what_the_node_answers(
-    answering: dict[str, NodeStatus], capsys: pytest.CaptureFixture[str]
+def test_status_as_json_is_the_nodes_response(
+    responding: dict[str, NodeStatus], capsys: pytest.CaptureFixture[str]
 ) -> None:
-    answering["http://x:1"] = follower()
+    responding["http://x:1"] = follower()
     assert run("status", "-e", "http://x:1", "--json") == 0
     assert NodeStatus.model_validate(json.loads(capsys.readouterr().out)) == follower()
 
 
-def test_status_asks_the_configured_endpoint(answering: dict[str, NodeStatus], config: Path) -> None:
-    answering["http://127.0.0.1:9999"] = follower()
+def test_status_asks_the_configured_endpoint(responding: dict[str, NodeStatus], config: Path) -> None:
+    responding["http://127.0.0.1:9999"] = follower()
     assert run("status", "--config", str(config)) == 0
 
 
-def test_status_without_an_answer_says_what_to_do(
-    answering: dict[str, NodeStatus], capsys: pytest.CaptureFixture[str]
+def test_status_without_a_response_says_what_to_do(
+    responding: dict[str, NodeStatus], capsys: pytest.CaptureFixture[str]
 ) -> None:
     assert run("status", "--endpoint", "http://x:1") == Exit.UNREACHABLE
     error = capsys.readouterr().err
@@ -281,14 +281,14 @@ def test_page_of_the_command_line_has_every_exit_code(capsys: pytest.CaptureFixt
 
 def test_every_command_has_help_and_the_program_lists_them() -> None:
     # In a process of its own: this imports everything, which takes its time and stays.
-    answer = subprocess.run(
+    response = subprocess.run(
         [sys.executable, "-m", "wolfscale", "--help"], capture_output=True, text=True, check=False
     )
-    assert answer.returncode == 0, answer.stderr
+    assert response.returncode == 0, response.stderr
     for command in ("start", "proxy", "status", "info", "validate", "account", "wal", "demo"):
-        assert command in answer.stdout
-    assert "reference" not in answer.stdout
-    assert "Exit codes" in answer.stdout
+        assert command in response.stdout
+    assert "reference" not in response.stdout
+    assert "Exit codes" in response.stdout
 
 
 def test_help_lists_each_command_in_its_group_with_its_whole_summary(

@@ -210,18 +210,18 @@ def test_watched_node_is_shown_each_time_in_a_pipe(
     assert "term 2, " in out
 
 
-def test_watched_node_that_does_not_answer_is_asked_again(
+def test_watched_node_that_does_not_respond_is_asked_again(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    answers = iter([None, follower(), KeyboardInterrupt])
+    responses = iter([None, follower(), KeyboardInterrupt])
 
     async def fetch(endpoint: str, *, access: Access) -> NodeStatus:
-        answer = next(answers)
-        if answer is None:
+        response = next(responses)
+        if response is None:
             raise NodeUnreachableError(endpoint, "Connection refused")
-        if isinstance(answer, NodeStatus):
-            return answer
-        raise answer
+        if isinstance(response, NodeStatus):
+            return response
+        raise response
 
     monkeypatch.setattr(status, "fetch_status", fetch)
     monkeypatch.setattr(status, "_WATCH_SECONDS", 0)

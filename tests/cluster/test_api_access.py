@@ -1,6 +1,6 @@
 """The HTTP side of real nodes that listen on every address: tokens, https, and whatever schemathesis sends.
 
-schemathesis makes requests from the OpenAPI document, right ones and wrong ones, and compares the answers
+schemathesis makes requests from the OpenAPI document, right ones and wrong ones, and compares the responses
 with what the document promises. `make fuzz-api` runs it for longer, with a random seed.
 """
 
@@ -45,7 +45,7 @@ OUTSIDE = parse_address(advertised_address("0.0.0.0:1", None, ())).host
 
 
 @dataclass(frozen=True)
-class Answer:
+class HttpResponse:
     status: int
     body: Any
 
@@ -99,11 +99,11 @@ async def ask(
     token: str | None = None,
     tls: ssl.SSLContext | None = None,
     headers: dict[str, str] | None = None,
-) -> Answer:
+) -> HttpResponse:
     """One request to a node."""
     port = cluster.node(number).http_port
 
-    def exchange() -> Answer:
+    def exchange() -> HttpResponse:
         connection = (
             http.client.HTTPSConnection(host, port, context=tls, timeout=60)
             if tls
@@ -115,7 +115,7 @@ async def ask(
         try:
             connection.request(method, path, None if body is None else json.dumps(body), sent)
             response = connection.getresponse()
-            return Answer(response.status, json.loads(response.read()))
+            return HttpResponse(response.status, json.loads(response.read()))
         finally:
             connection.close()
 
@@ -181,8 +181,8 @@ async def test_request_from_loopback_needs_none_unless_a_proxy_or_another_site_a
         ({"Origin": "https://evil.example"}, 403),
         ({"Host": "evil.example"}, 403),
     ):
-        answer = await ask(opened, 1, "GET", "/status", host=LOOPBACK, headers=header)
-        assert answer.status == status, header
+        response = await ask(opened, 1, "GET", "/status", host=LOOPBACK, headers=header)
+        assert response.status == status, header
 
 
 async def test_tokens_are_in_no_log_but_their_place_is(opened: OpenCluster) -> None:
@@ -203,8 +203,8 @@ async def test_node_with_tls_is_known_by_the_clusters_authority(opened: OpenClus
         authority = node.data_dir / AUTHORITY_FILE
         await until(authority.exists)
         context = ssl.create_default_context(cafile=authority)
-        answer = await until_answered(opened, number, context)
-        assert (answer.status, answer.body["name"]) == (200, node.name)
+        response = await until_response(opened, number, context)
+        assert (response.status, response.body["name"]) == (200, node.name)
         with pytest.raises(ssl.SSLCertVerificationError):
             await ask(opened, number, "GET", "/status", host=LOOPBACK, tls=ssl.create_default_context())
     finally:
@@ -214,13 +214,13 @@ async def test_node_with_tls_is_known_by_the_clusters_authority(opened: OpenClus
         await opened.wait_serving()
 
 
-async def until_answered(opened: OpenCluster, number: int, context: ssl.SSLContext) -> Answer:
-    async def answer() -> Answer | None:
+async def until_response(opened: OpenCluster, number: int, context: ssl.SSLContext) -> HttpResponse:
+    async def respond() -> HttpResponse | None:
         with suppress(ConnectionError):
             return await ask(opened, number, "GET", "/status", host=LOOPBACK, tls=context)
         return None
 
-    return await until(answer, f"node-{number} to answer over TLS")
+    return await until(respond, f"node-{number} to answer over TLS")
 
 
 async def compare(opened: OpenCluster) -> None:

@@ -77,7 +77,7 @@ async def test_setting_holds_on_every_node_and_after_the_leaders_death(cluster: 
         "SET GLOBAL sql_mode = 'ANSI_QUOTES,NO_AUTO_VALUE_ON_ZERO', binlog_row_metadata = FULL",
         "SET GLOBAL binlog_annotate_row_events = ON, wsrep_sync_wait = 3 - 2",
     )
-    # The client has its OK when every node that answers has the value.
+    # The client has its OK when every node that responds has the value.
     for node in cluster.numbers:
         assert await _values(cluster, node, tuple(CHANGED)) == CHANGED
     assert await _run(client, "SELECT @@lock_wait_timeout") == ((7,),)

@@ -76,17 +76,17 @@ async def test_readme_insert_gets_a_snowflake_id_on_every_node(
     body = b'{"table": "users", "values": {"name": "Alice", "email": "alice@example.com"}}'
     ids = set()
     for number in cluster.numbers:
-        answer = await http_client.done(number, "/write/insert", body)
-        assert answer["affected_rows"] == 1
-        assert answer["gtid"].startswith("0-")
+        response = await http_client.done(number, "/write/insert", body)
+        assert response["affected_rows"] == 1
+        assert response["gtid"].startswith("0-")
         found = await http_client.rows(
             number,
             "SELECT name, email FROM users WHERE id = ?",
-            parameters=[answer["id"]],
-            after=answer["gtid"],
+            parameters=[response["id"]],
+            after=response["gtid"],
         )
         assert found == [["Alice", "alice@example.com"]]
-        ids.add(answer["id"])
+        ids.add(response["id"])
     assert len(ids) == len(cluster.numbers)
     assert min(ids) > 1 << 40
 
@@ -104,16 +104,16 @@ async def test_every_type_survives_both_ways_and_null_too(
         {"table": "every_type", "values": {**dict.fromkeys(EVERY_VALUE, None), "id": 1}},
     )
     for consistency in ("strong", "leader"):
-        answer = await http_client.done(
+        response = await http_client.done(
             number,
             "/query",
             {"sql": "SELECT * FROM every_type ORDER BY id DESC", "consistency": consistency},
         )
-        full, empty = answer["rows"]
+        full, empty = response["rows"]
         assert full == {**EVERY_VALUE, "ge": EVERY_VALUE["i"] - 1}
         assert empty == {**dict.fromkeys(EVERY_VALUE, None), "id": 1, "ge": None}
-        assert answer["source"] == ("leader" if consistency == "leader" else "replica")
-    # What one node answered can be written again as it is, and is the same row.
+        assert response["source"] == ("leader" if consistency == "leader" else "replica")
+    # What one node returned can be written again as it is, and is the same row.
     again = {name: value for name, value in full.items() if name not in ("id", "ge")}
     await http_client.done(
         number, "/write/update", {"table": "every_type", "set": again, "where_key": {"id": 1}}
@@ -127,15 +127,15 @@ async def test_every_type_survives_both_ways_and_null_too(
 
 async def test_integers_come_as_strings_on_request(cluster: ClusterUnderTest, http_client: Http) -> None:
     number = await cluster.wait_writable()
-    answer = await http_client.done(
+    response = await http_client.done(
         number,
         "/write/insert",
         {"table": "users", "values": {"name": "Bob", "email": "b"}, "integers": "string"},
     )
-    assert isinstance(answer["id"], str)
-    asked = {"sql": "SELECT id FROM users WHERE id = :id", "parameters": {"id": int(answer["id"])}}
+    assert isinstance(response["id"], str)
+    asked = {"sql": "SELECT id FROM users WHERE id = :id", "parameters": {"id": int(response["id"])}}
     found = await http_client.done(number, "/query", {**asked, "integers": "string"})
-    assert found["rows"] == [{"id": answer["id"]}]
+    assert found["rows"] == [{"id": response["id"]}]
     assert found["columns"] == [{"name": "id", "type": "bigint", "encoding": "integer in a string"}]
 
 
@@ -156,11 +156,11 @@ async def test_update_and_delete_find_their_row_by_any_key(
     assert made["id"] == 1
     for key in ({"id": 1}, {"b": "x", "A": 1}, {"price": "1.10"}, {"at": "2024-01-02"}):
         update = {"table": "keyed", "set": {"a": 1}, "where_key": key}
-        answer = await http_client.done(number, "/write/update", update)
-        assert answer == {"affected_rows": 0, "matched_rows": 1, "gtid": None}
+        response = await http_client.done(number, "/write/update", update)
+        assert response == {"affected_rows": 0, "matched_rows": 1, "gtid": None}
     missed = {"table": "keyed", "set": {"a": 5}, "where_key": {"id": 77}}
-    answer = await http_client.done(number, "/write/update", missed)
-    assert answer == {"affected_rows": 0, "matched_rows": 0, "gtid": None}
+    response = await http_client.done(number, "/write/update", missed)
+    assert response == {"affected_rows": 0, "matched_rows": 0, "gtid": None}
     for affected in (1, 0):
         deleted = await http_client.done(
             number, "/write/delete", {"table": "keyed", "where_key": {"price": "1.1"}}
@@ -410,8 +410,8 @@ async def test_batch_is_done_whole_or_not_at_all(cluster: ClusterUnderTest, http
         {"kind": "update", "table": "batched", "set": {"v": 2}, "where_key": {"id": 1}},
         {"kind": "delete", "table": "batched", "where_key": {"id": 2}},
     ]
-    answer = await http_client.done(number, "/write/batch", {"writes": writes})
-    assert answer["results"] == [
+    response = await http_client.done(number, "/write/batch", {"writes": writes})
+    assert response["results"] == [
         {"affected_rows": 1, "id": 1},
         {"affected_rows": 1, "id": 2},
         {"affected_rows": 1, "matched_rows": 1},
@@ -421,7 +421,7 @@ async def test_batch_is_done_whole_or_not_at_all(cluster: ClusterUnderTest, http
     fresh = {"kind": "insert", "table": "batched", "values": {"id": 3, "v": 1}}
     reply = await http_client.post(number, "/write/batch", {"writes": [fresh, again]})
     assert reply.problem == (409, "duplicate_key", "writes.1.values.id")
-    assert await http_client.rows(number, "SELECT id, v FROM batched", after=answer["gtid"]) == [[1, 2]]
+    assert await http_client.rows(number, "SELECT id, v FROM batched", after=response["gtid"]) == [[1, 2]]
 
 
 async def test_session_reads_see_the_write_on_every_node(
@@ -433,22 +433,22 @@ async def test_session_reads_see_the_write_on_every_node(
     await http_client.done(1, "/write/insert", {"table": "counted", "values": {"id": 1, "n": 0}})
     for n in range(1, 31):
         writer, reader = cluster.numbers[n % 3], cluster.numbers[(n + 1) % 3]
-        answer = await http_client.done(
+        response = await http_client.done(
             writer, "/write/update", {"table": "counted", "set": {"n": n}, "where_key": {"id": 1}}
         )
-        for fields in ({"after": answer["gtid"]}, {"consistency": "strong"}, {"consistency": "leader"}):
+        for fields in ({"after": response["gtid"]}, {"consistency": "strong"}, {"consistency": "leader"}):
             assert await http_client.rows(reader, "SELECT n FROM counted", **fields) == [[n]]
     eventual = await http_client.rows(reader, "SELECT n FROM counted", consistency="eventual")
     assert 0 <= eventual[0][0] <= 30
 
 
-async def test_long_answers_are_cut_and_say_so(cluster: ClusterUnderTest, http_client: Http) -> None:
+async def test_long_responses_are_cut_and_say_so(cluster: ClusterUnderTest, http_client: Http) -> None:
     number = await a_follower(cluster)
     sql = "WITH RECURSIVE n AS (SELECT 1 AS a UNION ALL SELECT a + 1 FROM n WHERE a < 990) SELECT a FROM n"
-    answer = await http_client.done(number, "/query", {"sql": sql, "max_rows": 5})
-    assert (answer["row_count"], answer["truncated"]) == (5, True)
-    answer = await http_client.done(number, "/query", {"sql": sql})
-    assert (answer["row_count"], answer["truncated"]) == (990, False)
+    response = await http_client.done(number, "/query", {"sql": sql, "max_rows": 5})
+    assert (response["row_count"], response["truncated"]) == (5, True)
+    response = await http_client.done(number, "/query", {"sql": sql})
+    assert (response["row_count"], response["truncated"]) == (990, False)
     wide = await http_client.done(
         number, "/query", {"sql": f"{sql.replace('SELECT a FROM', 'SELECT REPEAT(97, 50000) FROM')}"}
     )
@@ -465,7 +465,7 @@ async def test_nothing_of_one_request_is_left_for_the_next(
         assert await http_client.rows(number, "SELECT @left, IS_FREE_LOCK('left')") == [[None, 1]]
 
 
-async def test_same_key_is_carried_out_once_and_answered_alike(
+async def test_same_key_is_carried_out_once_with_equal_responses(
     cluster: ClusterUnderTest, http_client: Http
 ) -> None:
     body = {"table": "users", "values": {"name": "once", "email": "key-1"}}
@@ -475,7 +475,7 @@ async def test_same_key_is_carried_out_once_and_answered_alike(
         reply = await http_client.post(number, "/write/insert", body, Idempotency_Key="key-1")
         assert reply.headers["idempotent-replay"] == "true"
         assert (reply.status, reply.body["id"]) == (200, first.body["id"])
-        # Not the same GTID, which nobody knew when the answer was stored, but one that covers the write.
+        # Not the same GTID, which nobody knew when the response was stored, but one that covers the write.
         found = await http_client.rows(
             number, "SELECT COUNT(*) FROM users WHERE email = 'key-1'", after=reply.body["gtid"]
         )
@@ -536,7 +536,7 @@ async def test_definition_whose_end_nobody_saw_is_not_repeated(
 ) -> None:
     body = {"ddl": "CREATE TABLE IF NOT EXISTS half_seen (id INT PRIMARY KEY)"}
     await http_client.done(1, "/write/ddl", body, Idempotency_Key="key-6")
-    # As if the node had died between the definition and the storing of its answer.
+    # As if the node had died between the definition and the storing of its response.
     await cluster.on_writable(
         ["UPDATE wolfscale.api_idempotency SET response = 'pending:other' WHERE idempotency_key = 'key-6'"]
     )
@@ -566,7 +566,7 @@ async def test_writes_with_keys_across_killed_leaders_are_there_exactly_once(
         "/write/ddl",
         {"ddl": "CREATE OR REPLACE TABLE exactly_once (id BIGINT PRIMARY KEY, number INT NOT NULL)"},
     )
-    answered: dict[int, int] = {}
+    responded: dict[int, int] = {}
     stop = trio.Event()
 
     async def write(client: int) -> None:
@@ -574,12 +574,12 @@ async def test_writes_with_keys_across_killed_leaders_are_there_exactly_once(
         while not stop.is_set():
             number += 10
             body = {"table": "exactly_once", "values": {"number": number}}
-            answered[number] = await _until_done(http_client, cluster, body, f"exactly-{number}", client)
+            responded[number] = await _until_done(http_client, cluster, body, f"exactly-{number}", client)
             await cluster.spare_starting_nodes()
 
     async def progress(more: int) -> None:
-        wanted = len(answered) + more
-        await until(lambda: len(answered) >= wanted, f"{more} more writes")
+        wanted = len(responded) + more
+        await until(lambda: len(responded) >= wanted, f"{more} more writes")
 
     async with trio.open_nursery() as nursery:
         for client in range(4):
@@ -595,7 +595,7 @@ async def test_writes_with_keys_across_killed_leaders_are_there_exactly_once(
             await cluster.wait_serving()
         stop.set()
     rows = await http_client.rows(1, "SELECT number, id FROM exactly_once", max_rows=10000)
-    assert sorted(rows) == sorted([number, row_id] for number, row_id in answered.items())
+    assert sorted(rows) == sorted([number, row_id] for number, row_id in responded.items())
     await assert_identical(cluster)
 
 
@@ -695,7 +695,7 @@ async def test_commit_that_never_had_a_majority_is_done_anew_by_its_key(
     assert await http_client.rows(leader, count, consistency="strong") == [[1]]
 
 
-async def test_without_a_majority_nothing_is_written_and_the_answer_says_so(
+async def test_without_a_majority_nothing_is_written_and_the_response_says_so(
     cluster: ClusterUnderTest, http_client: Http
 ) -> None:
     leader = await cluster.wait_writable()

@@ -77,8 +77,8 @@ def _takers(cluster: ClusterUnderTest) -> list[Taker]:
 
     def by_http(number: int) -> list[int]:
         url = f"http://{LOOPBACK}:{cluster.node(number).http_port}/ids?count={BATCH}"
-        with urllib.request.urlopen(url, timeout=PATIENCE) as answer:
-            body = json.load(answer)
+        with urllib.request.urlopen(url, timeout=PATIENCE) as response:
+            body = json.load(response)
         assert body["strings"] == [str(id) for id in body["ids"]]
         ids: list[int] = body["ids"]
         return ids
@@ -117,7 +117,7 @@ async def test_ids_stay_distinct_and_ascending_while_a_node_is_killed(
         await _wait_takers(lambda: all(taker.count >= EACH for taker in takers), takers)
         failures = {taker.name: len(taker.failures) for taker in takers}
         cluster.kill(killed, Part.BOTH)
-        # What it answered just before may not have been noted yet.
+        # What it returned just before may not have been noted yet.
         await _wait_takers(
             lambda: all(
                 killed not in taker.nodes or len(taker.failures) > failures[taker.name] for taker in takers

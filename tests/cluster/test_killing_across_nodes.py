@@ -80,9 +80,9 @@ async def test_statement_is_found_and_interrupted_from_another_node_wherever_it_
         for killing in (away, leader, home):
             victim, killer = await _client(cluster, home), await _client(cluster, killing)
             kill = functools.partial(_kill_listed, killer, sql)
-            answer, said = await _killed(cluster, victim, sql, node, kill)
+            response, said = await _killed(cluster, victim, sql, node, kill)
             assert said == ()
-            assert answer == 1317 or answer[0][0] == 1
+            assert response == 1317 or response[0][0] == 1
             assert await _run(victim, "SELECT 1") == ((1,),)
             victim.close()
             killer.close()

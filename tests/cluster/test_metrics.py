@@ -33,9 +33,9 @@ def _first_name(metric: Metric) -> str:
 
 
 async def dashboard(cluster: ClusterUnderTest, number: int) -> DashboardData:
-    answer = await ask(cluster.node(number).endpoint, "/dashboard/data", timeout_seconds=PATIENCE)
-    assert answer.status == 200
-    return DashboardData.model_validate(answer.body)
+    response = await ask(cluster.node(number).endpoint, "/dashboard/data", timeout_seconds=PATIENCE)
+    assert response.status == 200
+    return DashboardData.model_validate(response.body)
 
 
 async def test_all_metrics_are_there_and_well_formed(cluster: ClusterUnderTest) -> None:

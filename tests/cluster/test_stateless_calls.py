@@ -25,7 +25,7 @@ SETUP = (
     "CREATE OR REPLACE PROCEDURE demo.count_into(OUT total INT) SELECT COUNT(*) INTO total FROM called",
     "CREATE OR REPLACE FUNCTION demo.keep(k INT) RETURNS INT RETURN @kept := k",
 )
-QUESTIONS = "SELECT VARIABLE_VALUE FROM information_schema.SESSION_STATUS WHERE VARIABLE_NAME = 'Questions'"
+QUERIES = "SELECT VARIABLE_VALUE FROM information_schema.SESSION_STATUS WHERE VARIABLE_NAME = 'Questions'"
 WAITING = "SELECT 1 FROM information_schema.PROCESSLIST WHERE INFO LIKE 'UPDATE called%'"
 
 
@@ -41,9 +41,9 @@ async def until_queries(client, call, expected=0):
     """Repeat a CALL until the proxy sends the leader only so many queries of its own with it."""
     with trio.fail_after(PATIENCE):
         while True:
-            before = int(await client.value(QUESTIONS + " FOR UPDATE"))
+            before = int(await client.value(QUERIES + " FOR UPDATE"))
             await client.query(call)
-            if int(await client.value(QUESTIONS + " FOR UPDATE")) == before + 2 + expected:
+            if int(await client.value(QUERIES + " FOR UPDATE")) == before + 2 + expected:
                 return
 
 

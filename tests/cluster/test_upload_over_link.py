@@ -44,8 +44,8 @@ class Uploading:
         grown = (resident_bytes(pid) - before for pid, before in self._before.items())
         self.most = max(self.most, *grown)
 
-    async def answer(self) -> bytes:
-        """The first packet of an answer that is no error."""
+    async def read_response(self) -> bytes:
+        """The first packet of a response that is no error."""
         packet = await self.connection.packets.read()
         if packet[:1] == b"\xff":
             raise parse_error(packet)
@@ -76,11 +76,11 @@ async def test_clients_file_goes_to_the_leader_in_bounded_memory(cluster: Cluste
             packets = client.connection.packets
             load = "LOAD DATA LOCAL INFILE 'x' INTO TABLE lengths (@line) SET n = LENGTH(@line)"
             await packets.command(bytes((Command.QUERY,)) + load.encode())
-            assert (await client.answer())[:1] == b"\xfb"
+            assert (await client.read_response())[:1] == b"\xfb"
             for number in range(MEBIBYTES):
                 await client.send(header(len(LINE), number + 2 & 0xFF) + LINE)
             await packets.write(b"", sequence=MEBIBYTES + 2 & 0xFF)
-            assert (await client.answer())[:1] == b"\x00"
+            assert (await client.read_response())[:1] == b"\x00"
             assert await client.connection.value("SELECT SUM(n + 1) FROM lengths") == str(
                 MEBIBYTES * MEBIBYTE
             )
@@ -92,7 +92,7 @@ async def test_parts_of_a_parameter_go_to_the_leader_in_bounded_memory(cluster: 
         async with client_of_a_follower(cluster) as client:
             packets = client.connection.packets
             await packets.command(bytes((Command.STMT_PREPARE,)) + b"INSERT INTO lengths VALUES (LENGTH(?))")
-            id = (await client.answer())[1:5]
+            id = (await client.read_response())[1:5]
             await packets.read()  # the parameter
             head = bytes((Command.STMT_SEND_LONG_DATA,)) + id + b"\0\0"
             # Full packets, and a short one behind each, which ends the command.
@@ -104,7 +104,7 @@ async def test_parts_of_a_parameter_go_to_the_leader_in_bounded_memory(cluster: 
                     await client.send(full[start : start + MEBIBYTE])
                 await client.send(header(1, 1) + b"x")
             await packets.command(bytes((Command.STMT_EXECUTE,)) + id + b"\0\1\0\0\0" + b"\0\1" + b"\xfc\0")
-            assert (await client.answer())[:1] == b"\x00"
+            assert (await client.read_response())[:1] == b"\x00"
             length = parts * (len(full) - len(head) + 1)
             assert await client.connection.value("SELECT SUM(n) FROM lengths") == str(length)
             assert client.most < MAX_GROWTH, f"{client.most / MEBIBYTE:.1f} MiB more than before"

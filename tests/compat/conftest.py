@@ -1,4 +1,4 @@
-"""Two addresses that must answer alike: a follower's proxy, and a MariaDB server itself."""
+"""Two addresses that must respond alike: a follower's proxy, and a MariaDB server itself."""
 
 from collections.abc import Iterator
 

@@ -37,9 +37,9 @@ def _command_line(address: Address, sql: str, *options: str) -> str:
 @pytest.mark.parametrize("user", ["guarded", "signer"])
 def test_command_line_client_verifies_and_logs_in(addresses: Addresses, account: Address, user: str) -> None:
     verifying = (f"--ssl-ca={addresses.authority}", "--ssl-verify-server-cert")
-    answer = _command_line(replace(account, user=user), "SELECT 40 + 2; \\s", *verifying)
-    assert answer.startswith("42\n")
-    assert "Cipher in use is" in answer
+    response = _command_line(replace(account, user=user), "SELECT 40 + 2; \\s", *verifying)
+    assert response.startswith("42\n")
+    assert "Cipher in use is" in response
 
 
 def test_python_drivers_verify_and_log_in(addresses: Addresses, account: Address) -> None:

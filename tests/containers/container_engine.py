@@ -83,7 +83,7 @@ class Engine:
         )
 
     def serve(self) -> None:
-        """Answer the Docker API on a socket, for compose."""
+        """Serve the Docker API on a socket, for compose."""
         self._service = subprocess.Popen(
             ["podman", "system", "service", "--time=0", f"unix://{self._socket}"],
             env=self._environment,
@@ -137,7 +137,7 @@ class Engine:
     def _run(
         self, *command: str, check: bool = True, text: str = "", seconds: int | None = _COMMAND_SECONDS
     ) -> subprocess.CompletedProcess[str]:
-        answer = subprocess.run(
+        response = subprocess.run(
             command,
             cwd=ROOT,
             env=self._environment,
@@ -147,10 +147,10 @@ class Engine:
             timeout=seconds,
             check=False,
         )
-        assert not check or answer.returncode == 0, (
-            f"{_shown(command)}\n{answer.stdout[-3000:]}\n{answer.stderr[-3000:]}"
+        assert not check or response.returncode == 0, (
+            f"{_shown(command)}\n{response.stdout[-3000:]}\n{response.stderr[-3000:]}"
         )
-        return answer
+        return response
 
 
 def _limit(name: str) -> int:

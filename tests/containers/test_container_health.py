@@ -16,12 +16,12 @@ from wolfscale.security.certificates import ServerCertificate
 
 
 class Node(BaseHTTPRequestHandler):
-    """Answers as a node does."""
+    """Responds as a node does."""
 
-    answer: ClassVar[tuple[int, object]] = (200, {})
+    response: ClassVar[tuple[int, object]] = (200, {})
 
     def do_GET(self) -> None:
-        status, body = self.answer if self.path == "/health?role=member" else (404, {})
+        status, body = self.response if self.path == "/health?role=member" else (404, {})
         self.send_response(status)
         self.end_headers()
         self.wfile.write(json.dumps(body).encode())
@@ -45,7 +45,7 @@ def address_file(tmp_path: Path) -> Iterator[Path]:
 def test_health_over_https_takes_the_certificate_of_the_cluster(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(Node, "answer", (200, {"healthy": True}))
+    monkeypatch.setattr(Node, "response", (200, {"healthy": True}))
     context = ServerCertificate.from_secret(b"a secret of the cluster", "node-1", ["node-1"]).context()
     path = tmp_path / "health.json"
     with HTTPServer(("127.0.0.1", 0), Node) as server:
@@ -54,10 +54,10 @@ def test_health_over_https_takes_the_certificate_of_the_cluster(
         thread.start()
         known = {"enabled": True, "host": "127.0.0.1", "port": server.server_port, "tls": True}
         path.write_text(json.dumps(known))
-        answer = check(path)
+        response = check(path)
         server.shutdown()
         thread.join()
-    assert answer == (True, "can serve clients")
+    assert response == (True, "can serve clients")
 
 
 @pytest.mark.parametrize(
@@ -77,11 +77,11 @@ def test_health_says_what_the_node_says(
     body: object,
     expected: tuple[bool, str],
 ) -> None:
-    monkeypatch.setattr(Node, "answer", (status, body))
+    monkeypatch.setattr(Node, "response", (status, body))
     assert check(address_file) == expected
 
 
-def test_health_of_a_node_that_does_not_answer_is_bad(address_file: Path, tmp_path: Path) -> None:
+def test_health_of_a_node_that_does_not_respond_is_bad(address_file: Path, tmp_path: Path) -> None:
     assert check(tmp_path / "none") == (False, check(tmp_path / "none")[1])
     assert "has not been started" in check(tmp_path / "none")[1]
     known = json.loads(address_file.read_text())
@@ -93,7 +93,7 @@ def test_health_of_a_node_that_does_not_answer_is_bad(address_file: Path, tmp_pa
     assert "no response from 127.0.0.1:1" in reason
 
 
-def test_health_program_exits_with_the_answer(
+def test_health_program_exits_with_the_response(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     for healthy, code in ((True, 0), (False, 1)):
@@ -110,9 +110,9 @@ def test_health_program_imports_nothing_but_the_standard_library() -> None:
         "print([name for name in sys.modules if name.split('.')[0] not in sys.stdlib_module_names "
         "and name.split('.')[0] != '__main__'])"
     )
-    answer = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True)
+    response = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True)
     allowed = {"wolfscale", "wolfscale.container", "wolfscale.container.health"}
     foreign = {
-        name for name in eval(answer.stdout) if not name.startswith(("_", "__editable__", "sitecustomize"))
+        name for name in eval(response.stdout) if not name.startswith(("_", "__editable__", "sitecustomize"))
     }
     assert foreign <= allowed | {"sitecustomize"}

@@ -94,8 +94,8 @@ class Composed:
             wait_for(lambda name=name: counted(name), f"{name} to have {expected} rows")  # type: ignore[misc]
 
     def logs(self, name: str) -> str:
-        answer = self.engine.podman("logs", container(name), check=False)
-        return answer.stdout + answer.stderr
+        response = self.engine.podman("logs", container(name), check=False)
+        return response.stdout + response.stderr
 
 
 def container(name: str) -> str:
@@ -147,10 +147,10 @@ def test_image_holds_no_compiler_and_no_secret(engine: Engine, idle: str) -> Non
 
 
 def test_container_without_a_name_says_what_is_missing(engine: Engine, idle: str) -> None:
-    answer = engine.podman("exec", idle, *ENTER, check=False)
-    assert answer.returncode == 2
-    assert "WOLFSCALE_NODE_ID is not set" in answer.stderr
-    assert "Traceback" not in answer.stderr
+    response = engine.podman("exec", idle, *ENTER, check=False)
+    assert response.returncode == 2
+    assert "WOLFSCALE_NODE_ID is not set" in response.stderr
+    assert "Traceback" not in response.stderr
 
 
 def test_mounted_configuration_is_used(engine: Engine, idle: str) -> None:

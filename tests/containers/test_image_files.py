@@ -34,11 +34,11 @@ def compose_config() -> dict[str, Any]:
             continue
         version = subprocess.run([*command, "version"], capture_output=True, check=False)
         if version.returncode == 0:
-            answer = subprocess.run(
+            response = subprocess.run(
                 [*command, "--file", str(COMPOSE), "config"], capture_output=True, text=True, check=False
             )
-            assert answer.returncode == 0, answer.stderr
-            return dict(yaml.safe_load(answer.stdout))
+            assert response.returncode == 0, response.stderr
+            return dict(yaml.safe_load(response.stdout))
     pytest.skip("neither `docker compose` nor docker-compose is installed (make packages)")
 
 
@@ -53,10 +53,10 @@ def services() -> dict[str, Any]:
 
 def test_dockerfile_passes_hadolint() -> None:
     program = Path(sys.executable).with_name("hadolint")
-    answer = subprocess.run(
+    response = subprocess.run(
         [program, "--failure-threshold=style", DOCKERFILE], capture_output=True, text=True, check=False
     )
-    assert answer.returncode == 0, answer.stdout
+    assert response.returncode == 0, response.stdout
 
 
 def test_hadolint_finds_what_is_wrong(tmp_path: Path) -> None:

@@ -32,9 +32,11 @@ def nodes() -> Iterator[list[UnprivilegedNode]]:
 
 
 def leader_of(nodes: list[UnprivilegedNode]) -> UnprivilegedNode:
-    answer = nodes[0].execute("-m", "wolfscale", "status", "--json")
-    assert answer.returncode == 0, answer.stderr
-    return next(node for node in nodes if f'"name": "{node.name}"' in answer.stdout.partition('"leader"')[2])
+    response = nodes[0].execute("-m", "wolfscale", "status", "--json")
+    assert response.returncode == 0, response.stderr
+    return next(
+        node for node in nodes if f'"name": "{node.name}"' in response.stdout.partition('"leader"')[2]
+    )
 
 
 def test_nodes_from_variables_serve_their_first_account(nodes: list[UnprivilegedNode]) -> None:
@@ -98,9 +100,9 @@ def test_time_zones_loaded_beside_a_follower_are_known_everywhere(nodes: list[Un
         leader.query("SET time_zone = 'Europe/Berlin'")
     loaded = follower.execute("-m", "wolfscale", "time-zones")
     assert loaded.returncode == 0, loaded.stderr
-    question = "SELECT CAST(CONVERT_TZ('2026-07-01 12:00', 'UTC', 'Europe/Berlin') AS CHAR)"
+    query = "SELECT CAST(CONVERT_TZ('2026-07-01 12:00', 'UTC', 'Europe/Berlin') AS CHAR)"
     for node in nodes:
-        assert node.query(question) == (("2026-07-01 14:00:00",),)
+        assert node.query(query) == (("2026-07-01 14:00:00",),)
         node.query("SET time_zone = 'Europe/Berlin'")
 
 

@@ -1,4 +1,4 @@
-"""Answers of `/dashboard/data` for tests of the page, built from the API's own models."""
+"""Responses of `/dashboard/data` for tests of the page, built from the API's own models."""
 
 import math
 import time
@@ -78,7 +78,7 @@ def data(
     events: Sequence[Event] = EVENTS,
     shown_history: History | None = None,
 ) -> DashboardData:
-    """What a healthy node answers, unless said otherwise."""
+    """A healthy node's response, unless said otherwise."""
     status = status or healthy_node()
     return DashboardData(
         node=status.name,

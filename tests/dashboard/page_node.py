@@ -19,13 +19,13 @@ from wolfscale.reports.statements import StatementReport
 
 
 class FakeNode:
-    """Answers as told; may be changed while it is asked.
+    """Responds as told; may be changed while it is asked.
 
     Attributes:
-        data: what it answers.
+        data: its response.
         token: what it wants to be sent; None: nothing.
         failure: a status with which it fails instead; None: it does not.
-        silent: it takes requests and never answers.
+        silent: it takes requests and never responds.
         asked: how often its data was asked for.
     """
 
@@ -51,11 +51,11 @@ class FakeNode:
 
     @asynccontextmanager
     async def served(self) -> AsyncIterator[None]:
-        """Answer within the block, always on the same port; nobody listens there after it."""
+        """Respond within the block, always on the same port; nobody listens there after it."""
         app = FastAPI()
         app.include_router(dashboard.router(Services(status=self)))
         app.include_router(statements.router(Services(status=self, statements=self)))
-        app.add_api_route("/dashboard/data", self._answer, response_model=None)
+        app.add_api_route("/dashboard/data", self._respond, response_model=None)
         config = Config()
         config.bind = [f"127.0.0.1:{self.port}"]
         config.accesslog = None
@@ -78,7 +78,7 @@ class FakeNode:
             yield
             nursery.cancel_scope.cancel()
 
-    async def _answer(self, request: Request) -> Response:
+    async def _respond(self, request: Request) -> Response:
         self.asked += 1
         if self.silent:
             await trio.sleep_forever()

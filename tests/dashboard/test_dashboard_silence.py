@@ -1,4 +1,4 @@
-"""A node that stops answering, and one that wants a token, as the page shows them."""
+"""A node that stops responding, and one that wants a token, as the page shows them."""
 
 import pytest
 
@@ -57,7 +57,7 @@ async def test_node_that_fails_or_hangs_is_silent_with_the_reason(chromium: Chro
         await page.wait_until(LIVE)
 
 
-async def test_node_that_never_answered_is_told_so(chromium: Chromium, node: FakeNode) -> None:
+async def test_node_that_never_responded_is_told_so(chromium: Chromium, node: FakeNode) -> None:
     node.failure = 503
     async with node.served(), chromium.open_page() as page:
         await page.goto(node.url)
@@ -67,7 +67,7 @@ async def test_node_that_never_answered_is_told_so(chromium: Chromium, node: Fak
         await page.wait_until(LIVE)
 
 
-async def test_page_asks_less_often_while_nobody_answers(chromium: Chromium, node: FakeNode) -> None:
+async def test_page_asks_less_often_while_nobody_responds(chromium: Chromium, node: FakeNode) -> None:
     async with node.served(), chromium.open_page() as page:
         await page.goto(node.url)
         pauses = await page.evaluate(

@@ -69,7 +69,7 @@ async def test_every_route_is_shown_with_the_right_that_it_needs(chromium: Chrom
         assert page.complaints == []
 
 
-async def test_route_is_tried_and_its_answer_shown_as_it_came(chromium: Chromium) -> None:
+async def test_route_is_tried_and_its_response_shown_as_it_came(chromium: Chromium) -> None:
     async with shown(chromium) as (page, url):
         await page.wait_until("document.querySelectorAll('details').length > 0")
         await page.evaluate(
@@ -79,8 +79,8 @@ async def test_route_is_tried_and_its_answer_shown_as_it_came(chromium: Chromium
             "health.querySelector('form').requestSubmit(); })()"
         )
         await page.wait_until("document.querySelector('details[open] pre').textContent.includes('healthy')")
-        answer = await page.text("details[open] pre")
-        assert answer.startswith(f"curl '{url}health?role=replica'\n\n503\n{{\n  \"healthy\": false,\n")
+        response = await page.text("details[open] pre")
+        assert response.startswith(f"curl '{url}health?role=replica'\n\n503\n{{\n  \"healthy\": false,\n")
 
 
 async def test_token_is_asked_for_where_one_is_needed_and_then_sent(chromium: Chromium) -> None:

@@ -42,7 +42,7 @@ class Source:
 
 
 class Node:
-    """A served HTTP side and what it has answered."""
+    """A served HTTP side and its responses."""
 
     def __init__(self) -> None:
         self.services = Services(status=Source())
@@ -51,9 +51,11 @@ class Node:
         self.url = f"http://127.0.0.1:{self.port}/"
 
     async def statuses(self) -> set[int]:
-        """Of all answers so far, of which there is at least one; it is counted a moment after it was sent."""
-        await until(lambda: self.services.requests.answers, "an answer")
-        return {status for _, _, status in self.services.requests.answers}
+        """Of all responses so far, of which there is at least one; it is counted a moment after
+        it was sent.
+        """
+        await until(lambda: self.services.requests.responses, "an answer")
+        return {status for _, _, status in self.services.requests.responses}
 
     async def serve(
         self, options: ServerOptions, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED
@@ -64,7 +66,7 @@ class Node:
 
 
 async def show(stream: trio.abc.Stream) -> None:
-    """Answer every request with the same page."""
+    """Respond to every request with the same page."""
     async with stream:
         while await stream.receive_some(65536):
             await stream.send_all(
@@ -122,10 +124,10 @@ async def test_frame_on_another_site_stays_empty(chromium: Chromium) -> None:
             "frame.onload = resolve; frame.src = NODE; document.body.append(frame); })"
         )
         assert await page.evaluate("frames[0].length") == 0
-        assert ("GET", "/dashboard/data") not in {(m, p) for m, p, _ in node.services.requests.answers}
+        assert ("GET", "/dashboard/data") not in {(m, p) for m, p, _ in node.services.requests.responses}
 
 
-async def test_page_of_an_allowed_origin_reads_the_answer(chromium: Chromium) -> None:
+async def test_page_of_an_allowed_origin_reads_the_response(chromium: Chromium) -> None:
     async with elsewhere(chromium, allowed=True) as (page, node):
         name = await page.evaluate(
             "fetch(NODE + 'status').then((answer) => answer.json()).then((body) => body.name)"

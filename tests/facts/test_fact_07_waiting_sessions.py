@@ -66,7 +66,7 @@ async def test_fact_09_waiting_account_statement_hangs_nothing_of_the_nodes() ->
             await primary.settler.settle()
             with trio.move_on_after(0.3):
                 await database.native_password_hashes("plain")
-            # What hung was cut off, and the next question has a connection of its own.
+            # What hung was cut off, and the next query has a connection of its own.
             assert await database.value("SELECT 1") == "1"
             node.log.truncate()
             recovery = await node.crash()

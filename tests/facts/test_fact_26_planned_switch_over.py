@@ -106,7 +106,7 @@ async def test_fact_26_account_that_read_only_does_not_stop_writes_nothing_after
         assert await column(node.database, "SELECT id FROM app.t") == []
 
 
-async def test_fact_26_interrupted_statement_is_undone_before_its_client_is_answered(
+async def test_fact_26_interrupted_statement_is_undone_before_its_client_gets_a_response(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """However long that takes: of a connection that is ended nobody would know what became of it."""
@@ -124,7 +124,7 @@ async def test_fact_26_interrupted_statement_is_undone_before_its_client_is_answ
         assert await column(node.database, "SELECT id FROM app.t") == []
 
 
-async def test_fact_26_interrupted_load_reads_its_file_to_the_end_before_its_client_is_answered(
+async def test_fact_26_interrupted_load_reads_its_file_to_the_end_before_its_client_gets_a_response(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(promotion, "STATEMENT_SECONDS", 0.01)

@@ -125,9 +125,9 @@ def test_fact_33_grants_by_host_go_by_the_clients_own_address(cluster: FactClust
         second = guest(cluster, number, "127.0.33.2")
         third = guest(cluster, number, "127.0.33.3")
         # On the node's own server and on the leader's alike.
-        for question in ("SELECT USER(), CURRENT_USER()", "SELECT USER(), CURRENT_USER() FOR UPDATE"):
-            assert rows(second, question) == [("guest@127.0.33.2", "guest@127.0.33.2")]
-            assert rows(third, question) == [("guest@127.0.33.3", "guest@127.0.33.3")]
+        for query in ("SELECT USER(), CURRENT_USER()", "SELECT USER(), CURRENT_USER() FOR UPDATE"):
+            assert rows(second, query) == [("guest@127.0.33.2", "guest@127.0.33.2")]
+            assert rows(third, query) == [("guest@127.0.33.3", "guest@127.0.33.3")]
         with pytest.raises(pymysql.err.OperationalError, match=r"127\.0\.33\.2"):
             rows(second, "INSERT INTO g33 VALUES (1)")
         rows(third, "INSERT INTO g33 VALUES (1)")

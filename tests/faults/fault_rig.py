@@ -402,7 +402,7 @@ class Rig:
             found = {m.name: await contents_of(m.database) for m in self.members.values()}
             if self.log.newest_sequence() == newest:
                 break
-            # The primary has committed a marker row between the servers' answers.
+            # The primary has committed a marker row between the servers' responses.
             await self.level()
         return described_differences(found)
 

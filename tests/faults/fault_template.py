@@ -69,7 +69,7 @@ class Template:
 
 
 async def send_in_vain(primary: Primary, session: Connection, statement: str) -> None:
-    """Send a statement that will not be answered, and wait until it has come as far as it can."""
+    """Send a statement that will get no response, and wait until it has come as far as it can."""
     database = primary.node.database
     end = (await database.binlog_end()).offset
     primary.nursery.start_soon(_run_until_killed, session, statement)

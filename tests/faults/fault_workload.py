@@ -72,7 +72,7 @@ class Workload:
 
     Attributes:
         acknowledged: (writer, number) of each transaction whose OK was seen.
-        unknown: of each that was sent and not answered with an OK: there or not.
+        unknown: of each that was sent and got no OK: there or not.
         errors: how often each error was seen.
     """
 

@@ -192,9 +192,9 @@ async def _while_applied_in_parallel(disks: DiskCluster, follower: int, chance: 
         [[(written,)]] = await cluster.on_writable(["SELECT @@gtid_binlog_pos"])
         await cluster.query(follower, "START SLAVE SQL_THREAD")
         looks = chance.randint(1, 5)
-        question = f"SELECT MASTER_GTID_WAIT('{written}', 0.01), ({fault_backlog.BUSY_WORKERS})"
+        query = f"SELECT MASTER_GTID_WAIT('{written}', 0.01), ({fault_backlog.BUSY_WORKERS})"
         while True:
-            [(behind, busy)] = await cluster.query(follower, question)
+            [(behind, busy)] = await cluster.query(follower, query)
             looks -= busy > 1
             if not looks:
                 return

@@ -117,7 +117,7 @@ async def test_privilege_that_was_revoked_is_gone_at_the_next_request(
 
 
 @pytest.mark.parametrize("error", [ApiError("the client's"), ServerError(1, "HY000", "the server's")])
-async def test_connection_is_kept_after_an_error_that_is_answered(
+async def test_connection_is_kept_after_an_error_that_gets_a_response(
     pool: Pool, opened: list[int], error: Exception
 ) -> None:
     connection = await pool.get(1, SETUP, None)

@@ -136,7 +136,7 @@ async def test_node_without_a_majority_gives_ids_until_its_lease_ends(tmp_path: 
 
 
 @pytest.mark.autojump
-async def test_restarted_node_gives_none_before_a_majority_has_answered(tmp_path: Path) -> None:
+async def test_restarted_node_gives_none_before_a_majority_has_responded(tmp_path: Path) -> None:
     place = FakePlace(5, majority=False)
     async with ids_of(place, tmp_path) as ids:
         with pytest.raises(IdsUnavailable, match="no majority"):

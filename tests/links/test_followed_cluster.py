@@ -39,15 +39,15 @@ class Node:
         self.streams: list[trio.abc.Stream] = []
         self.up = True
         self.refuses = False
-        self.answers = True
+        self.responds = True
         self.asked: list[str] = []
 
     def change(self, **fields: Any) -> None:
         self.views.update(msgspec.structs.replace(self.views.current, **fields))
 
-    async def answer(self, name: str, _arguments: dict[str, Any]) -> Any:
+    async def respond(self, name: str, _arguments: dict[str, Any]) -> Any:
         self.asked.append(name)
-        if not self.answers:
+        if not self.responds:
             await trio.sleep_forever()
         return False if name == "is_applying_blocked" else []
 
@@ -92,7 +92,7 @@ class Network:
 
     async def _serve(self, node: Node, stream: trio.abc.Stream) -> None:
         try:
-            await serve_control(stream, node.views, node.answer, callers=node.callers)
+            await serve_control(stream, node.views, node.respond, callers=node.callers)
         except* ControlLost:
             pass
 
@@ -291,10 +291,10 @@ async def test_follower_with_too_many_transactions_to_apply_is_left() -> None:
 
 
 @pytest.mark.autojump
-async def test_node_that_answers_no_more_is_lost() -> None:
+async def test_node_that_no_longer_responds_is_lost() -> None:
     reasons: list[object] = []
     async with followed() as (cluster, network):
-        network["b"].answers = False
+        network["b"].responds = False
         with logs.subscription(lambda event: reasons.append(event.fields["reason"])):
             await until(cluster, lambda: chosen(cluster, 2) == {"c"})
             await trio.testing.wait_all_tasks_blocked()
@@ -337,10 +337,10 @@ async def test_witness_is_passed_over_and_no_warning() -> None:
 async def test_sessions_are_shown_and_killed_through_one_node_only() -> None:
     async with followed() as (cluster, network):
 
-        async def answer(name: str, _arguments: dict[str, Any]) -> Any:
+        async def respond(name: str, _arguments: dict[str, Any]) -> Any:
             return [{"Id": "1"}] if name == "sessions" else msgspec.to_builtins(Killed(done=1))
 
-        cluster.handler = answer
+        cluster.handler = respond
         callers = [caller for node in network.nodes.values() for caller in node.callers]
         assert len(callers) == 3
         call = msgspec.to_builtins(KillCall(connection=True, by="app", id=1))

@@ -1,4 +1,4 @@
-"""What a proxy without a node has asked of a node that answers no more."""
+"""What a proxy without a node has asked of a node that no longer responds."""
 
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
@@ -16,20 +16,20 @@ from wolfscale.proxy.errors import ControlLost
 
 @asynccontextmanager
 async def replaced_when_asked() -> AsyncIterator[tuple[FollowedControl, list[str]]]:
-    """Yield the client of a node whose term ends instead of its answer, and what the next one is asked."""
+    """Yield the client of a node whose term ends instead of its response, and what the next one is asked."""
     views, asked = Views(View(term=1)), []
 
     async def hang(_name: str, _arguments: dict[str, Any]) -> None:
         views.update(View(term=2))
         await trio.sleep_forever()
 
-    async def answer(name: str, _arguments: dict[str, Any]) -> int:
+    async def respond(name: str, _arguments: dict[str, Any]) -> int:
         asked.append(name)
         return 7
 
     async with trio.open_nursery() as nursery:
         controls: list[FollowedControl] = []
-        for handler in (hang, answer):
+        for handler in (hang, respond):
             ours, theirs = trio.testing.memory_stream_pair()
             nursery.start_soon(serve_control, theirs, Views(), handler)
             controls.append(FollowedControl(ours, views, lambda: controls[-1]))

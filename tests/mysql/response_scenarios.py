@@ -1,4 +1,5 @@
-"""What servers answer to every kind of command: the commands, and what each response must be found to say.
+"""The responses of servers to every kind of command: the commands, and what each response must be found to
+say.
 
 `recorded/responses.json` holds a real server's bytes for each scenario under each set of capabilities;
 running this file records them anew. The commands of a scenario are sent at once, followed by PING and QUIT,
@@ -382,7 +383,7 @@ def wire_of(scenario: Scenario, capabilities: int) -> bytes:
     parts = []
     for number, (payload, _) in enumerate(scenario.steps):
         parts.append(packet(payload, 0))
-        # The request for a file is the first packet of the answer, or comes behind the result of SELECT 1.
+        # The request for a file is the first packet of the response, or comes behind the result of SELECT 1.
         behind = 4 if capabilities & Capability.DEPRECATE_EOF else 5
         first = 2 if payload[1:5] == b"LOAD" else 2 + behind
         parts.extend(packet(data, first + n) for n, data in enumerate(scenario.data.get(number, ())))

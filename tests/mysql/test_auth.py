@@ -22,21 +22,21 @@ def test_stored_hash_of_a_known_password_is_what_the_server_stores() -> None:
 
 
 @given(st.text(min_size=1), st.binary(min_size=20, max_size=20))
-def test_answer_gives_away_the_hash_that_made_it(password: str, salt: bytes) -> None:
+def test_response_gives_away_the_hash_that_made_it(password: str, salt: bytes) -> None:
     sha1_password = sha1_of_password(password)
-    answer = scramble(sha1_password, salt)
-    assert sha1_from_response(answer, salt, double_sha1(sha1_password)) == sha1_password
-    assert scramble(sha1_password, salt) == answer
+    response = scramble(sha1_password, salt)
+    assert sha1_from_response(response, salt, double_sha1(sha1_password)) == sha1_password
+    assert scramble(sha1_password, salt) == response
 
 
 @given(st.binary(max_size=24), st.binary(min_size=20, max_size=20))
-def test_wrong_answer_proves_nothing(answer: bytes, salt: bytes) -> None:
+def test_wrong_response_proves_nothing(response: bytes, salt: bytes) -> None:
     double_hash = double_sha1(sha1_of_password("secret"))
-    if answer != scramble(sha1_of_password("secret"), salt):
-        assert sha1_from_response(answer, salt, double_hash) is None
+    if response != scramble(sha1_of_password("secret"), salt):
+        assert sha1_from_response(response, salt, double_hash) is None
 
 
-def test_answer_to_another_salt_proves_nothing() -> None:
+def test_response_to_another_salt_proves_nothing() -> None:
     sha1_password = sha1_of_password("secret")
     assert (
         sha1_from_response(scramble(sha1_password, b"a" * 20), b"b" * 20, double_sha1(sha1_password)) is None

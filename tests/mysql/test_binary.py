@@ -98,7 +98,7 @@ def test_row_of_any_bytes_is_read_or_refused(payload: bytes, kinds: list[int]) -
 
 
 @given(st.binary(max_size=16))
-def test_answer_to_prepare_of_any_bytes_is_read_or_refused(payload: bytes) -> None:
+def test_response_to_prepare_of_any_bytes_is_read_or_refused(payload: bytes) -> None:
     try:
         prepared = parse_prepared(payload)
     except RemoteProtocolError:

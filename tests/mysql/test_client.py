@@ -49,10 +49,10 @@ async def test_query_cut_into_single_bytes_is_read() -> None:
     assert result.mappings()[0] == {"a": "1"}
 
 
-async def test_query_whose_answer_breaks_off_anywhere_is_a_lost_connection() -> None:
-    answer = wire(*ROWS)
-    for length in range(len(answer)):
-        connection, stream = await connected(*([answer[:length]] if length else []))
+async def test_query_whose_response_breaks_off_anywhere_is_a_lost_connection() -> None:
+    response = wire(*ROWS)
+    for length in range(len(response)):
+        connection, stream = await connected(*([response[:length]] if length else []))
         with pytest.raises(ConnectionLost):
             await connection.query("SELECT a")
         assert connection.closed
@@ -101,7 +101,7 @@ class CountedChunks:
 
 async def test_statements_of_two_tasks_wait_for_each_other() -> None:
     near, far = trio.testing.memory_stream_pair()
-    answered: list[str | None] = []
+    responded: list[str | None] = []
 
     async def serve() -> None:
         await far.send_all(GREETING)
@@ -115,14 +115,14 @@ async def test_statements_of_two_tasks_wait_for_each_other() -> None:
             )
 
     async def ask(connection: Connection) -> None:
-        answered.append(await connection.value("SELECT"))
+        responded.append(await connection.value("SELECT"))
 
     async with trio.open_nursery() as nursery:
         nursery.start_soon(serve)
         connection = await Connection.connect(user="app", stream=near)
         nursery.start_soon(ask, connection)
         nursery.start_soon(ask, connection)
-    assert answered == ["0", "1"]
+    assert responded == ["0", "1"]
 
 
 async def test_server_error_leaves_the_connection_usable() -> None:
@@ -161,7 +161,7 @@ async def test_several_results_give_the_first_with_columns_and_the_last_gtid() -
     assert result.status & Status.SESSION_STATE_CHANGED
 
 
-async def test_empty_answer_and_offer_of_a_file_are_refused() -> None:
+async def test_empty_response_and_offer_of_a_file_are_refused() -> None:
     for payload in (b"", b"\xfb/etc/passwd"):
         connection, _ = await connected(wire(payload))
         with pytest.raises(RemoteProtocolError):

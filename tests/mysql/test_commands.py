@@ -59,7 +59,7 @@ commands: st.SearchStrategy[AnyCommand] = st.one_of(
     st.builds(
         ChangeUser,
         user=names,
-        answer=data,
+        auth_response=data,
         database=names,
         collation=u16,
         plugin=names,
@@ -105,7 +105,7 @@ def test_command_cut_anywhere_is_read_or_refused(command: AnyCommand, draw: st.D
 
 
 @pytest.mark.parametrize("number", [0x00, 0x0B, 0x0F, 0x1E, 0x40, 0xFE])
-def test_unknown_command_is_answered_as_the_server_does(number: int) -> None:
+def test_unknown_command_gets_the_servers_response(number: int) -> None:
     with pytest.raises(RemoteProtocolError) as caught:
         parse_command(bytes((number,)), 0)
     assert (caught.value.errno, caught.value.sqlstate) == (1047, "08S01")
@@ -150,6 +150,6 @@ def test_change_of_user_may_end_after_the_schema() -> None:
     assert parse_command(b"\x11app\0\0db\0", CAPABILITIES) == ChangeUser(user=b"app", database=b"db")
 
 
-def test_change_of_user_with_a_long_answer_is_our_mistake() -> None:
+def test_change_of_user_with_a_long_response_is_our_mistake() -> None:
     with pytest.raises(LocalProtocolError):
-        ChangeUser(user=b"app", answer=bytes(256)).build()
+        ChangeUser(user=b"app", auth_response=bytes(256)).build()

@@ -26,7 +26,7 @@ RECORDED_GREETING = bytes.fromhex(
     "542b00fef7080200ff81150000000000001d000000752f277437537a3122525a4e006d7973716c5f6e61746976655f70"
     "617373776f726400"
 )
-# PyMySQL 1.1's answer to it: user "app", password "secret", database "demo".
+# PyMySQL 1.1's response to it: user "app", password "secret", database "demo".
 RECORDED_RESPONSE = bytes.fromhex(
     "0da23a00ffffff002d00000000000000000000000000000000000000000000006170700014d728e419e2dba0e2f49601"
     "594ad26a4c9b9980b464656d6f006d7973716c5f6e61746976655f70617373776f726400360c5f636c69656e745f6e61"
@@ -55,7 +55,7 @@ def test_recorded_response_of_pymysql_is_read() -> None:
     assert response.user == b"app"
     assert response.database == b"demo"
     assert response.plugin == b"mysql_native_password"
-    assert len(response.answer) == 20
+    assert len(response.auth_response) == 20
     assert response.attributes[b"_client_name"] == b"pymysql"
     assert not is_tls_request(RECORDED_RESPONSE)
 
@@ -84,7 +84,7 @@ def test_response_round_trips(data: st.DataObject, bits: int) -> None:
     response = HandshakeResponse(
         capabilities=capabilities,
         user=data.draw(no_nul),
-        answer=data.draw(st.binary(max_size=40)),
+        auth_response=data.draw(st.binary(max_size=40)),
         database=data.draw(no_nul) if capabilities & Capability.CONNECT_WITH_DB else b"",
         plugin=data.draw(no_nul),
         max_packet_bytes=data.draw(st.integers(0, 2**32 - 1)),

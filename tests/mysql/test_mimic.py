@@ -103,7 +103,7 @@ def test_response_is_read_by_the_other_implementation() -> None:
         HandshakeResponse(
             capabilities=capabilities,
             user=b"app",
-            answer=b"a" * 20,
+            auth_response=b"a" * 20,
             database=b"demo",
             attributes={b"k": b"v"},
         )

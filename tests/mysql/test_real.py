@@ -162,7 +162,7 @@ async def test_login_by_password_and_by_its_hash(server: ScratchMariaDB) -> None
     assert caught.value.errno in (1044, 1049)
 
 
-async def test_stored_hash_proves_an_answer_as_the_server_does(server: ScratchMariaDB) -> None:
+async def test_stored_hash_proves_a_response_as_the_server_does(server: ScratchMariaDB) -> None:
     async with await server.connect() as connection:
         text = await connection.value("SELECT authentication_string FROM mysql.user WHERE user = 'app'")
     double_hash = parse_stored_hash(text or "")
@@ -273,8 +273,8 @@ async def test_too_many_connections_is_the_servers_error(server: ScratchMariaDB)
     st.text(st.characters(codec="utf-8"), max_size=30) | st.binary(max_size=30) | st.integers(-(2**60), 2**60)
 )
 def test_literal_comes_back_as_it_was(server: ScratchMariaDB, value: str | bytes | int) -> None:
-    (answer,) = server.execute(f"SELECT {literal(value)}")[0]
-    assert answer == value
+    (response,) = server.execute(f"SELECT {literal(value)}")[0]
+    assert response == value
 
 
 def test_identifier_names_any_column(server: ScratchMariaDB) -> None:

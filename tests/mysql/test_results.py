@@ -34,7 +34,7 @@ from wolfscale.mysql.tracker import ResponseTracker
 
 TRACK = int(Capability.SESSION_TRACK)
 
-# MariaDB 10.11.19's answer to an INSERT on a connection with CLIENT_SESSION_TRACK, unix socket.
+# MariaDB 10.11.19's response to an INSERT on a connection with CLIENT_SESSION_TRACK, unix socket.
 RECORDED_OK = bytes.fromhex("00010b0240000000130011096c6173745f6774696406302d372d3133")
 
 numbers = st.integers(0, 300) | st.integers(0, 2**64 - 1)

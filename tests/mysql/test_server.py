@@ -1,4 +1,4 @@
-"""What we answer as a server, read by PyMySQL as the independent client."""
+"""Our responses as a server, read by PyMySQL as the independent client."""
 
 import contextlib
 import socket
@@ -31,7 +31,7 @@ async def hashes_of(user: bytes) -> Sequence[bytes]:
     return HASHES.get(user, [])
 
 
-def answer(sql: bytes, capabilities: int) -> list[bytes]:
+def respond(sql: bytes, capabilities: int) -> list[bytes]:
     if sql == b"SELECT 1":
         return build_text_result([Column(name=b"1")], [[b"1"], [None]], capabilities)
     if sql == b"SELECT long":
@@ -76,7 +76,7 @@ class SmallServer:
                 while True:
                     command = parse_command(await packets.read(), client.capabilities)
                     if isinstance(command, Query):
-                        for payload in answer(command.sql, client.capabilities):
+                        for payload in respond(command.sql, client.capabilities):
                             packets.queue(payload)
                         await packets.flush()
                     elif command == Simple(Command.QUIT):

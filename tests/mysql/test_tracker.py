@@ -93,7 +93,7 @@ def test_recorded_response_cut_at_random_ends_where_it_does(scenario: rs.Scenari
 
 
 @pytest.mark.mariadb
-async def test_real_server_answers_as_recorded() -> None:
+async def test_real_server_responds_as_recorded() -> None:
     fresh = (await rs.record_all())["responses"]
     for name, scenario in rs.cases():
         follow(name, scenario, bytes.fromhex(fresh[scenario.name][name]), [])

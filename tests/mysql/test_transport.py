@@ -23,7 +23,7 @@ async def test_many_packets_in_one_chunk_are_read_without_waiting() -> None:
         await stream.read()
 
 
-async def test_answers_are_sent_in_one_call_and_numbered_on() -> None:
+async def test_responses_are_sent_in_one_call_and_numbered_on() -> None:
     inner = ScriptedStream(packet(b"\3SELECT", 0))
     stream = PacketStream(inner)
     await stream.read()

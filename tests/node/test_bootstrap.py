@@ -20,20 +20,20 @@ from wolfscale.raft.types import Suffrage
 Handler = Callable[[bytes], Awaitable[bytes]]
 
 
-def answering(change: Callable[[Node, Handler, bytes], Awaitable[bytes]]) -> Callable[[Node], None]:
-    """Let a node answer a first node's question in another way, once that has bootstrapped."""
+def responding(change: Callable[[Node, Handler, bytes], Awaitable[bytes]]) -> Callable[[Node], None]:
+    """Let a node respond to a first node's query in another way, once that has bootstrapped."""
 
     def prepare(node: Node) -> None:
         handlers = node._rpc_server._handlers
         original = handlers[JOIN]
 
-        async def answer(payload: bytes) -> bytes:
+        async def respond(payload: bytes) -> bytes:
             request = msgspec.msgpack.decode(payload, type=JoinRequest)
             if not (request.question and request.number):
                 return await original(payload)
             return await change(node, original, payload)
 
-        handlers[JOIN] = answer
+        handlers[JOIN] = respond
 
     return prepare
 
@@ -42,20 +42,20 @@ def answering(change: Callable[[Node, Handler, bytes], Awaitable[bytes]]) -> Cal
 async def test_first_node_whose_peers_join_it_while_it_asks_them_goes_on(
     tmp_path: Path, version: str
 ) -> None:
-    answers: list[str] = []
+    responses: list[str] = []
 
-    async def answer_as_member(node: Node, original: Handler, payload: bytes) -> bytes:
+    async def respond_as_member(node: Node, original: Handler, payload: bytes) -> bytes:
         await node.wait_member()
-        answer = msgspec.msgpack.decode(await original(payload), type=JoinResponse)
+        response = msgspec.msgpack.decode(await original(payload), type=JoinResponse)
         if version == "the first":
-            answer = msgspec.structs.replace(answer, standing=Standing.ALIVE, reason="")
-        answers.append(answer.name)
-        return msgspec.msgpack.encode(answer)
+            response = msgspec.structs.replace(response, standing=Standing.ALIVE, reason="")
+        responses.append(response.name)
+        return msgspec.msgpack.encode(response)
 
     async with cluster(tmp_path) as nodes:
         first_node = f"127.0.0.1:{free_ports(1)[0]}"
         joiners = [
-            await nodes.start(name, peers=[first_node], prepare=answering(answer_as_member))
+            await nodes.start(name, peers=[first_node], prepare=responding(respond_as_member))
             for name in ("node-2", "node-3", "node-4")
         ]
         one = await nodes.start("node-1", bootstrap=True, bind_address=first_node, election_timeout=3.0)
@@ -63,7 +63,7 @@ async def test_first_node_whose_peers_join_it_while_it_asks_them_goes_on(
             await joiner.node.become_voter()
         await committed_everywhere(nodes.running, await propose(one, b"1"))
         assert one.error is None
-        assert answers
+        assert responses
 
 
 async def found_beside_sleeping_cluster(nodes: Cluster, prepare: Callable[[Node], None]) -> list[Running]:
@@ -96,12 +96,12 @@ async def test_lone_first_node_that_takes_in_a_node_while_it_asks_ends_for_the_l
 ) -> None:
     taken_in = trio.Event()
 
-    async def answer_late(node: Node, original: Handler, payload: bytes) -> bytes:
+    async def respond_late(node: Node, original: Handler, payload: bytes) -> bytes:
         await taken_in.wait()
         return await original(payload)
 
     async with cluster(tmp_path) as nodes:
-        *living, first_node = await found_beside_sleeping_cluster(nodes, answering(answer_late))
+        *living, first_node = await found_beside_sleeping_cluster(nodes, responding(respond_late))
         newcomer = await nodes.start("node-4", peers=[first_node.node.address])
         await newcomer.node.wait_member()
         taken_in.set()
@@ -119,7 +119,7 @@ async def test_lone_first_node_leaves_members_of_the_living_cluster_alone(
         raise AssertionError
 
     async with cluster(tmp_path) as nodes:
-        one, _, first_node = await found_beside_sleeping_cluster(nodes, answering(say_nothing))
+        one, _, first_node = await found_beside_sleeping_cluster(nodes, responding(say_nothing))
         if not number_on_disk:
             identity = load_or_create_identity(tmp_path / "node-3", "node-3")
             save_identity(tmp_path / "node-3", replace(identity, number=0))

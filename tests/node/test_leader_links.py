@@ -89,7 +89,7 @@ async def test_link_that_is_opened_after_its_term_is_not_kept(tmp_path):
                 await link.ended.wait()
 
 
-async def test_link_that_was_lost_or_does_not_answer_is_replaced(tmp_path, monkeypatch):
+async def test_link_that_was_lost_or_does_not_respond_is_replaced(tmp_path, monkeypatch):
     async with leader(tmp_path) as (ours, view, links):
         first = await greeted(ours, view, b"first")
         links[0].close()
@@ -103,7 +103,7 @@ async def test_link_that_was_lost_or_does_not_answer_is_replaced(tmp_path, monke
         await greeted(ours, view, b"third")
 
 
-async def test_only_few_statements_go_to_a_leader_that_answers_no_login(tmp_path, monkeypatch):
+async def test_only_few_statements_go_to_a_leader_that_responds_to_no_login(tmp_path, monkeypatch):
     async with leader(tmp_path) as (ours, view, links):
         streams = [await ours.request_login(view, b"request", True) for _ in range(MAX_PIPELINED)]
         await until(lambda: len(links[0].channels) >= MAX_PIPELINED, every=0.001)

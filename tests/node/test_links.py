@@ -377,7 +377,7 @@ async def test_stream_to_a_machine_that_was_lost_meanwhile_ends(
     monkeypatch.setattr(dead_peers, "SILENT_MS", 100)
     lost, ended = trio.Event(), trio.Event()
 
-    async def answer(_kind: str, _header: bytes, stream: trio.abc.Stream) -> None:
+    async def respond(_kind: str, _header: bytes, stream: trio.abc.Stream) -> None:
         await lost.wait()
         await stream.send_all(b"an answer")
         with contextlib.suppress(trio.BrokenResourceError):
@@ -386,7 +386,7 @@ async def test_stream_to_a_machine_that_was_lost_meanwhile_ends(
 
     async with cluster(tmp_path) as nodes:
         one = await nodes.start(
-            "node-1", bootstrap=True, prepare=lambda node: node.handle_stream("session", answer)
+            "node-1", bootstrap=True, prepare=lambda node: node.handle_stream("session", respond)
         )
         dialer = Dialer(Credentials.from_secret(SECRET, "test"))
         stream = await dialer.open_nonblocking_stream(one.node.address, "session")

@@ -1,4 +1,4 @@
-"""Calls and links to a leader that answers no more, although no connection is reset."""
+"""Calls and links to a leader that no longer responds, although no connection is reset."""
 
 import socket
 from pathlib import Path
@@ -22,18 +22,18 @@ from wolfscale.node.peers.leader_calls import AtTermEnd
 FOREVER = 100 * PATIENCE
 
 
-async def test_calls_that_a_leader_has_not_answered_end_with_its_term_as_their_callers_chose(
+async def test_calls_without_a_response_end_with_the_leaders_term_as_their_callers_chose(
     tmp_path: Path,
 ) -> None:
     arrived, released = trio.Semaphore(0), trio.Event()
-    answered: list[tuple[str, bytes]] = []
+    responded: list[tuple[str, bytes]] = []
 
-    def answer_on(node: Node) -> None:
+    def respond_on(node: Node) -> None:
         async def who(payload: bytes) -> bytes:
             if node is old.node:
                 arrived.release()
                 await released.wait()
-            answered.append((node.name, payload))
+            responded.append((node.name, payload))
             return node.name.encode()
 
         node.handle_rpc("who", who)
@@ -45,7 +45,7 @@ async def test_calls_that_a_leader_has_not_answered_end_with_its_term_as_their_c
         with pytest.raises(RpcUncertain):
             await call(AtTermEnd.FAIL)
 
-    async def is_answered(choice: AtTermEnd, by: Node) -> None:
+    async def has_response(choice: AtTermEnd, by: Node) -> None:
         assert await call(choice) == by.name.encode()
 
     async with cluster(tmp_path) as nodes:
@@ -53,16 +53,16 @@ async def test_calls_that_a_leader_has_not_answered_end_with_its_term_as_their_c
         old = await nodes.leader()
         successor, caller = (one for one in nodes.running if one is not old)
         for one in nodes.running:
-            answer_on(one.node)
+            respond_on(one.node)
         async with trio.open_nursery() as waiting:
-            waiting.start_soon(is_answered, AtTermEnd.WAIT, old.node)
+            waiting.start_soon(has_response, AtTermEnd.WAIT, old.node)
             async with trio.open_nursery() as ending:
                 ending.start_soon(fails)
-                ending.start_soon(is_answered, AtTermEnd.REPEAT, successor.node)
+                ending.start_soon(has_response, AtTermEnd.REPEAT, successor.node)
                 for _ in AtTermEnd:
                     await arrived.acquire()
                 old.node.transfer_leadership(successor.node.id)
-            assert answered == [(successor.node.name, b"REPEAT")]
+            assert responded == [(successor.node.name, b"REPEAT")]
             released.set()
 
 

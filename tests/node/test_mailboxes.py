@@ -78,13 +78,13 @@ def test_hello_survives_the_wire(kind: str, header: bytes) -> None:
 
 
 @given(st.binary(max_size=20))
-def test_hello_and_answer_of_hostile_bytes_are_frame_errors_at_worst(payload: bytes) -> None:
+def test_hello_and_response_of_hostile_bytes_are_frame_errors_at_worst(payload: bytes) -> None:
     for decode in (decode_hello, decode_response):
         with contextlib.suppress(FrameError):
             decode(payload)
 
 
-def test_answer_survives_the_wire() -> None:
+def test_response_survives_the_wire() -> None:
     assert decode_response(encode_response(None)) is None
     assert decode_response(encode_response("no")) == "no"
     assert len(encode_response("é" * 2000)) < 2000

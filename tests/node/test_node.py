@@ -212,7 +212,7 @@ async def test_leader_whose_process_stalled_does_not_take_its_disk_for_hanging(t
         assert await propose(leader, b"2") > index
 
 
-async def test_reads_that_come_together_share_questions_and_see_what_was_committed(tmp_path: Path) -> None:
+async def test_reads_that_come_together_share_queries_and_see_what_was_committed(tmp_path: Path) -> None:
     async with cluster(tmp_path) as nodes:
         await nodes.grow(3)
         leader = await nodes.leader()

@@ -26,7 +26,7 @@ def saying(text: bytes) -> StreamHandler:
 
 
 async def asked(running: Running, kind: str) -> bytes:
-    """What a stream of a kind is answered."""
+    """The response to a stream of a kind."""
     dialer = Dialer(Credentials.from_secret(SECRET, "a proxy elsewhere"))
     async with await dialer.open_nonblocking_stream(running.node.address, kind, b"header") as stream:
         data = b""
@@ -79,17 +79,17 @@ async def test_worker_gets_sessions_and_nothing_else(tmp_path: Path) -> None:
 
 async def test_session_waits_for_a_worker_that_is_being_started(tmp_path: Path) -> None:
     async with cluster(tmp_path) as nodes, passing_on(nodes) as (one, descriptor_passing):
-        answers = []
+        responses = []
 
         async def ask() -> None:
-            answers.append(await asked(one, KIND))
+            responses.append(await asked(one, KIND))
 
         async with trio.open_nursery() as nursery:
             nursery.start_soon(ask)
             await trio.to_thread.run_sync(_wait_for_descriptor, descriptor_passing)
             async with worker(descriptor_passing):
-                await until(lambda: answers)
-        assert answers == [b"worker header"]
+                await until(lambda: responses)
+        assert responses == [b"worker header"]
 
 
 def _wait_for_descriptor(descriptor_passing: DescriptorPassing) -> None:

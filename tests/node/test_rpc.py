@@ -60,19 +60,19 @@ def prepare(node: Node) -> None:
         node.handle_rpc(name, handler)
 
 
-async def test_calls_are_answered_many_at_a_time_over_one_stream(tmp_path: Path) -> None:
+async def test_calls_get_responses_many_at_a_time_over_one_stream(tmp_path: Path) -> None:
     async with cluster(tmp_path) as nodes:
         one = await nodes.start("node-1", bootstrap=True, prepare=prepare)
         two = await nodes.start("node-2", prepare=prepare)
-        answers: dict[int, bytes] = {}
+        responses: dict[int, bytes] = {}
 
         async def call(number: int) -> None:
-            answers[number] = await two.node.call(one.node.address, "double", b"%d." % number)
+            responses[number] = await two.node.call(one.node.address, "double", b"%d." % number)
 
         async with trio.open_nursery() as nursery:
             for number in range(100):
                 nursery.start_soon(call, number)
-        assert answers == {number: b"%d." % number * 2 for number in range(100)}
+        assert responses == {number: b"%d." % number * 2 for number in range(100)}
         assert await two.node.call(one.node.address, "double", b"x" * 3_000_000) == b"x" * 6_000_000
 
 
@@ -109,9 +109,9 @@ async def test_call_to_the_leader_runs_on_whoever_leads(tmp_path: Path) -> None:
             assert await other.node.call(None, "who") == b"node-1"
         assert await one.node.call(None, "who") == b"node-1"
         await one.stop()
-        answers = {await other.node.call(None, "who", timeout=30) for other in (two, three)}
-        assert len(answers) == 1
-        assert answers <= {b"node-2", b"node-3"}
+        responses = {await other.node.call(None, "who", timeout=30) for other in (two, three)}
+        assert len(responses) == 1
+        assert responses <= {b"node-2", b"node-3"}
 
 
 async def test_errors_of_a_handler_reach_the_caller(tmp_path: Path) -> None:
@@ -148,11 +148,11 @@ async def test_change_that_the_leaders_version_does_not_know_says_so(tmp_path: P
         assert (caught.value.word, caught.value.status) == ("leader_failed", 503)
 
 
-async def test_call_without_an_answer_is_uncertain_and_others_go_on(tmp_path: Path) -> None:
+async def test_call_without_a_response_is_uncertain_and_others_go_on(tmp_path: Path) -> None:
     async with cluster(tmp_path) as nodes:
         one = await nodes.start("node-1", bootstrap=True, prepare=prepare)
         two = await nodes.start("node-2", prepare=prepare)
-        # The stream is there then: only the answer can be late.
+        # The stream is there then: only the response can be late.
         assert await two.node.call(one.node.address, "double", b"1") == b"11"
         # Clients get this in sentences about their statement: it must speak of the call.
         told = r"no response within [\d.]+ s .*whether that call was executed is unknown"

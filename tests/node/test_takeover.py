@@ -16,7 +16,7 @@ from wolfscale.coordination.sites.takeover_watch import TakeoverWatch
 from wolfscale.node import Node
 from wolfscale.node.membership.admission import JoinRequest, JoinResponse, Standing
 from wolfscale.node.membership.identity import load_or_create_identity
-from wolfscale.node.membership.join import question
+from wolfscale.node.membership.join import query_node
 from wolfscale.node.membership.replacement import REPLACED_FILE, load_replacement
 from wolfscale.node.membership.takeover import ORDER_FILE, TERM_GAP, execute_order, store_order
 from wolfscale.raft.types import EntryKind, Index, NodeId
@@ -97,7 +97,7 @@ async def standing_at(asker: Running, asked: Running) -> JoinResponse:
         number=node.number,
         takeover_term=node.history().takeover_term,
     )
-    response = await question(node._rpc, asked.node.address, request)
+    response = await query_node(node._rpc, asked.node.address, request)
     assert isinstance(response, JoinResponse)
     return response
 

@@ -43,7 +43,7 @@ def test_commit_waiters_are_released_up_to_the_commit_index(indexes: list[int], 
     assert all(outcome.done == (index <= commit) for index, outcome in outcomes)
 
 
-async def test_reads_of_one_round_share_one_question() -> None:
+async def test_reads_of_one_round_share_one_query() -> None:
     asked: list[bytes] = []
     reads = ReadWaiters()
     first, second = reads.request(), reads.request()

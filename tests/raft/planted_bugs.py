@@ -64,7 +64,7 @@ def log_cut_at_every_append() -> Iterator[None]:
 
 
 @contextmanager
-def reads_answered_on_a_lease() -> Iterator[None]:
+def reads_served_on_a_lease() -> Iterator[None]:
     def read(self: Leadership, context: bytes) -> None:
         self._state.reads.append((context, self._state.commit_index))
 
@@ -150,6 +150,6 @@ PLANTED_BUGS = [
     PlantedBug(
         name="lease read by a deposed leader",
         promises=("linearizable reads",),
-        plant=reads_answered_on_a_lease,
+        plant=reads_served_on_a_lease,
     ),
 ]

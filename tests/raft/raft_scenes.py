@@ -115,9 +115,9 @@ def figure_8() -> None:
     disk = cluster.members[N3].disk
     while disk.durable.last_index < old:
         cluster.deliver()
-    answers = [envelope for envelope in cluster.network if envelope.sender == N3]
+    responses = [envelope for envelope in cluster.network if envelope.sender == N3]
     cluster.network.clear()
-    for envelope in answers:
+    for envelope in responses:
         cluster.receive(envelope)
     cluster.network.clear()
     cluster.heal()

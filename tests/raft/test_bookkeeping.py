@@ -88,7 +88,7 @@ def test_progress_refusal_of_what_was_acknowledged_is_old() -> None:
     assert (progress.stream, progress.next_index) == (Stream.REPLICATE, 10)
 
 
-def test_progress_probe_waits_for_its_own_answer() -> None:
+def test_progress_probe_waits_for_its_own_response() -> None:
     progress = Progress(CONFIG, next_index=Index(9), now=0)
     progress.sent(Index(8), 0)
     assert progress.paused

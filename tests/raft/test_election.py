@@ -55,7 +55,7 @@ def test_vote_second_candidate_of_the_term_is_refused() -> None:
     cluster = Cluster(1, sync=True)
     tell(cluster, N3, N1, a_request(1))
     tell(cluster, N3, N2, a_request(1))
-    assert [answer.granted for answer in sent(cluster, VoteResponse, by=N3)] == [True, False]
+    assert [response.granted for response in sent(cluster, VoteResponse, by=N3)] == [True, False]
     tell(cluster, N3, N1, a_request(1))
     assert sent(cluster, VoteResponse, by=N3, to=N1)[-1].granted, "the same candidate may ask twice"
 
@@ -99,8 +99,8 @@ def test_vote_goes_to_a_log_at_least_as_up_to_date(last_term: int, last_index: i
     cluster.network.clear()
     tell(cluster, N3, N2, a_pre_request(9, last_index, last_term))
     tell(cluster, N3, N2, a_request(9, last_index, last_term))
-    assert [answer.granted for answer in sent(cluster, PreVoteResponse, by=N3)] == [granted]
-    assert [answer.granted for answer in sent(cluster, VoteResponse, by=N3)] == [granted]
+    assert [response.granted for response in sent(cluster, PreVoteResponse, by=N3)] == [granted]
+    assert [response.granted for response in sent(cluster, VoteResponse, by=N3)] == [granted]
 
 
 def test_candidate_hears_the_leader_of_its_term_and_follows() -> None:
@@ -174,7 +174,7 @@ def test_leader_that_is_heard_is_defended() -> None:
         tell(cluster, member, N3, a_request(term + 5, 99, 99))
         tell(cluster, member, N3, a_pre_request(term + 5, 99, 99))
         assert not sent(cluster, VoteResponse, by=member)
-        assert [answer.granted for answer in sent(cluster, PreVoteResponse, by=member)] == [False]
+        assert [response.granted for response in sent(cluster, PreVoteResponse, by=member)] == [False]
         assert cluster.raft(member).term == term
 
 
@@ -309,7 +309,7 @@ def test_pre_candidates_lower_one_lets_the_higher_pass() -> None:
     assert cluster.raft(N2).term == 1
 
 
-def test_link_up_asks_a_peer_that_has_not_answered() -> None:
+def test_link_up_asks_a_peer_that_has_not_responded() -> None:
     cluster = Cluster(1, sync=True)
     while cluster.raft(N1).role is Role.FOLLOWER:
         cluster.tick(N1)
@@ -348,7 +348,7 @@ def test_nonsense_is_dropped_and_counted() -> None:
     assert cluster.raft(N1).term == 0
 
 
-def test_stranger_is_answered_and_its_vote_not_counted() -> None:
+def test_stranger_gets_a_response_and_its_vote_is_not_counted() -> None:
     cluster = Cluster(1, sync=True)
     cluster._add(N4, LogBase())
     stand(cluster, N1, term=2)

@@ -470,7 +470,7 @@ def test_read_before_anything_of_the_term_is_committed_waits_for_it() -> None:
     assert cluster.members[N1].reads == [(context, 1)]
 
 
-def test_read_at_a_deposed_leader_is_never_answered() -> None:
+def test_read_at_a_deposed_leader_gets_no_response() -> None:
     cluster = a_cluster()
     cluster.isolate(N1)
     make_leader(cluster, N2)
@@ -483,7 +483,7 @@ def test_read_at_a_deposed_leader_is_never_answered() -> None:
     assert not cluster.members[N1].reads
 
 
-def test_read_of_a_single_voter_is_answered_at_once() -> None:
+def test_read_of_a_single_voter_gets_a_response_at_once() -> None:
     cluster = Cluster(1, sync=True, voters=1)
     cluster.tick(N1)
     context = cluster.read(N1)

@@ -51,7 +51,7 @@ def test_commit_gets_a_message_of_its_own_only_when_nothing_follows() -> None:
     assert {cluster.raft(id).commit_index for id in cluster.members} == {3}
 
 
-def test_commit_index_alone_is_answered_with_the_next_tick() -> None:
+def test_commit_index_alone_gets_a_response_with_the_next_tick() -> None:
     cluster = a_cluster()
     cluster.propose(N1, b"a")
     carry(cluster, Append)
@@ -64,7 +64,7 @@ def test_commit_index_alone_is_answered_with_the_next_tick() -> None:
     assert [response.index for response in sent(cluster, AppendResponse)] == [2]
 
 
-def test_over_a_new_link_the_same_is_answered_at_once() -> None:
+def test_over_a_new_link_the_same_gets_a_response_at_once() -> None:
     cluster = a_cluster()
     term = cluster.raft(N1).term
     append = an_append(term, 1, term, commit=1)
@@ -75,7 +75,7 @@ def test_over_a_new_link_the_same_is_answered_at_once() -> None:
     assert [response.index for response in sent(cluster, AppendResponse)] == [1]
 
 
-def test_leader_waits_for_its_own_disk_only_when_others_have_answered() -> None:
+def test_leader_waits_for_its_own_disk_only_when_others_have_responded() -> None:
     cluster = a_cluster(sync=False)
     raft = cluster.raft(N1)
     assert cluster.raft(N2).awaits_disk, "its leader waits for the answer"
@@ -215,7 +215,7 @@ def test_append_that_comes_late_cuts_nothing_off() -> None:
     assert sent(cluster, AppendResponse)[-1].index == 1
 
 
-def test_append_below_the_commit_index_is_answered_with_it() -> None:
+def test_append_below_the_commit_index_gets_that_index_in_response() -> None:
     cluster = Cluster(1, sync=True)
     tell(cluster, N2, N1, an_append(1, 0, 0, 1, 1, 1, commit=3))
     tell(cluster, N2, N1, an_append(1, 0, 0, 1))
@@ -246,7 +246,7 @@ def test_append_of_falling_terms_is_nonsense() -> None:
     assert cluster.raft(N2).status().ignored_messages == 2
 
 
-def test_append_answer_waits_for_the_disk() -> None:
+def test_append_response_waits_for_the_disk() -> None:
     cluster = a_cluster(sync=False)
     cluster.propose(N1, b"a")
     carry_without_disk = [envelope for envelope in cluster.network if envelope.receiver == N2]
@@ -421,7 +421,7 @@ def test_base_that_the_log_reaches_drops_nothing() -> None:
     assert sent(cluster, AppendResponse)[-1].index == 2
 
 
-def test_base_that_comes_late_is_answered_with_the_commit_index() -> None:
+def test_base_that_comes_late_gets_the_commit_index_in_response() -> None:
     cluster = Cluster(1, sync=True)
     tell(cluster, N2, N1, an_append(1, 0, 0, 1, 1, 1, commit=3))
     tell(cluster, N2, N1, InstallBase(term=Term(1), base=LogBase(index=Index(2), term=Term(1))))

@@ -200,8 +200,8 @@ def test_installing_twice_changes_nothing_and_keeps_the_configuration(tmp_path: 
         "root",
         "--no-start",
     )
-    answers = ("--", "--yes", "--id", "db1", "--data-dir", str(tmp_path / "data"))
-    first = run("node", *options, *answers).stdout
+    responses = ("--", "--yes", "--id", "db1", "--data-dir", str(tmp_path / "data"))
+    first = run("node", *options, *responses).stdout
     unit = units / "wolfscale-node.service"
     assert f"wrote {unit}" in first
     assert stat.S_IMODE(unit.stat().st_mode) == 0o644

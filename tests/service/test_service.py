@@ -154,7 +154,7 @@ def test_build_is_deleted_once_it_is_neither_current_nor_running(tmp_path: Path)
     with subprocess.Popen(
         [f"{tmp_path}/{running}/bin/python"], executable="cat", stdin=subprocess.PIPE, stdout=subprocess.PIPE
     ) as process:
-        # Until it answers, its command line may be empty.
+        # Until it responds, its command line may be empty.
         os.write(process.stdin.fileno(), b"\n")
         process.stdout.readline()
         subprocess.run([ROOT / "packaging" / "switch-build", tmp_path, new], check=True)

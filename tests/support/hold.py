@@ -163,7 +163,7 @@ class LogView:
 
     @property
     def commit_index(self) -> int:
-        """What this member knows to be committed; on a leader whose ACKs are held, what it may answer."""
+        """What this member knows to be committed; on a leader whose ACKs are held, what it may send."""
         if not self._knows:
             return 0
         if self._log.held is Stage.COMMITTED and self._log.leader == self._member:

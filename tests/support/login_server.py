@@ -112,7 +112,7 @@ async def accept_login(
             await packets.start_tls(tls, server_side=True)
             payload = await packets.read()
         response = parse_handshake_response(payload)
-        auth_data = response.answer
+        auth_data = response.auth_response
         if response.capabilities & Capability.PLUGIN_AUTH and response.plugin != NATIVE_PASSWORD.encode():
             await packets.write(build_auth_switch(NATIVE_PASSWORD, salt))
             auth_data = await packets.read()

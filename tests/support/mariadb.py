@@ -240,7 +240,7 @@ class ScratchMariaDB:
     def pause(self) -> None:
         """SIGSTOP: alive and silent.
 
-        Returns when each thread has stopped: until then one could still answer.
+        Returns when each thread has stopped: until then one could still respond.
         """
         os.kill(self.pid, signal.SIGSTOP)
         until_blocking(lambda: all(map(_is_stopped, Path(f"/proc/{self.pid}/task").iterdir())), every=0.001)

@@ -3,7 +3,7 @@
 from fastapi import Depends, FastAPI
 
 from wolfscale import __version__
-from wolfscale.api.problems import Problem, ProblemBody, answer_problems
+from wolfscale.api.problems import Problem, ProblemBody, respond_with_problems
 from wolfscale.api.routes import (
     dashboard,
     dashboard_data,
@@ -48,7 +48,7 @@ def build_app(services: Services) -> FastAPI:
         redirect_slashes=False,
         responses={422: {"model": ProblemBody}},
     )
-    answer_problems(app)
+    respond_with_problems(app)
 
     async def check_serving() -> None:
         if services.refusal is not None and (reason := await services.refusal()):

@@ -69,7 +69,7 @@ class Diagnosis(Shown):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Answer:
+class HttpResponse:
     """A node's response consists of the HTTP status and the JSON value in the body."""
 
     status: int
@@ -98,7 +98,7 @@ async def ask(
     access: Access = Access(),
     timeout_seconds: float = DEFAULT_TIMEOUT_SECONDS,
     body: Any = None,
-) -> Answer:
+) -> HttpResponse:
     """Send one GET, or one POST with a body, and return the JSON response, whatever its status.
 
     Args:
@@ -264,7 +264,11 @@ async def ask_verifier(
 
 
 def _changed(
-    model: type[_Model], failure: type[ClusterChangeFailed], endpoint: str, response: Answer, access: Access
+    model: type[_Model],
+    failure: type[ClusterChangeFailed],
+    endpoint: str,
+    response: HttpResponse,
+    access: Access,
 ) -> _Model:
     """Return the result of a cluster change, or raise the failure that the node reported."""
     body = response.body
@@ -282,7 +286,7 @@ def _changed(
     return _validated(model, endpoint, response, access)
 
 
-def _validated(model: type[_Model], endpoint: str, response: Answer, access: Access) -> _Model:
+def _validated(model: type[_Model], endpoint: str, response: HttpResponse, access: Access) -> _Model:
     if response.status in {401, 403}:
         raise TokenRefusedError(endpoint, status=response.status, token_given=access.token is not None)
     if response.status != 200:
@@ -306,7 +310,9 @@ def _target(endpoint: str) -> _Target:
     return _Target(host=parts.hostname, port=port, encrypted=parts.scheme == "https")
 
 
-async def _exchange(stream: trio.abc.Stream, endpoint: str, request: h11.Request, content: bytes) -> Answer:
+async def _exchange(
+    stream: trio.abc.Stream, endpoint: str, request: h11.Request, content: bytes
+) -> HttpResponse:
     connection = h11.Connection(h11.CLIENT)
     parts: list[h11.Event] = [request, *([h11.Data(data=content)] if content else []), h11.EndOfMessage()]
     await stream.send_all(b"".join(connection.send(part) or b"" for part in parts))
@@ -328,6 +334,6 @@ async def _exchange(stream: trio.abc.Stream, endpoint: str, request: h11.Request
         elif isinstance(event, h11.EndOfMessage):
             break
     try:
-        return Answer(status=status, body=json.loads(body))
+        return HttpResponse(status=status, body=json.loads(body))
     except ValueError as error:
         raise NodeAnswerError(endpoint, f"HTTP status {status}, and no JSON") from error

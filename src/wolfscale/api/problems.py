@@ -77,7 +77,7 @@ def change_problem(error: ClusterChangeFailed, field: str) -> Problem:
     return Problem(error.status, error.word, str(error), field=field if error.status == 404 else None)
 
 
-def answer_problems(app: FastAPI) -> None:
+def respond_with_problems(app: FastAPI) -> None:
     """Install the exception handlers that turn every failure of a request into a `ProblemBody`."""
     app.add_exception_handler(Problem, _on_problem)
     app.add_exception_handler(RequestValidationError, _on_invalid)

@@ -59,7 +59,7 @@ def find_server(settings: Config, config: Path | None, *, leader: bool) -> Sourc
             f"{name} is a witness and has no data", next_step="run it on another node's machine"
         )
     socket_path, account = _access(settings)
-    response = trio.run(_answer, socket_path, account)
+    response = trio.run(_query_server, socket_path, account)
     if response is None:
         raise CommandError(
             f"the MariaDB of {name} does not respond at {socket_path}",
@@ -135,7 +135,7 @@ def _access(settings: Config) -> tuple[str, Account]:
     return socket_path, Account(user=user, password=password)
 
 
-async def _answer(socket_path: str, account: Account) -> ServerResponse | None:
+async def _query_server(socket_path: str, account: Account) -> ServerResponse | None:
     """Query a server for its role and data directory; return None if the server is down or hangs."""
     with trio.move_on_after(_RESPONSE_SECONDS), suppress(ConnectionLost):
         return await ask(socket_path, account)

@@ -15,7 +15,7 @@ from wolfscale.config import Config
 from wolfscale.node.errors import RpcError
 from wolfscale.node.membership.admission import JoinRequest, JoinResponse, Standing
 from wolfscale.node.membership.identity import IDENTITY_FILE, load_or_create_identity
-from wolfscale.node.membership.join import question_all
+from wolfscale.node.membership.join import query_all
 from wolfscale.node.peers.rpc import RpcClient
 
 _RETRY_SECONDS: Final = 1.0
@@ -38,7 +38,7 @@ async def _are_all_peers_empty(config: Config, rpc: RpcClient) -> bool:
     request = JoinRequest(id="", name=config.node.id, address="", number=0)
     reported: list[str] = []
     while True:
-        responses = await question_all(rpc, config.cluster.peers, request)
+        responses = await query_all(rpc, config.cluster.peers, request)
         for response in responses.values():
             if isinstance(response, JoinResponse) and response.standing is not Standing.EMPTY:
                 print(f"{response.name} belongs to a cluster, so this node joins it", file=sys.stderr)

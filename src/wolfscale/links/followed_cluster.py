@@ -223,7 +223,7 @@ class FollowedCluster:
         stream = await self.dialer.open_stream(address, "watch")
         control = FollowedControl(stream, self.views, lambda: self.control)
         node = FollowedNode(address, control, self.numbers)
-        control.handler = functools.partial(self._answer, node)
+        control.handler = functools.partial(self._respond, node)
         async with stream, trio.open_nursery() as nursery:
             with trio.move_on_after(RESPONSE_SECONDS) as scope:
                 await nursery.start(control.run)
@@ -354,7 +354,7 @@ class FollowedCluster:
             node.views.update(msgspec.structs.replace(node.views.current, crowded=False))
         return other
 
-    async def _answer(self, node: FollowedNode, name: str, arguments: dict[str, Any]) -> Any:
+    async def _respond(self, node: FollowedNode, name: str, arguments: dict[str, Any]) -> Any:
         """Handle a node's request; report sessions to one node only, so that no session is counted twice."""
         if name == "hear_of_write_locks":
             with trio.move_on_after(QUERY_SECONDS):

@@ -110,7 +110,7 @@ class LeaderLinks:
                     return None
                 stream = link.open(b"", ConfirmedChannel)
                 assert isinstance(stream.socket, Channel)
-                leader.pipelined = [channel for channel in leader.pipelined if channel.is_unanswered]
+                leader.pipelined = [channel for channel in leader.pipelined if channel.lacks_response]
                 if pipelined := pipelined and len(leader.pipelined) < MAX_PIPELINED:
                     leader.pipelined.append(stream.socket)
                 await _send(stream, request)

@@ -49,18 +49,18 @@ def scramble(sha1_password: bytes, salt: bytes) -> bytes:
     return _xor(sha1_password, sha1(salt + double_sha1(sha1_password)).digest())
 
 
-def sha1_from_response(answer: bytes, salt: bytes, double_hash: bytes) -> bytes | None:
+def sha1_from_response(auth_response: bytes, salt: bytes, double_hash: bytes) -> bytes | None:
     """Return SHA1(password) if an auth response matches the stored double hash, else None.
 
     An empty auth response (no password) never matches. Wrong lengths give None and raise no exception.
     """
     if (
-        len(answer) != AUTH_RESPONSE_BYTES
+        len(auth_response) != AUTH_RESPONSE_BYTES
         or len(double_hash) != AUTH_RESPONSE_BYTES
         or len(salt) != SALT_BYTES
     ):
         return None
-    sha1_password = _xor(answer, sha1(salt + double_hash).digest())
+    sha1_password = _xor(auth_response, sha1(salt + double_hash).digest())
     return sha1_password if hmac.compare_digest(double_sha1(sha1_password), double_hash) else None
 
 

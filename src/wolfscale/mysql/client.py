@@ -198,7 +198,7 @@ class Connection:
                     HandshakeResponse(
                         capabilities=shared,
                         user=user.encode(),
-                        answer=scramble(sha1_password, greeting.salt) if sha1_password else b"",
+                        auth_response=scramble(sha1_password, greeting.salt) if sha1_password else b"",
                         database=(database or "").encode(),
                         attributes=ATTRIBUTES,
                         collation=collation,

@@ -101,12 +101,12 @@ class ChangeUser:
     """COM_CHANGE_USER logs in again on the same connection; this is its `SECURE_CONNECTION` layout.
 
     Attributes:
-        answer: the auth response to the greeting's challenge, or to the server's latest challenge.
+        auth_response: the auth response to the greeting's challenge, or to the server's latest challenge.
         collation: the collation id, two bytes in this packet; 0 if the packet ends before it.
     """
 
     user: bytes
-    answer: bytes = b""
+    auth_response: bytes = b""
     database: bytes = b""
     collation: int = 0
     plugin: bytes = b""
@@ -119,12 +119,12 @@ class ChangeUser:
         A server with CONNECT_ATTRS requires an attribute list after the plugin, even an empty one (otherwise
         it returns error 1047). A server without CONNECT_ATTRS does not read that far.
         """
-        if len(self.answer) > 255:
+        if len(self.auth_response) > 255:
             raise LocalProtocolError("the answer in COM_CHANGE_USER has at most 255 bytes")
         parts = [
             bytes((self.command,)),
             self.user + b"\0",
-            bytes((len(self.answer),)) + self.answer,
+            bytes((len(self.auth_response),)) + self.auth_response,
             self.database + b"\0",
             struct.pack("<H", self.collation),
         ]
@@ -282,7 +282,7 @@ def _parse_change_user(buffer: PacketBuffer, capabilities: int) -> ChangeUser:
         attributes = parse_attributes(buffer)
     return ChangeUser(
         user=user,
-        answer=auth_data,
+        auth_response=auth_data,
         database=database,
         collation=collation,
         plugin=plugin,

@@ -126,7 +126,7 @@ class HandshakeResponse(msgspec.Struct, frozen=True, kw_only=True):
         max_packet_bytes: the longest packet that the client accepts.
         collation: the id of the client's collation; one byte is sent, and MariaDB reads no more at a login.
         user: the user name.
-        answer: the auth response to the greeting's challenge; empty means no password.
+        auth_response: the auth response to the greeting's challenge; empty means no password.
         database: the default schema; empty means none.
         plugin: the plugin that computed the auth response; empty if the client names none.
         attributes: the connection attributes, in the order in which they were sent.
@@ -134,7 +134,7 @@ class HandshakeResponse(msgspec.Struct, frozen=True, kw_only=True):
 
     capabilities: int
     user: bytes
-    answer: bytes = b""
+    auth_response: bytes = b""
     database: bytes = b""
     plugin: bytes = NATIVE_PASSWORD.encode()
     max_packet_bytes: int = 1 << 30
@@ -161,9 +161,9 @@ def build_handshake_response(response: HandshakeResponse) -> bytes:
     parts = [_response_head(capabilities, response.max_packet_bytes, response.collation)]
     parts.append(response.user + b"\0")
     if capabilities & Capability.PLUGIN_AUTH_LENENC_CLIENT_DATA:
-        parts.append(lenenc_bytes(response.answer))
-    elif len(response.answer) < 256:
-        parts.append(bytes((len(response.answer),)) + response.answer)
+        parts.append(lenenc_bytes(response.auth_response))
+    elif len(response.auth_response) < 256:
+        parts.append(bytes((len(response.auth_response),)) + response.auth_response)
     else:
         raise LocalProtocolError("an answer of 256 bytes or more needs PLUGIN_AUTH_LENENC_CLIENT_DATA")
     if capabilities & Capability.CONNECT_WITH_DB:
@@ -234,7 +234,7 @@ def _parse_handshake_response(buffer: PacketBuffer) -> HandshakeResponse:
     return HandshakeResponse(
         capabilities=capabilities,
         user=user,
-        answer=auth_data,
+        auth_response=auth_data,
         database=database,
         plugin=plugin,
         max_packet_bytes=max_packet_bytes,

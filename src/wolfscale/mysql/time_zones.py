@@ -6,7 +6,7 @@ was started (CET, CEST), and one zone has many names. The server is therefore qu
 
 _JANUARY, _JULY = "2025-01-15 12:00:00", "2025-07-15 12:00:00"
 
-QUESTION = "SELECT @@GLOBAL.time_zone, " + ", ".join(
+QUERY = "SELECT @@GLOBAL.time_zone, " + ", ".join(
     f"TIMEDIFF(CONVERT_TZ('{moment}', '+00:00', @@GLOBAL.time_zone), '{moment}')"
     for moment in (_JANUARY, _JULY)
 )

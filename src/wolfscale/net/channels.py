@@ -72,7 +72,7 @@ class Channel:
         self._changes = Changes()
 
     @property
-    def is_unanswered(self) -> bool:
+    def lacks_response(self) -> bool:
         """Return whether the channel is open and has not received any data yet."""
         return self._end is None and not self._pieces and not self._taken
 

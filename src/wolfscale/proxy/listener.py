@@ -197,7 +197,7 @@ class Listener:
     def _all_sessions(self) -> list[Session]:
         return list(self._sessions.values())
 
-    async def answer(self, name: str, arguments: dict[str, Any]) -> Any:
+    async def respond(self, name: str, arguments: dict[str, Any]) -> Any:
         """Respond to the node's request about this worker's sessions.
 
         Raises:

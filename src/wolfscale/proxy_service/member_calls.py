@@ -1,4 +1,4 @@
-"""A node asks all other members the same question about their proxies."""
+"""A node sends all other members the same query about their proxies."""
 
 from typing import TypeVar
 
@@ -9,14 +9,14 @@ from wolfscale.errors import WolfScaleError
 from wolfscale.node.errors import NodeError
 from wolfscale.node.node import Node
 
-_Answer = TypeVar("_Answer")
+_Response = TypeVar("_Response")
 
 
 async def ask_others(
-    node: Node, method: str, payload: bytes, response_type: type[_Answer], *, timeout: float
-) -> list[_Answer]:
+    node: Node, method: str, payload: bytes, response_type: type[_Response], *, timeout: float
+) -> list[_Response]:
     """Send an RPC to all other members concurrently, and return the responses that arrive in time."""
-    found: list[_Answer] = []
+    found: list[_Response] = []
 
     async def ask(address: str) -> None:
         try:

@@ -135,7 +135,7 @@ async def position_in(backup: Path) -> str:
     """Where the replicated data itself says that it stands."""
     directory = backup.parent / "data"
     directory.mkdir()
-    answer = directory / "position"
+    response = directory / "position"
     with backup.open("rb") as file:
         async with unpacking(find_program("mbstream"), directory) as sink:
             for piece in BackupReader(file, "the backup").pieces():
@@ -150,13 +150,13 @@ async def position_in(backup: Path) -> str:
         directory,
         [
             "SELECT CONCAT_WS('-', domain_id, server_id, seq_no) FROM mysql.gtid_slave_pos "
-            f"ORDER BY seq_no DESC LIMIT 1 INTO OUTFILE '{answer}';"
+            f"ORDER BY seq_no DESC LIMIT 1 INTO OUTFILE '{response}';"
         ],
         program=find_program("mariadbd"),
         options=[],
         owner=owner,
     )
-    return answer.read_text().strip()
+    return response.read_text().strip()
 
 
 OWN_TABLES = ("`wolfscale`.`term`", "`wolfscale`.`sequence_value`")

@@ -89,17 +89,17 @@ async def test_paused_leader_resumed_shows_none_of_its_waiting_commits(cluster: 
         cluster.plant(old)
         # Only the node stands still: its MariaDB goes on to commit and waits for acknowledgements.
         cluster.pause(old, Part.NODE)
-        answers: list[str] = []
+        responses: list[str] = []
         async with trio.open_nursery() as nursery:
             for number in (1, 2):
-                nursery.start_soon(_insert_forbidden, cluster, old, number, answers)
+                nursery.start_soon(_insert_forbidden, cluster, old, number, responses)
             await cluster.wait_row_count(old, WAITING_COMMITS, 2)
             cluster.pause(old, Part.MARIADB)
             await cluster.wait_successor(old)
             await writers.wait_acknowledged()
             cluster.resume(old)
             await _watch_forbidden_until_level(cluster, old)
-        assert answers == ["error", "error"]
+        assert responses == ["error", "error"]
         await writers.wait_acknowledged()
     await assert_nothing_lost(cluster, writers)
     await assert_identical(cluster)
@@ -107,12 +107,12 @@ async def test_paused_leader_resumed_shows_none_of_its_waiting_commits(cluster: 
     assert cluster.keeps_its_data(old)
 
 
-async def _insert_forbidden(cluster: ClusterUnderTest, node: int, number: int, answers: list[str]) -> None:
+async def _insert_forbidden(cluster: ClusterUnderTest, node: int, number: int, responses: list[str]) -> None:
     """Write on the node's own MariaDB, past its proxy, and note whether that was acknowledged."""
-    await _insert_on(await cluster.admin(node), number, answers)
+    await _insert_on(await cluster.admin(node), number, responses)
 
 
-async def _insert_on(connection: Client, number: int, answers: list[str]) -> None:
+async def _insert_on(connection: Client, number: int, responses: list[str]) -> None:
     def insert() -> str:
         try:
             with connection.cursor() as cursor:
@@ -124,7 +124,7 @@ async def _insert_on(connection: Client, number: int, answers: list[str]) -> Non
         finally:
             connection._force_close()  # type: ignore[attr-defined]
 
-    answers.append(await trio.to_thread.run_sync(insert, abandon_on_cancel=True))
+    responses.append(await trio.to_thread.run_sync(insert, abandon_on_cancel=True))
 
 
 async def _watch_forbidden_until_level(cluster: ClusterUnderTest, old: int) -> None:
@@ -225,17 +225,17 @@ async def _let_loose(cluster: ClusterUnderTest, tampering: str) -> bool:
     followers = cluster.followers(leader)
     for follower in followers:
         cluster.pause(follower)
-    answers: list[str] = []
+    responses: list[str] = []
     tampered = False
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(_insert_on, connection, 1, answers)
+        nursery.start_soon(_insert_on, connection, 1, responses)
         with contextlib.suppress(pymysql.err.OperationalError, ValueError):
             await cluster.wait_row_count(leader, WAITING_COMMITS, 1)
             [(session,)] = await cluster.query(leader, WAITING_COMMITS)
             await cluster.query(leader, tampering.format(id=session))
             tampered = True
         await cluster.wait_for(lambda statuses: not _leads(statuses, leader), "the leader to step down")
-        assert "acknowledged" not in answers
+        assert "acknowledged" not in responses
         for follower in followers:
             cluster.resume(follower)
             assert await cluster.query(follower, "SELECT * FROM demo.forbidden") == ()
@@ -243,29 +243,29 @@ async def _let_loose(cluster: ClusterUnderTest, tampering: str) -> bool:
     # Raft may have kept the entry after all; then it is everywhere, and the client was right to wait.
     await assert_identical(cluster)
     rows = await cluster.query(leader, "SELECT * FROM demo.forbidden")
-    assert answers == ["error"] or rows == ((1,),)
+    assert responses == ["error"] or rows == ((1,),)
     return tampered
 
 
 async def test_commit_without_semi_sync_gets_no_ok_without_majority(cluster: ClusterUnderTest) -> None:
-    """The second lock alone: MariaDB waits for nobody, and answers at once."""
+    """The second lock alone: MariaDB waits for nobody, and responds at once."""
     leader = await cluster.wait_writable()
     connection = await _session_of_the_relay_engine(cluster, leader)
     followers = cluster.followers(leader)
     for follower in followers:
         cluster.pause(follower)
-    answers: list[str] = []
+    responses: list[str] = []
     async with trio.open_nursery() as nursery:
         await cluster.query(leader, "SET GLOBAL rpl_semi_sync_master_enabled = 0")
-        nursery.start_soon(_insert_on, connection, 1, answers)
+        nursery.start_soon(_insert_on, connection, 1, responses)
         await cluster.wait_for(lambda statuses: not _leads(statuses, leader), "the leader to step down")
-        assert "acknowledged" not in answers
+        assert "acknowledged" not in responses
         for follower in followers:
             cluster.resume(follower)
         await cluster.wait_serving()
     await assert_identical(cluster)
     rows = await cluster.query(leader, "SELECT * FROM demo.forbidden")
-    assert answers == ["error"] or rows == ((1,),)
+    assert responses == ["error"] or rows == ((1,),)
 
 
 async def _session_of_the_relay_engine(cluster: ClusterUnderTest, node: int) -> Client:

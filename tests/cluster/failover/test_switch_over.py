@@ -230,14 +230,14 @@ async def test_switch_overs_under_load_are_no_error_for_any_client(cluster: Clus
                 old = await cluster.wait_writable()
                 # Asked of the leader, of the member to come and of the one that is neither.
                 successor = cluster.followers(old)[turn % 2]
-                answer = await http.done(
+                response = await http.done(
                     cluster.numbers[turn % 3], "/cluster/leader", {"to": cluster.node(successor).name}
                 )
-                assert answer["leader"] == cluster.node(successor).name
-                assert answer["changed"]
+                assert response["leader"] == cluster.node(successor).name
+                assert response["changed"]
                 drained = logged(cluster, old, "MariaDB is primary no longer, as planned")[-1]["seconds"]
                 promoted = logged(cluster, successor, "MariaDB is primary")[-1]["seconds"]
-                print(f"switch-over {turn + 1}: {answer}, drained {drained} s, promoted {promoted} s")
+                print(f"switch-over {turn + 1}: {response}, drained {drained} s, promoted {promoted} s")
                 await _wait_operations(clients, [count + 5 for count in before])
                 await cluster.wait_serving()
         finally:

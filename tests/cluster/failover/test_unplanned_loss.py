@@ -51,8 +51,10 @@ def _begin(connection: Client) -> None:
     _rows(connection, "UPDATE lost SET note = 'never' WHERE id = 2")
 
 
-async def _write_soon(connection: Client, answers: list[object]) -> None:
-    answers.append(await trio.to_thread.run_sync(_rows, connection, "INSERT INTO lost VALUES (3, 'waited')"))
+async def _write_soon(connection: Client, responses: list[object]) -> None:
+    responses.append(
+        await trio.to_thread.run_sync(_rows, connection, "INSERT INTO lost VALUES (3, 'waited')")
+    )
 
 
 async def test_killed_leader_is_no_error_for_who_had_nothing_under_way(cluster: ClusterUnderTest) -> None:
@@ -74,12 +76,12 @@ async def test_killed_leader_is_no_error_for_who_had_nothing_under_way(cluster: 
     )
     update = "UPDATE lost SET note = ? WHERE id = 1"
     await execute(prepared, update, ("one",))
-    answers: list[object] = []
+    responses: list[object] = []
     cluster.kill(old, Part.BOTH)
     async with trio.open_nursery() as nursery:
         # Nothing of it was sent to the old leader: it waits for the new one.
-        nursery.start_soon(_write_soon, writer, answers)
-        while not answers:
+        nursery.start_soon(_write_soon, writer, responses)
+        while not responses:
             assert await run(_rows, reader, "SELECT note FROM lost WHERE id = 2") == [("two",)]
     await cluster.wait_successor(old)
     assert await run(_rows, transaction, "SELECT note FROM lost WHERE id = 2") == [("never",)]

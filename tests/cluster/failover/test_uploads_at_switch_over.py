@@ -65,8 +65,8 @@ async def test_long_command_under_way_is_carried_out_by_the_leader_that_goes(
             )
             await until_it_drains(cluster, old)
             await client.packets.send_raw(WIRE[MAX_ENTRIES:])
-            answer = await client.packets.read()
-            assert answer[:1] == b"\x00", parse_error(answer)
+            response = await client.packets.read()
+            assert response[:1] == b"\x00", parse_error(response)
             assert await client.value("SELECT COUNT(*) FROM uploaded") == "1"
         assert await cluster.wait_writable() == successor
     await cluster.wait_level()

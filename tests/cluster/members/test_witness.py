@@ -45,8 +45,8 @@ async def assert_witness_shows_itself(cluster: DemoCluster) -> None:
     assert all(host.version and host.disk_total_bytes for host in members.values()), members
 
     def get() -> str:
-        with urllib.request.urlopen(f"{endpoint}/metrics", timeout=60) as answer:
-            return str(answer.read(), "utf-8")
+        with urllib.request.urlopen(f"{endpoint}/metrics", timeout=60) as response:
+            return str(response.read(), "utf-8")
 
     lines = (await trio.to_thread.run_sync(get)).splitlines()
     assert 'wolfscale_mariadb_state{wolfscale_mariadb_state="none"} 1.0' in lines
@@ -137,7 +137,7 @@ async def test_witness_gives_two_servers_a_majority_when_one_dies(scratch: Path)
         cluster.launch(2)
         await cluster.wait_for(level(1, 2), "the stopped node to catch up")
         await assert_witness_decides_no_difference(cluster)
-        # Nothing delays the end of a removed witness but the answer to who asked it for that.
+        # Nothing delays the end of a removed witness but the response to who asked it for that.
         left = await Http(cluster).done(3, "/cluster/remove", {"member": "node-3"})
         assert left["members"] == ["node-1", "node-2"]
     finally:

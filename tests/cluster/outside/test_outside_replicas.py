@@ -223,7 +223,7 @@ FIRST_COPY = (
     "SET STATEMENT max_statement_time=600 FOR UNLOCK TABLES",
     "SELECT id FROM demo.changes",
 )
-"""What Debezium 3.6 sends for it, but for questions about settings and other tables."""
+"""What Debezium 3.6 sends for it, but for queries about settings and other tables."""
 
 
 @pytest.mark.filterwarnings("ignore::DeprecationWarning")
@@ -247,10 +247,10 @@ async def test_first_copy_of_debezium_and_what_follows_have_each_row_once(cluste
             user="outside", password=PASSWORD, host="127.0.0.1", port=port
         ) as connection:
             await connection.query("set autocommit=0")
-            answers = [(await connection.query(statement)).rows for statement in FIRST_COPY]
-        copied = [int(id or 0) for (id,) in answers[-1]]
+            responses = [(await connection.query(statement)).rows for statement in FIRST_COPY]
+        copied = [int(id or 0) for (id,) in responses[-1]]
         enough.set()
-    [(_, position)] = answers[6]
+    [(_, position)] = responses[6]
     reading = changes(cluster, node, position or "")
     followed: list[int] = []
     while len(copied) + len(followed) < written:

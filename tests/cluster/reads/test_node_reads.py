@@ -83,7 +83,7 @@ async def test_sessions_see_what_was_acknowledged_over_http(cluster: ClusterUnde
     with cluster.clients.connect(follower) as connection:
         for number in range(1, 50):
             change = {"table": "news", "set": {"number": number}, "where_key": {"id": 1}}
-            answer = await http.done(follower, "/write/update", change)
+            response = await http.done(follower, "/write/update", change)
             required = await trio.to_thread.run_sync(_required_sequence, connection)
-            assert required >= sequence_of(answer["gtid"])
+            assert required >= sequence_of(response["gtid"])
             assert await trio.to_thread.run_sync(_one, connection, QUERY) == number

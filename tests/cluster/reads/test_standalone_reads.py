@@ -264,8 +264,8 @@ async def test_sessions_move_to_a_follower_that_comes_back_without_a_pause_and_w
             await readers.go_on()
         await _until_spread(clients, dict.fromkeys(names, 4))
         for client in (*idle, *busy):
-            question = "SELECT @@group_concat_max_len, COUNT(*) FROM spread"
-            assert await _run(rows, client, question) == [(4711, 1)]
+            query = "SELECT @@group_concat_max_len, COUNT(*) FROM spread"
+            assert await _run(rows, client, query) == [(4711, 1)]
             assert await _run(rows, client, "SELECT @kept") == [("this",)]
         # An even spread stays as it is.
         places = [await _run(reads_at, client) for client in clients]
@@ -482,13 +482,13 @@ async def test_running_read_on_the_chosen_follower_is_killed_from_anywhere(
         [(id,)] = await _run(rows, victim, "SELECT CONNECTION_ID()")
         beside = await _run(cluster.clients.connect, number)
         for kill in (killer, beside):
-            answers: list[object] = []
+            responses: list[object] = []
 
-            def sleep(answers: list[object] = answers) -> None:
+            def sleep(responses: list[object] = responses) -> None:
                 try:
-                    answers.append(rows(victim, "SELECT SLEEP(55), 1"))
+                    responses.append(rows(victim, "SELECT SLEEP(55), 1"))
                 except pymysql.err.MySQLError as error:
-                    answers.append(error.args[0])
+                    responses.append(error.args[0])
 
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(_run, sleep)
@@ -496,7 +496,7 @@ async def test_running_read_on_the_chosen_follower_is_killed_from_anywhere(
                     number, "SELECT 1 FROM information_schema.processlist WHERE info LIKE 'SELECT SLEEP%'", 1
                 )
                 await _run(rows, kill, f"KILL QUERY {id}")
-            assert answers in ([1317], [[(1, 1)]])
+            assert responses in ([1317], [[(1, 1)]])
         for client in (victim, killer, beside):
             client.close()
 

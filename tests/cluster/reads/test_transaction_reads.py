@@ -254,9 +254,9 @@ def test_query_with_a_timeout_is_local_and_times_out(scene):
 @pytest.mark.parametrize(("level", "asked"), [("REPEATABLE READ", 2), ("READ COMMITTED", 1)])
 def test_relay_serves_a_transaction_that_costs_the_leader_a_snapshot_at_most(scene, level, asked):
     def counts():
-        [(_, questions)] = scene.run("SHOW SESSION STATUS LIKE 'Questions'")
+        [(_, queries)] = scene.run("SHOW SESSION STATUS LIKE 'Questions'")
         scene.run("COMMIT")
-        return [int(questions), *(int(status(scene.client, name)) for name in COUNTERS)]
+        return [int(queries), *(int(status(scene.client, name)) for name in COUNTERS)]
 
     def cost(*statements):
         before = counts()

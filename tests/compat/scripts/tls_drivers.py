@@ -25,12 +25,12 @@ def show(name: str, connection: Any) -> None:
     """Read and write something."""
     cursor = connection.cursor()
     cursor.execute("SELECT 40 + 2")
-    answer = cursor.fetchall()
+    response = cursor.fetchall()
     cursor.execute("CREATE OR REPLACE TABLE tls_drivers (a INT)")
     cursor.execute("INSERT INTO tls_drivers VALUES (7)")
     connection.commit()
     cursor.execute("SELECT a FROM tls_drivers")
-    print(name, *answer[0], *cursor.fetchall()[0])
+    print(name, *response[0], *cursor.fetchall()[0])
     connection.close()
 
 

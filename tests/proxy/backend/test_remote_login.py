@@ -79,7 +79,7 @@ def written(pair: Pair) -> list[str]:
 async def errno(client: RawClient) -> int:
     """The error number of the response to a statement; 0 for OK."""
     with trio.fail_after(60):
-        first, *_ = await client.answer(Command.QUERY)
+        first, *_ = await client.read_response(Command.QUERY)
     return parse_error(first).errno if first[0] == 0xFF else 0
 
 
@@ -167,7 +167,7 @@ async def test_request_that_arrives_in_a_later_term_does_not_run_its_statement_a
         assert sorted(served) == [(1, "refused"), (2, "accepted")]
 
 
-async def test_write_whose_login_was_never_answered_is_not_run_twice(servers: Pair) -> None:
+async def test_write_whose_login_got_no_response_is_not_run_twice(servers: Pair) -> None:
     async with tapped(servers) as (proxy, _, back), raw_client(proxy) as client:
         back.is_open = False
         await client.send(INSERT)
@@ -176,7 +176,7 @@ async def test_write_whose_login_was_never_answered_is_not_run_twice(servers: Pa
         assert (await errno(client), len(written(servers))) == (Errno.ERROR_DURING_COMMIT, 1)
 
 
-async def test_kill_query_reaches_a_statement_whose_login_is_unanswered(servers: Pair) -> None:
+async def test_kill_query_reaches_a_statement_whose_login_has_no_response(servers: Pair) -> None:
     async with tapped(servers) as (proxy, _, back), raw_client(proxy) as client:
         back.is_open = False
         await client.send(b"\x03UPDATE t SET v = SLEEP(600) WHERE id = 1")

@@ -83,7 +83,7 @@ async def test_megabytes_go_both_ways_at_once(relayed) -> None:
             nursery.start_soon(check, end)
 
 
-async def test_answer_that_nobody_reads_does_not_keep_the_next_command_back(relayed) -> None:
+async def test_response_that_nobody_reads_does_not_keep_the_next_command_back(relayed) -> None:
     async with relayed() as (peer, server), trio.open_nursery() as nursery:
         nursery.start_soon(server.send_all, MEGABYTES)
         for command in (b"one", b"two"):
@@ -92,16 +92,16 @@ async def test_answer_that_nobody_reads_does_not_keep_the_next_command_back(rela
         assert await received(peer, len(MEGABYTES)) == MEGABYTES
 
 
-async def test_each_answer_says_what_is_committed_by_then(relayed) -> None:
+async def test_each_response_says_what_is_committed_by_then(relayed) -> None:
     numbers = iter(range(5, 100))
     async with relayed(lambda data: confirmed(data, next(numbers))) as (peer, server):
         heads = Heads()
         for sequence in (5, 6):
             await server.send_all(b"OK")
-            answer = b""
-            while not answer:
-                answer += heads.feed(await peer.receive_some())
-            assert (answer, heads.committed_sequence) == (b"OK", sequence)
+            response = b""
+            while not response:
+                response += heads.feed(await peer.receive_some())
+            assert (response, heads.committed_sequence) == (b"OK", sequence)
         await peer.send_all(b"as it is")
         assert await received(server, 8) == b"as it is"
 

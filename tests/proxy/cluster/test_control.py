@@ -99,7 +99,7 @@ async def test_views_that_change_during_a_pause_are_pushed_as_one() -> None:
         nursery.cancel_scope.cancel()
 
 
-async def test_requests_are_answered_also_out_of_order() -> None:
+async def test_requests_get_responses_also_out_of_order() -> None:
     node = _Node()
     async with connected(node) as client:
         async with trio.open_nursery() as requests:
@@ -135,7 +135,7 @@ async def test_node_is_asked_to_follow_its_server_while_somebody_waits_for_that(
 
 
 @pytest.mark.autojump
-async def test_request_that_is_not_answered_fails_in_time() -> None:
+async def test_request_that_gets_no_response_fails_in_time() -> None:
     node = _Node()
     async with connected(node) as client:
         with pytest.raises(ControlLost, match="did not respond"):

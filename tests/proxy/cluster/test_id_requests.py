@@ -13,7 +13,7 @@ from wolfscale.proxy.errors import ControlLost
 
 
 class Node:
-    """Counts up; answers when the test says so."""
+    """Counts up; responds when the test says so."""
 
     def __init__(self) -> None:
         self.asked: list[int] = []
@@ -86,10 +86,10 @@ async def test_failure_is_everybodys_who_waited_for_that_request_only() -> None:
 @given(
     counts=st.lists(st.integers(1, MAX_IDS), min_size=1, max_size=12),
     cancelled=st.sets(st.integers(0, 11)),
-    answered_first=st.booleans(),
+    responded_first=st.booleans(),
 )
 def test_whoever_stays_gets_ids_and_nobody_the_same(
-    counts: Sequence[int], cancelled: set[int], answered_first: bool
+    counts: Sequence[int], cancelled: set[int], responded_first: bool
 ) -> None:
     taken: dict[int, list[int]] = {}
 
@@ -107,7 +107,7 @@ def test_whoever_stays_gets_ids_and_nobody_the_same(
                 for number in range(len(counts)):
                     nursery.start_soon(take, number)
                 await trio.testing.wait_all_tasks_blocked()
-                if answered_first:
+                if responded_first:
                     node.gate.set()
                 for number in cancelled & set(range(len(counts))):
                     scopes[number].cancel()

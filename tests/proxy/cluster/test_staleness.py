@@ -17,13 +17,13 @@ class Majority:
 
     def __init__(self) -> None:
         self.is_reached = True
-        self.answer_seconds = 0.0
+        self.response_seconds = 0.0
 
     async def confirm(self) -> int:
         if not self.is_reached:
             raise ControlLost("no majority")
         sequence = int(trio.current_time())
-        await trio.sleep(self.answer_seconds)
+        await trio.sleep(self.response_seconds)
         return sequence
 
 
@@ -67,8 +67,8 @@ async def test_server_is_too_stale_while_nobody_confirms(staleness: Staleness, m
 
 
 @after_100_seconds
-async def test_late_answer_is_as_old_as_its_question(staleness: Staleness, majority: Majority) -> None:
-    majority.answer_seconds = BOUND + 1
+async def test_late_response_is_as_old_as_its_query(staleness: Staleness, majority: Majority) -> None:
+    majority.response_seconds = BOUND + 1
     await trio.sleep(BOUND + 2)
     assert staleness.is_exceeded(1 << 60)
 

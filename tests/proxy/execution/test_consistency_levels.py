@@ -119,8 +119,8 @@ async def test_read_waits_for_what_another_session_was_told(servers: Pair) -> No
                 assert rows(reader, COUNT) == [(3,)]
                 proxy.hold_applied = True
                 rows(writer, "INSERT INTO t (v) VALUES ('seen')")
-                [answer] = rows(reader, f"WOLFSCALE EXPLAIN {COUNT}")
-                assert "once the local server has applied transaction" in answer[1]
+                [response] = rows(reader, f"WOLFSCALE EXPLAIN {COUNT}")
+                assert "once the local server has applied transaction" in response[1]
                 before = local_reads(proxy)
                 rows(reader, "SET wolfscale_consistency = 'session'")
                 rows(reader, COUNT)
@@ -174,12 +174,12 @@ async def test_eventual_read_does_not_wait_for_the_sessions_own_write(servers: P
 
 
 async def test_read_after_what_a_pool_sends_asks_the_leader_nothing(servers: Pair) -> None:
-    questions = "SHOW SESSION STATUS LIKE 'Questions'"
+    queries = "SHOW SESSION STATUS LIKE 'Questions'"
     async with cluster(servers) as proxy:
 
         def client() -> None:
             with proxy.connect() as connection:
-                [(_, before)] = rows(connection, questions)
+                [(_, before)] = rows(connection, queries)
                 # As connection pools do around each transaction.
                 for text in (
                     "SET autocommit = 0",
@@ -190,7 +190,7 @@ async def test_read_after_what_a_pool_sends_asks_the_leader_nothing(servers: Pai
                 ):
                     rows(connection, text)
                 rows(connection, COUNT)
-                [(_, after)] = rows(connection, questions)
+                [(_, after)] = rows(connection, queries)
                 [(version,)] = rows(connection, "SELECT VERSION()")
                 commit_markers = 0 if LOGS_CONNECTION_ID.is_in(parse_version(version)) else 1
                 assert int(after) - int(before) == 6 + commit_markers
@@ -213,8 +213,8 @@ async def test_replica_too_far_behind_serves_no_reads(servers: Pair) -> None:
                 before = local_reads(proxy)
                 assert rows(connection, COUNT) == [(3,)]
                 assert local_reads(proxy) == before
-                [answer] = rows(connection, f"WOLFSCALE EXPLAIN {COUNT}")
-                assert "behind (max_lag)" in answer[1]
+                [response] = rows(connection, f"WOLFSCALE EXPLAIN {COUNT}")
+                assert "behind (max_lag)" in response[1]
                 proxy.hold_applied = False
 
         await proxy.run(client)
@@ -238,7 +238,7 @@ async def test_configured_level_is_where_sessions_begin(servers: Pair) -> None:
         await proxy.run(client)
 
 
-async def test_own_answers_are_read_by_mariadbs_own_client(servers: Pair) -> None:
+async def test_own_responses_are_read_by_mariadbs_own_client(servers: Pair) -> None:
     async with cluster(servers) as proxy:
 
         def client() -> str:

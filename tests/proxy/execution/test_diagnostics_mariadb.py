@@ -1,4 +1,4 @@
-"""What is asked about earlier statements has a plain server's answer, whichever server ran them."""
+"""What is asked about earlier statements has a plain server's response, whichever server ran them."""
 
 import random
 from typing import Any
@@ -46,7 +46,7 @@ STATEMENTS = (
     "COMMIT",
     "DO 1",
 )
-QUESTIONS = (
+QUERIES = (
     "SELECT FOUND_ROWS()",
     "SELECT ROW_COUNT()",
     "SELECT @@warning_count",
@@ -65,7 +65,7 @@ QUESTIONS = (
 )
 
 
-def _answer(connection: Any, sql: str) -> object:
+def _response(connection: Any, sql: str) -> object:
     try:
         return rows(connection, sql)
     except pymysql.err.MySQLError as error:
@@ -90,17 +90,17 @@ def _compare(ports: tuple[int, int]) -> None:
             for connection in (plain, proxied):
                 rows(connection, sql)
         for _ in range(chance.randint(2, LONGEST)):
-            sql = chance.choice(chance.choice((STATEMENTS, QUESTIONS)))
+            sql = chance.choice(chance.choice((STATEMENTS, QUERIES)))
             done.append(sql)
-            expected = _answer(plain, sql.format(schema="told_one"))
-            found = _answer(proxied, sql.format(schema="told_two"))
+            expected = _response(plain, sql.format(schema="told_one"))
+            found = _response(proxied, sql.format(schema="told_two"))
             assert str(found).replace("told_two", "told_one") == str(expected), done
         for connection in (plain, proxied):
             connection.rollback()
             connection.close()
 
 
-async def test_answers_about_earlier_statements_are_a_plain_servers(servers: Pair) -> None:
+async def test_responses_about_earlier_statements_are_a_plain_servers(servers: Pair) -> None:
     for schema in ("told_one", "told_two"):
         servers.primary.execute(
             f"CREATE OR REPLACE DATABASE {schema}",
@@ -162,7 +162,7 @@ RULES = (
 )
 
 
-def test_which_answers_a_statement_leaves_to_the_one_before(servers: Pair) -> None:
+def test_which_responses_a_statement_leaves_to_the_one_before(servers: Pair) -> None:
     connection = _connect(servers.primary.port or 0, "demo")
     for sql in RULES:
         rows(connection, MARK)
@@ -179,7 +179,7 @@ async def test_diagnostics_of_the_other_server_have_the_flags_of_the_session(
 ) -> None:
     reads = ("SELECT v + 1 FROM t", "SELECT v + 1 FROM t FOR UPDATE")
     changes = ("BEGIN", "SET autocommit = 0", "START TRANSACTION READ ONLY", "COMMIT AND CHAIN")
-    questions = ("SHOW WARNINGS", "SELECT @@warning_count", "GET DIAGNOSTICS @n = NUMBER", "SHOW ERRORS")
+    queries = ("SHOW WARNINGS", "SELECT @@warning_count", "GET DIAGNOSTICS @n = NUMBER", "SHOW ERRORS")
 
     async def flags(port: int, *statements: str) -> list[tuple[str, int, int]]:
         login = {"user": "app", "password": PASSWORD, "host": "127.0.0.1", "database": "demo"}
@@ -194,5 +194,5 @@ async def test_diagnostics_of_the_other_server_have_the_flags_of_the_session(
     async with cluster(servers) as proxy:
         for read in reads:
             for change in changes:
-                script = (read, "COMMIT", change, *questions, "COMMIT", *questions)
+                script = (read, "COMMIT", change, *queries, "COMMIT", *queries)
                 assert await flags(proxy.address[1], *script) == await flags(servers.primary.port, *script)

@@ -104,7 +104,7 @@ def beside_a_writer(written: int) -> SessionConsistency:
 @pytest.mark.parametrize(
     ("changes", "read_here"), [({}, False), ({"writable": False}, True), ({"elsewhere": True}, True)]
 )
-async def test_write_that_the_local_log_lacks_is_not_given_up_while_the_leader_can_answer(
+async def test_write_that_the_local_log_lacks_is_not_given_up_while_the_leader_can_respond(
     changes: dict[str, bool], read_here: bool
 ) -> None:
     views = Views(msgspec.structs.replace(at(12, committed=12), **changes))

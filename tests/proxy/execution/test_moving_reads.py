@@ -110,10 +110,10 @@ async def test_read_that_breaks_while_nobody_leads_runs_elsewhere(servers: Pair)
         proxy.confirmed = 0
         proxy.change(writable=False)
         async with trio.open_nursery() as nursery:
-            answers: list[object] = []
+            responses: list[object] = []
 
             async def read() -> None:
-                answers.append(await proxy.run(rows, client, "SELECT SLEEP(0.5), COUNT(*) FROM t"))
+                responses.append(await proxy.run(rows, client, "SELECT SLEEP(0.5), COUNT(*) FROM t"))
 
             nursery.start_soon(read)
             await until(
@@ -122,26 +122,26 @@ async def test_read_that_breaks_while_nobody_leads_runs_elsewhere(servers: Pair)
                 )
             )
             several.streams[0].close()
-        assert answers == [[(0, 3)]]
+        assert responses == [[(0, 3)]]
         assert len(several.streams) == 2
         assert proxy.listener.statistics.leader_statements == 0
 
 
 @asynccontextmanager
 async def waiting_for_a_leader(proxy: Cluster, client: Any, sql: str = COUNT) -> AsyncIterator[list[object]]:
-    """A read that has begun when neither a leader nor its server was there; its answer comes meanwhile."""
-    answers: list[object] = []
+    """A read that has begun when neither a leader nor its server was there; its response comes meanwhile."""
+    responses: list[object] = []
 
     async def read() -> None:
         try:
-            answers.append(await proxy.run(rows, client, sql))
+            responses.append(await proxy.run(rows, client, sql))
         except pymysql.err.MySQLError as error:
-            answers.append(error.args[0])
+            responses.append(error.args[0])
 
     async with trio.open_nursery() as nursery:
         nursery.start_soon(read)
         await proxy.until_sessions(lambda found: found[0]["State"] == "Waiting for a leader")
-        yield answers
+        yield responses
     assert proxy.listener.statistics.leader_statements == 0
 
 
@@ -150,9 +150,9 @@ async def test_read_that_waits_for_a_leader_goes_to_a_server_that_comes(servers:
         several.streams[0].close()
         proxy.confirmed = 0
         proxy.change(writable=False, database_ready=False)
-        async with waiting_for_a_leader(proxy, client) as answers:
+        async with waiting_for_a_leader(proxy, client) as responses:
             several.comes_back = True
-        assert answers == [[(3,)]]
+        assert responses == [[(3,)]]
         assert len(several.streams) == 2
 
 
@@ -161,9 +161,9 @@ async def test_transaction_that_only_reads_begins_at_a_server_that_comes(servers
         several.streams[0].close()
         proxy.confirmed = 0
         proxy.change(writable=False, database_ready=False)
-        async with waiting_for_a_leader(proxy, client, "START TRANSACTION READ ONLY") as answers:
+        async with waiting_for_a_leader(proxy, client, "START TRANSACTION READ ONLY") as responses:
             several.comes_back = True
-        assert answers == [[]]
+        assert responses == [[]]
         assert await proxy.run(rows, client, COUNT) == [(3,)]
         await proxy.run(rows, client, "COMMIT")
         assert proxy.listener.statistics.leader_statements == 0
@@ -175,9 +175,9 @@ async def test_read_that_waits_for_a_leader_goes_back_to_the_server_beside_the_n
         [(id,)] = servers.replica.execute("SELECT id FROM information_schema.processlist WHERE user = 'app'")
         servers.replica.execute(f"KILL {id}")
         proxy.change(writable=False, database_ready=False)
-        async with waiting_for_a_leader(proxy, client) as answers:
+        async with waiting_for_a_leader(proxy, client) as responses:
             proxy.change(database_ready=True)
-        assert answers == [[(3,)]]
+        assert responses == [[(3,)]]
         client.close()
 
 
@@ -186,9 +186,9 @@ async def test_read_is_tried_again_at_the_only_server_while_nobody_leads(servers
         several.streams[0].close()
         several.failures, several.others = ["refused", "closed"], 0
         proxy.change(writable=False)
-        async with waiting_for_a_leader(proxy, client) as answers:
+        async with waiting_for_a_leader(proxy, client) as responses:
             pass
-        assert answers == [[(3,)]]
+        assert responses == [[(3,)]]
         assert several.failures == []
 
 
@@ -222,13 +222,13 @@ async def test_session_of_a_crowded_server_moves_with_all_that_it_has_set(server
     async with reading_elsewhere(servers) as (proxy, several, client):
         proxy.confirmed = 0
         await proxy.run(rows, client, "SET SESSION group_concat_max_len = 4711")
-        question = "SELECT @@group_concat_max_len, COUNT(*) FROM t"
-        assert await proxy.run(rows, client, question) == [(4711, 3)]
+        query = "SELECT @@group_concat_max_len, COUNT(*) FROM t"
+        assert await proxy.run(rows, client, query) == [(4711, 3)]
         several.comes_back = True
         proxy.change(crowded=True)
         relayed = proxy.listener.statistics.relayed_statements
         for _ in range(10):
-            assert await proxy.run(rows, client, question) == [(4711, 3)]
+            assert await proxy.run(rows, client, query) == [(4711, 3)]
         assert len(several.streams) == 2
         # One read was the task's, which moved; the relay engine carries the others again.
         assert proxy.listener.statistics.relayed_statements >= relayed + 8

@@ -53,9 +53,9 @@ async def test_pipelined_prepare_and_execute_of_the_last_statement(servers: Pair
         await client.send(b"\x16SELECT v FROM t WHERE id = ?")
         await client.send(execution(LAST_PREPARED_STATEMENT, [b"2"]))
         await client.send(b"\x0e")
-        await client.answer(Command.STMT_PREPARE)
-        assert client.first_value(await client.answer(Command.STMT_EXECUTE)) == b"two"
-        await client.answer(Command.PING)
+        await client.read_response(Command.STMT_PREPARE)
+        assert client.first_value(await client.read_response(Command.STMT_EXECUTE)) == b"two"
+        await client.read_response(Command.PING)
 
 
 MISSING = {
@@ -95,19 +95,19 @@ async def test_execute_of_the_last_statement_after_a_failed_prepare_is_an_error(
     async with cluster(servers) as proxy, raw_client(proxy) as client:
         with pytest.raises(ServerError, match="1064"):
             await client.prepare("SELEC 1")
-        (answer,) = await client.execute(LAST_PREPARED_STATEMENT)
-        assert parse_error(answer).errno == 1243
+        (response,) = await client.execute(LAST_PREPARED_STATEMENT)
+        assert parse_error(response).errno == 1243
 
 
 async def test_unknown_and_closed_statements_are_errors(servers: Pair) -> None:
     async with cluster(servers) as proxy, raw_client(proxy) as client:
         statement = await client.prepare("SELECT 1")
         await client.send(struct.pack("<BI", Command.STMT_CLOSE, statement))
-        (answer,) = await client.execute(statement)
-        assert parse_error(answer).errno == 1243
-        assert parse_error(answer).message.endswith("given to mysqld_stmt_execute")
-        (answer,) = await client.command(struct.pack("<BI", Command.STMT_RESET, 99))
-        assert parse_error(answer).errno == 1243
+        (response,) = await client.execute(statement)
+        assert parse_error(response).errno == 1243
+        assert parse_error(response).message.endswith("given to mysqld_stmt_execute")
+        (response,) = await client.command(struct.pack("<BI", Command.STMT_RESET, 99))
+        assert parse_error(response).errno == 1243
 
 
 async def test_long_data_goes_to_the_leader_with_its_execution(servers: Pair) -> None:
@@ -116,8 +116,8 @@ async def test_long_data_goes_to_the_leader_with_its_execution(servers: Pair) ->
         for part in (b"a" * 1000, b"b" * 1000):
             await client.send(struct.pack("<BIH", Command.STMT_SEND_LONG_DATA, statement, 0) + part)
         payload = struct.pack("<BIBI", Command.STMT_EXECUTE, statement, 0, 1) + b"\x00\x01\xfc\x00"
-        answer = await client.command(payload)
-        assert client.first_value(answer) == b"a" * 1000 + b"b" * 1000 + b"!"
+        response = await client.command(payload)
+        assert client.first_value(response) == b"a" * 1000 + b"b" * 1000 + b"!"
         # The statement is an ordinary one again.
         assert client.first_value(await client.execute(statement, [b"x"])) == b"x!"
 
@@ -131,10 +131,10 @@ async def test_cursor_is_fetched_from_where_it_was_opened(servers: Pair, capabil
         assert len(rows) == 3
         rows = await client.command(struct.pack("<BII", Command.STMT_FETCH, statement, 2))
         assert len(rows) == 2
-        (answer,) = await client.command(struct.pack("<BI", Command.STMT_RESET, statement))
-        assert answer[0] == 0
-        (answer,) = await client.command(struct.pack("<BII", Command.STMT_FETCH, statement, 2))
-        assert parse_error(answer).errno == 1421
+        (response,) = await client.command(struct.pack("<BI", Command.STMT_RESET, statement))
+        assert response[0] == 0
+        (response,) = await client.command(struct.pack("<BII", Command.STMT_FETCH, statement, 2))
+        assert parse_error(response).errno == 1421
 
 
 @pytest.mark.parametrize("breaks", [False, True], ids=["as planned", "as it dies"])
@@ -150,11 +150,11 @@ async def test_cursor_that_was_lost_with_the_leader_is_opened_again_by_executing
             if breaks:
                 proxy.leader_streams[-1].close()
             proxy.change(term=proxy.views.current.term + 1)
-            (answer,) = await client.command(fetch)
-            assert parse_error(answer).errno == 1213
-            assert "execute the statement again" in parse_error(answer).message
-        (answer,) = await client.command(fetch)
-        assert parse_error(answer).errno == 1421
+            (response,) = await client.command(fetch)
+            assert parse_error(response).errno == 1213
+            assert "execute the statement again" in parse_error(response).message
+        (response,) = await client.command(fetch)
+        assert parse_error(response).errno == 1421
 
 
 async def test_refused_statement_does_not_prepare(servers: Pair) -> None:
@@ -184,8 +184,8 @@ async def test_reset_connection_clears_state_and_keeps_the_schema(servers: Pair,
         assert client.first_value(await client.execute(statement)) == b"+05:00demo"
         (ok,) = await client.command(bytes((Command.RESET_CONNECTION,)))
         assert ok[0] == 0
-        (answer,) = await client.execute(statement)
-        assert parse_error(answer).errno == 1243
+        (response,) = await client.execute(statement)
+        assert parse_error(response).errno == 1243
         statement = await client.prepare("SELECT CONCAT(@@time_zone, DATABASE())")
         assert client.first_value(await client.execute(statement)) == b"SYSTEMdemo"
         leader = await client.prepare("SELECT CONCAT(@@time_zone, DATABASE(), IFNULL(@a, '-')) FOR UPDATE")
@@ -220,8 +220,8 @@ async def test_statement_keeps_the_schema_and_the_mode_that_it_was_prepared_in(
         assert client.first_value(await client.execute(quoted)) == b"text"
         await client.query("COMMIT")
         proxy.change(term=2)
-        (answer,) = await client.execute(write, [b"written"])
-        assert answer[0] == 0, parse_error(answer)
+        (response,) = await client.execute(write, [b"written"])
+        assert response[0] == 0, parse_error(response)
         assert servers.primary.execute("SELECT v FROM first.w") == (("first",), ("written",))
         assert servers.primary.execute("SELECT v FROM second.w") == (("second",),)
         now = await client.prepare("SELECT CONCAT(DATABASE(), ' ', @@sql_mode) FOR UPDATE")

@@ -26,7 +26,7 @@ CREATE = "CREATE TABLE next_ones (a INT)"
 async def test_next_leader_runs_it_or_it_says_what_is_lost(
     servers: Pair, monkeypatch: pytest.MonkeyPatch, before: list[str], errno: int
 ) -> None:
-    """That the leader is gone may be known a moment later than that it has not answered."""
+    """That the leader is gone may be known a moment later than that it has not responded."""
     servers.primary.execute("DROP TABLE IF EXISTS demo.next_ones")
 
     async def begin(self: Cluster, connection_id: int, *, term: int, tables) -> None:

@@ -28,11 +28,11 @@ async def test_ok_that_waits_for_its_commit_becomes_an_unknown_outcome_and_the_n
         with trio.fail_after(PATIENCE):
             await until(lambda: servers.primary.execute("SELECT @@gtid_binlog_pos") != before)
             proxy.change(leader=None, writable=False, cut_off=True)
-            (answer,) = await client.answer(3)
-            assert parse_error(answer).errno == 1180
+            (response,) = await client.read_response(3)
+            assert parse_error(response).errno == 1180
             await client.send(b"\x03INSERT INTO t (v) VALUES ('z')")
-            (answer,) = await client.answer(3)
-            assert parse_error(answer).errno == 1290
+            (response,) = await client.read_response(3)
+            assert parse_error(response).errno == 1290
         proxy.hold_commits = False
         proxy.change(leader="leader", writable=True, cut_off=False)
         assert servers.primary.execute("SELECT COUNT(*) FROM demo.t WHERE v = 'z'") == ((0,),)
@@ -52,5 +52,5 @@ async def test_write_that_waited_for_the_leader_is_not_sent_on_a_connection_that
             )
             proxy.leader_streams[-1].plain_socket.shutdown(socket.SHUT_RDWR)
             proxy.change(writable=True)
-            (answer,) = await client.answer(3)
-        assert parse_ok(answer, client.connection.capabilities).affected_rows == 1
+            (response,) = await client.read_response(3)
+        assert parse_ok(response, client.connection.capabilities).affected_rows == 1

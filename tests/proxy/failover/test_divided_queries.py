@@ -83,7 +83,7 @@ async def test_query_that_a_demoted_leader_refuses_midway_ends_on_the_next(serve
         finally:
             servers.primary.execute("SET GLOBAL read_only = 0")
         proxy.change(term=2, writable=True)
-        assert not errno_of(await client.answer(Command.QUERY))
+        assert not errno_of(await client.read_response(Command.QUERY))
         assert content(proxy)[0] == (1, "a++")
 
 
@@ -147,7 +147,7 @@ async def test_killed_query_runs_no_further_statement(servers: Pair) -> None:
         [victim] = proxy.listener._all_sessions()
         async with raw_client(proxy) as killer:
             await run(killer, f"KILL QUERY {victim.id}")
-        assert errno_of(await client.answer(Command.QUERY)) == 1317
+        assert errno_of(await client.read_response(Command.QUERY)) == 1317
         assert content(proxy) == FILLED
 
 

@@ -119,9 +119,9 @@ async def test_ids_that_were_set_hold_on_the_new_leader_for_one_insert(servers: 
 @pytest.mark.parametrize("prepared", [False, True])
 async def test_row_count_is_there_again_on_the_new_leader(servers: Pair, prepared: bool) -> None:
     """Applications see by it whether somebody else has changed a row before them."""
-    question = "SELECT CONCAT(ROW_COUNT(), '')"
+    query = "SELECT CONCAT(ROW_COUNT(), '')"
     async with cluster(servers) as proxy, raw_client(proxy) as client:
-        asked = await client.prepare(question)
+        asked = await client.prepare(query)
         for change, count in (
             ("INSERT INTO t (id) VALUES (8), (9)", b"2"),
             ("INSERT INTO t (id) VALUES (8)", b"-1"),
@@ -132,7 +132,7 @@ async def test_row_count_is_there_again_on_the_new_leader(servers: Pair, prepare
             if prepared:
                 assert client.first_value(await client.execute(asked)) == count
             else:
-                assert lenenc_bytes(count) in await client.query(question)
+                assert lenenc_bytes(count) in await client.query(query)
 
 
 async def test_found_rows_that_were_lost_are_an_error_and_no_other_number(servers: Pair) -> None:
@@ -325,7 +325,7 @@ async def test_transaction_that_a_demoted_leader_refuses_in_its_middle_is_lost(s
     "statement",
     [
         "CALL take_steps()",
-        # Its client has had the answers to the first two.
+        # Its client has had the responses to the first two.
         "INSERT INTO steps VALUES (1); DO GET_LOCK('gate', 60); INSERT INTO steps VALUES (2)",
     ],
 )
@@ -471,7 +471,7 @@ async def test_insert_that_waits_for_its_number_when_it_is_interrupted_runs_on_t
                 found: Any = ()
                 with trio.fail_after(60):
                     while not found:
-                        await trio.sleep(0.15)  # InnoDB answers from a cache to who asks more often
+                        await trio.sleep(0.15)  # InnoDB responds from a cache to who asks more often
                         found = servers.primary.execute(waiting)
                 proxy.change(writable=False)
                 servers.primary.execute(f"KILL QUERY {found[0][0]}")
@@ -686,7 +686,7 @@ async def test_statement_that_commits_nothing_runs_again_when_its_leader_dies(
                 await trio.aclose_forcefully(stream)
         finally:
             servers.primary.resume()
-        await client.answer(3)
+        await client.read_response(3)
         assert (client.tracker.error.errno if client.tracker.error else 0) == errno
 
 
@@ -736,8 +736,8 @@ async def test_statement_in_flight_when_the_leader_dies_has_an_unknown_outcome(s
         await until(lambda: len(_sleeping(servers)) == 1)
         for stream in proxy.leader_streams:
             await trio.aclose_forcefully(stream)
-        (answer,) = await client.answer(3)
-        error = parse_error(answer)
+        (response,) = await client.read_response(3)
+        error = parse_error(response)
         assert (error.errno, error.sqlstate) == (1180, "HY000")
         servers.primary.execute(f"KILL {_sleeping(servers)[0]}")
 
@@ -763,13 +763,13 @@ async def test_unknown_outcome_is_told_by_the_command_line_client_in_words(serve
         servers.primary.execute(f"KILL {_sleeping(servers)[0]}")
 
 
-async def test_old_leader_that_does_not_answer_is_cut_off(servers: Pair) -> None:
+async def test_old_leader_that_does_not_respond_is_cut_off(servers: Pair) -> None:
     async with cluster(servers) as proxy, raw_client(proxy) as client:
         await client.send(b"\x03UPDATE t SET v = 'one' WHERE id = 1 AND SLEEP(60) = 0")
         await until(lambda: len(_sleeping(servers)) == 1)
         proxy.change(term=2)
-        (answer,) = await client.answer(3)
-        assert (parse_error(answer).errno, parse_error(answer).sqlstate) == (1180, "HY000")
+        (response,) = await client.read_response(3)
+        assert (parse_error(response).errno, parse_error(response).sqlstate) == (1180, "HY000")
         servers.primary.execute(f"KILL {_sleeping(servers)[0]}")
         # The session goes on in the new term.
         assert (await client.query("UPDATE t SET v = 'one' WHERE id = 1"))[0][0] == 0
@@ -793,8 +793,8 @@ async def test_nobody_waits_for_an_old_leader_to_let_him_in(
         with trio.fail_after(60):
             await frozen.wait()
             proxy.change(term=2)
-            (answer,) = await client.answer(3)
-        assert answer[0] == 0
+            (response,) = await client.read_response(3)
+        assert response[0] == 0
 
 
 async def test_session_whose_turn_to_connect_comes_late_is_served(
@@ -860,7 +860,7 @@ async def test_no_ok_before_the_log_has_committed_the_gtid(
         await client.send(b"\x03" + sql.encode())
         await until(lambda: servers.primary.execute("SELECT @@gtid_binlog_pos") != before)
         with trio.move_on_after(0.3):
-            await client.answer(3)
+            await client.read_response(3)
         assert not client.tracker.done
         proxy.hold_commits = False
         with trio.fail_after(60):
@@ -878,14 +878,14 @@ async def test_ok_whose_term_ends_uncommitted_becomes_an_unknown_outcome(servers
         await until(lambda: servers.primary.execute("SELECT @@gtid_binlog_pos") != before)
         # The next term's numbers prove nothing about this term's group.
         proxy.change(term=2, committed_sequence=1 << 40)
-        (answer,) = await client.answer(3)
-        assert (parse_error(answer).errno, parse_error(answer).sqlstate) == (1180, "HY000")
+        (response,) = await client.read_response(3)
+        assert (parse_error(response).errno, parse_error(response).sqlstate) == (1180, "HY000")
         assert proxy.listener.statistics.outcomes_unknown == 1
         proxy.hold_commits = False
         await client.query("DELETE FROM t WHERE id > 3")
 
 
-async def test_stale_replica_lets_the_leader_answer(servers: Pair) -> None:
+async def test_stale_replica_lets_the_leader_respond(servers: Pair) -> None:
     limits = SessionLimits(replica_seconds=0.05)
     async with cluster(servers, limits=limits) as proxy, raw_client(proxy) as client:
         proxy.hold_applied = True
@@ -933,7 +933,7 @@ async def test_node_that_leads_serves_reads_and_writes_on_one_connection(servers
         assert proxy.listener.statistics.local_statements == 1
 
 
-async def test_statement_on_its_way_to_a_lost_machine_is_answered_without_a_new_leader(
+async def test_statement_on_its_way_to_a_lost_machine_gets_a_response_without_a_new_leader(
     servers: Pair, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(dead_peers, "SILENT_MS", 100)

@@ -42,13 +42,13 @@ async def test_definition_is_carried_out_once_whatever_became_of_its_leader(
         await client.query("DELETE FROM n WHERE id = 0")
         if begun:
             await client.query("BEGIN;")
-        # Other clients' transactions and definitions are no answer.
+        # Other clients' transactions and definitions are no response.
         servers.primary.execute(
             "INSERT INTO demo.n (v) VALUES ('d')", "CREATE OR REPLACE TABLE demo.p (i INT)"
         )
         query = bytes((Command.QUERY,)) + sql.encode()
-        answer = await leader.die(client, query, committed=committed, at=sql[:12].encode())
-        assert told(answer, client) == (0, 0, 2)
+        response = await leader.die(client, query, committed=committed, at=sql[:12].encode())
+        assert told(response, client) == (0, 0, 2)
         (again,) = await client.command(query)
         assert b"IF NOT EXISTS" in query or parse_error(again).errno in REFUSED_AGAIN
 
@@ -76,11 +76,11 @@ async def test_definition_after_changes_of_rows_commits_them_once(
             monkeypatch.setattr(Cluster, "groups_written", written)
         sql = b"ALTER TABLE n ADD COLUMN made INT"
         query = bytes((Command.QUERY,)) + sql
-        answer = await leader.die(client, query, committed=logged == "all", at=sql[:12])
+        response = await leader.die(client, query, committed=logged == "all", at=sql[:12])
         if errno:
-            assert parse_error(answer[0]).errno == errno
+            assert parse_error(response[0]).errno == errno
         else:
-            assert told(answer, client) == (0, 0, 2)
+            assert told(response, client) == (0, 0, 2)
             (again,) = await client.command(query)
             assert parse_error(again).errno == 1060
         if logged == "all":
@@ -95,7 +95,7 @@ async def test_definition_after_changes_of_rows_commits_them_once(
         ("CREATE OR REPLACE PROCEDURE p() SELECT 1", 1180, 0),
     ],
 )
-async def test_definition_that_may_be_half_done_gets_no_answer(
+async def test_definition_that_may_be_half_done_gets_no_response(
     servers: Pair, monkeypatch: pytest.MonkeyPatch, sql: str, errno: int, again: int
 ) -> None:
     servers.primary.execute("CREATE OR REPLACE TABLE demo.o (i INT)")
@@ -104,8 +104,8 @@ async def test_definition_that_may_be_half_done_gets_no_answer(
         await client.query("DELETE FROM n WHERE id = 0")
         query = bytes((Command.QUERY,)) + sql.encode()
         assert parse_error((await leader.die(client, query, at=sql[:12].encode()))[0]).errno == errno
-        (answer,) = await client.command(query)
-        assert (parse_error(answer).errno if answer[0] else 0) == again
+        (response,) = await client.command(query)
+        assert (parse_error(response).errno if response[0] else 0) == again
 
 
 async def test_temporary_table_that_a_dying_leader_dropped_takes_no_other_along(
@@ -114,6 +114,6 @@ async def test_temporary_table_that_a_dying_leader_dropped_takes_no_other_along(
     async with dying(servers, monkeypatch) as (proxy, leader), raw_client(proxy) as client:
         await fill(proxy)
         await client.query("CREATE TEMPORARY TABLE n (i INT)")
-        answer = await leader.die(client, bytes((Command.QUERY,)) + b"DROP TABLE n")
-        assert parse_error(answer[0]).errno in (1180, 1927)
+        response = await leader.die(client, bytes((Command.QUERY,)) + b"DROP TABLE n")
+        assert parse_error(response[0]).errno in (1180, 1927)
         assert len(content(proxy)) == 3

@@ -1,4 +1,4 @@
-"""A leader that dies between its commit and its answer: the client is told what the log says."""
+"""A leader that dies between its commit and its response: the client is told what the log says."""
 
 import pytest
 
@@ -36,7 +36,7 @@ ONLY_FOUND = [
 
 @pytest.mark.parametrize("relayed", [False, True], ids=["task", "engine"])
 @pytest.mark.parametrize("sql", TOLD)
-async def test_answer_is_that_of_a_leader_which_lives(
+async def test_response_is_that_of_a_leader_which_lives(
     servers: Pair, monkeypatch: pytest.MonkeyPatch, sql: str, relayed: bool
 ) -> None:
     """The relay engine carries statements whose kind the proxy has seen before."""
@@ -57,7 +57,7 @@ async def test_answer_is_that_of_a_leader_which_lives(
 
 
 @pytest.mark.parametrize("sql", ONLY_FOUND)
-async def test_answer_that_nobody_knows_is_not_made_up(
+async def test_response_that_nobody_knows_is_not_made_up(
     servers: Pair, monkeypatch: pytest.MonkeyPatch, sql: str
 ) -> None:
     async with dying(servers, monkeypatch) as (proxy, leader), raw_client(proxy) as client:
@@ -136,14 +136,14 @@ async def test_found_rows_are_told_where_there_can_be_one_only(
         await fill(proxy)
         await client.query("SET sql_mode = ''")
         await client.query("DELETE FROM n WHERE id = 0")
-        (answer,) = await leader.die(client, bytes((Command.QUERY,)) + sql.encode())
+        (response,) = await leader.die(client, bytes((Command.QUERY,)) + sql.encode())
         if rows is None:
-            assert "executed and committed" in parse_error(answer).message
+            assert "executed and committed" in parse_error(response).message
         else:
-            assert told([answer], client) == (rows, 0, 2)
+            assert told([response], client) == (rows, 0, 2)
 
 
-async def test_prepared_statement_is_answered_for_too(servers: Pair, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_prepared_statement_gets_a_response_too(servers: Pair, monkeypatch: pytest.MonkeyPatch) -> None:
     async with dying(servers, monkeypatch) as (proxy, leader), raw_client(proxy) as client:
         await fill(proxy)
         statement = await client.prepare("INSERT INTO n (v) VALUES (?)")
@@ -159,25 +159,25 @@ async def test_statement_that_did_not_arrive_runs_on_the_next_leader(
     async with dying(servers, monkeypatch) as (proxy, leader), raw_client(proxy) as client:
         await fill(proxy)
         await client.query("INSERT INTO n (v) VALUES ('x')" if known else "DELETE FROM n WHERE id = 0")
-        answer = await leader.die(client, b"\x03INSERT INTO n (v) VALUES ('y')", committed=False)
-        assert told(answer, client) == (1, 5 if known else 4, 2)
+        response = await leader.die(client, b"\x03INSERT INTO n (v) VALUES ('y')", committed=False)
+        assert told(response, client) == (1, 5 if known else 4, 2)
         assert proxy.pair.primary.execute("SELECT COUNT(*) FROM demo.n WHERE v = 'y'") == ((1,),)
         assert proxy.listener.statistics.outcomes_unknown == 0
 
 
 @pytest.mark.parametrize("committed", [True, False])
-async def test_commit_is_answered_by_what_the_log_has(
+async def test_commit_gets_its_response_from_what_the_log_has(
     servers: Pair, monkeypatch: pytest.MonkeyPatch, committed: bool
 ) -> None:
     async with dying(servers, monkeypatch, NO_REPLAY) as (proxy, leader), raw_client(proxy) as client:
         await fill(proxy)
         await client.query("BEGIN")
         await client.query("INSERT INTO n (v) VALUES ('x')")
-        answer = await leader.die(client, b"\x03COMMIT", committed=committed)
+        response = await leader.die(client, b"\x03COMMIT", committed=committed)
         if committed:
-            assert told(answer, client) == (0, 0, 2)
+            assert told(response, client) == (0, 0, 2)
         else:
-            assert parse_error(answer[0]).errno == 1213
+            assert parse_error(response[0]).errno == 1213
         assert len(content(proxy)) == (4 if committed else 3)
         assert told(await client.query("DELETE FROM n"), client)[0] == (4 if committed else 3)
 
@@ -191,8 +191,8 @@ async def test_commit_that_is_no_plain_one_is_not_looked_up(
         await fill(proxy)
         for sql in (f"SET {setting}", "BEGIN", "INSERT INTO n (v) VALUES ('x')"):
             await client.query(sql)
-        answer = await leader.die(client, b"\x03COMMIT")
-        assert "is unknown" in parse_error(answer[0]).message
+        response = await leader.die(client, b"\x03COMMIT")
+        assert "is unknown" in parse_error(response[0]).message
 
 
 async def test_last_insert_id_outlives_the_leader(servers: Pair, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -216,11 +216,11 @@ async def test_ok_of_a_leader_that_is_replaced_is_checked_in_the_log(servers: Pa
         await until(lambda: content(proxy) != before, every=0.002)
         proxy.forgets = not kept
         proxy.change(term=2)
-        answer = await client.answer(Command.QUERY)
+        response = await client.read_response(Command.QUERY)
         if kept:
-            assert told(answer, client) == (1, 4, 2)
+            assert told(response, client) == (1, 4, 2)
         else:
-            assert parse_error(answer[0]).errno == 1213
+            assert parse_error(response[0]).errno == 1213
 
 
 @pytest.mark.parametrize("relayed", [False, True], ids=["task", "engine"])
@@ -258,8 +258,8 @@ async def test_transaction_is_lost_where_its_statement_cannot_have_committed_it(
             *([sql] if relayed and errno == 1213 else []),
         ):
             await client.query(statement)
-        answer = await leader.die(client, bytes((Command.QUERY,)) + sql.encode(), committed=False)
-        assert parse_error(answer[0]).errno == errno, parse_error(answer[0])
+        response = await leader.die(client, bytes((Command.QUERY,)) + sql.encode(), committed=False)
+        assert parse_error(response[0]).errno == errno, parse_error(response[0])
 
 
 async def test_variable_that_a_dying_leader_was_to_set_is_set_by_the_next_one(

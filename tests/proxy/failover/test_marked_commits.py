@@ -43,7 +43,7 @@ async def run(client: RawClient, *statements: str) -> None:
 
 
 async def by_the_node(proxy: Cluster, **arguments: Any) -> Sequence[WrittenGroup] | None:
-    """Answer with a node's own code, from a log that holds the primary's binary log."""
+    """Respond with a node's own code, from a log that holds the primary's binary log."""
     log = MemoryLog()
     for group, _ in proxy._logged():
         if group.sequence >= arguments["after"]:

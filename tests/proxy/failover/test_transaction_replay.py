@@ -112,7 +112,7 @@ async def test_statement_that_a_demoted_leader_refuses_runs_on_the_next(servers:
         finally:
             servers.primary.execute("SET GLOBAL read_only = 0")
         proxy.change(term=2, writable=True)
-        assert not errno_of(await client.answer(Command.QUERY))
+        assert not errno_of(await client.read_response(Command.QUERY))
         await run(client, "COMMIT")
         assert content(proxy) == APPENDED
 
@@ -176,7 +176,7 @@ async def test_other_inserts_wait_for_the_replay(servers: Pair, monkeypatch: pyt
         await lose_leader(proxy)
         await other.send(b"\x03INSERT INTO n (v) VALUES ('other')")
         await fail_over(proxy, "ALTER TABLE n AUTO_INCREMENT = 4")
-        assert told(await other.answer(Command.QUERY), other)[1] == 5
+        assert told(await other.read_response(Command.QUERY), other)[1] == 5
         await run(client, "COMMIT")
         assert content(proxy) == (*FILLED, (4, "x"), (5, "other"))
 
@@ -336,7 +336,7 @@ async def test_replay_that_waits_for_a_lock_meets_a_fault(servers: Pair, fault: 
         if fault == "KILL":
             await until(victim.interruption.ended.is_set)
         else:
-            assert errno_of(await client.answer(Command.QUERY)) == (0 if fault == "failover" else 1213)
+            assert errno_of(await client.read_response(Command.QUERY)) == (0 if fault == "failover" else 1213)
         assert content(proxy) == (APPENDED if fault == "failover" else FILLED)
 
 

@@ -198,7 +198,7 @@ async def _hostile(proxy: Cluster, chance: random.Random, markers: Markers) -> N
 
 
 async def _honest(proxy: Cluster, chance: random.Random, markers: Markers, ends_at: float) -> int:
-    """A client beside them: each answer must be the right one."""
+    """A client beside them: each response must be the right one."""
     own = markers.give(chance)
     stream = Tampering(await trio.open_tcp_stream(*proxy.address), chance, markers, own, rate=0)
     connection = await Connection.connect(user="app", password=PASSWORD, database="demo", stream=stream)
@@ -256,7 +256,7 @@ def without_process_lists(monkeypatch: pytest.MonkeyPatch) -> None:
 @pytest.mark.usefixtures("without_process_lists")
 async def test_hostile_conversations_harm_nobody(servers: Pair, caplog: pytest.LogCaptureFixture) -> None:
     print(f"seed {SEED}: WOLFSCALE_CLIENT_FUZZ_SEED={SEED} pytest {__file__}")
-    chance, markers, conversations, answered = random.Random(SEED), Markers(), 0, 0
+    chance, markers, conversations, responded = random.Random(SEED), Markers(), 0, 0
     async with cluster(servers) as proxy:
         # What is made once for good is made before anything is counted.
         await _honest(proxy, random.Random(0), markers, trio.current_time() + 0.1)
@@ -271,15 +271,15 @@ async def test_hostile_conversations_harm_nobody(servers: Pair, caplog: pytest.L
                 conversations += 1
 
         async def be_honest(own_chance: random.Random) -> None:
-            nonlocal answered
-            answered += await _honest(proxy, own_chance, markers, ends_at)
+            nonlocal responded
+            responded += await _honest(proxy, own_chance, markers, ends_at)
 
         async with trio.open_nursery() as nursery:
             for _ in range(HOSTILE):
                 nursery.start_soon(attack, random.Random(chance.getrandbits(64)))
             for _ in range(HONEST):
                 nursery.start_soon(be_honest, random.Random(chance.getrandbits(64)))
-        print(f"{conversations} hostile conversations, {answered} honest rounds")
+        print(f"{conversations} hostile conversations, {responded} honest rounds")
         with trio.fail_after(60):
             await until(lambda: not proxy.listener.statistics.sessions and not _backend_sessions(servers))
             # A closed socket's descriptor goes when its task has ended.
@@ -287,4 +287,4 @@ async def test_hostile_conversations_harm_nobody(servers: Pair, caplog: pytest.L
         assert markers.leaks == []
         assert [record.getMessage() for record in caplog.records if record.levelname == "ERROR"] == []
         assert conversations >= MIN_CONVERSATIONS
-        assert answered > 0
+        assert responded > 0

@@ -105,11 +105,11 @@ async def test_half_open_logins_are_bounded_in_time(servers: Pair) -> None:
     async with cluster(servers, limits=SessionLimits(login_seconds=0.1)) as proxy:
         stream = await trio.open_tcp_stream(*proxy.address)
         async with stream:
-            answer = b""
+            response = b""
             with trio.fail_after(60):
                 while data := await stream.receive_some():
-                    answer += data
-        assert b"login did not finish within 0.1 s" in answer
+                    response += data
+        assert b"login did not finish within 0.1 s" in response
         assert proxy.listener.statistics.log_ins_failed == 1
 
 

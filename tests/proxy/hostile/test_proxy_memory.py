@@ -124,7 +124,7 @@ async def _query(uploader: Uploader, mebibytes: int) -> None:
     each = min(mebibytes, MAX_COMMAND_MEBIBYTES)
     for _ in range(mebibytes // each):
         await uploader.send(b"\x03SELECT LENGTH('", each, b"')")
-        assert (await uploader.client.answer(Command.QUERY))[-2][1:] == b"%d" % (each * MEBIBYTE)
+        assert (await uploader.client.read_response(Command.QUERY))[-2][1:] == b"%d" % (each * MEBIBYTE)
 
 
 async def _execute(uploader: Uploader, mebibytes: int) -> None:
@@ -136,7 +136,7 @@ async def _execute(uploader: Uploader, mebibytes: int) -> None:
     each = min(mebibytes, MAX_COMMAND_MEBIBYTES)
     for _ in range(mebibytes // each):
         await uploader.send(head + lenenc_int(each * MEBIBYTE), each)
-        packets = await uploader.client.answer(Command.STMT_EXECUTE)
+        packets = await uploader.client.read_response(Command.STMT_EXECUTE)
         assert int.from_bytes(packets[-2][2:], "little") == each * MEBIBYTE
 
 

@@ -57,7 +57,7 @@ async def client_of(port: int, *, tls: bool, compressed: bool) -> AsyncIterator[
             | int(Capability.CONNECT_WITH_DB)
             | int(Capability.COMPRESS) * compressed,
             user=b"app",
-            answer=scramble(sha1_of_password(PASSWORD), greeting.salt),
+            auth_response=scramble(sha1_of_password(PASSWORD), greeting.salt),
             database=b"demo",
             plugin=NATIVE_PASSWORD.encode(),
             max_packet_bytes=1 << 30,

@@ -68,14 +68,14 @@ async def test_ed25519_account_works_wholly_on_the_leader(
 ) -> None:
     async with cluster(servers, leads=leads, tls=tls()) as proxy:
         sql = "SELECT v, @@server_id FROM t WHERE id = 2; UPDATE t SET v = 'two' WHERE id = 2; SELECT USER();"
-        answer = await command_line(proxy, "signer", sql, *options)
-        assert answer.split() == ["two", "1", "signer@127.0.0.1"]
+        response = await command_line(proxy, "signer", sql, *options)
+        assert response.split() == ["two", "1", "signer@127.0.0.1"]
         assert proxy.listener.statistics.local_statements == 0
         assert "ERROR 1045" in await command_line(proxy, "signer", sql, password="wrong")
 
 
 class Signer:
-    """Answers for PyMySQL, which takes one switch of plugin in a login."""
+    """Responds for PyMySQL, which takes one switch of plugin in a login."""
 
     def __init__(self, connection: Any) -> None:
         self._connection = connection
@@ -122,12 +122,12 @@ async def test_ed25519_session_is_told_after_a_failover(servers: Pair) -> None:
             assert b"ready" in await process.stdout.receive_some()
             proxy.change(term=2)
             await process.stdin.send_all(b"SELECT 'again';\n")
-            answer = b""
-            while b"connect again" not in answer:
+            response = b""
+            while b"connect again" not in response:
                 more = await process.stdout.receive_some()
-                assert more, answer
-                answer += more
-            assert b"ERROR 1927" in answer
+                assert more, response
+                response += more
+            assert b"ERROR 1927" in response
             await process.stdin.aclose()
             await process.wait()
 
@@ -135,12 +135,12 @@ async def test_ed25519_session_is_told_after_a_failover(servers: Pair) -> None:
 async def test_ed25519_account_reads_while_there_is_no_leader(servers: Pair) -> None:
     async with cluster(servers) as proxy:
         proxy.change(writable=False)
-        answer = await command_line(proxy, "signer", "SELECT v FROM t WHERE id = 2")
-        assert answer.split() == ["two"]
+        response = await command_line(proxy, "signer", "SELECT v FROM t WHERE id = 2")
+        assert response.split() == ["two"]
         assert proxy.listener.statistics.local_statements == 1
-        answer = await command_line(proxy, "signer", "DELETE FROM t")
-        assert "ERROR 1927" in answer
-        assert "connect again" in answer
+        response = await command_line(proxy, "signer", "DELETE FROM t")
+        assert "ERROR 1927" in response
+        assert "connect again" in response
 
 
 async def test_socket_account_is_refused_and_told_why(servers: Pair) -> None:
@@ -178,8 +178,8 @@ async def test_signature_that_is_wrong_does_not_count_where_the_socket_does(serv
         ask = functools.partial(
             command_line, proxy, "anybody", "SELECT CURRENT_USER()", database="information_schema"
         )
-        answer = await ask(password="wrong")
-        assert "ERROR 1698" in answer or "ERROR 1045" in answer
+        response = await ask(password="wrong")
+        assert "ERROR 1698" in response or "ERROR 1045" in response
         assert await ask() == "anybody@%\n"
 
 
@@ -204,8 +204,8 @@ async def test_refusals_carry_mariadbs_own_numbers(servers: Pair, leads: bool) -
         # For a name that nobody has MariaDB asks by any plugin there is; its own client knows them all. What
         # unix_socket refuses has a number of its own.
         for user in ("unknown", "elsewhere"):
-            answer = await command_line(proxy, user, "SELECT 1")
-            assert "ERROR 1045 (28000)" in answer or "ERROR 1698 (28000)" in answer
+            response = await command_line(proxy, user, "SELECT 1")
+            assert "ERROR 1045 (28000)" in response or "ERROR 1698 (28000)" in response
 
 
 async def _direct(pair: Pair, **options: Any) -> tuple[int, str]:

@@ -111,7 +111,7 @@ async def _from(address: str, port: int) -> trio.SocketStream:
 async def test_client_that_sends_a_byte_at_a_time_is_ended_at_the_limit(servers: Pair) -> None:
     async with cluster(servers, limits=SessionLimits(login_seconds=0.5)) as proxy:
         stream = await trio.open_tcp_stream(*proxy.address)
-        answer = b""
+        response = b""
 
         async def drip() -> None:
             try:
@@ -125,9 +125,9 @@ async def test_client_that_sends_a_byte_at_a_time_is_ended_at_the_limit(servers:
             nursery.start_soon(drip)
             with trio.fail_after(60):
                 while data := await stream.receive_some():
-                    answer += data
+                    response += data
             nursery.cancel_scope.cancel()
-        assert b"login did not finish within 0.5 s" in answer
+        assert b"login did not finish within 0.5 s" in response
         assert proxy.listener.statistics.log_ins_failed == 1
 
 

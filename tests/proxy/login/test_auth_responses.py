@@ -101,7 +101,7 @@ def test_account_is_matched_by_what_the_server_says() -> None:
 
 
 @given(st.text(max_size=20), st.binary(max_size=40))
-def test_native_answer_proves_its_own_password_only(password: str, wrong: bytes) -> None:
+def test_native_response_proves_its_own_password_only(password: str, wrong: bytes) -> None:
     salt = new_salt()
     sha1 = sha1_of_password(password)
     accounts = [account(Method(NATIVE_PASSWORD, stored_hash(double_sha1(sha1))))]
@@ -113,7 +113,7 @@ def test_native_answer_proves_its_own_password_only(password: str, wrong: bytes)
         assert proven(accounts, AuthResponse(salt, wrong)) is None
 
 
-def test_no_answer_proves_an_account_without_a_password_only() -> None:
+def test_empty_response_proves_an_account_without_a_password_only() -> None:
     assert proven([account(Method(NATIVE_PASSWORD, HASH))], AuthResponse(b"", b"")) is None
     found = proven([account(Method(NATIVE_PASSWORD))], AuthResponse(b"", b""))
     assert found is not None
@@ -199,7 +199,7 @@ async def dialogue(
         ("authentication_webauthn_client", True, True, ProxyError),
     ],
 )
-async def test_plugin_passes_where_its_answer_may(
+async def test_plugin_passes_where_its_response_may(
     plugin: str, secure: bool, final: bool, expected: type
 ) -> None:
     switch = build_auth_switch(plugin, b"c" * 32)
@@ -226,7 +226,7 @@ async def test_challenge_that_ends_with_a_nul_byte_of_its_own_keeps_it() -> None
     assert auth_response.salt == challenge
 
 
-async def test_dialogue_of_several_questions_is_relayed() -> None:
+async def test_dialogue_of_several_queries_is_relayed() -> None:
     switch = build_auth_switch("dialog", b"\x04Password: ")
     outcome, client_got, server_got, auth_response = await dialogue(
         [switch, b"\x02Second factor: ", OK], [b"secret\0", b"123\0"], secure=True
@@ -234,7 +234,7 @@ async def test_dialogue_of_several_questions_is_relayed() -> None:
     assert outcome == OK
     assert client_got == [switch, b"\x02Second factor: "]
     assert server_got == [b"secret\0", b"123\0"]
-    assert auth_response.answers == 2
+    assert auth_response.count == 2
 
 
 async def test_refusal_reaches_the_client_as_it_is() -> None:

@@ -1,4 +1,4 @@
-"""COM_CHANGE_USER of clients that answer the challenge of their greeting, whatever they are asked."""
+"""COM_CHANGE_USER of clients that respond to the challenge of their greeting, whatever they are asked."""
 
 from collections.abc import Iterator
 
@@ -29,15 +29,19 @@ def _account(servers: Pair) -> Iterator[None]:
 
 
 async def _ask(client: RawClient, user: str, password: str) -> bytes:
-    """Ask for a change to an account of mysql_native_password; what is to be answered to the question."""
-    answer = scramble(sha1_of_password(password), client.connection.greeting.salt)
+    """Ask for a change to an account of mysql_native_password; the response to the challenge."""
+    response = scramble(sha1_of_password(password), client.connection.greeting.salt)
     change = ChangeUser(
-        user=user.encode(), answer=answer, database=b"demo", collation=45, plugin=NATIVE_PASSWORD.encode()
+        user=user.encode(),
+        auth_response=response,
+        database=b"demo",
+        collation=45,
+        plugin=NATIVE_PASSWORD.encode(),
     )
     await client.send(change.build())
     asked = parse_auth_switch(await client.packets.read())
     assert (asked.plugin, asked.salt) == (NATIVE_PASSWORD, client.connection.greeting.salt)
-    return answer
+    return response
 
 
 async def _change(client: RawClient, user: str, password: str) -> bytes:
@@ -47,7 +51,7 @@ async def _change(client: RawClient, user: str, password: str) -> bytes:
 
 
 @pytest.mark.parametrize("leads", [False, True], ids=["follower", "leader"])
-async def test_user_changes_whichever_server_answers(servers: Pair, leads: bool) -> None:
+async def test_user_changes_whichever_server_responds(servers: Pair, leads: bool) -> None:
     async with cluster(servers, leads=leads) as proxy, raw_client(proxy) as client:
         for user, password in [("app", PASSWORD), ("other", "another")] * 2:
             ok = parse_ok(await _change(client, user, password), client.connection.capabilities)
@@ -96,8 +100,8 @@ async def test_account_that_is_not_applied_yet_is_found_on_the_leader(servers: P
         try:
             await client.query("CREATE USER late@'%' IDENTIFIED BY 'tonight'")
             await client.query("GRANT ALL ON demo.* TO late@'%'")
-            answer = await _ask(client, "late", "tonight")
-            await client.packets.write(answer)
+            response = await _ask(client, "late", "tonight")
+            await client.packets.write(response)
             assert (await client.packets.read())[:1] == b"\x00"
         finally:
             servers.replica.execute("START SLAVE SQL_THREAD")

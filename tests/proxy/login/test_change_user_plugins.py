@@ -1,4 +1,4 @@
-"""COM_CHANGE_USER to an account whose answer is good for one connection."""
+"""COM_CHANGE_USER to an account whose response is good for one connection."""
 
 import base64
 from collections.abc import Iterator

@@ -14,14 +14,14 @@ pytestmark = pytest.mark.mariadb
 
 async def _refused(client: RawClient) -> int:
     """Change to an account with a wrong password; the error's number."""
-    change = ChangeUser(user=b"repl", answer=bytes(20), collation=45, plugin=NATIVE_PASSWORD.encode())
+    change = ChangeUser(user=b"repl", auth_response=bytes(20), collation=45, plugin=NATIVE_PASSWORD.encode())
     await client.send(change.build())
-    answer = await client.packets.read()
-    if answer[0] == EOF_HEADER:
-        assert parse_auth_switch(answer).plugin == NATIVE_PASSWORD
+    response = await client.packets.read()
+    if response[0] == EOF_HEADER:
+        assert parse_auth_switch(response).plugin == NATIVE_PASSWORD
         await client.packets.write(bytes(20))
-        answer = await client.packets.read()
-    return parse_error(answer).errno
+        response = await client.packets.read()
+    return parse_error(response).errno
 
 
 @pytest.mark.parametrize("leads", [False, True], ids=["follower", "leader"])

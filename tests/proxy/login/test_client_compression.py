@@ -87,7 +87,7 @@ async def test_command_line_client_loads_and_reads_mebibytes(
 
 
 @pytest.mark.parametrize("capabilities", [OLD_CLIENT, MODERN_CLIENT], ids=["old", "modern"])
-async def test_answers_follow_each_commands_numbers(servers: Pair, capabilities: int) -> None:
+async def test_responses_follow_each_commands_numbers(servers: Pair, capabilities: int) -> None:
     async with (
         cluster(servers) as proxy,
         compressed_client(proxy.address[1], capabilities=capabilities) as client,
@@ -134,14 +134,18 @@ async def test_compression_stays_on_after_reset_and_change_of_user(servers: Pair
         await client.command(bytes((Command.RESET_CONNECTION,)))
         assert b"\x01\x31" in await client.query("SELECT 1")
         command = ChangeUser(
-            user=b"nopassword", answer=b"", database=b"demo", collation=45, plugin=b"mysql_native_password"
+            user=b"nopassword",
+            auth_response=b"",
+            database=b"demo",
+            collation=45,
+            plugin=b"mysql_native_password",
         )
         await client.send(command.build())
-        answer = await client.packets.read()
-        if answer[0] == 0xFE:
+        response = await client.packets.read()
+        if response[0] == 0xFE:
             await client.packets.write(b"")
-            answer = await client.packets.read()
-        assert answer[0] == 0, answer
+            response = await client.packets.read()
+        assert response[0] == 0, response
         assert b"nopassword@%" in b"".join(await client.query("SELECT CURRENT_USER()"))
 
 
@@ -186,7 +190,7 @@ async def test_refused_login_is_told_before_compression(servers: Pair) -> None:
 
 
 async def _said_after(client: CompressedClient, wire: bytes) -> int:
-    """The error that the proxy answers these bytes with; it has closed then."""
+    """The proxy's error for these bytes; it has closed then."""
     client.stream.next_sequence = 0
     await client.stream.inner.send_all(wire)
     error = parse_error(await client.packets.read())
@@ -195,7 +199,7 @@ async def _said_after(client: CompressedClient, wire: bytes) -> int:
     return error.errno
 
 
-async def test_broken_compressed_packet_is_answered_and_ends_the_session(servers: Pair) -> None:
+async def test_broken_compressed_packet_gets_a_response_and_ends_the_session(servers: Pair) -> None:
     async with cluster(servers) as proxy:
         for body in (b"no zlib at all, whatever the header says", zlib.compress(b"x" * 99)):
             wire = len(body).to_bytes(3, "little") + b"\0" + (100).to_bytes(3, "little") + body
@@ -213,4 +217,4 @@ async def test_other_sessions_go_on_beside_compressed_ones(servers: Pair) -> Non
         for number in range(20):
             await client.send(b"\x03SELECT REPEAT('x', 1000000)")
             assert str(number).encode() in b"".join(await plain.query(f"SELECT {number}"))
-            assert len((await client.answer(Command.QUERY))[-2]) > 1_000_000
+            assert len((await client.read_response(Command.QUERY))[-2]) > 1_000_000

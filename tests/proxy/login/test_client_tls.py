@@ -94,7 +94,7 @@ async def test_client_is_told_its_own_tls_and_not_the_proxys(servers: Pair) -> N
         (b"SHOW STATUS", None),
     ],
 )
-def test_question_about_the_stream_is_told_from_others(sql: bytes, variable: str | None) -> None:
+def test_query_about_the_stream_is_told_from_others(sql: bytes, variable: str | None) -> None:
     assert asked_stream_status(sql) == variable
 
 
@@ -116,9 +116,9 @@ async def test_change_of_user_works_under_tls(servers: Pair) -> None:
             done = subprocess.run(command, input=script, capture_output=True, check=True, timeout=60)
             return done.stdout
 
-        answer = await proxy.run(client)
-    assert b"two" in answer
-    assert b"Cipher in use is" in answer
+        response = await proxy.run(client)
+    assert b"two" in response
+    assert b"Cipher in use is" in response
 
 
 @pytest.mark.mariadb
@@ -157,11 +157,11 @@ async def _greeted(proxy: Cluster) -> tuple[trio.SocketStream, int]:
 
 
 async def _rest(stream: trio.SocketStream) -> bytes:
-    answer = b""
+    response = b""
     with trio.fail_after(60), contextlib.suppress(trio.BrokenResourceError):
         while data := await stream.receive_some():
-            answer += data
-    return answer
+            response += data
+    return response
 
 
 async def _failed_logins(proxy: Cluster, count: int) -> None:
@@ -188,9 +188,9 @@ async def test_packet_slipped_in_before_the_handshake_breaks_it(servers: Pair) -
             head = struct.pack("<IIB23x", MODERN_CLIENT & 0xFFFFFFFF & ~Capability.SSL, 1 << 24, 45)
             injected = packet(head + b"nopassword\0\0", 2)
             await stream.send_all(packet(build_tls_request(MODERN_CLIENT), 1) + injected)
-            answer = await _rest(stream)
+            response = await _rest(stream)
         # At most a TLS alert: no packet of ours, no session.
-        assert answer == b"" or answer[0] == 0x15
+        assert response == b"" or response[0] == 0x15
         await _failed_logins(proxy, 1)
 
 
@@ -205,8 +205,8 @@ async def test_second_request_for_tls_is_a_bad_handshake(servers: Pair) -> None:
         async with secured:
             await secured.send_all(packet(build_tls_request(MODERN_CLIENT), 2))
             with trio.fail_after(60):
-                answer = await secured.receive_some()
-        assert parse_error(bytes(answer[4:])).errno == 1043
+                response = await secured.receive_some()
+        assert parse_error(bytes(response[4:])).errno == 1043
 
 
 @pytest.mark.mariadb

@@ -56,8 +56,8 @@ def servers(request: pytest.FixtureRequest) -> Iterator[Pair]:
 async def test_pam_account_works_under_tls_also_after_a_failover(servers: Pair) -> None:
     async with cluster(servers, tls=tls()) as proxy:
         sql = "SELECT v FROM t WHERE id = 2; UPDATE t SET v = 'two' WHERE id = 2; SELECT CURRENT_USER();"
-        answer = await command_line(proxy, "pam", sql, "--ssl")
-        assert answer.split() == ["two", "pam@%"]
+        response = await command_line(proxy, "pam", sql, "--ssl")
+        assert response.split() == ["two", "pam@%"]
         assert proxy.listener.statistics.local_statements >= 1
 
         def client() -> None:

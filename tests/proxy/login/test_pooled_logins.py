@@ -106,7 +106,7 @@ async def test_login_ends_with_the_same_words(
             response = HandshakeResponse(
                 capabilities=capabilities | Capability.CONNECT_WITH_DB,
                 user=b"app",
-                answer=scramble(sha1_of_password(PASSWORD), greeting.salt),
+                auth_response=scramble(sha1_of_password(PASSWORD), greeting.salt),
                 database=b"demo",
             )
             await packets.write(build_handshake_response(response))
@@ -305,8 +305,8 @@ async def test_other_plugins_and_clients_are_asked_as_ever(servers: Pair, taken_
 
 
 async def _works(client: RawClient) -> bool:
-    answer = await client.query("SELECT 1")
-    return answer[0][:1] != b"\xff" or bool(parse_error(answer[0]).message == "")
+    response = await client.query("SELECT 1")
+    return response[0][:1] != b"\xff" or bool(parse_error(response[0]).message == "")
 
 
 @pytest.mark.parametrize(

@@ -95,8 +95,8 @@ async def test_account_that_requires_tls_has_it_on_both_connections(servers: Pai
 @pytest.mark.parametrize("leads", [False, True], ids=["follower", "leader"])
 async def test_account_that_requires_tls_and_a_signature_logs_in(servers: Pair, leads: bool) -> None:
     async with cluster(servers, leads=leads, tls=tls()) as proxy:
-        answer = await command_line(proxy, "signing", "SELECT v FROM t WHERE id = 2", "--ssl")
-        assert answer.split() == ["two"]
+        response = await command_line(proxy, "signing", "SELECT v FROM t WHERE id = 2", "--ssl")
+        assert response.split() == ["two"]
 
 
 @pytest.mark.parametrize("plain", [False, True], ids=["after TLS", "after none"])

@@ -70,15 +70,15 @@ async def _session(connection: Connection, choices: list[int]) -> list[tuple[str
     client = RawClient(connection)
     await client.query("CREATE OR REPLACE TABLE w (id INT PRIMARY KEY AUTO_INCREMENT, v VARCHAR(99))")
     prepared = [(sql, await client.prepare(sql)) for sql in _PREPARED]
-    answers = [("SELECT 1", await client.query("SELECT 1"))]
+    responses = [("SELECT 1", await client.query("SELECT 1"))]
     for choice in choices:
         if choice < len(_TEXTS):
-            answers.append((_TEXTS[choice], await client.query(_TEXTS[choice])))
+            responses.append((_TEXTS[choice], await client.query(_TEXTS[choice])))
         else:
             sql, statement = prepared[choice - len(_TEXTS)]
-            answers.append((f"prepared {sql}", await client.execute(statement)))
+            responses.append((f"prepared {sql}", await client.execute(statement)))
     await client.command(bytes((Command.PING,)))
-    return answers
+    return responses
 
 
 @pytest.mark.mariadb
@@ -212,7 +212,7 @@ def _begun() -> Following:
 
 
 @pytest.mark.parametrize("cut", range(len(_BEGUN) + 3))
-def test_answer_to_what_was_postponed_does_not_reach_the_client(cut: int) -> None:
+def test_response_to_what_was_postponed_does_not_reach_the_client(cut: int) -> None:
     session = _begun()
     both, received = _BEGUN + _BEGUN, b""
     if cut:

@@ -241,13 +241,13 @@ def test_open_transaction_goes_on_while_the_leader_is_about_to_go() -> None:
 def test_ok_is_held_until_the_log_has_committed_its_gtid() -> None:
     session = following(TRACKING, committed_sequence=6)
     session.begin(session.writer, PLAIN_WRITE, Command.QUERY)
-    answer = ok("0-1-7")
-    assert session.fast_path.response(answer) is Verdict.HOLD
+    response = ok("0-1-7")
+    assert session.fast_path.response(response) is Verdict.HOLD
     assert session.fast_path.release() is Verdict.HOLD
     assert session.statistics.leader_statements == 0
     session.change(committed_sequence=7)
     assert session.fast_path.release() is Verdict.DONE
-    assert session.fast_path.data == answer
+    assert session.fast_path.data == response
     assert session.context.consistency.required == 7
     assert session.statistics.leader_statements == 1
 
@@ -289,9 +289,9 @@ def test_change_of_the_session_is_left_to_the_task(changes: SessionChanges) -> N
     session = following(TRACKING)
     session.begin(session.writer, PLAIN_WRITE, Command.QUERY)
     status = 2 | int(Status.SESSION_STATE_CHANGED)
-    answer = wire(build_ok(Ok(status=status, session_data=build_session_changes(changes)), TRACKING))
-    assert session.fast_path.response(answer) is Verdict.FALL_BACK
-    assert session.fast_path.data == answer
+    response = wire(build_ok(Ok(status=status, session_data=build_session_changes(changes)), TRACKING))
+    assert session.fast_path.response(response) is Verdict.FALL_BACK
+    assert session.fast_path.data == response
 
 
 def test_end_of_a_transaction_is_seen() -> None:
@@ -316,9 +316,9 @@ def test_change_within_a_transaction_pins_it_and_may_have_shown_others_commits()
     session.know(b"BEGIN", WRITE)
     session.query(b"BEGIN")
     session.query(WRITE)
-    answer = wire(build_ok(Ok(status=3, last_insert_id=700), TRACKING))
-    assert session.fast_path.response(ok(status=3) + answer) is Verdict.DONE
-    assert session.fast_path.data == answer
+    response = wire(build_ok(Ok(status=3, last_insert_id=700), TRACKING))
+    assert session.fast_path.response(ok(status=3) + response) is Verdict.DONE
+    assert session.fast_path.data == response
     assert session.context.facts.transaction.state.is_pinned
     assert session.writer.last_insert_id == 700
     consistency = session.context.consistency
@@ -416,14 +416,14 @@ def test_nonsense_from_a_server_counts_as_a_broken_connection() -> None:
 def test_what_a_server_says_behind_its_response_is_for_nobody() -> None:
     session = following(TRACKING)
     session.begin(session.reader, READ_ONLY_QUERY, Command.QUERY)
-    answer = result(TRACKING, b"x")
-    assert session.fast_path.response(answer + wire(build_error(1927, "70100", "killed"))) is Verdict.DONE
-    assert session.fast_path.data == answer
+    response = result(TRACKING, b"x")
+    assert session.fast_path.response(response + wire(build_error(1927, "70100", "killed"))) is Verdict.DONE
+    assert session.fast_path.data == response
     assert session.reader.closed
 
 
 @pytest.mark.parametrize("capabilities", [OLD, TRACKING])
-def test_ping_is_answered_at_once(capabilities: int) -> None:
+def test_ping_gets_a_response_at_once(capabilities: int) -> None:
     session = following(TRACKING, capabilities)
     session.context.facts.transaction.on_begun(b"BEGIN")
     assert session.fast_path.request(packet(bytes((Command.PING,)), 0)) is Verdict.DONE

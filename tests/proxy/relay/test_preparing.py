@@ -35,36 +35,36 @@ _TEXTS = (
 async def _session(
     address: tuple[str, int], capabilities: int, choices: list[tuple[str, str]]
 ) -> list[object]:
-    """What is answered, without the servers' numbers of statements."""
+    """The response, without the servers' numbers of statements."""
     host, port = address
     async with await Connection.connect(
         user="app", password=PASSWORD, host=host, port=port, database="demo", capabilities=capabilities
     ) as connection:
-        client, answers, open_ids = RawClient(connection), list[object](), list[int]()
+        client, responses, open_ids = RawClient(connection), list[object](), list[int]()
         for way, sql in choices:
             if way == "text":
-                answers.append(await client.query(sql.replace("?", "1")))
+                responses.append(await client.query(sql.replace("?", "1")))
                 continue
             first, *others = await client.command(bytes((Command.STMT_PREPARE,)) + sql.encode())
-            answers.append((first[:1] + first[5:], others))
+            responses.append((first[:1] + first[5:], others))
             if first[0] == 0xFF:
                 continue
             number = int.from_bytes(first[1:5], "little")
             values = (b"1",) if "?" in sql else ()
             for _ in range(2 if way == "twice" else 1):
-                answers.append(await client.command(execution(number, values)))
+                responses.append(await client.command(execution(number, values)))
             open_ids.append(number)
             if way != "kept":
                 await client.send(struct.pack("<BI", Command.STMT_CLOSE, open_ids.pop()))
         for number in open_ids:
-            answers.append(await client.command(execution(number, (b"1",))))
-        return answers
+            responses.append(await client.command(execution(number, (b"1",))))
+        return responses
 
 
 @pytest.mark.mariadb
 @pytest.mark.parametrize("capabilities", [OLD_CLIENT, OLD_CLIENT | Capability.DEPRECATE_EOF])
 @pytest.mark.parametrize("leads", [False, True], ids=["follower", "leader"])
-async def test_statements_of_one_use_are_answered_as_by_a_server(
+async def test_statements_of_one_use_get_the_responses_of_a_server(
     servers: Pair, leads: bool, capabilities: int
 ) -> None:
     assert servers.primary.port is not None
@@ -84,7 +84,7 @@ async def test_statements_of_one_use_are_answered_as_by_a_server(
 
 
 _SQL = b"SELECT v FROM t WHERE id = ?"
-_ANSWER = b"".join(
+_RESPONSE = b"".join(
     packet(payload, number)
     for number, payload in enumerate(
         (
@@ -108,19 +108,19 @@ def _preparing(sql: bytes = _SQL) -> Following:
     return session
 
 
-@pytest.mark.parametrize("cut", range(0, len(_ANSWER), 3))
-def test_answer_has_the_clients_number_however_it_comes(cut: int) -> None:
+@pytest.mark.parametrize("cut", range(0, len(_RESPONSE), 3))
+def test_response_has_the_clients_number_however_it_comes(cut: int) -> None:
     session = _preparing()
     path, deprecates_eof = session.fast_path, session.reader.tracker._deprecates_eof
-    answer = _ANSWER.replace(packet(b"\xfe\0\0\2\0", 3), b"").replace(packet(b"\xfe\0\0\2\0", 5), b"")
-    answer = answer if deprecates_eof else _ANSWER
-    if cut and cut < len(answer):
-        assert path.response(answer[:cut]) is Verdict.SEND
+    response = _RESPONSE.replace(packet(b"\xfe\0\0\2\0", 3), b"").replace(packet(b"\xfe\0\0\2\0", 5), b"")
+    response = response if deprecates_eof else _RESPONSE
+    if cut and cut < len(response):
+        assert path.response(response[:cut]) is Verdict.SEND
         assert path.data == b""
-        assert path.response(answer[cut:]) is Verdict.DONE
+        assert path.response(response[cut:]) is Verdict.DONE
     else:
-        assert path.response(answer) is Verdict.DONE
-    assert path.data == answer[:5] + b"\1\0\0\0" + answer[9:]
+        assert path.response(response) is Verdict.DONE
+    assert path.data == response[:5] + b"\1\0\0\0" + response[9:]
     assert session.reader.statement_ids == {1: 99}
 
 

@@ -140,7 +140,7 @@ class Run:
         )
 
     def poll(self, committed: int) -> None:
-        self.session.context.limits.staleness._answers.appendleft((FOREVER, committed))
+        self.session.context.limits.staleness._responses.appendleft((FOREVER, committed))
 
     def receive(self, sequence: int) -> None:
         self.tables.note_change(self.chance.randrange(2), sequence)

@@ -41,7 +41,7 @@ async def known(client: RawClient, *texts: str) -> None:
 
 
 async def test_writes_are_carried_while_the_proxy_keeps_found_rows(servers: Pair) -> None:
-    """After a question of its own, as behind a deadlock: a session that never reads has it for good."""
+    """After a query of its own, as behind a deadlock: a session that never reads has it for good."""
     write, asking = "UPDATE t SET v = v WHERE id = 1", "SELECT FOUND_ROWS()"
     async with cluster(servers) as proxy, raw_client(proxy) as client:
         statistics = proxy.listener.statistics
@@ -128,7 +128,7 @@ async def test_no_ok_of_a_carried_write_leaves_before_the_log_has_it(
         await client.send(b"\x03INSERT INTO t (v) VALUES ('y')")
         await until(lambda: servers.primary.execute("SELECT @@gtid_binlog_pos") != before)
         with trio.move_on_after(0.3):
-            await client.answer(3)
+            await client.read_response(3)
         assert not client.tracker.done
         assert statistics.relayed_statements == relayed
         proxy.hold_commits = False
@@ -140,7 +140,7 @@ async def test_no_ok_of_a_carried_write_leaves_before_the_log_has_it(
         await client.query("DELETE FROM t WHERE id > 3")
 
 
-async def test_pipelined_commands_are_answered_in_order(servers: Pair) -> None:
+async def test_pipelined_commands_get_responses_in_order(servers: Pair) -> None:
     async with cluster(servers) as proxy, raw_client(proxy) as client:
         await known(client, READ.format(1), "UPDATE t SET v = 'one' WHERE id = 1")
         relayed = proxy.listener.statistics.relayed_statements
@@ -151,20 +151,20 @@ async def test_pipelined_commands_are_answered_in_order(servers: Pair) -> None:
             commands += packet(PING, 0)
         await client.packets.send_raw(bytes(commands))
         for value in expected:
-            packets = await client.answer(Command.QUERY)
+            packets = await client.read_response(Command.QUERY)
             assert packets[-2][1:] == value
-            assert (await client.answer(Command.PING))[0][0] == 0
+            assert (await client.read_response(Command.PING))[0][0] == 0
         assert (await client.query(READ.format(1)))[-2][1:] == b"one", "the session goes on"
         # The first may have to wait until the replica has what the session saw on the leader.
         assert proxy.listener.statistics.relayed_statements >= relayed + 60
 
 
-async def test_thousands_of_pings_in_one_piece_are_answered(servers: Pair) -> None:
+async def test_thousands_of_pings_in_one_piece_get_responses(servers: Pair) -> None:
     async with cluster(servers) as proxy, raw_client(proxy) as client:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(client.packets.send_raw, packet(PING, 0) * 20_000)
             for _ in range(20_000):
-                assert (await client.answer(Command.PING))[0][0] == 0
+                assert (await client.read_response(Command.PING))[0][0] == 0
         assert (await client.query(READ.format(1)))[0] == b"\x01"
 
 
@@ -180,8 +180,8 @@ async def test_pipelined_command_of_the_task_among_others_keeps_its_place(server
             READ.format(3),
         ]
         await client.packets.send_raw(b"".join(query(text) for text in texts))
-        answers = [await client.answer(Command.QUERY) for _ in texts]
-        assert [a[-2][1:] for a in (answers[0], answers[2], answers[3], answers[5])] == [
+        responses = [await client.read_response(Command.QUERY) for _ in texts]
+        assert [a[-2][1:] for a in (responses[0], responses[2], responses[3], responses[5])] == [
             b"one",
             b"42",
             b"two",
@@ -195,8 +195,8 @@ async def test_command_that_comes_byte_by_byte_is_carried(servers: Pair) -> None
         for byte in query(READ.format(2)) + packet(PING, 0):
             await client.packets.send_raw(bytes((byte,)))
             await trio.sleep(0.001)  # so that each comes by itself
-        assert (await client.answer(Command.QUERY))[-2][1:] == b"two"
-        assert (await client.answer(Command.PING))[0][0] == 0
+        assert (await client.read_response(Command.QUERY))[-2][1:] == b"two"
+        assert (await client.read_response(Command.PING))[0][0] == 0
         assert proxy.listener.statistics.relayed_statements == 1
 
 
@@ -218,15 +218,15 @@ async def test_large_command_is_the_tasks_and_the_next_is_not(servers: Pair) -> 
         assert (await client.query(READ.format(1)))[-2][1:] == b"one"
 
 
-async def test_client_that_closes_its_side_gets_its_answers_first(servers: Pair) -> None:
+async def test_client_that_closes_its_side_gets_its_responses_first(servers: Pair) -> None:
     async with cluster(servers) as proxy, raw_client(proxy) as client:
         await known(client, READ.format(1), "SELECT SLEEP(0.2)")
         await client.packets.send_raw(query("SELECT SLEEP(0.1)") + query(READ.format(2)))
         stream = client.packets.stream
         assert isinstance(stream, trio.SocketStream)
         await stream.send_eof()
-        await client.answer(Command.QUERY)
-        assert (await client.answer(Command.QUERY))[-2][1:] == b"two"
+        await client.read_response(Command.QUERY)
+        assert (await client.read_response(Command.QUERY))[-2][1:] == b"two"
         with pytest.raises(ConnectionLost):
             await client.packets.read()
         await until(lambda: proxy.listener.statistics.sessions == 0)
@@ -249,7 +249,7 @@ async def test_client_that_stops_reading_stops_its_server_and_goes_on(servers: P
         for number in (1, 2, 3) * 20:
             await other.query(READ.format(number))
         relayed = proxy.listener.statistics.relayed_statements
-        packets = await slow.answer(Command.QUERY)
+        packets = await slow.read_response(Command.QUERY)
         assert sum(len(item) for item in packets) > 300_000_000
         assert proxy.listener.statistics.relayed_statements == relayed + 1
 
@@ -259,7 +259,7 @@ async def test_large_result_does_not_starve_small_ones(servers: Pair) -> None:
         await known(greedy, BIG.format(1))
         await known(modest, READ.format(1))
         received = 0
-        answered: list[int] = []
+        responded: list[int] = []
 
         async def read_all(scope: trio.CancelScope) -> None:
             nonlocal received
@@ -274,8 +274,8 @@ async def test_large_result_does_not_starve_small_ones(servers: Pair) -> None:
             nursery.start_soon(read_all, nursery.cancel_scope)
             while True:
                 await modest.query(READ.format(1))
-                answered.append(received)
-        between = [amount for amount in answered if 0 < amount < 400_000_000]
+                responded.append(received)
+        between = [amount for amount in responded if 0 < amount < 400_000_000]
         assert len(between) > 50, "a select came through for every few megabytes of the other session"
 
 
@@ -293,7 +293,9 @@ async def test_local_server_that_dies_while_idle_is_replaced_unnoticed(servers: 
         assert proxy.listener.statistics.leader_connections == 0
 
 
-async def test_read_in_flight_when_its_server_dies_is_answered_by_another_connection(servers: Pair) -> None:
+async def test_read_in_flight_when_its_server_dies_gets_its_response_from_another_connection(
+    servers: Pair,
+) -> None:
     async with cluster(servers) as proxy, raw_client(proxy) as client:
         text = "SELECT COUNT(*) FROM t WHERE SLEEP({}) = 0"
         await known(client, text.format(0))
@@ -305,9 +307,10 @@ async def test_read_in_flight_when_its_server_dies_is_answered_by_another_connec
         await until(lambda: servers.replica.execute(running))
         for row in servers.replica.execute(running):
             servers.replica.execute(f"KILL {row[0]}")
-        answer = await client.answer(Command.QUERY)
-        # MariaDB answers what was killed with 1317, or its connection just ends: then the read runs again.
-        assert answer[0][0] != 0xFF or parse_error(answer[0]).errno in (1317, 1927)
+        response = await client.read_response(Command.QUERY)
+        # MariaDB responds to what was killed with 1317, or its connection just ends: then the read runs
+        # again.
+        assert response[0][0] != 0xFF or parse_error(response[0]).errno in (1317, 1927)
         assert proxy.listener.statistics.relayed_statements <= before + 1
         assert (await client.query(READ.format(2)))[-2][1:] == b"two"
 
@@ -321,8 +324,8 @@ async def test_write_in_flight_when_the_leader_dies_has_an_unknown_outcome(serve
         await until(lambda: servers.primary.execute(running))
         for stream in proxy.leader_streams:
             await trio.aclose_forcefully(stream)
-        (answer,) = await client.answer(Command.QUERY)
-        assert (parse_error(answer).errno, parse_error(answer).sqlstate) == (1180, "HY000")
+        (response,) = await client.read_response(Command.QUERY)
+        assert (parse_error(response).errno, parse_error(response).sqlstate) == (1180, "HY000")
         servers.primary.execute(f"KILL {servers.primary.execute(running)[0][0]}")
         assert (await client.query("UPDATE t SET v = 'one' WHERE id = 1"))[0][0] == 0
 
@@ -336,8 +339,8 @@ async def test_transaction_in_flight_when_its_leader_is_cut_off_is_to_be_tried_a
         running = "SELECT id FROM information_schema.processlist WHERE info LIKE 'UPDATE%SLEEP(60)%'"
         await until(lambda: servers.primary.execute(running))
         proxy.change(term=2)
-        (answer,) = await client.answer(Command.QUERY)
-        assert (parse_error(answer).errno, parse_error(answer).sqlstate) == (1213, "40001")
+        (response,) = await client.read_response(Command.QUERY)
+        assert (parse_error(response).errno, parse_error(response).sqlstate) == (1213, "40001")
         servers.primary.execute(f"KILL {servers.primary.execute(running)[0][0]}")
         assert (await client.query(READ.format(1)))[-2][1:] == b"one"
 
@@ -459,7 +462,7 @@ async def test_busy_sessions_all_make_progress(servers: Pair) -> None:
         assert proxy.listener.statistics.relayed_statements == sessions * commands
 
 
-async def test_execution_in_the_text_of_a_pipelined_prepare_is_answered(servers: Pair) -> None:
+async def test_execution_in_the_text_of_a_pipelined_prepare_gets_a_response(servers: Pair) -> None:
     """MariaDB's connectors send prepare and execute together."""
     async with cluster(servers) as proxy, raw_client(proxy) as client:
         await known(client, READ.format(1))
@@ -467,8 +470,8 @@ async def test_execution_in_the_text_of_a_pipelined_prepare_is_answered(servers:
         execute = packet(execution(0xFFFFFFFF, [b"2"]), 0)
         for _ in range(3):
             await client.packets.send_raw(prepare + execute)
-            await client.answer(Command.STMT_PREPARE)
-            assert client.first_value(await client.answer(Command.STMT_EXECUTE)) == b"two"
+            await client.read_response(Command.STMT_PREPARE)
+            assert client.first_value(await client.read_response(Command.STMT_EXECUTE)) == b"two"
 
 
 async def test_session_under_tls_is_carried_like_a_plain_one(servers: Pair) -> None:
@@ -500,7 +503,7 @@ async def test_session_under_tls_is_carried_like_a_plain_one(servers: Pair) -> N
                 assert sum(map(len, await client.query(BIG.format(20)))) > 20_000_000
             await client.packets.send_raw(query(READ.format(2)) * 500)
             for _ in range(500):
-                assert (await client.answer(Command.QUERY))[-2][1:] == b"two"
+                assert (await client.read_response(Command.QUERY))[-2][1:] == b"two"
             assert proxy.listener.statistics.relayed_statements == relayed + 506
             await client.send(QUIT)
             await until(lambda: proxy.listener.statistics.sessions == 1)

@@ -191,7 +191,7 @@ async def test_client_without_room_stops_its_server_and_nothing_is_lost() -> Non
 
 
 @pytest.mark.parametrize("room", [0, 1, len(ROWS) - 1])
-async def test_client_without_room_for_the_end_gets_it_before_its_next_answer(room: int) -> None:
+async def test_client_without_room_for_the_end_gets_it_before_its_next_response(room: int) -> None:
     async with lane_rig() as r:
         r.client_sends(READ, READ)
         r.client.room = room
@@ -207,12 +207,12 @@ async def test_connection_that_is_closed_while_the_client_has_no_room_for_the_en
     async with lane_rig() as r:
         r.client_sends(WRITE)
         r.client.room = 3
-        answer = packet(build_ok(Ok(), CAPABILITIES), 1)
-        r.server_sends(r.leader, answer)
+        response = packet(build_ok(Ok(), CAPABILITIES), 1)
+        r.server_sends(r.leader, response)
         r.relayed.on_closing(r.relayed._ends[r.session.writer])
         r.client.room = 100
         r.fire(r.client)
-        assert bytes(r.client.sent) == answer
+        assert bytes(r.client.sent) == response
         assert r.session.writer.closed
     assert r.arrivals == []
 
@@ -252,7 +252,7 @@ async def test_what_a_client_sends_meanwhile_is_bounded() -> None:
         assert r.mask(r.client) == EPOLLIN
 
 
-async def test_client_that_has_ended_gets_its_answer_first() -> None:
+async def test_client_that_has_ended_gets_its_response_first() -> None:
     async with lane_rig() as r:
         r.client_sends(READ)
         r.client.ended = True
@@ -319,12 +319,12 @@ async def test_unknown_command_wakes_the_task_with_all_that_came() -> None:
     assert r.packets.read_nowait() == QUERY + READ
 
 
-async def test_held_answer_goes_with_the_view_and_a_server_that_dies_meanwhile_does_not_matter() -> None:
+async def test_held_response_goes_with_the_view_and_a_server_that_dies_meanwhile_does_not_matter() -> None:
     async with lane_rig() as r:
         changes = build_session_changes(SessionChanges(gtid="0-1-7"))
-        answer = packet(build_ok(Ok(status=2 | 1 << 14, session_data=changes), CAPABILITIES), 1)
+        response = packet(build_ok(Ok(status=2 | 1 << 14, session_data=changes), CAPABILITIES), 1)
         r.client_sends(WRITE)
-        r.server_sends(r.leader, answer)
+        r.server_sends(r.leader, response)
         assert r.relay.held == [r.relayed]
         r.leader.ended = True
         r.fire(r.leader)
@@ -332,7 +332,7 @@ async def test_held_answer_goes_with_the_view_and_a_server_that_dies_meanwhile_d
         assert not r.client.sent
         r.session.change(committed_sequence=7)
         r.relayed.on_view()
-        assert bytes(r.client.sent) == answer
+        assert bytes(r.client.sent) == response
         assert r.relay.held == []
     assert r.arrivals == []
 
@@ -366,7 +366,7 @@ async def test_bug_in_a_lane_ends_its_session_only() -> None:
 
 @hypothesis.settings(max_examples=EXAMPLES)
 @hypothesis.given(st.randoms(use_true_random=False), st.integers(1, 6))
-def test_any_order_of_readiness_gives_every_answer_once(random: random.Random, commands: int) -> None:
+def test_any_order_of_readiness_gives_every_response_once(random: random.Random, commands: int) -> None:
     """Cut anywhere on all sides, with room for anything from nothing to everything."""
     trio.run(_any_order, random, commands)
 
@@ -374,7 +374,7 @@ def test_any_order_of_readiness_gives_every_answer_once(random: random.Random, c
 async def _any_order(random: random.Random, commands: int) -> None:
     async with lane_rig() as r:
         to_send = packet(QUERY + READ, 0) * commands
-        answered = 0
+        responded = 0
         unsent = b""
         for _ in range(10_000):
             if bytes(r.client.sent) == ROWS * commands:
@@ -385,8 +385,8 @@ async def _any_order(random: random.Random, commands: int) -> None:
                 size = random.randint(1, len(to_send))
                 r.client.incoming.append(to_send[:size])
                 to_send = to_send[size:]
-            while len(r.local.sent) // len(packet(QUERY + READ, 0)) > answered:
-                answered += 1
+            while len(r.local.sent) // len(packet(QUERY + READ, 0)) > responded:
+                responded += 1
                 unsent += ROWS
             if unsent and not r.local.incoming:
                 size = random.randint(1, len(unsent))

@@ -11,7 +11,7 @@ from pymysql.constants import CLIENT
 from tests.support.proxy.pair import PASSWORD, Pair, cluster
 from wolfscale.mysql.errors import ServerError
 from wolfscale.mysql.lexer import LexerMode, Tokens, tokenize
-from wolfscale.proxy.rewrites.dynamic_sql import answer, error_of, has_settings, question
+from wolfscale.proxy.rewrites.dynamic_sql import decode_value, error_of, has_settings, source_query
 from wolfscale.proxy.rules.classification import classify_tokens
 
 _MODE = LexerMode()
@@ -129,19 +129,19 @@ def _source(sql: str) -> tuple[Tokens, tuple[int, int]]:
         ("/*!50000 EXECUTE IMMEDIATE */ @q", "EXECUTE IMMEDIATE ", False),
     ],
 )
-def test_the_question_keeps_what_stands_before(sql: str, asked: str, settings: bool) -> None:
+def test_the_query_keeps_what_stands_before(sql: str, asked: str, settings: bool) -> None:
     tokens, source = _source(sql)
-    text = question(sql.encode(), tokens, source).decode()
+    text = source_query(sql.encode(), tokens, source).decode()
     assert text.startswith(asked + "CONCAT('SELECT _binary''',")
     assert "((@q\n)" in text
     assert has_settings(tokens, source) == settings
 
 
-def test_answers() -> None:
-    assert answer([(b"X41",)]) == b"A"
-    assert answer([(b"X",)]) == b""
-    assert answer([(b"N",)]) is None
-    assert answer([]) is None
+def test_responses() -> None:
+    assert decode_value([(b"X41",)]) == b"A"
+    assert decode_value([(b"X",)]) == b""
+    assert decode_value([(b"N",)]) is None
+    assert decode_value([]) is None
 
 
 def test_only_errors_that_name_the_clause_are_changed() -> None:

@@ -82,8 +82,8 @@ async def test_oracle_procedure_is_the_same_on_a_replica(servers: Pair, prepared
     sql = "CREATE OR REPLACE PROCEDURE demo.ends AS BEGIN NULL; END demo.ends"
     async with cluster(servers) as proxy, raw_client(proxy) as client:
         await client.query("SET sql_mode = ORACLE")
-        answer = await client.execute(await client.prepare(sql)) if prepared else await client.query(sql)
-        assert answer[-1][0] == 0
+        response = await client.execute(await client.prepare(sql)) if prepared else await client.query(sql)
+        assert response[-1][0] == 0
         servers.catch_up()
         for server in (servers.primary, servers.replica):
             kept = server.execute(

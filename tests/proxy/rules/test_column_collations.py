@@ -60,7 +60,7 @@ async def log_in(host: str, port: int, collation: int) -> tuple[RawClient, bytes
     response = HandshakeResponse(
         capabilities=int(wanted),
         user=b"app",
-        answer=scramble(SHA1, greeting.salt),
+        auth_response=scramble(SHA1, greeting.salt),
         database=b"collations",
         collation=collation,
     )
@@ -73,17 +73,17 @@ async def log_in(host: str, port: int, collation: int) -> tuple[RawClient, bytes
 async def change_user(client: RawClient, salt: bytes, collation: int) -> None:
     command = ChangeUser(
         user=b"app",
-        answer=scramble(SHA1, salt),
+        auth_response=scramble(SHA1, salt),
         database=b"collations",
         collation=collation,
         plugin=NATIVE_PASSWORD.encode(),
     )
     await client.send(command.build())
-    answer = await client.packets.read()
-    if answer[:1] == b"\xfe":
-        await client.packets.write(scramble(SHA1, parse_auth_switch(answer).salt))
-        answer = await client.packets.read()
-    assert answer[:1] == b"\0"
+    response = await client.packets.read()
+    if response[:1] == b"\xfe":
+        await client.packets.write(scramble(SHA1, parse_auth_switch(response).salt))
+        response = await client.packets.read()
+    assert response[:1] == b"\0"
 
 
 async def session(host: str, port: int, name: str) -> dict[str, Any]:
@@ -94,7 +94,7 @@ async def session(host: str, port: int, name: str) -> dict[str, Any]:
     async def look(after: str) -> None:
         for sql in POLLS:
             seen[f"{after}: {sql}"] = await client.query(sql)
-        # In a transaction it is the leader's server that answers.
+        # In a transaction it is the leader's server that responds.
         await client.query("BEGIN")
         for sql in POLLS:
             seen[f"{after}, in a transaction: {sql}"] = await client.query(sql)

@@ -184,12 +184,12 @@ async def test_prepared_statement_is_looked_at_at_each_execution(servers: Pair) 
         assert (await client.execute(statement))[-1][0] == 0
         assert _is_same(servers, "other.x")
         await client.query("CREATE TEMPORARY TABLE same.lasting (v TEXT)")
-        answer = await client.execute(statement)
-        error: ServerError = parse_error(answer[-1])
+        response = await client.execute(statement)
+        error: ServerError = parse_error(response[-1])
         assert error.errno == REFUSED
 
 
-async def test_copy_of_what_is_no_temporary_table_gets_the_servers_own_answer(servers: Pair) -> None:
+async def test_copy_of_what_is_no_temporary_table_gets_the_servers_own_response(servers: Pair) -> None:
     def work(proxy: Cluster) -> None:
         connection = _session(proxy)
         for statement, errno in (

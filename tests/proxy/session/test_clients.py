@@ -289,21 +289,25 @@ async def test_change_user_relays_the_login(servers: Pair, capabilities: int, le
     async with cluster(servers, leads=leads) as proxy, raw_client(proxy, capabilities) as client:
         await client.query("SET @a = 1, time_zone = '+09:00'")
         command = ChangeUser(
-            user=b"nopassword", answer=b"", database=b"demo", collation=45, plugin=b"mysql_native_password"
+            user=b"nopassword",
+            auth_response=b"",
+            database=b"demo",
+            collation=45,
+            plugin=b"mysql_native_password",
         )
         await client.send(command.build())
-        answer = await client.packets.read()
-        if answer[0] == 0xFE:
+        response = await client.packets.read()
+        if response[0] == 0xFE:
             await client.packets.write(b"")
-            answer = await client.packets.read()
-        assert answer[0] == 0, answer
+            response = await client.packets.read()
+        assert response[0] == 0, response
         packets = await client.query("SELECT CONCAT(CURRENT_USER(), @@time_zone)")
         assert b"nopassword@%SYSTEM" in b"".join(packets)
         packets = await client.query("SELECT CONCAT(CURRENT_USER(), @@time_zone) FOR UPDATE")
         assert b"nopassword@%SYSTEM" in b"".join(packets)
 
 
-async def test_simple_commands_are_answered(servers: Pair) -> None:
+async def test_simple_commands_get_responses(servers: Pair) -> None:
     async with cluster(servers) as proxy, raw_client(proxy, OLD_CLIENT) as client:
         (ok,) = await client.command(bytes((Command.PING,)))
         assert parse_ok(ok, client.connection.capabilities).status == 2
@@ -389,7 +393,7 @@ async def test_ok_packets_are_the_servers_own_to_the_byte(servers: Pair, leads: 
         "DO 1",
     )
 
-    async def answers(connection: Connection) -> list[list[bytes]]:
+    async def responses(connection: Connection) -> list[list[bytes]]:
         client = RawClient(connection)
         return [await client.query(sql) for sql in statements]
 
@@ -400,19 +404,19 @@ async def test_ok_packets_are_the_servers_own_to_the_byte(servers: Pair, leads: 
             cluster(servers, leads=leads) as proxy,
             raw_client(proxy, capabilities) as client,
         ):
-            assert await answers(client.connection) == await answers(direct)
+            assert await responses(client.connection) == await responses(direct)
 
 
-async def test_pipelined_queries_are_answered_in_order(servers: Pair) -> None:
+async def test_pipelined_queries_get_responses_in_order(servers: Pair) -> None:
     async with cluster(servers) as proxy, raw_client(proxy) as client:
         statements = ["SELECT 10", "UPDATE t SET v = 'one' WHERE id = 1", "SELECT 20", "SELECT 30 FOR UPDATE"]
         for sql in statements * 10:
             await client.send(b"\x03" + sql.encode())
         for _ in range(10):
-            assert b"\x0210" in await client.answer(Command.QUERY)
-            assert len(await client.answer(Command.QUERY)) == 1
-            assert b"\x0220" in await client.answer(Command.QUERY)
-            assert b"\x0230" in await client.answer(Command.QUERY)
+            assert b"\x0210" in await client.read_response(Command.QUERY)
+            assert len(await client.read_response(Command.QUERY)) == 1
+            assert b"\x0220" in await client.read_response(Command.QUERY)
+            assert b"\x0230" in await client.read_response(Command.QUERY)
 
 
 async def test_node_account_cannot_log_in(servers: Pair) -> None:
@@ -433,11 +437,11 @@ async def test_client_that_asks_for_tls_is_told(servers: Pair) -> None:
             await stream.receive_some()
             flags = int(Capability.PROTOCOL_41 | Capability.SSL | Capability.SECURE_CONNECTION)
             await stream.send_all(b"\x20\0\0\1" + flags.to_bytes(4, "little") + bytes(28))
-            answer = b""
+            response = b""
             with trio.fail_after(60):
                 while data := await stream.receive_some():
-                    answer += data
-        assert b"TLS" in answer
+                    response += data
+        assert b"TLS" in response
 
 
 async def _connection_counts(pair: Pair) -> Any:

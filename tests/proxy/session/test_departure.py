@@ -85,7 +85,7 @@ async def _outcome(servers: Pair, port: int, hold: str, sql: str, way: str) -> o
                 await client.send(b"\1")
             if "half" in way:
                 await stream.send_eof()
-                heard = (await client.answer(Command.QUERY))[-1][:3]
+                heard = (await client.read_response(Command.QUERY))[-1][:3]
         if hold == WRITES or "quit" in way:
             await _until_running(holder, table, count=1, ms=2200)
             await holder.query("BEGIN")

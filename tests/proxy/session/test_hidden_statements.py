@@ -59,7 +59,7 @@ def accounts(servers: Pair) -> Iterator[None]:
     yield
     # The replica has not got all of its rows.
     servers.primary.execute("DROP TABLE demo.hidden")
-    # How MariaDB answers who has no account depends on those that there are.
+    # How MariaDB responds to a user without an account depends on those that there are.
     servers.primary.execute(f"DROP USER hidden_node@localhost, {', '.join(MADE_HERE)}")
     servers.catch_up()
 

@@ -299,7 +299,7 @@ async def test_kill_behind_other_statements_or_before_refused_ones_is_refused(
         await proxy.run(use)
 
 
-async def test_kill_before_other_statements_is_carried_out_and_answered_as_by_mariadb(
+async def test_kill_before_other_statements_is_carried_out_and_gets_the_response_of_mariadb(
     servers: Pair,
 ) -> None:
     async with cluster(servers) as proxy, _clients(proxy, "app") as (victim,):

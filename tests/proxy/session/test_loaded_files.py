@@ -14,7 +14,7 @@ from tests.support.waiting import until
 pytestmark = pytest.mark.mariadb
 
 POLL_SECONDS = 0.15
-"""InnoDB answers from a cache to who asks more often."""
+"""InnoDB responds from a cache to who asks more often."""
 LOADING = (
     "SELECT trx_mysql_thread_id FROM information_schema.INNODB_TRX "
     "WHERE trx_state = 'LOCK WAIT' AND trx_query LIKE 'LOAD DATA%'"

@@ -335,7 +335,7 @@ async def test_leader_lost_in_the_middle_has_not_carried_it_out(allowing: Pair, 
         await client.packets.send_raw(wire[:middle])
         proxy.leader_streams[-1].close()
         await client.packets.send_raw(wire[middle:])
-        [packet] = await client.answer(Command.QUERY)
+        [packet] = await client.read_response(Command.QUERY)
         error = parse_error(packet)
         assert (error.errno, error.sqlstate) == (1213, "40001")
         assert "was not executed" in error.message
@@ -365,7 +365,7 @@ async def test_execution_whose_long_data_went_with_the_leader_fails(allowing: Pa
         statement = await client.prepare("INSERT INTO long_ones (v) VALUES (?)")
         head = bytes((Command.STMT_SEND_LONG_DATA,)) + statement.to_bytes(4, "little") + b"\0\0"
         await client.send(head + b"x" * size)
-        # A ping is answered behind it.
+        # A ping gets its response behind it.
         await client.command(bytes((Command.PING,)))
         proxy.change(term=2)
         assert (await error_of(client, execution(statement, [b""])[:-1]))[0] == 1158
@@ -375,7 +375,9 @@ async def test_execution_whose_long_data_went_with_the_leader_fails(allowing: Pa
         assert await stored(client) == [told(b"again")]
 
 
-async def test_without_a_leader_the_answer_comes_behind_the_command(allowing: Pair, long_bytes: int) -> None:
+async def test_without_a_leader_the_response_comes_behind_the_command(
+    allowing: Pair, long_bytes: int
+) -> None:
     limits = SessionLimits(leader_seconds=0.1, replica_seconds=20)
     async with client_of(allowing, limits=limits) as (proxy, client):
         proxy.change(writable=False)
@@ -410,8 +412,8 @@ async def load(client: RawClient, lines: bytes, part: int) -> bytes | None:
     for start in range(0, len(lines), part):
         await client.packets.write(lines[start : start + part])
     await client.packets.write(b"")
-    answer = await client.packets.read()
-    return answer if answer[0] == 0xFF else None
+    response = await client.packets.read()
+    return response if response[0] == 0xFF else None
 
 
 async def test_rest_of_a_file_is_never_taken_for_commands(allowing: Pair) -> None:
@@ -473,7 +475,7 @@ async def test_command_killed_while_it_is_received_is_not_carried_out_and_the_se
             await killer.query(f"KILL QUERY {id}")
             assert killer.tracker.error is None
             await client.packets.send_raw(rest)
-            [packet] = await client.answer(payload[0])
+            [packet] = await client.read_response(payload[0])
         assert parse_error(packet).errno == 1317
         assert await stored(client) == []
         [*_, row, _] = await client.query("SELECT CONCAT(@kept, @@group_concat_max_len)")
@@ -501,7 +503,7 @@ async def test_command_killed_in_a_transaction_while_it_is_received_is_interrupt
                 await client.packets.send_raw(rest)
                 rest = b""
                 await trio.sleep(0.01)
-            packets = await client.answer(Command.QUERY)
+            packets = await client.read_response(Command.QUERY)
         assert packets[0][:1] == b"\xff" or packets[-2][:2] == b"\x011"
         assert killer.tracker.error is None
         await client.query("COMMIT")
@@ -627,7 +629,7 @@ async def test_call_that_is_cut_short_leaves_no_intent_mark(
                     if end == "kill":
                         await other.query(f"KILL QUERY {id}")
                         await client.packets.send_raw(rest)
-                        assert parse_error((await client.answer(Command.QUERY))[0]).errno == 1317
+                        assert parse_error((await client.read_response(Command.QUERY))[0]).errno == 1317
                     else:
                         await client.packets.aclose_forcefully()
         await until(lambda: len(proxy.intents) >= 2)
@@ -642,7 +644,7 @@ async def test_call_whose_last_byte_was_sent_keeps_its_intent_mark(allowing: Pai
         running = "SELECT id FROM information_schema.processlist WHERE state = 'User sleep'"
         found = await until(lambda: allowing.primary.execute(running))
         proxy.leader_streams[-1].close()
-        [packet] = await client.answer(Command.QUERY)
+        [packet] = await client.read_response(Command.QUERY)
         assert (parse_error(packet).errno, parse_error(packet).sqlstate) == (1180, "HY000")
         assert [what for what, _ in proxy.intents] == ["begin", "unknown"]
     allowing.primary.execute(f"KILL {found[0][0]}")
@@ -656,13 +658,13 @@ async def test_leader_that_goes_waits_until_it_was_asked_what_a_long_command_has
         uploads, read = [], UserVariableReads._read
 
         async def reading(self: UserVariableReads, *, may_clear_warnings: bool) -> None:
-            uploads.append(await proxy.listener.answer("uploads", {}))
+            uploads.append(await proxy.listener.respond("uploads", {}))
             await read(self, may_clear_warnings=may_clear_warnings)
 
         monkeypatch.setattr(UserVariableReads, "_read", reading)
         await client.command(insert(long_bytes)[0])
-        # The answer comes before the look has ended.
+        # The response comes before the look has ended.
         with trio.fail_after(60):
-            while await proxy.listener.answer("uploads", {}):
+            while await proxy.listener.respond("uploads", {}):
                 await trio.sleep(0.005)
         assert uploads == [1]

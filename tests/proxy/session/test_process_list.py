@@ -210,8 +210,8 @@ async def test_statement_beside_any_server_is_in_the_list_and_ends_by_its_id(ser
             await proxy.run(listed)
             statement = await client.prepare(FOUND.replace("User sleep'", "User sleep' AND p.ID > ?"))
             for id in (reader.thread_id(), writer.thread_id()):
-                answer = await client.execute(statement, [b"0"])
-                assert texts[reader if id == reader.thread_id() else writer].encode() in b"".join(answer)
+                response = await client.execute(statement, [b"0"])
+                assert texts[reader if id == reader.thread_id() else writer].encode() in b"".join(response)
                 await proxy.run(rows, watcher, f"KILL QUERY {id}")
         for connection in (reader, writer, watcher):
             connection.close()
@@ -234,7 +234,7 @@ async def test_numbers_in_the_list_have_the_types_that_mariadb_gives_them(server
 
 
 @pytest.mark.mariadb
-async def test_list_without_a_node_that_does_not_answer_has_a_warning(servers: Pair) -> None:
+async def test_list_without_a_node_that_does_not_respond_has_a_warning(servers: Pair) -> None:
     async with cluster(servers) as proxy:
         proxy.silent = ["node-7"]
 

@@ -59,7 +59,7 @@ LIVING = (
 """They leave something that lives on a connection, which then stays."""
 
 
-async def _answer(connection: Connection, sql: str) -> object:
+async def _response(connection: Connection, sql: str) -> object:
     try:
         result = await connection.query(sql)
     except ServerError as error:
@@ -68,7 +68,7 @@ async def _answer(connection: Connection, sql: str) -> object:
 
 
 @pytest.mark.mariadb
-async def test_sessions_with_any_state_get_a_plain_servers_answers(
+async def test_sessions_with_any_state_get_a_plain_servers_responses(
     servers: Pair, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(held_connections, "MIN_IDLE_SECONDS", 0.0)
@@ -111,8 +111,8 @@ async def test_sessions_with_any_state_get_a_plain_servers_answers(
                             await trio.sleep(0.03)  # time to be idle
                             done.append("")
                         done.append(text.format(*values))
-                        answers = [await _answer(each, done[-1]) for each in (proxied, plain)]
-                        assert answers[0] == answers[1], done[-9:]
+                        responses = [await _response(each, done[-1]) for each in (proxied, plain)]
+                        assert responses[0] == responses[1], done[-9:]
 
         with trio.fail_after(540):
             async with trio.open_nursery() as nursery:
@@ -189,7 +189,7 @@ HIDDEN = {
 async def test_state_that_a_stored_program_has_left_is_restored_or_keeps_the_connection(
     servers: Pair, monkeypatch: pytest.MonkeyPatch, what: str, way: str
 ) -> None:
-    statement, question, is_released = HIDDEN[what]
+    statement, query, is_released = HIDDEN[what]
     monkeypatch.setattr(held_connections, "MIN_IDLE_SECONDS", 0.0)
     monkeypatch.setattr(held_connections, "STEP_SECONDS", 0.01)
     decided = _note_decisions(monkeypatch)
@@ -204,7 +204,7 @@ async def test_state_that_a_stored_program_has_left_is_restored_or_keeps_the_con
     )
     async with cluster(servers, server_connections=NOT_EVEN_ONE) as proxy:
         with await proxy.run(lambda: proxy.connect(port=servers.primary.port)) as plain:
-            expected = [await proxy.run(rows, plain, sql) for sql in (way, question)][-1]
+            expected = [await proxy.run(rows, plain, sql) for sql in (way, query)][-1]
         for _ in range(2):  # the second time the relay carries the statement
             with await proxy.run(proxy.connect) as connection:
                 await proxy.run(rows, connection, "SELECT 1 FOR UPDATE")
@@ -212,7 +212,7 @@ async def test_state_that_a_stored_program_has_left_is_restored_or_keeps_the_con
                 [session] = [row for row in await proxy.sessions() if POOLED not in row]
                 assert (not session["Leader_id"]) is is_released
                 assert await proxy.run(rows, connection, "SHOW WARNINGS") == []
-                assert await proxy.run(rows, connection, question) == expected
+                assert await proxy.run(rows, connection, query) == expected
             await until(lambda: not proxy.listener.statistics.sessions)
 
 
@@ -241,7 +241,7 @@ async def _until_decided(decided: list[float], command: Awaitable[object]) -> No
 async def test_sequence_that_is_newer_than_the_list_keeps_its_lastval(
     servers: Pair, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A column's default uses it, among many, and the question for it leaves no metadata lock."""
+    """A column's default uses it, among many, and the query for it leaves no metadata lock."""
     monkeypatch.setattr(held_connections, "MIN_IDLE_SECONDS", 0.0)
     decided = _note_decisions(monkeypatch)
 

@@ -276,14 +276,14 @@ _CURSORS: tuple[tuple[str, list[bytes]], ...] = (
 async def _prepared(client: RawClient, sql: str, values: Sequence[bytes], *, cursor: bool) -> list[bytes]:
     """All packets of a statement's life; the first without the statement's id, which may be another."""
     await client.send(bytes((Command.STMT_PREPARE,)) + sql.encode())
-    first, *packets = await client.answer(Command.STMT_PREPARE)
+    first, *packets = await client.read_response(Command.STMT_PREPARE)
     if first[0] == 0xFF:
         return [first]
     statement = int.from_bytes(first[1:5], "little")
     packets.append(first[5:])
     packets += await client.execute(statement, values, flags=1 if cursor else 0)
     for most in (2, 100) if cursor else ():
-        # Where there is no cursor, the answer names the statement by the server's own id.
+        # Where there is no cursor, the response names the statement by the server's own id.
         fetched = await client.command(struct.pack("<BII", Command.STMT_FETCH, statement, most))
         packets += [packet for packet in fetched if packet[0] != 0xFF]
     packets += await client.execute(statement, values, types=False)

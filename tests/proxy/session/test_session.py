@@ -205,7 +205,7 @@ async def test_schema_made_through_the_proxy_is_used_at_once(servers: Pair) -> N
 
 @pytest.mark.parametrize("repeated", [False, True])
 @pytest.mark.parametrize(
-    ("text", "question", "answer"),
+    ("text", "query", "response"),
     [
         ("SET time_zone = '+01:00'; SELECT nosuch", "SELECT @@time_zone", "+01:00"),
         ("SET lc_time_names = 'de_DE'; SET nosuch = 1", "SELECT DAYNAME('2024-01-01')", "Montag"),
@@ -215,7 +215,7 @@ async def test_schema_made_through_the_proxy_is_used_at_once(servers: Pair) -> N
     ],
 )
 async def test_text_that_fails_in_the_middle_has_done_what_stands_before(
-    servers: Pair, text: str, question: str, answer: object, repeated: bool
+    servers: Pair, text: str, query: str, response: object, repeated: bool
 ) -> None:
     async with cluster(servers) as proxy:
 
@@ -229,7 +229,7 @@ async def test_text_that_fails_in_the_middle_has_done_what_stands_before(
                     rows(connection, "SELECT 1")
                 with pytest.raises(pymysql.err.MySQLError):
                     rows(connection, text)
-                assert rows(connection, question) == [(answer,)]
+                assert rows(connection, query) == [(response,)]
                 connection.rollback()
 
         await proxy.run(client)

@@ -74,7 +74,7 @@ OBSERVATIONS = (
     "HANDLER left_open READ FIRST",
     "XA END 'left'",
     "UPDATE t SET v = v",
-    # The leader's connection answers from here on.
+    # The leader's connection responds from here on.
     "BEGIN",
     "SHOW PROFILES",
     "SHOW GRANTS",

@@ -107,7 +107,7 @@ async def test_role_of_the_next_user_is_its_own(servers: Pair) -> None:
     )
     servers.catch_up()
     next_user = ChangeUser(
-        user=b"nopassword", answer=b"", database=b"demo", collation=45, plugin=b"mysql_native_password"
+        user=b"nopassword", auth_response=b"", database=b"demo", collation=45, plugin=b"mysql_native_password"
     )
     async with cluster(servers) as proxy, raw_client(proxy) as client:
         await client.query("EXECUTE IMMEDIATE 'SET ROLE reader'")

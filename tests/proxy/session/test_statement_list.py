@@ -157,6 +157,6 @@ async def test_heavy_commit_has_its_true_author_or_none(servers):
     async with cluster(servers) as proxy:
         for statements, text in [*expected.items()] * 2:
             user, sequence = await proxy.run(commit, statements)
-            entries = msgspec.msgpack.decode(await proxy.listener.answer("statements", {}), type=list[Entry])
+            entries = msgspec.msgpack.decode(await proxy.listener.respond("statements", {}), type=list[Entry])
             author = author_of(entries, sequence)
             assert (author and (author.user, author.text)) == (text and (user, text)), statements

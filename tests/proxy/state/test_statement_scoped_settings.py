@@ -80,11 +80,11 @@ async def test_prepared_statement_s_settings_end_with_it(servers: Pair) -> None:
     async with cluster(servers) as proxy, raw_client(proxy) as client:
         statement = await client.prepare("SET STATEMENT sql_mode = 'ANSI_QUOTES' FOR DO 1")
         assert (await client.execute(statement))[-1][0] == 0
-        answer = await client.query("SELECT CONCAT(IF(@@sql_mode LIKE '%ANSI%', 'passing', 'its own'))")
-        assert any(b"its own" in packet for packet in answer)
+        response = await client.query("SELECT CONCAT(IF(@@sql_mode LIKE '%ANSI%', 'passing', 'its own'))")
+        assert any(b"its own" in packet for packet in response)
 
 
-async def test_questions_of_the_proxy_s_own_leave_the_sql_mode_alone(servers: Pair) -> None:
+async def test_queries_of_the_proxy_s_own_leave_the_sql_mode_alone(servers: Pair) -> None:
     def client(proxy: Cluster) -> None:
         with proxy.connect() as connection:
             rows(connection, "CREATE OR REPLACE TABLE passing (i INT)")
@@ -115,7 +115,7 @@ async def test_what_a_procedure_sets_holds_on_the_next_leader_and_what_passes_do
         with proxy.connect(autocommit=True) as connection:
             rows(connection, "CALL sets()")
             for term in (2, 3):
-                connection.ping()  # what a procedure has set is read behind its answer
+                connection.ping()  # what a procedure has set is read behind its response
                 trio.from_thread.run_sync(functools.partial(proxy.change, term=term))
                 assert rows(connection, asked) == [(5, "Montag", Decimal("0.33"), 0, 1)]
 
@@ -146,7 +146,7 @@ async def test_checks_that_a_procedure_switches_hold_on_the_next_leader(servers:
             ):
                 for sql in statements:
                     rows(connection, sql)
-                connection.ping()  # what a procedure has set is read behind its answer
+                connection.ping()  # what a procedure has set is read behind its response
                 trio.from_thread.run_sync(functools.partial(proxy.change, term=term))
                 for where in ("", " FOR UPDATE"):
                     assert rows(connection, asked + where) == [(checks, 1, checks, 70 + checks)]

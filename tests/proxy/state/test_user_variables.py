@@ -114,7 +114,7 @@ def test_value_as_a_literal(
     assert _value(type, value, collation, flags) == literal
 
 
-def test_value_over_the_bound_is_none_and_another_querys_answer_is_refused() -> None:
+def test_value_over_the_bound_is_none_and_another_querys_response_is_refused() -> None:
     columns = [Column(name=b"", type=int(ColumnType.VAR_STRING))] * 5
     row = [b"1", b"0", None, b"x" * (SHORT_BYTES + 1), b"latin1_bin"]
     assert read_values(["A"], columns, row) == [None]

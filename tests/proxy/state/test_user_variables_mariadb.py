@@ -281,7 +281,7 @@ async def test_row_count_inside_a_text_is_that_of_the_statement_before_it(server
         connection.close()
 
 
-QUESTIONS = (
+QUERIES = (
     "SELECT ROW_COUNT()",
     "SELECT FOUND_ROWS(), ROW_COUNT() + 0, 'FOUND_ROWS()'",
     "SHOW WARNINGS",
@@ -329,7 +329,7 @@ async def test_reading_them_shows_nowhere(servers: Pair) -> None:
         "BEGIN INSERT INTO numbers (v) VALUES ('w'); RETURN x; END",
     )
 
-    def ask(connect: Any, statements: tuple[str, ...], question: str) -> Any:
+    def ask(connect: Any, statements: tuple[str, ...], query: str) -> Any:
         if any(word in statement for statement in statements for word in ("INSERT", "UPDATE numbers")):
             servers.primary.execute("USE demo", *reset)
         connection = connect()
@@ -341,15 +341,15 @@ async def test_reading_them_shows_nowhere(servers: Pair) -> None:
                 # Some fail, and are asked about too.
                 with contextlib.suppress(pymysql.err.MySQLError):
                     rows(connection, statement)
-            if question.startswith("INSERT"):
-                rows(connection, question)
+            if query.startswith("INSERT"):
+                rows(connection, query)
                 found = rows(connection, "SELECT a FROM asked FOR UPDATE")
                 rows(connection, "ROLLBACK")
                 rows(connection, "DELETE FROM asked")
                 rows(connection, "COMMIT")
                 return found
             with connection.cursor() as cursor:
-                cursor.execute(question)
+                cursor.execute(query)
                 fields = [(f.name, f.type_code, f.flags) for f in cursor._result.fields]
                 return fields, cursor.fetchall()
         finally:
@@ -365,10 +365,10 @@ async def test_reading_them_shows_nowhere(servers: Pair) -> None:
             return pymysql.connect(host="127.0.0.1", port=port, autocommit=None, **options)
 
         for statements in ASKED_ABOUT:
-            for question in QUESTIONS:
-                expected = await proxy.run(ask, direct, statements, question)
-                found = await proxy.run(ask, proxy.connect, statements, question)
-                assert found == expected, (statements, question)
+            for query in QUERIES:
+                expected = await proxy.run(ask, direct, statements, query)
+                found = await proxy.run(ask, proxy.connect, statements, query)
+                assert found == expected, (statements, query)
 
 
 async def test_get_diagnostics_tells_the_row_count_of_the_clients_statement(servers: Pair) -> None:
@@ -380,14 +380,14 @@ async def test_get_diagnostics_tells_the_row_count_of_the_clients_statement(serv
         connection.close()
 
 
-async def test_prepared_question_about_the_rows_found(servers: Pair) -> None:
+async def test_prepared_query_about_the_rows_found(servers: Pair) -> None:
     async with cluster(servers) as proxy, raw_client(proxy) as client:
         number = await client.prepare("SELECT CONCAT(FOUND_ROWS(), ' ', ROW_COUNT())")
 
         async def ask() -> bytes:
             # Text's length, and before that the packet's kind and the row's NULLs.
-            answer = await client.execute(number)
-            return next(payload[3:] for payload in answer if payload[:2] == b"\0\0" and b" " in payload)
+            response = await client.execute(number)
+            return next(payload[3:] for payload in response if payload[:2] == b"\0\0" and b" " in payload)
 
         await client.query("SELECT SQL_CALC_FOUND_ROWS @a := id FROM t LIMIT 1")
         assert await ask() == b"3 -1"
@@ -401,21 +401,21 @@ async def test_sessions_without_variables_ask_nothing_more(servers: Pair) -> Non
     async with cluster(servers) as proxy:
         connection = await proxy.run(proxy.connect)
 
-        def questions() -> int:
+        def queries() -> int:
             return int(rows(connection, "SHOW SESSION STATUS LIKE 'Questions'")[0][1])
 
         def use() -> None:
             rows(connection, "SET @a = 1 + 1")
             rows(connection, "SELECT @a FOR UPDATE")
-            before = questions()
+            before = queries()
             for _ in range(5):
                 rows(connection, "UPDATE t SET v = 'one' WHERE id = 1")
                 rows(connection, "SELECT @a FOR UPDATE")
                 rows(connection, "SELECT * FROM t WHERE id = @a")
                 rows(connection, "SET @b = 7")
-            assert questions() == before + 21
+            assert queries() == before + 21
             rows(connection, "SET @a = @a + 1")
-            assert questions() == before + 24
+            assert queries() == before + 24
 
         await proxy.run(use)
         connection.close()

@@ -100,7 +100,7 @@ async def test_fact_05_capture_is_told_from_an_earlier_one_by_its_connection_id(
         assert ids[0] != ids[1]
 
 
-async def test_fact_06_commits_wait_while_no_capture_is_connected_and_are_answered_after(
+async def test_fact_06_commits_wait_while_no_capture_is_connected_and_get_responses_after(
     server: ScratchMariaDB, start: Gtid
 ) -> None:
     log = MemoryLog(term=TERM)

@@ -48,7 +48,7 @@ def start(server: ScratchMariaDB) -> Gtid:
     return position(server)
 
 
-async def test_commit_is_neither_visible_nor_answered_before_the_log_has_it(
+async def test_commit_is_neither_visible_nor_acknowledged_before_the_log_has_it(
     server: ScratchMariaDB, start: Gtid
 ) -> None:
     log = MemoryLog(term=TERM)

@@ -24,19 +24,19 @@ ASKED = [
 ]
 
 
-def questions() -> ReplicaQueries:
+def queries() -> ReplicaQueries:
     return ReplicaQueries(server_id=99, version="10.6.0-MariaDB")
 
 
 def rows(statement: str) -> list[tuple[bytes | None, ...]]:
-    payloads = questions().answer(statement, CAPABILITIES)
+    payloads = queries().respond(statement, CAPABILITIES)
     columns = payloads[0][0]
     return [parse_text_row(payload, columns) for payload in payloads[columns + 2 : -1]]
 
 
 @pytest.mark.parametrize("statement", ASKED)
-def test_everything_that_a_replica_asks_is_answered(statement: str) -> None:
-    assert questions().answer(statement, CAPABILITIES)
+def test_everything_that_a_replica_asks_gets_a_response(statement: str) -> None:
+    assert queries().respond(statement, CAPABILITIES)
 
 
 @pytest.mark.parametrize(
@@ -49,38 +49,38 @@ def test_everything_that_a_replica_asks_is_answered(statement: str) -> None:
         ("select  version()", (b"10.6.0-MariaDB",)),
     ],
 )
-def test_answer_has_the_value(statement: str, expected: tuple[bytes, ...]) -> None:
+def test_response_has_the_value(statement: str, expected: tuple[bytes, ...]) -> None:
     assert rows(statement) == [expected]
 
 
-def test_fact_02_semi_sync_question_is_answered_without_any_row() -> None:
+def test_fact_02_semi_sync_query_gets_a_response_without_any_row() -> None:
     assert rows("SHOW VARIABLES LIKE 'rpl_semi_sync_master_enabled'") == []
 
 
 def test_what_a_replica_sets_is_remembered() -> None:
-    asked = questions()
+    asked = queries()
     for statement in ASKED:
-        asked.answer(statement, CAPABILITIES)
+        asked.respond(statement, CAPABILITIES)
     assert asked.position == "0-7-42"
     assert asked.heartbeat_seconds == pytest.approx(30.000001024)
 
 
 @pytest.mark.parametrize("value", ["0", "-1", "x", "1.5"])
 def test_heartbeat_period_of_nothing_is_none(value: str) -> None:
-    asked = questions()
-    asked.answer(f"SET @master_heartbeat_period={value}", CAPABILITIES)
+    asked = queries()
+    asked.respond(f"SET @master_heartbeat_period={value}", CAPABILITIES)
     assert asked.heartbeat_seconds is None
 
 
 @pytest.mark.parametrize("statement", ["SELECT * FROM mysql.user", "DROP TABLE a", "", "SHOW TABLES"])
 def test_statement_that_no_replica_sends_is_refused(statement: str) -> None:
     with pytest.raises(ServerError, match="runs no statements"):
-        questions().answer(statement, CAPABILITIES)
+        queries().respond(statement, CAPABILITIES)
 
 
 @given(st.text(max_size=60))
-def test_any_text_is_answered_or_refused(statement: str) -> None:
+def test_any_text_gets_a_response_or_is_refused(statement: str) -> None:
     try:
-        questions().answer(statement, CAPABILITIES)
+        queries().respond(statement, CAPABILITIES)
     except ServerError as error:
         assert error.errno == 1064  # noqa: PT017

@@ -57,10 +57,10 @@ async def test_nothing_is_said_before_the_term_is_over() -> None:
     log = MemoryLog()
     append_group(log, 1, thread=30)
     log.commit()
-    answers = []
+    responses = []
 
     async def wait() -> None:
-        answers.append(await ask(log, thread=30))
+        responses.append(await ask(log, thread=30))
 
     async with trio.open_nursery() as nursery:
         nursery.start_soon(wait)
@@ -70,9 +70,9 @@ async def test_nothing_is_said_before_the_term_is_over() -> None:
         log.append(b"", term=8, kind=NOOP)
         log.commit(2)
         await trio.testing.wait_all_tasks_blocked()
-        assert not answers
+        assert not responses
         log.commit()
-    assert answers == [[1, 2]]
+    assert responses == [[1, 2]]
 
 
 @pytest.mark.parametrize("size", [MAX_EVENTS + 1, 5 << 20])

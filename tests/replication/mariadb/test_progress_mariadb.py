@@ -31,7 +31,7 @@ from wolfscale.replication.mariadb.watchdog import NoProgress, Progress
 pytestmark = pytest.mark.mariadb
 
 SECONDS = 1.0
-"""A primary is judged after twice as long, and has half of it to answer a question."""
+"""A primary is judged after twice as long, and has half of it to respond to a query."""
 TERM = 5
 LARGE_ROW = "INSERT INTO app.t VALUES (REPEAT('x', 6000))"
 """The row fits into its table's file and the binlog cache, but not into the binlog's last block."""
@@ -113,7 +113,7 @@ async def test_statement_about_many_accounts_keeps_writers_waiting_and_is_no_fai
 
 
 @pytest.mark.parametrize("locked", [False, True], ids=["free", "locked"])
-async def test_primary_that_does_not_answer_makes_no_progress_whatever_locks_there_are(locked: bool) -> None:
+async def test_primary_that_does_not_respond_makes_no_progress_whatever_locks_there_are(locked: bool) -> None:
     with pytest.raises(BaseExceptionGroup) as raised:
         await _stop_watched_primary(locked=locked)
     assert raised.value.split(NoProgress)[1] is None
@@ -122,20 +122,20 @@ async def test_primary_that_does_not_answer_makes_no_progress_whatever_locks_the
 async def test_silent_primary_is_spared_marker_rows_only_while_no_session_runs_anything(monkeypatch) -> None:
     monkeypatch.setattr(watchdog, "POLLS_PER_MARKER", 2)
     async with watched_primary() as (node, primary, _, nursery), await _stranger(node, primary) as client:
-        sessions, answers = node.database.sessions, []
+        sessions, responses = node.database.sessions, []
         are_idle = sessions.are_idle
 
         async def noting() -> bool:
-            answers.append((await are_idle(), primary.capture.captured))
-            return answers[-1][0]
+            responses.append((await are_idle(), primary.capture.captured))
+            return responses[-1][0]
 
         monkeypatch.setattr(sessions, "are_idle", noting)
-        await until(lambda: sum(idle for idle, _ in answers) >= 2)
+        await until(lambda: sum(idle for idle, _ in responses) >= 2)
         # Of two looks, one has written a row.
-        assert answers[-1][1].sequence - answers[-2][1].sequence == 1
+        assert responses[-1][1].sequence - responses[-2][1].sequence == 1
         nursery.start_soon(_run, client, "SELECT SLEEP(600)")
-        await until(lambda: not any(idle for idle, _ in answers[-2:]))
-        assert answers[-1][1].sequence - answers[-2][1].sequence == 2
+        await until(lambda: not any(idle for idle, _ in responses[-2:]))
+        assert responses[-1][1].sequence - responses[-2][1].sequence == 2
 
 
 @pytest.mark.faults

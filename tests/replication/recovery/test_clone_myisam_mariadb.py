@@ -43,6 +43,6 @@ async def test_clone_of_a_primary_has_all_rows_of_a_myisam_table() -> None:
                 async with replicating(recipient):
                     await recipient.catch_up()
                     for table in ("app.plain", "app.old"):
-                        question = f"SELECT * FROM {table} ORDER BY writer, number"
-                        copied = (await recipient.database.query(question)).rows
-                        assert copied == (await donor.database.query(question)).rows, table
+                        query = f"SELECT * FROM {table} ORDER BY writer, number"
+                        copied = (await recipient.database.query(query)).rows
+                        assert copied == (await donor.database.query(query)).rows, table

@@ -23,7 +23,7 @@ from wolfscale.replication.recovery.settler import Settler, primary_position, re
 
 
 class FakeDatabase:
-    """Answers positions and notes what is asked of it, in order."""
+    """Reports positions and notes what is asked of it, in order."""
 
     def __init__(self) -> None:
         self.data_directory = Path("/nowhere")

@@ -61,7 +61,7 @@ class Bystanders(Workload):
         _visit(client, reports=chance.random() < 0.3)
 
     async def check_beside_heavy_work(self) -> None:
-        """Check that a follower answers the bystander itself while it cannot apply each kind of work.
+        """Check that a follower serves the bystander itself while it cannot apply each kind of work.
 
         Such a read has not waited for the work. No other workload may run: their account statements
         rightly hold all reads, and their reads would be counted as the bystander's.
@@ -76,12 +76,12 @@ class Bystanders(Workload):
                 voters = [n for n in self._shape.servers if n not in (leader, self._shape.learner)]
                 follower = self._chance.choice(voters)
                 self.stage.timeline.tell(self.name, f"node-{follower} is kept from applying {name}")
-                if await self._is_answered_beside(statements, leader, follower):
+                if await self._gets_response_beside(statements, leader, follower):
                     break
             else:
                 self.stage.timeline.problem(f"a read of another table waits for {name} on node-{follower}")
 
-    async def _is_answered_beside(self, statements: list[str], leader: int, follower: int) -> bool:
+    async def _gets_response_beside(self, statements: list[str], leader: int, follower: int) -> bool:
         cluster, is_local = self._cluster, partial(in_thread, self._is_local, follower)
         with closing(await cluster.admin(follower)) as brake, await in_thread(self._connect, leader) as job:
             await until(is_local, f"node-{follower} to answer a read")
@@ -95,13 +95,13 @@ class Bystanders(Workload):
                 else:
                     await cluster.run_on(leader, [sql], self.DATABASE)
             for _ in range(READS_A_HOLD):
-                if is_answered := await is_local():
+                if has_response := await is_local():
                     break
                 await trio.sleep(0.1)
             for number in self._shape.entrances:
                 with await in_thread(self._connect, number) as client:
                     await in_thread(partial(_visit, client, reports=True))
-            return is_answered
+            return has_response
 
     def _is_local(self, number: int) -> bool:
         with self._connect(number) as client:

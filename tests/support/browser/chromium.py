@@ -44,9 +44,9 @@ _FLAGS = (
     "--force-color-profile=srgb",
     "--font-render-hinting=none",
 )
-# Chromium takes its commands from descriptor 3 and answers on 4; ours must be out of the way of both.
+# Chromium takes its commands from descriptor 3 and responds on 4; ours must be out of the way of both.
 _LOWEST_DESCRIPTOR = 10
-_PIPES = 'exec "$@" 3<&{commands} 4>&{answers}'
+_PIPES = 'exec "$@" 3<&{commands} 4>&{responses}'
 
 
 def find_chromium() -> str | None:
@@ -60,13 +60,13 @@ class Chromium:
     def __init__(self, binary: str) -> None:
         self._directory = Path(tempfile.mkdtemp(prefix="wolfscale-chromium-"))
         commands_in, self._commands = _pipe()
-        self._answers, answers_out = _pipe()
+        self._responses, responses_out = _pipe()
         with (self._directory / "log").open("wb") as log:
             self._process = subprocess.Popen(
                 [
                     "bash",
                     "-c",
-                    _PIPES.format(commands=commands_in, answers=answers_out),
+                    _PIPES.format(commands=commands_in, responses=responses_out),
                     "chromium",
                     binary,
                     *_FLAGS,
@@ -75,19 +75,19 @@ class Chromium:
                 stdin=subprocess.DEVNULL,
                 stdout=log,
                 stderr=log,
-                pass_fds=(commands_in, answers_out),
+                pass_fds=(commands_in, responses_out),
                 start_new_session=True,
                 env={**os.environ, "HOME": str(self._directory), "TMPDIR": str(self._directory)},
             )
         os.close(commands_in)
-        os.close(answers_out)
+        os.close(responses_out)
         self._state = WireState()
         self._wire: Wire | None = None
 
     def close(self) -> None:
         """End the browser, whatever it is doing."""
         os.close(self._commands)
-        os.close(self._answers)
+        os.close(self._responses)
         with suppress(ProcessLookupError):
             os.killpg(self._process.pid, signal.SIGKILL)
         self._process.wait()
@@ -135,7 +135,7 @@ class Chromium:
         if self._wire is not None:
             yield self._wire
             return
-        async with open_wire(self._commands, self._answers, self._state) as self._wire:
+        async with open_wire(self._commands, self._responses, self._state) as self._wire:
             try:
                 yield self._wire
             finally:
@@ -170,7 +170,7 @@ class Page:
     Attributes:
         complaints: errors and warnings in its console, uncaught exceptions, what its policy forbade.
         requests: everything that it has asked for, in order.
-        statuses: the HTTP status of each answer, by URL, the newest.
+        statuses: the HTTP status of each response, by URL, the newest.
     """
 
     def __init__(self, wire: Wire, session: str) -> None:
@@ -218,16 +218,16 @@ class Page:
         """Open a page and wait until it is loaded.
 
         Raises:
-            ChromiumError: nobody answers there.
+            ChromiumError: nobody responds there.
         """
         with trio.fail_after(TIMEOUT_SECONDS):
             while True:
                 self._loaded, self._network_changed = trio.Event(), False
-                answer = await self.command("Page.navigate", url=url)
-                if _NETWORK_CHANGED in answer.get("errorText", ""):
+                response = await self.command("Page.navigate", url=url)
+                if _NETWORK_CHANGED in response.get("errorText", ""):
                     continue
-                if "errorText" in answer:
-                    raise ChromiumError(f"{url}: {answer['errorText']}")
+                if "errorText" in response:
+                    raise ChromiumError(f"{url}: {response['errorText']}")
                 await self._loaded.wait()
                 if not self._network_changed:
                     return
@@ -238,12 +238,12 @@ class Page:
         Raises:
             ChromiumError: it threw.
         """
-        answer = await self.command(
+        response = await self.command(
             "Runtime.evaluate", expression=expression, awaitPromise=True, returnByValue=True
         )
-        if "exceptionDetails" in answer:
-            raise ChromiumError(_thrown(answer["exceptionDetails"]))
-        return answer["result"].get("value")
+        if "exceptionDetails" in response:
+            raise ChromiumError(_thrown(response["exceptionDetails"]))
+        return response["result"].get("value")
 
     async def wait_until(self, expression: str) -> Any:
         """Evaluate an expression until it is true; returns its value.
@@ -302,8 +302,8 @@ class Page:
 
     async def screenshot(self) -> bytes:
         """What the window shows, as PNG."""
-        answer = await self.command("Page.captureScreenshot", format="png")
-        return base64.b64decode(answer["data"])
+        response = await self.command("Page.captureScreenshot", format="png")
+        return base64.b64decode(response["data"])
 
     async def _place(self, selector: str, across: float) -> tuple[float, float]:
         box = await self.evaluate(

@@ -1,4 +1,4 @@
-"""Chromium's DevTools protocol over two pipes: JSON values with a NUL after each, answers by number."""
+"""Chromium's DevTools protocol over two pipes: JSON values with a NUL after each, responses by number."""
 
 import itertools
 import json
@@ -50,7 +50,7 @@ class Wire:
         """Send a command and return its result.
 
         Raises:
-            ChromiumError: it was refused; `PageLeft` if there is no page at the moment to answer it.
+            ChromiumError: it was refused; `PageLeft` if there is no page at the moment to respond to it.
         """
         id = next(self._state.ids)
         message: Json = {"id": id, "method": method, "params": parameters}
@@ -61,24 +61,24 @@ class Wire:
         try:
             async with self._sending:
                 await self._commands.send_all(json.dumps(message).encode() + b"\0")
-            answer = await receiver.receive()
+            response = await receiver.receive()
         finally:
             del self._waiting[id]
-        if "error" in answer:
-            reason = answer["error"]["message"]
+        if "error" in response:
+            reason = response["error"]["message"]
             raise (PageLeft if reason == _LEFT else ChromiumError)(f"{method}: {reason}")
-        result: Json = answer["result"]
+        result: Json = response["result"]
         return result
 
-    async def read(self, answers: trio.lowlevel.FdStream) -> None:
-        """Hand out answers and events until cancelled."""
+    async def read(self, responses: trio.lowlevel.FdStream) -> None:
+        """Hand out responses and events until cancelled."""
         unread = self._state.unread
         while True:
             while (end := unread.find(b"\0")) >= 0:
                 message = json.loads(unread[:end])
                 del unread[: end + 1]
                 self._deliver(message)
-            data = await answers.receive_some(_CHUNK_BYTES)
+            data = await responses.receive_some(_CHUNK_BYTES)
             if not data:
                 raise ChromiumError("the browser has ended")
             unread += data
@@ -93,11 +93,11 @@ class Wire:
 
 
 @asynccontextmanager
-async def open_wire(commands: int, answers: int, state: WireState) -> AsyncIterator[Wire]:
+async def open_wire(commands: int, responses: int, state: WireState) -> AsyncIterator[Wire]:
     """Speak over a browser's two descriptors, which stay open afterwards."""
     async with (
         trio.lowlevel.FdStream(os.dup(commands)) as sending,
-        trio.lowlevel.FdStream(os.dup(answers)) as receiving,
+        trio.lowlevel.FdStream(os.dup(responses)) as receiving,
         trio.open_nursery() as nursery,
     ):
         wire = Wire(sending, state)

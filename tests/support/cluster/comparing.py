@@ -25,7 +25,7 @@ async def assert_identical(cluster: ClusterUnderTest) -> None:
     """Wait until all nodes are level, then compare everything on their servers."""
     with trio.fail_after(PATIENCE):
         while (differing := await _differences(cluster)) and all(_OWN_SCHEMA in label for label in differing):
-            # A primary's node writes rows of its own now and then: they came between the nodes' answers.
+            # A primary's node writes rows of its own now and then: they came between the nodes' responses.
             pass
     assert not differing, f"not the same on all nodes: {differing}"
 

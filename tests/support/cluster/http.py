@@ -17,7 +17,7 @@ RESPONSE_SECONDS = 60.0
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Reply:
-    """What a node answered."""
+    """A node's response."""
 
     status: int
     headers: dict[str, str]
@@ -25,7 +25,7 @@ class Reply:
 
     @property
     def problem(self) -> tuple[int, str, str | None]:
-        """Status, error word and field of an answer that is no success."""
+        """Status, error word and field of a response that is no success."""
         assert set(self.body) == {"error", "message", "field", "errno", "sqlstate"}, self.body
         return self.status, self.body["error"], self.body["field"]
 
@@ -47,7 +47,7 @@ class Http:
             headers: with underscores for hyphens.
 
         Raises:
-            OSError, http.client.HTTPException: it did not answer.
+            OSError, http.client.HTTPException: it did not respond.
         """
         data = body if isinstance(body, bytes) else json.dumps(body).encode()
         named = {name.replace("_", "-"): value for name, value in headers.items()}
@@ -62,15 +62,15 @@ class Http:
         )
 
     async def done(self, number: int, path: str, body: Any, **headers: str) -> Any:
-        """The same, whose answer must be a success; gives its body."""
+        """The same, whose response must be a success; gives its body."""
         reply = await self.post(number, path, body, **headers)
         assert reply.status == 200, reply
         return reply.body
 
     async def rows(self, number: int, sql: str, **fields: Any) -> list[Any]:
         """The rows of a query, as arrays."""
-        answer = await self.done(number, "/query", {"sql": sql, "rows": "arrays", **fields})
-        rows: list[Any] = answer["rows"]
+        response = await self.done(number, "/query", {"sql": sql, "rows": "arrays", **fields})
+        rows: list[Any] = response["rows"]
         return rows
 
     @staticmethod
@@ -78,9 +78,9 @@ class Http:
         connection = http.client.HTTPConnection(LOOPBACK, port, timeout=RESPONSE_SECONDS)
         try:
             connection.request("POST", path, data, headers)
-            answer = connection.getresponse()
-            body = json.loads(answer.read())
-            found = {name.lower(): value for name, value in answer.getheaders()}
-            return Reply(status=answer.status, headers=found, body=body)
+            response = connection.getresponse()
+            body = json.loads(response.read())
+            found = {name.lower(): value for name, value in response.getheaders()}
+            return Reply(status=response.status, headers=found, body=body)
         finally:
             connection.close()

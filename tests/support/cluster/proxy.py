@@ -102,7 +102,7 @@ async def standalone_proxy(
 
 
 def rows(client: Client, sql: str) -> list[tuple[Any, ...]]:
-    """What a statement answers; blocks."""
+    """A statement's response; blocks."""
     with client.cursor() as cursor:
         cursor.execute(sql)
         return list(cursor.fetchall())

@@ -18,9 +18,9 @@ async def metrics_text(cluster: ClusterUnderTest, number: int, accept: str = "te
     request = urllib.request.Request(f"{cluster.node(number).endpoint}/metrics", headers={"Accept": accept})
 
     def get() -> str:
-        with urllib.request.urlopen(request, timeout=PATIENCE) as answer:
-            assert answer.headers["Content-Type"].startswith(accept.partition(";")[0])
-            return str(answer.read(), "utf-8")
+        with urllib.request.urlopen(request, timeout=PATIENCE) as response:
+            assert response.headers["Content-Type"].startswith(accept.partition(";")[0])
+            return str(response.read(), "utf-8")
 
     return await trio.to_thread.run_sync(get)
 

@@ -157,7 +157,7 @@ class ClusterUnderTest(ForkedCluster):
         )
 
     async def status_of(self, number: int) -> NodeStatus:
-        """A node's status, as soon as it answers."""
+        """A node's status, as soon as it responds."""
         return await until(lambda: self.status(number), f"node-{number} to answer")
 
     async def proxy_counters(self, number: int) -> Counter[str]:

@@ -39,7 +39,7 @@ class Record:
     Attributes:
         acknowledged: writes whose OK the client has seen.
         newest: the number of each writer's last one.
-        unknown: writes that were sent and not answered with an OK: they may be there or not.
+        unknown: writes that were sent and got no OK: they may be there or not.
         failures: the number of the error that each of those got.
         errors: the errors seen, with how often.
     """

@@ -34,7 +34,7 @@ class Dying:
         self._at: bytes | None = None
         self._committed = True
         self._came = trio.Event()
-        self._marker_answered: trio.Event | None = None
+        self._marker_responded: trio.Event | None = None
         self._sockets: list[socket.socket] = []
         self.confirms_marker = True
         """The proxy gets the response to a commit marker that was sent together with its COMMIT."""
@@ -78,18 +78,18 @@ class Dying:
 
     async def _pass_marker(self, data: bytes, target: trio.abc.Stream, *, back: bool) -> bytes:
         """Pass on a commit marker or its response, so that the cut hits the COMMIT; return the rest."""
-        if back and self._marker_answered is not None:
+        if back and self._marker_responded is not None:
             if self.confirms_marker:
                 await target.send_all(data)
-            self._marker_answered.set()
-            self._marker_answered = None
+            self._marker_responded.set()
+            self._marker_responded = None
             return b""
         if back or self._at is None or not data.startswith(_MARKER):
             return data
         self.confirms_marker |= data == _MARKER
-        answered = self._marker_answered = trio.Event()
+        responded = self._marker_responded = trio.Event()
         await target.send_all(_MARKER)
-        await answered.wait()
+        await responded.wait()
         return data[len(_MARKER) :]
 
     def _has_unread_bytes(self) -> bool:
@@ -107,8 +107,8 @@ class Dying:
         Args:
             client: sends it.
             command: it.
-            committed: the answer is lost, not the command.
-            at: what the leader is sent then, where the proxy has questions before that.
+            committed: the response is lost, not the command.
+            at: what the leader is sent then, where the proxy has queries before that.
         """
         self._committed, self._at = committed, at
         await client.send(command)
@@ -117,7 +117,7 @@ class Dying:
             await until(lambda: not self._has_unread_bytes(), every=0.002)
         self.meanwhile()
         self._proxy.change(term=2)
-        return await client.answer(command[0])
+        return await client.read_response(command[0])
 
 
 @asynccontextmanager
@@ -150,8 +150,8 @@ def content(proxy: Cluster) -> Sequence[Any]:
     return proxy.pair.primary.execute("SELECT * FROM demo.n ORDER BY id")
 
 
-def told(answer: list[bytes], client: RawClient) -> tuple[int, int, int]:
+def told(response: list[bytes], client: RawClient) -> tuple[int, int, int]:
     """Rows, insert id, and whether a transaction is open."""
-    assert answer[0][0] == 0, parse_error(answer[0])
-    ok = parse_ok(answer[0], client.connection.capabilities)
+    assert response[0][0] == 0, parse_error(response[0])
+    ok = parse_ok(response[0], client.connection.capabilities)
     return ok.affected_rows, ok.last_insert_id, ok.status & 3

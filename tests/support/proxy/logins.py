@@ -38,5 +38,5 @@ async def refusal(proxy: Cluster, **options: Any) -> tuple[int, str]:
         number, message = caught.value.args
         return number, message
 
-    answer: tuple[int, str] = await proxy.run(client)
-    return answer
+    response: tuple[int, str] = await proxy.run(client)
+    return response

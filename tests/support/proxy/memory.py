@@ -127,7 +127,7 @@ async def bulk(uploader: Uploader, mebibytes: int) -> None:
     row = b"\0" + lenenc_int(MEBIBYTE - 5)
     for _ in range(mebibytes // each):
         await uploader.send(head, each, row=row)
-        await client.answer(Command.STMT_BULK_EXECUTE)
+        await client.read_response(Command.STMT_BULK_EXECUTE)
         assert client.tracker.error is None
     [*_, found, _] = await client.query("SELECT CONCAT_WS(',', COUNT(*), MIN(n), MAX(n)) FROM lengths")
     assert found[1:] == b"%d,%d,%d" % (mebibytes, MEBIBYTE - 5, MEBIBYTE - 5)

@@ -247,7 +247,7 @@ class Cluster:
         """What a majority confirms as committed; None: nobody does."""
         self.positions_asked = 0
         self.log_tells = False
-        """Whether a node knows what became of a statement whose answer was lost."""
+        """Whether a node knows what became of a statement whose response was lost."""
         self.forgets = False
         """The next leader has not got what the primary wrote."""
         self.silent: list[str] = []
@@ -263,7 +263,7 @@ class Cluster:
         self.views.update(msgspec.structs.replace(self.views.current, **fields))
 
     async def next_term(self, *connections: Any) -> None:
-        """Begin one when these sessions' user variables are read: behind an answer, and before the next."""
+        """Begin one when these sessions' user variables are read: behind a response, and before the next."""
         for connection in connections:
             await self.run(connection.ping)
         self.change(term=self.views.current.term + 1)
@@ -411,8 +411,8 @@ class Cluster:
         return [{"Name": "long_query_time", "Value": "2.000000", "Set_by": "app", "Changed_at": "now"}]
 
     async def kill(self, call: KillCall) -> Killed:
-        answer = await self.listener.answer("kill", {"call": msgspec.to_builtins(call)})
-        return msgspec.convert(answer, Killed)
+        response = await self.listener.respond("kill", {"call": msgspec.to_builtins(call)})
+        return msgspec.convert(response, Killed)
 
     async def interrupt(self, connection_id: int, *, leader: bool, term: int, connection: bool) -> bool:
         """As a node does it, without the look whether it commits: `committing` says so."""
@@ -440,16 +440,16 @@ class Cluster:
         return bool(result.rows)
 
     async def sessions(self) -> list[dict[str, str]]:
-        rows: list[dict[str, str]] = await self.listener.answer("sessions", {})
+        rows: list[dict[str, str]] = await self.listener.respond("sessions", {})
         return rows
 
     async def statements(self, _order, _limit, user):
-        entries = msgspec.msgpack.decode(await self.listener.answer("statements", {}), type=list[Entry])
+        entries = msgspec.msgpack.decode(await self.listener.respond("statements", {}), type=list[Entry])
         return StatementReport(statements=list(statement_rows(entries, user, time.time())), missing=[])
 
     async def processes(self, *, described: bool = False) -> Processes:
         """As two nodes tell it: n, beside the local server, and m, whose server is the primary."""
-        sessions: list[dict[str, str]] = await self.listener.answer("sessions", {})
+        sessions: list[dict[str, str]] = await self.listener.respond("sessions", {})
         threads = {}
         for node, server in (("m", self.pair.primary), ("n", self.local)):
             async with await server.connect() as admin:

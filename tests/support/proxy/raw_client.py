@@ -29,7 +29,7 @@ class RawClient:
     async def send(self, payload: bytes) -> None:
         await self.packets.command(payload)
 
-    async def answer(self, command: int, *, cursor: bool = False) -> list[bytes]:
+    async def read_response(self, command: int, *, cursor: bool = False) -> list[bytes]:
         """The packets of one response."""
         self.tracker.begin(command, opens_cursor=cursor)
         packets = []
@@ -41,7 +41,7 @@ class RawClient:
 
     async def command(self, payload: bytes) -> list[bytes]:
         await self.send(payload)
-        return await self.answer(payload[0], cursor=opens_cursor(payload))
+        return await self.read_response(payload[0], cursor=opens_cursor(payload))
 
     async def query(self, sql: str) -> list[bytes]:
         return await self.command(bytes((Command.QUERY,)) + sql.encode())

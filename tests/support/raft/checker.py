@@ -161,7 +161,7 @@ class Checker:
         self._reads[context] = self.max_committed
 
     def reads_done(self, id: NodeId, reads: Iterable[tuple[bytes, Index]]) -> None:
-        """The member answers reads: each must see all that was committed when it was asked for."""
+        """The member serves reads: each must see all that was committed when it was asked for."""
         for context, index in reads:
             floor = self._reads.pop(context)
             if index < floor:

@@ -175,7 +175,7 @@ class Cluster:
     def act(self, id: NodeId, action: Callable[[Raft], object]) -> None:
         """Give a running member's core an input, carry out what comes of it, and check everything.
 
-        A refusal (any `RaftError`) is an answer like others.
+        A refusal (any `RaftError`) is a response like others.
         """
         try:
             action(self.raft(id))
@@ -255,7 +255,7 @@ class Cluster:
         self.act(id, lambda raft: raft.propose(datas))
 
     def read(self, id: NodeId) -> bytes:
-        """Ask a member for a read index; returns the context that its answer will have."""
+        """Ask a member for a read index; returns the context that its response will have."""
         self._contexts += 1
         context = b"read-%d" % self._contexts
         self.checker.read_started(context)

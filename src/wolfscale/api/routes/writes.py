@@ -56,19 +56,19 @@ def router(services: Services) -> APIRouter:
     async def insert(body: InsertRequest, request: Request, key: IdempotencyKey = None) -> Response:
         """Insert a row."""
         written = await present()[1].write([Placed(write=body)], await _key(request, key))
-        return _answer(written, _one(written, body.integers))
+        return _response(written, _one(written, body.integers))
 
     @routes.post("/update", response_model=WriteAnswer)
     async def update(body: UpdateRequest, request: Request, key: IdempotencyKey = None) -> Response:
         """Update the row with a primary or unique key; if there is none, `matched_rows` is 0."""
         written = await present()[1].write([Placed(write=body)], await _key(request, key))
-        return _answer(written, _one(written))
+        return _response(written, _one(written))
 
     @routes.post("/delete", response_model=WriteAnswer)
     async def delete(body: DeleteRequest, request: Request, key: IdempotencyKey = None) -> Response:
         """Delete the row with a primary or unique key; if there is none, `affected_rows` is 0."""
         written = await present()[1].write([Placed(write=body)], await _key(request, key))
-        return _answer(written, _one(written))
+        return _response(written, _one(written))
 
     @routes.post("/batch", response_model=BatchAnswer)
     async def batch(body: BatchRequest, request: Request, key: IdempotencyKey = None) -> Response:
@@ -76,14 +76,14 @@ def router(services: Services) -> APIRouter:
         placed = [Placed(write=write, field=f"writes.{n}.") for n, write in enumerate(body.writes)]
         written = await present()[1].write(placed, await _key(request, key))
         results = [_row(result, body.integers) for result in written.results]
-        return _answer(written, {"results": results, "gtid": written.gtid})
+        return _response(written, {"results": results, "gtid": written.gtid})
 
     @routes.post("/ddl", response_model=DdlAnswer)
     async def ddl(body: DdlRequest, request: Request, key: IdempotencyKey = None) -> Response:
         """Execute one CREATE, ALTER, DROP, RENAME or TRUNCATE statement."""
         written = await define(present()[0], body, await _key(request, key))
         affected = written.results[0].affected_rows
-        return _answer(written, {"affected_rows": affected, "gtid": written.gtid})
+        return _response(written, {"affected_rows": affected, "gtid": written.gtid})
 
     return routes
 
@@ -104,6 +104,6 @@ def _one(written: Written, integers: Integers = Integers.NUMBER) -> dict[str, An
     return {**_row(result, integers), "gtid": written.gtid}
 
 
-def _answer(written: Written, body: dict[str, Any]) -> Response:
+def _response(written: Written, body: dict[str, Any]) -> Response:
     headers = {REPLAY_HEADER: "true"} if written.replayed else None
     return Response(msgspec.json.encode(body), media_type="application/json", headers=headers)

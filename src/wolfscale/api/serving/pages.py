@@ -40,7 +40,7 @@ class _File:
         self._type = f"{_TYPES[name.rpartition('.')[2]]}; charset=utf-8"
         self._headers = {**_HEADERS, "ETag": f'"{hashlib.sha256(content).hexdigest()[:32]}"'}
 
-    async def answer(self, request: Request) -> Response:
+    async def respond(self, request: Request) -> Response:
         """Respond with the file, or with 304 if the browser already has this version."""
         wanted = request.headers.get("if-none-match", "").split(",")
         if {self._headers["ETag"], "*"} & {tag.strip().removeprefix("W/") for tag in wanted}:
@@ -64,5 +64,5 @@ def page_routes(directory: str, paths: Mapping[str, str]) -> APIRouter:
     found = resources.files("wolfscale.api").joinpath(directory)
     for name, path in paths.items():
         file = _File(name, found.joinpath(name).read_bytes())
-        routes.add_api_route(path, file.answer, methods=["GET"], include_in_schema=False)
+        routes.add_api_route(path, file.respond, methods=["GET"], include_in_schema=False)
     return routes

@@ -15,19 +15,19 @@ class RequestCounts:
     """These counters record the HTTP requests since the node started.
 
     Attributes:
-        answers: the number of responses, by method, route and status.
+        responses: the number of responses, by method, route and status.
         seconds: a histogram of the requests' durations.
     """
 
     def __init__(self) -> None:
-        self.answers: Counter[tuple[str, str, int]] = Counter()
+        self.responses: Counter[tuple[str, str, int]] = Counter()
         self.seconds = Histogram()
 
     def note(self, method: str, path: str, status: int, seconds: float) -> None:
         """Count one response and its duration."""
         rule = rule_of(method, path)
         route = (rule.method, rule.path) if rule is not None else (OTHER, OTHER)
-        self.answers[(*route, status)] += 1
+        self.responses[(*route, status)] += 1
         self.seconds.observe(seconds)
 
 

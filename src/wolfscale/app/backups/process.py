@@ -1,7 +1,7 @@
 """Only the node starts the uploader's process, as `python -m wolfscale.app.backups.process`.
 
-The process reads lines of JSON and answers each with a report. It ends with its input. As a process of its
-own, it takes no time from the node's Raft loop, and whatever a store does to it stays there.
+The process reads lines of JSON and responds to each with a report. It ends with its input. As a process of
+its own, it takes no time from the node's Raft loop, and whatever a store does to it stays there.
 """
 
 import os

@@ -103,7 +103,7 @@ async def _run(options: WorkerOptions) -> None:
                 tls=client_tls(options.tls, options.secret),
                 acknowledged=acknowledged,
             )
-            control.handler = listener.answer
+            control.handler = listener.respond
             nursery.start_soon(_serve_peers, peers, credentials, control, options.place - 1)
             nursery.start_soon(_report, control, listener.statistics)
             nursery.start_soon(_follow_server, control.views, listener)

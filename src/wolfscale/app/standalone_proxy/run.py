@@ -85,7 +85,7 @@ async def _run(reloader: Reloader, listen: str, peers: tuple[str, ...]) -> int:
         cluster.set_limits(lag, write_wait_seconds=settings.write_wait_ms / 1000)
 
     await configure(config)
-    cluster.handler = proxy.answer
+    cluster.handler = proxy.respond
     with trio.open_signal_receiver(signal.SIGTERM, signal.SIGINT) as received:
         async with trio.open_nursery() as nursery:
 

@@ -24,7 +24,7 @@ from wolfscale.cli.common.exits import CommandError, Exit
 from wolfscale.config import Address, Config, ConfigError, find_config, load, parse_address
 from wolfscale.host.text_files import OtherEncoding, read_typed
 
-_Answer = TypeVar("_Answer")
+_Response = TypeVar("_Response")
 
 DEFAULT_ENDPOINT: Final = "http://127.0.0.1:8080"
 TOKEN_VARIABLE: Final = "WOLFSCALE_TOKEN"
@@ -193,7 +193,7 @@ _TOKENS: Final = (
 )
 
 
-def ask_for_change(ask: Callable[[], Awaitable[_Answer]]) -> _Answer:
+def ask_for_change(ask: Callable[[], Awaitable[_Response]]) -> _Response:
     """Run an HTTP request that changes the cluster, and return its result.
 
     Raises:

@@ -176,7 +176,7 @@ class Admission:
         await driver.wait_committed(index, term)
         return index
 
-    def _answer(self, standing: Standing, reason: str = "", *, known_at: str = "") -> bytes:
+    def _response(self, standing: Standing, reason: str = "", *, known_at: str = "") -> bytes:
         driver = self._driver
         leader = driver.raft.membership.get(driver.raft.leader) if driver.raft.leader else None
         return msgspec.msgpack.encode(
@@ -197,12 +197,12 @@ class Admission:
     def _unknown(self, request: JoinRequest) -> bytes:
         """Build the response to a non-member, which may have been removed or belong to another cluster."""
         if not request.number:
-            return self._answer(Standing.ALIVE)
+            return self._response(Standing.ALIVE)
         if request.takeover_term < self._driver.guard.history.takeover_term:
-            return self._answer(Standing.ALIVE, f"{self._name} at {self.address} {TAKEN_OVER}")
+            return self._response(Standing.ALIVE, f"{self._name} at {self.address} {TAKEN_OVER}")
         if was_given(self._driver.raft.membership, request.number):
-            return self._answer(Standing.REMOVED, f"{request.id} was removed from the cluster")
-        return self._answer(
+            return self._response(Standing.REMOVED, f"{request.id} was removed from the cluster")
+        return self._response(
             Standing.ALIVE,
             f"{self._name} at {self.address} belongs to another cluster: it has never had {request.id}",
         )
@@ -211,19 +211,19 @@ class Admission:
         request = _decode(payload, JoinRequest)
         raft = self._driver.raft
         if not raft.membership.members:
-            return self._answer(Standing.EMPTY)
+            return self._response(Standing.EMPTY)
         if request.question:
             asker = raft.membership.get(NodeId(request.id))
             if asker is not None:
-                return self._answer(Standing.MEMBER, known_at=asker.address)
+                return self._response(Standing.MEMBER, known_at=asker.address)
             # Only the leader knows for sure; a follower may lack the entry that admitted the requester.
-            return self._unknown(request) if raft.is_leader else self._answer(Standing.ALIVE)
+            return self._unknown(request) if raft.is_leader else self._response(Standing.ALIVE)
         if not raft.is_leader:
-            return self._answer(Standing.LEADERLESS if raft.leader is None else Standing.REDIRECT)
+            return self._response(Standing.LEADERLESS if raft.leader is None else Standing.REDIRECT)
         try:
             return await self.admit(request)
         except NotLeader:
-            return self._answer(Standing.LEADERLESS if raft.leader is None else Standing.REDIRECT)
+            return self._response(Standing.LEADERLESS if raft.leader is None else Standing.REDIRECT)
 
     async def admit(self, request: JoinRequest) -> bytes:
         """Admit a node or update its address, and return the encoded response; only a leader can do so."""
@@ -236,7 +236,7 @@ class Admission:
             namesake = raft.membership.by_name(request.name)
             if namesake is not None:
                 if namesake.id == raft.id or self._connected(namesake.id):
-                    return self._answer(
+                    return self._response(
                         Standing.NAME_TAKEN,
                         f"a running member has that name: {namesake.name} at {namesake.address}; give this "
                         "node another id in its configuration, or stop that one",
@@ -244,7 +244,7 @@ class Admission:
                 log.info("a new member takes the place of one that is gone", member=id, gone=namesake.id)
                 await self.change(lambda membership: membership.without(namesake.id))
         await self.change(lambda membership: _with_joiner(membership, request))
-        return self._answer(Standing.MEMBER)
+        return self._response(Standing.MEMBER)
 
     async def _on_promote(self, payload: bytes) -> bytes:
         request = _decode(payload, PromoteRequest)

@@ -17,7 +17,7 @@ ASK_TIMEOUT = 35.0
 FIRST_RETRY, LAST_RETRY = 0.1, 2.0
 
 
-async def question(rpc: RpcClient, address: str, request: JoinRequest) -> JoinResponse | RpcError:
+async def query_node(rpc: RpcClient, address: str, request: JoinRequest) -> JoinResponse | RpcError:
     """Query one node's identity and cluster status; return an RPC error instead of raising it."""
     try:
         payload = msgspec.msgpack.encode(msgspec.structs.replace(request, question=True))
@@ -26,14 +26,14 @@ async def question(rpc: RpcClient, address: str, request: JoinRequest) -> JoinRe
         return error
 
 
-async def question_all(
+async def query_all(
     rpc: RpcClient, addresses: Iterable[str], request: JoinRequest
 ) -> dict[str, JoinResponse | RpcError]:
     """Query the identity and cluster status of several nodes concurrently."""
     responses: dict[str, JoinResponse | RpcError] = {}
 
     async def ask(address: str) -> None:
-        responses[address] = await question(rpc, address, request)
+        responses[address] = await query_node(rpc, address, request)
 
     async with trio.open_nursery() as nursery:
         for address in addresses:
@@ -47,7 +47,7 @@ async def check_bootstrap(rpc: RpcClient, peers: Iterable[str], request: JoinReq
     Raises:
         BootstrapRefused: a peer belongs to a cluster, is bootstrapping too, or holds another secret.
     """
-    for address, response in (await question_all(rpc, peers, request)).items():
+    for address, response in (await query_all(rpc, peers, request)).items():
         if isinstance(response, RpcError):
             if isinstance(response.__cause__, SecretMismatch):
                 raise BootstrapRefused(
@@ -84,7 +84,7 @@ async def check_no_rival(
     Raises:
         BootstrapRefused: a peer belongs to another cluster, so this node must stop.
     """
-    for address, response in (await question_all(rpc, peers, request)).items():
+    for address, response in (await query_all(rpc, peers, request)).items():
         # A peer may have joined this node since the query was sent. The peer has no membership before this
         # node lists it, so `is_member` is checked after the responses arrive, not before the query.
         if isinstance(response, RpcError) or response.id == request.id or is_member(NodeId(response.id)):
@@ -106,7 +106,7 @@ class Joiner:
         peers: the peer addresses from the configuration.
         patience: the seconds to wait for a member with the same name to go away.
         on_progress: a callback that receives a line about what the join is waiting for.
-        on_answer: a callback that receives the address of each node asked, and its response.
+        on_response: a callback that receives the address of each node asked, and its response.
     """
 
     def __init__(
@@ -116,13 +116,13 @@ class Joiner:
         peers: Iterable[str],
         patience: float,
         on_progress: Callable[[str], None],
-        on_answer: Callable[[str, JoinResponse], None],
+        on_response: Callable[[str, JoinResponse], None],
     ) -> None:
         self._rpc = rpc
         self._peers = tuple(peers)
         self._name_taken_timeout = patience
         self._on_progress = on_progress
-        self._on_response = on_answer
+        self._on_response = on_response
 
     async def join(self, request: JoinRequest, also: Iterable[str] = ()) -> JoinResponse:
         """Repeat the join request until the response is final: this node is a member, or was removed.

@@ -11,7 +11,7 @@ from wolfscale.node.driver import Driver
 from wolfscale.node.errors import JoinRefused, RpcError
 from wolfscale.node.membership.admission import Admission, JoinRequest, JoinResponse, Standing
 from wolfscale.node.membership.identity import Identity, save_identity
-from wolfscale.node.membership.join import Joiner, check_bootstrap, check_no_rival, question_all
+from wolfscale.node.membership.join import Joiner, check_bootstrap, check_no_rival, query_all
 from wolfscale.node.options import NodeOptions
 from wolfscale.node.peers.rpc import RpcClient
 from wolfscale.raft.errors import RaftError
@@ -159,11 +159,11 @@ class MembershipKeeper:
         Raises:
             JoinRefused: another process has this identity.
         """
-        responses = await question_all(self._rpc, {self.address, *self._options.peers}, self._request())
+        responses = await query_all(self._rpc, {self.address, *self._options.peers}, self._request())
         known_at = {
             response.known_at for response in responses.values() if isinstance(response, JoinResponse)
         }
-        responses |= await question_all(self._rpc, known_at - {"", *responses}, self._request())
+        responses |= await query_all(self._rpc, known_at - {"", *responses}, self._request())
         for address, response in responses.items():
             if (
                 isinstance(response, JoinResponse)
@@ -196,7 +196,7 @@ class MembershipKeeper:
             patience=self._options.join_patience,
             on_progress=self._set_joining,
             # If all members have moved, no leader exists to distribute their new addresses.
-            on_answer=self._learn_from,
+            on_response=self._learn_from,
         )
         while not self.removed:
             member = self.member
@@ -292,15 +292,13 @@ class MembershipKeeper:
         """Query the peers to learn their addresses, and whether this node is still a member."""
         raft = self._driver.raft
         addresses = {member.address for member in raft.membership.members} | set(self._options.peers)
-        responses = await question_all(self._rpc, addresses - {self.address}, self._request())
+        responses = await query_all(self._rpc, addresses - {self.address}, self._request())
         leaders = {
             response.leader_address
             for response in responses.values()
             if isinstance(response, JoinResponse) and response.leader_address is not None
         }
-        responses |= await question_all(
-            self._rpc, leaders - responses.keys() - {self.address}, self._request()
-        )
+        responses |= await query_all(self._rpc, leaders - responses.keys() - {self.address}, self._request())
         for address, response in responses.items():
             if not isinstance(response, JoinResponse):
                 continue

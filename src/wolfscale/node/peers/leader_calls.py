@@ -123,21 +123,21 @@ class ReadIndex:
         try:
             with trio.fail_at(deadline):
                 async with self._lock:
-                    if query.answer is None:
+                    if query.response is None:
                         if query is self._next:
                             self._next = _Query()
                         remaining = deadline - trio.current_time()
                         response = await self._leader_calls.call(
                             READ_INDEX, b"", timeout=remaining, at_term_end=AtTermEnd.REPEAT
                         )
-                        query.answer = Index(int.from_bytes(response, "big"))
-                    return query.answer
+                        query.response = Index(int.from_bytes(response, "big"))
+                    return query.response
         except trio.TooSlowError:
             raise RpcUnavailable(f"no leader confirmed a read within {timeout:g} s") from None
 
 
 class _Query:
-    __slots__ = ("answer",)
+    __slots__ = ("response",)
 
     def __init__(self) -> None:
-        self.answer: Index | None = None
+        self.response: Index | None = None

@@ -93,10 +93,10 @@ class RpcServer:
             nursery.start_soon(calls.run)
             while (request := await calls.receive()) is not None:
                 await slots.acquire()
-                nursery.start_soon(self._answer, request, calls, slots)
+                nursery.start_soon(self._respond, request, calls, slots)
             nursery.cancel_scope.cancel()
 
-    async def _answer(self, request: Request, calls: CallStream[Request], slots: trio.Semaphore) -> None:
+    async def _respond(self, request: Request, calls: CallStream[Request], slots: trio.Semaphore) -> None:
         try:
             try:
                 response = Response(request.number, await self.run_here(request.name, request.payload))

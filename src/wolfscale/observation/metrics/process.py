@@ -80,6 +80,6 @@ def slowness_samples(slowness: SlownessNotice) -> Samples:
 
 def request_samples(counts: RequestCounts) -> Samples:
     """Yield the metric samples for the number and duration of HTTP requests."""
-    for (method, route, status), count in sorted(counts.answers.items()):
+    for (method, route, status), count in sorted(counts.responses.items()):
         yield Sample(REQUESTS, count, (method, route, str(status)))
     yield Sample(REQUEST_SECONDS, counts.seconds)

@@ -71,7 +71,7 @@ async def log_in(
         handshake_response = HandshakeResponse(
             capabilities=response.capabilities | encrypted,
             user=response.user,
-            answer=auth_response,
+            auth_response=auth_response,
             database=b"",
             plugin=NATIVE_PASSWORD.encode(),
             max_packet_bytes=response.max_packet_bytes,

@@ -90,15 +90,15 @@ class AuthResponse:
 
     Attributes:
         salt: the challenge.
-        answer: the client's response.
+        data: the client's response.
         plugin: the *client* plugin that made the response.
-        answers: how many responses the client has sent, not counting the one in its handshake response.
+        count: how many responses the client has sent, not counting the one in its handshake response.
     """
 
     salt: bytes
-    answer: bytes
+    data: bytes
     plugin: str = NATIVE_PASSWORD
-    answers: int = 0
+    count: int = 0
 
 
 class Authenticated(msgspec.Struct, frozen=True):
@@ -169,24 +169,24 @@ def proven(accounts: Sequence[Account], auth_response: AuthResponse) -> Authenti
     """Verify the client's last auth response against the accounts; return None if it cannot be verified."""
     if auth_response.plugin == NATIVE_PASSWORD:
         for stored in _stored(accounts, NATIVE_PASSWORD):
-            if not auth_response.answer:
+            if not auth_response.data:
                 if not stored:
                     return Authenticated(None, reopens=True)
                 continue
             double = parse_stored_hash(stored)
             if double is not None:
-                sha1 = sha1_from_response(auth_response.answer, auth_response.salt, double)
+                sha1 = sha1_from_response(auth_response.data, auth_response.salt, double)
                 if sha1 is not None:
                     return Authenticated(sha1, reopens=True, password_hash=double)
     elif auth_response.plugin == CLIENT_ED25519:
         for stored in _stored(accounts, ED25519):
             key = _decoded(stored)
-            if is_signed(key, auth_response.salt[:_CHALLENGE_BYTES], auth_response.answer):
+            if is_signed(key, auth_response.salt[:_CHALLENGE_BYTES], auth_response.data):
                 return Authenticated(None, reopens=False, password_hash=key)
     elif auth_response.plugin == PARSEC:
         for stored in _stored(accounts, PARSEC):
             salted, key = _parsec_key(stored)
-            own, signature = auth_response.answer[:_CHALLENGE_BYTES], auth_response.answer[_CHALLENGE_BYTES:]
+            own, signature = auth_response.data[:_CHALLENGE_BYTES], auth_response.data[_CHALLENGE_BYTES:]
             if is_signed(key, auth_response.salt[:_CHALLENGE_BYTES] + own, signature):
                 return Authenticated(None, reopens=False, password_hash=salted + key)
     return None

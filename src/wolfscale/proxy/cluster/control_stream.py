@@ -116,7 +116,7 @@ class Caller(PendingCalls[ControlReply]):
         return call.response.result
 
 
-async def _answer(frames: _Frames, handler: Handler | None, request: ControlRequest) -> None:
+async def _respond(frames: _Frames, handler: Handler | None, request: ControlRequest) -> None:
     try:
         if handler is None:
             raise WolfScaleError("the proxy is still starting")
@@ -184,12 +184,12 @@ class ControlClient(NodeLink):
             elif isinstance(message, ControlReply):
                 self._caller.resolve(message.id, message)
             else:
-                nursery.start_soon(self._answer, message)
+                nursery.start_soon(self._respond, message)
 
-    async def _answer(self, request: ControlRequest) -> None:
+    async def _respond(self, request: ControlRequest) -> None:
         # The task that reads the stream notices if it breaks meanwhile.
         with contextlib.suppress(ControlLost):
-            await _answer(self._frames, self.handler, request)
+            await _respond(self._frames, self.handler, request)
 
 
 async def serve_control(
@@ -240,9 +240,9 @@ async def serve_control(
             return await handler(name, arguments)
         raise WolfScaleError("it has not reached a leader within [proxy] write_wait_ms")
 
-    async def answer(request: ControlRequest, borrower: object) -> None:
+    async def respond(request: ControlRequest, borrower: object) -> None:
         try:
-            await _answer(frames, handle, request)
+            await _respond(frames, handle, request)
         finally:
             limit.release_on_behalf_of(borrower)
 
@@ -258,7 +258,7 @@ async def serve_control(
                 if isinstance(message, ControlRequest):
                     borrower = object()
                     await limit.acquire_on_behalf_of(borrower)
-                    nursery.start_soon(answer, message, borrower)
+                    nursery.start_soon(respond, message, borrower)
                 elif isinstance(message, ControlReply):
                     caller.resolve(message.id, message)
             nursery.cancel_scope.cancel()

@@ -17,11 +17,11 @@ MAX_IDS = 4096
 class _Wanted:
     """A waiting session is woken when its ids have arrived, or when it must send the next request."""
 
-    __slots__ = ("answer", "count", "woken")
+    __slots__ = ("count", "response", "woken")
 
     def __init__(self, count: int) -> None:
         self.count = count
-        self.answer: list[int] | ControlLost | None = None
+        self.response: list[int] | ControlLost | None = None
         self.woken = trio.Event()
 
 
@@ -46,7 +46,7 @@ class IdRequests:
         wanted = _Wanted(count)
         self._waiting.append(wanted)
         try:
-            while wanted.answer is None:
+            while wanted.response is None:
                 if self._asking:
                     await wanted.woken.wait()
                     wanted.woken = trio.Event()
@@ -56,9 +56,9 @@ class IdRequests:
             if wanted in self._waiting:
                 self._waiting.remove(wanted)
             self._wake_next()
-        if isinstance(wanted.answer, ControlLost):
-            raise ControlLost(str(wanted.answer)) from wanted.answer
-        return wanted.answer
+        if isinstance(wanted.response, ControlLost):
+            raise ControlLost(str(wanted.response)) from wanted.response
+        return wanted.response
 
     async def _ask_for_those_who_wait(self) -> None:
         """Send one request for the waiting sessions. If it is cancelled, the others wait for the next one."""
@@ -74,16 +74,16 @@ class IdRequests:
             ids = await self._ask(total)
         except ControlLost as error:
             for wanted in asked:
-                wanted.answer = error
+                wanted.response = error
         else:
             start = 0
             for wanted in asked:
-                wanted.answer = ids[start : start + wanted.count]
+                wanted.response = ids[start : start + wanted.count]
                 start += wanted.count
         finally:
             self._asking = False
             for wanted in asked:
-                if wanted.answer is not None and wanted in self._waiting:
+                if wanted.response is not None and wanted in self._waiting:
                     self._waiting.remove(wanted)
                     wanted.woken.set()
 

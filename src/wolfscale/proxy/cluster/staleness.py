@@ -15,7 +15,7 @@ import trio
 from wolfscale.errors import WolfScaleError
 from wolfscale.tasks.changes import Changes
 
-QUESTIONS = 10
+QUERIES = 10
 """The proxy polls this many times per staleness limit, so data may count as stale one interval early."""
 RETRY_SECONDS = 0.5
 
@@ -28,13 +28,13 @@ class Staleness:
         clock: a clock in seconds. It is not trio's, since the relay reads it outside of any task.
     """
 
-    __slots__ = ("_answers", "_changes", "_clock", "max_seconds")
+    __slots__ = ("_changes", "_clock", "_responses", "max_seconds")
 
     def __init__(self, max_seconds: float = 0, clock: Callable[[], float] = monotonic) -> None:
         self.max_seconds = max_seconds
         self._clock = clock
         self._changes = Changes()
-        self._answers: deque[tuple[float, int]] = deque(maxlen=QUESTIONS + 1)
+        self._responses: deque[tuple[float, int]] = deque(maxlen=QUERIES + 1)
         """Each entry holds the time of a poll and its committed GTID sequence, oldest first."""
 
     def set_limit(self, max_seconds: float) -> None:
@@ -47,7 +47,7 @@ class Staleness:
         if not self.max_seconds:
             return False
         oldest = self._clock() - self.max_seconds
-        for asked_at, sequence in self._answers:
+        for asked_at, sequence in self._responses:
             if asked_at > oldest:
                 return applied_sequence < sequence
         return True
@@ -62,7 +62,7 @@ class Staleness:
             await self._changes.wait_until(lambda: self.max_seconds > 0)
             asked_at, pause, limit = self._clock(), RETRY_SECONDS, self.max_seconds
             with suppress(WolfScaleError):
-                self._answers.append((asked_at, await confirmed_sequence()))
-                pause = limit / QUESTIONS
+                self._responses.append((asked_at, await confirmed_sequence()))
+                pause = limit / QUERIES
             with trio.move_on_after(max(0.0, asked_at + pause - self._clock())):
                 await self._changes.wait_until(lambda used=limit: self.max_seconds != used)  # type: ignore[misc]

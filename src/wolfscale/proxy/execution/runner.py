@@ -71,7 +71,7 @@ class Runner:
     # The following parts are created lazily, since a short session needs few of them.
 
     @cached_property
-    def answers(self) -> Responses:
+    def responses(self) -> Responses:
         """Return the handler that applies complete responses and sends their ends to the client."""
         return Responses(
             client=self._client,
@@ -158,7 +158,7 @@ class Runner:
         is_safe = not statement.opens or self._views.names.are_replica_safe(
             statement.opens, self.context.journal.schema
         )
-        if statement is self.answers.misjudged or (read is not None and is_safe is False):
+        if statement is self.responses.misjudged or (read is not None and is_safe is False):
             # The query may write through a function in a view, so it must not run twice.
             statement = replace(statement, may_write=True)
         exchange, transaction = self.context.exchange, self._facts.transaction
@@ -390,7 +390,7 @@ class Runner:
             raise
         if not all_sent:
             connection.closed = True
-        return await self.answers.finish(request, data, sent=sent, may_decline=may_decline)
+        return await self.responses.finish(request, data, sent=sent, may_decline=may_decline)
 
     async def resume(self, data: bytes | bytearray, *, sent: bool) -> None:
         """Finish the exchange that the relay has started and passed to the session's task.
@@ -407,7 +407,7 @@ class Runner:
         try:
             response = relay_response(connection, self._client, exchange.feed, first=data, sent=sent)
             data, sent = await self.context.keepalive.while_away(response, connection)
-            await self.answers.finish(request, data, sent=sent, resumed=True)
+            await self.responses.finish(request, data, sent=sent, resumed=True)
         except (ConnectionLost, RemoteProtocolError) as error:
             connection.closed = True
             if (sent and not connection.tracker.asked_for_file) or not connection.leader:

@@ -76,7 +76,7 @@ class LostResponses:
         self._outcomes = outcomes
         self._limits = limits
 
-    async def answer(self, writer: BackendConnection, loss: Loss, sql: bytes, error: Exception) -> bool:
+    async def respond(self, writer: BackendConnection, loss: Loss, sql: bytes, error: Exception) -> bool:
         """Report a statement's outcome to the client after the leader connection broke without a response.
 
         Returns:

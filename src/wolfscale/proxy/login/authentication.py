@@ -97,7 +97,7 @@ class KeptChallenge:
     backends: Backends
     on_leader: bool
 
-    async def answer(self, auth_response: AuthResponse, asked: bytes) -> bytes:
+    async def respond(self, auth_response: AuthResponse, asked: bytes) -> bytes:
         """Convert the client's auth response to the kept challenge into a response to a server's challenge.
 
         A response that cannot be verified is returned unchanged, so that the server refuses it with its own
@@ -110,11 +110,11 @@ class KeptChallenge:
         Raises:
             BackendUnavailable: the accounts cannot be read now.
         """
-        if asked == self.challenge or not auth_response.answer:
-            return auth_response.answer
+        if asked == self.challenge or not auth_response.data:
+            return auth_response.data
         found = proven(await find_accounts(self.backends, self.user, on_leader=self.on_leader), auth_response)
         if found is None or found.sha1_password is None:
-            return auth_response.answer
+            return auth_response.data
         return scramble(found.sha1_password, asked)
 
 
@@ -191,10 +191,10 @@ async def authenticate(
             continue
         # The client reads a timeout's error only after it has sent its response.
         client.next_sequence = client.next_sequence + 1 & 0xFF
-        auth_response.answer = await client.read()
-        auth_response.answers = 1 if header == EOF_HEADER else auth_response.answers + 1
+        auth_response.data = await client.read()
+        auth_response.count = 1 if header == EOF_HEADER else auth_response.count + 1
         await server.write(
-            await kept.answer(auth_response, asked) if kept is not None and asked else auth_response.answer
+            await kept.respond(auth_response, asked) if kept is not None and asked else auth_response.data
         )
 
 
@@ -213,7 +213,7 @@ async def past_refused(server: PacketStream, auth_response: AuthResponse) -> byt
     is_switch = payload[:1] == bytes((EOF_HEADER,))
     if not is_switch or not auth_response.plugin == NATIVE_PASSWORD == parse_auth_switch(payload).plugin:
         return payload
-    await server.write(auth_response.answer)  # the leader refuses it too, and tries the next method
+    await server.write(auth_response.data)  # the leader refuses it too, and tries the next method
     return await server_word(server)
 
 
@@ -342,7 +342,7 @@ async def verify(
     plugin = CLIENT_PLUGINS.get(auth_response.plugin)
     if (
         plugin is not None
-        and auth_response.answers
+        and auth_response.count
         and auth_response.plugin not in (NATIVE_PASSWORD, CLIENT_ED25519)
     ):
         # Only the server can check this response, and none of the account's methods trusts the socket.
@@ -370,6 +370,6 @@ async def _own_account(connection: BackendConnection) -> Account:
 
 def _clear_password(auth_response: AuthResponse) -> bytes | None:
     """Return the clear-text password, if that was the only thing that the client was asked for."""
-    if auth_response.plugin not in CLEAR_TEXT or auth_response.answers != 1:
+    if auth_response.plugin not in CLEAR_TEXT or auth_response.count != 1:
         return None
-    return PacketBuffer(auth_response.answer).null_terminated_or_rest()
+    return PacketBuffer(auth_response.data).null_terminated_or_rest()

@@ -72,7 +72,7 @@ async def relay_change_user(
     )
     user = response.user_name
     refuse_node_account(backends, user)
-    auth_response = AuthResponse(before.challenge, command.answer)
+    auth_response = AuthResponse(before.challenge, command.auth_response)
     if command.plugin:
         auth_response.plugin = command.plugin.decode(errors="replace")
     secure = is_secure(client)

@@ -134,7 +134,7 @@ class _Handshake(msgspec.Struct, frozen=True, kw_only=True):
 
     def auth_response(self) -> AuthResponse:
         """Return the client's first auth response, which an exchange with the server later updates."""
-        auth_response = AuthResponse(self.greeting.salt, self.response.answer)
+        auth_response = AuthResponse(self.greeting.salt, self.response.auth_response)
         if self.response.plugin:
             auth_response.plugin = self.response.plugin.decode(errors="replace")
         return auth_response
@@ -226,7 +226,9 @@ async def relay_login(
                     await abandon_login(server.packets)
                     raise ConnectionLost("the login did not reach the server that greeted the client")
                 kept = KeptChallenge(greeting.salt, user, backends, server.leader)
-                response = replace(response, answer=await kept.answer(auth_response, server.greeting.salt))
+                response = replace(
+                    response, auth_response=await kept.respond(auth_response, server.greeting.salt)
+                )
 
             # Send the server the response. If the account requires TLS, MariaDB must see TLS on its own side.
             accounts: Sequence[Account] = ()

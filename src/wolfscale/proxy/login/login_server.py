@@ -128,7 +128,7 @@ async def ask_leader(
         greeting = parse_greeting(await server_word(packets))
         flag = await begin_tls(packets, greeting, asked) if tls else 0
         # Name an unknown plugin to force an auth switch: the client has responded to another challenge.
-        again = replace(asked, answer=b"", plugin=_NO_PLUGIN, capabilities=asked.capabilities | flag)
+        again = replace(asked, auth_response=b"", plugin=_NO_PLUGIN, capabilities=asked.capabilities | flag)
         await packets.write(build_handshake_response(again))
     except ServerError as error:
         await packets.aclose_forcefully()

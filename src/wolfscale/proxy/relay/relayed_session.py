@@ -279,14 +279,14 @@ class RelayedSession:
             if verdict is STEP:
                 self._take_step()
             else:
-                self._answer(REPLAY)
+                self._apply_verdict(REPLAY)
             return False
         connection = fast_path.connection
         assert connection is not None
         end = self._ends.get(connection) or self._new_end(connection)
         if end is None:
             # The connection closed before the command was sent, so the task runs it from the start.
-            self._answer(REPLAY)
+            self._apply_verdict(REPLAY)
             return False
         if not fast_path.is_recorded:
             fast_path.record(self._command)
@@ -297,7 +297,7 @@ class RelayedSession:
         except NOT_NOW:
             sent = 0
         except OSError:
-            self._answer(fast_path.lost())
+            self._apply_verdict(fast_path.lost())
             return False
         if sent < len(data) or not end.watched:
             self._request = bytes(data[sent:])
@@ -388,7 +388,7 @@ class RelayedSession:
         try:
             verdict = self._fast_path.response(data) if data else self._fast_path.lost()
             if verdict is not DONE:
-                self._answer(verdict)
+                self._apply_verdict(verdict)
             elif self._deliver(done=True):
                 self._next()
         except Exception as error:
@@ -401,7 +401,7 @@ class RelayedSession:
         except NOT_NOW:
             return True
         except OSError:
-            self._answer(self._fast_path.lost())
+            self._apply_verdict(self._fast_path.lost())
             return False
         self._request = self._request[sent:]
         if not self._request:
@@ -419,7 +419,7 @@ class RelayedSession:
         if end is self._end and self._own is not None:
             self._guarded(lambda: self._after_step(ConnectionLost("the connection was closed")))
         elif end is self._end and self._state is not _HELD:
-            self._guarded(lambda: self._answer(self._fast_path.lost()))
+            self._guarded(lambda: self._apply_verdict(self._fast_path.lost()))
 
     def on_view(self) -> None:
         """Handle a new view or position while a read or the end of a response is held."""
@@ -432,7 +432,7 @@ class RelayedSession:
                 self._after_step(None)
         elif (verdict := self._fast_path.release()) is not HOLD:
             self._relay.let_go(self)
-            self._answer(verdict)
+            self._apply_verdict(verdict)
 
     def _guarded(self, step: Callable[[], None]) -> None:
         try:
@@ -440,7 +440,7 @@ class RelayedSession:
         except Exception as error:
             self._fail(error)
 
-    def _answer(self, verdict: Verdict) -> None:
+    def _apply_verdict(self, verdict: Verdict) -> None:
         """Execute the verdict on a chunk of a response."""
         if verdict is DONE:
             if self._deliver(done=True):

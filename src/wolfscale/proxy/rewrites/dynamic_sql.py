@@ -16,7 +16,7 @@ _NAME_THE_CLAUSE = frozenset({Errno.BAD_FIELD_ERROR, Errno.SUBQUERIES_NOT_SUPPOR
 """The messages of these errors name the clause that contains the expression."""
 
 
-def question(sql: bytes, tokens: Tokens, source: tuple[int, int]) -> bytes:
+def source_query(sql: bytes, tokens: Tokens, source: tuple[int, int]) -> bytes:
     """Build the query that returns the value of the expression in a PREPARE or EXECUTE IMMEDIATE.
 
     Args:
@@ -39,7 +39,7 @@ def value_query(expression: bytes) -> bytes:
     return b"EXECUTE IMMEDIATE CONCAT('SELECT _binary'''," + value + b",''' LIMIT 1')"
 
 
-def answer(rows: list[tuple[bytes | None, ...]]) -> bytes | None:
+def decode_value(rows: list[tuple[bytes | None, ...]]) -> bytes | None:
     """Decode the result of `value_query` into the expression's value in UTF-8, or None for NULL."""
     value = rows[0][0] if rows else None
     if value is None or value == _NULL:

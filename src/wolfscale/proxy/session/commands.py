@@ -237,7 +237,7 @@ class Commands:
             ProxyError: the proxy refuses the login, which ends the session.
         """
         command = parse_command(payload, self._capabilities)
-        if not isinstance(command, ChangeUser) or len(command.answer) not in (0, AUTH_RESPONSE_BYTES):
+        if not isinstance(command, ChangeUser) or len(command.auth_response) not in (0, AUTH_RESPONSE_BYTES):
             raise RemoteProtocolError("a malformed change of user")
         connection = self._connections.any
         if connection is None or connection.closed:

@@ -95,7 +95,7 @@ class JoinedResults(trio.abc.Stream):
         """Return whether the completed response to the current command ends with an error."""
         return self._held[_HEADER] == ERROR_HEADER
 
-    async def end_answer(self) -> None:
+    async def end_response(self) -> None:
         """Send the last packet of a command's response, with MORE_RESULTS_EXISTS if another follows."""
         end, self._held, self._unnumbered = self._held, bytearray(), 0
         if self.more and len(end) > _HEADER + _EOF_BYTES:  # an OK
@@ -184,7 +184,7 @@ async def run_texts(
             statement = statements.popleft()
             joined.more = bool(statements)
             joined.more &= await run(statement) and not joined.failed
-            await joined.end_answer()
+            await joined.end_response()
             if not joined.more:
                 break
             context.connections.waits.check()  # No server hears of a KILL QUERY between two statements.
@@ -193,7 +193,7 @@ async def run_texts(
                 statements = deque([rest] if settings.character_set else await texts_of(rest, settings.mode))
     except (ProxyError, ServerError) as error:
         joined.more = False
-        await joined.end_answer()
+        await joined.end_response()
         # The client takes an error for that of the whole query, which has run only in part.
         misleads = isinstance(error, _INVITE_RETRY) or (isinstance(error, ResponseLost) and statements)
         if misleads and context.consistency.written != written:

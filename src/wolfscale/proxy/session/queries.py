@@ -25,7 +25,7 @@ from wolfscale.proxy.execution.prepared import PreparedStatements
 from wolfscale.proxy.execution.table_checks import NotAlone
 from wolfscale.proxy.execution.unparsed_reads import runnable
 from wolfscale.proxy.failover.divided_queries import may_divide, should_divide
-from wolfscale.proxy.rewrites.dynamic_sql import answer, error_of, has_settings, question
+from wolfscale.proxy.rewrites.dynamic_sql import decode_value, error_of, has_settings, source_query
 from wolfscale.proxy.rewrites.fixed_variables import mentions_fixed_variables, with_fixed_variables
 from wolfscale.proxy.rewrites.new_ids import IdTemplate, id_template, mentions_ids, take_ids, with_ids
 from wolfscale.proxy.rewrites.pattern_grants import mentions_grants, with_closed_schemas
@@ -351,8 +351,8 @@ class QueryHandler:
                 self._process_lists.missing = report.warning
                 rows = [statement_values(row) for row in report.statements]
                 await self._send_rows(STATEMENT_COLUMNS, rows, warnings=bool(report.missing))
-            case question:
-                await self._send_strings(*await self._proxy_responses.answer(question))
+            case query:
+                await self._send_strings(*await self._proxy_responses.respond(query))
         return True
 
     async def _send_ok(self, *, affected_rows: int = 0) -> None:
@@ -425,10 +425,10 @@ class QueryHandler:
             )
         tokens = tokenize(sql.decode("latin-1"), mode)
         try:
-            rows = await context.connections.ask_leader(question(sql, tokens, statement.source))
+            rows = await context.connections.ask_leader(source_query(sql, tokens, statement.source))
         except ServerError as error:
             raise error_of(error, tokens, statement.source) from error
-        inner_sql = answer(rows)
+        inner_sql = decode_value(rows)
         if inner_sql is None:
             return statement, sql  # The value is NULL, which the server handles itself.
         inner = classify_tokens(tokenize(inner_sql.decode("latin-1"), mode), mode, node_account, parses=False)

@@ -200,7 +200,7 @@ class Feed:
     async def _serve(self, session: FeedSession, request: BinlogDump) -> None:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(_watch, session.packets, nursery.cancel_scope)
-            queries = session.questions
+            queries = session.queries
             try:
                 if not queries.takes_checksums:
                     raise ServerError(POSITION_ERRNO, "HY000", "the events of this feed have checksums")

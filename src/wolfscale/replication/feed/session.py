@@ -83,7 +83,7 @@ class ReplicaQueries:
             "1": lambda: "1",
         }
 
-    def answer(self, statement: str, capabilities: int) -> list[bytes]:
+    def respond(self, statement: str, capabilities: int) -> list[bytes]:
         """Return the packet payloads of the response to a replica's statement.
 
         Raises:
@@ -142,7 +142,7 @@ class FeedSession:
 
     Attributes:
         packets: the connection; its next sequence number is correct for the start of the dump.
-        questions: the handler of the replica's queries, with the variables set so far.
+        queries: the handler of the replica's queries, with the variables set so far.
     """
 
     def __init__(self, packets: PacketStream, *, connection_id: int, user: str, double_hash: bytes) -> None:
@@ -155,7 +155,7 @@ class FeedSession:
             double_hash: the double SHA1 of that user's password.
         """
         self.packets = packets
-        self.questions = ReplicaQueries(server_id=FEED_SERVER_ID, version=FEED_VERSION)
+        self.queries = ReplicaQueries(server_id=FEED_SERVER_ID, version=FEED_VERSION)
         self._connection_id = connection_id
         self._user = user
         self._double_hash = double_hash
@@ -201,7 +201,7 @@ class FeedSession:
         await packets.write(build_greeting(greeting), sequence=0)
         response = parse_handshake_response(await packets.read())
         self._capabilities &= response.capabilities
-        auth_response = response.answer
+        auth_response = response.auth_response
         if response.plugin not in (b"", NATIVE_PASSWORD.encode()):
             salt = new_salt()
             await packets.write(build_auth_switch(NATIVE_PASSWORD, salt))
@@ -230,7 +230,7 @@ class FeedSession:
             if command == Command.QUERY:
                 try:
                     text = payload[1:].decode(errors="replace")
-                    responses = self.questions.answer(text, self._capabilities)
+                    responses = self.queries.respond(text, self._capabilities)
                 except ServerError as error:
                     responses = [build_error(error.errno, error.sqlstate, error.message)]
             elif command in (Command.REGISTER_SLAVE, Command.PING):

@@ -25,7 +25,7 @@ from wolfscale.mysql.mariadb_versions import (
     is_untried,
     shown,
 )
-from wolfscale.mysql.time_zones import QUESTION as TIME_ZONE
+from wolfscale.mysql.time_zones import QUERY as TIME_ZONE
 from wolfscale.mysql.time_zones import time_zone
 from wolfscale.replication.log.file_names import BINLOG_PREFIX
 from wolfscale.replication.log.gtid_position import parse_position

@@ -80,7 +80,7 @@ async def test_tracker_follows_the_replica_without_asking_while_it_is_level(serv
             with trio.fail_after(LIMIT_SECONDS):
                 await tracker.wait_applied(3 + number)
             assert await run(replica, f"SELECT COUNT(*) FROM t.a WHERE i = {number}") == "1"
-        # One question a group, and the count's own.
+        # One query a group, and the count's own.
         assert await selects(replica) - before <= 30
 
 

@@ -15,7 +15,7 @@ from wolfscale.proxy.cluster.backends import Backends
 from wolfscale.proxy.cluster.kill_calls import KillCall, Killed
 from wolfscale.proxy.errors import ConnectionKilled, ControlLost, ProxyError, QueryInterrupted
 from wolfscale.proxy.execution.context import SessionContext
-from wolfscale.proxy.rewrites.dynamic_sql import answer, error_in, value_query
+from wolfscale.proxy.rewrites.dynamic_sql import decode_value, error_in, value_query
 from wolfscale.proxy.session.ids import FIRST_ID, with_session_id
 from wolfscale.proxy.sql.kill_statement import Kill, parse_kill
 
@@ -157,7 +157,7 @@ class Killing:
             rows = await self._context.connections.ask_leader(value_query(expression))
         except ServerError as error:
             raise error_in("KILL", error) from error
-        return _number([(answer(rows),)])
+        return _number([(decode_value(rows),)])
 
     async def _running(self, query_id: int) -> int:
         try:

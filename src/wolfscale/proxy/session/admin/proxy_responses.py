@@ -17,7 +17,7 @@ from wolfscale.proxy.rules.statement import Kind, Statement
 from wolfscale.proxy.session.admin.process_lists import ProcessLists
 from wolfscale.proxy.session.admin.proxy_statements import (
     Explain,
-    Question,
+    Inquiry,
     ShowLevel,
     ShowMembers,
     ShowNode,
@@ -54,7 +54,7 @@ class ProxyResponses:
         self._backends = backends
         self._statistics = statistics
 
-    async def answer(self, asked: Question) -> Rows:
+    async def respond(self, asked: Inquiry) -> Rows:
         """Return the column names and rows for a statement that addresses the proxy.
 
         Raises:

@@ -137,7 +137,7 @@ class Hint:
     level: Level
 
 
-Question = (
+Inquiry = (
     Explain
     | ShowStatus
     | ShowMembers
@@ -149,7 +149,7 @@ Question = (
     | ShowNode
 )
 """The proxy responds to these statements with a result set."""
-ProxyStatement = Question | ShowStatements | Choose | ChooseSplits | ChooseNode | Hint
+ProxyStatement = Inquiry | ShowStatements | Choose | ChooseSplits | ChooseNode | Hint
 
 
 def may_address_proxy(sql: bytes) -> bool:
