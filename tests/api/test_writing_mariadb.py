@@ -63,7 +63,7 @@ class Session:
         """This server has no replica."""
 
     @asynccontextmanager
-    async def definition(self) -> AsyncIterator[None]:
+    async def marked_ddl(self) -> AsyncIterator[None]:
         yield
 
 
@@ -246,7 +246,7 @@ async def test_deadlock_is_tried_again(server: ScratchMariaDB) -> None:
     assert rows(server) == [1, 2]
 
 
-async def test_definition_without_a_response_is_never_repeated(server: ScratchMariaDB) -> None:
+async def test_ddl_without_a_response_is_never_repeated(server: ScratchMariaDB) -> None:
     ddl = "CREATE TABLE made (id INT)"
     request = DdlRequest(ddl=ddl)
     retry = key("d")
@@ -260,7 +260,7 @@ async def test_definition_without_a_response_is_never_repeated(server: ScratchMa
 
 
 @pytest.mark.parametrize("reached", [False, True])
-async def test_definition_whose_key_was_written_without_a_response_still_runs(
+async def test_ddl_whose_key_was_written_without_a_response_still_runs(
     server: ScratchMariaDB, reached: bool
 ) -> None:
     request = DdlRequest(ddl="CREATE OR REPLACE TABLE made (id INT)")
@@ -293,7 +293,7 @@ async def test_old_keys_are_purged_and_new_ones_kept(server: ScratchMariaDB) -> 
     assert server.execute("SELECT idempotency_key FROM wolfscale.api_idempotency") == ((b"new",),)
 
 
-async def test_definition_that_goes_by_the_order_of_rows_needs_a_key(server: ScratchMariaDB) -> None:
+async def test_ddl_that_goes_by_the_order_of_rows_needs_a_key(server: ScratchMariaDB) -> None:
     gateway = OneServer(server)
     await define(gateway, DdlRequest(ddl="CREATE OR REPLACE TABLE `it's` SELECT 1 v UNION SELECT 2"), None)
     for addition in ("id INT AUTO_INCREMENT PRIMARY KEY", "id SERIAL"):
@@ -305,7 +305,7 @@ async def test_definition_that_goes_by_the_order_of_rows_needs_a_key(server: Scr
     server.execute("DROP TABLE app.`it's`")
 
 
-async def test_definition_gets_the_checks_and_rewrites_of_the_mysql_port(server: ScratchMariaDB) -> None:
+async def test_ddl_gets_the_checks_and_rewrites_of_the_mysql_port(server: ScratchMariaDB) -> None:
     gateway = OneServer(server)
     for ddl in (
         "CREATE TABLE tree (id INT PRIMARY KEY, up INT REFERENCES tree (id) ON DELETE CASCADE)",

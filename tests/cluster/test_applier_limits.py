@@ -100,9 +100,7 @@ async def test_analyze_table_takes_little_memory_on_followers(cluster: ClusterUn
     assert peak_mebibytes(pid_file) - before < 120  # all words at their full length take twice that
 
 
-async def test_definitions_that_need_a_lenient_session_are_applied(
-    cluster: ClusterUnderTest, leader: int
-) -> None:
+async def test_ddl_that_needs_a_lenient_session_is_applied(cluster: ClusterUnderTest, leader: int) -> None:
     wide = f"CREATE TABLE lifted_a (id INT PRIMARY KEY, {', '.join(f'c{n} TEXT' for n in range(450))})"
     with pytest.raises(pymysql.err.MySQLError, match="1118"):
         run(cluster, leader, wide)

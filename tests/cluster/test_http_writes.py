@@ -1,4 +1,4 @@
-"""Writes, definitions and queries over HTTP, on every node of one cluster, and across killed leaders."""
+"""Writes, DDL and queries over HTTP, on every node of one cluster, and across killed leaders."""
 
 import http.client
 import json
@@ -520,7 +520,7 @@ async def test_same_key_at_the_same_time_is_carried_out_once(
     assert await http_client.rows(1, "SELECT COUNT(*) FROM users WHERE email = 'key-3'") == [[1]]
 
 
-async def test_definition_with_a_key_runs_once(cluster: ClusterUnderTest, http_client: Http) -> None:
+async def test_ddl_with_a_key_runs_once(cluster: ClusterUnderTest, http_client: Http) -> None:
     await http_client.done(1, "/write/ddl", {"ddl": "DROP TABLE IF EXISTS defined_once"})
     body = {"ddl": "CREATE TABLE defined_once (id INT PRIMARY KEY)"}
     for number in cluster.numbers:
@@ -531,12 +531,10 @@ async def test_definition_with_a_key_runs_once(cluster: ClusterUnderTest, http_c
     await http_client.done(1, "/write/ddl", body, Idempotency_Key="key-5")
 
 
-async def test_definition_whose_end_nobody_saw_is_not_repeated(
-    cluster: ClusterUnderTest, http_client: Http
-) -> None:
+async def test_ddl_whose_end_nobody_saw_is_not_repeated(cluster: ClusterUnderTest, http_client: Http) -> None:
     body = {"ddl": "CREATE TABLE IF NOT EXISTS half_seen (id INT PRIMARY KEY)"}
     await http_client.done(1, "/write/ddl", body, Idempotency_Key="key-6")
-    # As if the node had died between the definition and the storing of its response.
+    # As if the node had died between the DDL and the storing of its response.
     await cluster.on_writable(
         ["UPDATE wolfscale.api_idempotency SET response = 'pending:other' WHERE idempotency_key = 'key-6'"]
     )

@@ -73,7 +73,7 @@ async def finished(scene, after_rows=None):
 
     class Watched(PlainTarget):
         @asynccontextmanager
-        async def definition(self, connection, tables=None):
+        async def marked_ddl(self, connection, tables=None):
             was_empty = not self.server.execute("SELECT 1 FROM app.`wörds`")
             yield
             if after_rows and was_empty and self.server.execute("SELECT 1 FROM app.`wörds`"):

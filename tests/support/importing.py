@@ -88,7 +88,7 @@ class PlainTarget:
         return connection
 
     @asynccontextmanager
-    async def definition(self, connection, tables=None):
+    async def marked_ddl(self, connection, tables=None):
         yield
 
     async def checked(self, connection, ddl):

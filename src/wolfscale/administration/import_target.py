@@ -61,10 +61,10 @@ class ClusterTarget:
         return connection
 
     @asynccontextmanager
-    async def definition(
+    async def marked_ddl(
         self, connection: Connection, tables: Collection[TableName] | None = None
     ) -> AsyncIterator[None]:
-        """Hold the leader's intent mark; see `Target.definition`."""
+        """Hold the leader's intent mark; see `Target.marked_ddl`."""
         async with self._sessions.marked(connection, tables):
             yield
 

@@ -78,7 +78,7 @@ class HelperColumns:
         async with self._gateway.leader(until=trio.current_time() + RETRY_SECONDS) as leader:
             await leader.connection.query(_SESSION)
             try:
-                async with leader.definition([table]):
+                async with leader.marked_ddl([table]):
                     await leader.connection.query(f"ALTER TABLE {'.'.join(map(identifier, table))} {clauses}")
             except ServerError as error:
                 if error.errno == Errno.LOCK_WAIT_TIMEOUT or is_retryable(error):

@@ -140,7 +140,7 @@ class GatewaySession:
         raise ConnectionLost("the leader did not check the write's time zone")
 
     @asynccontextmanager
-    async def definition(self, tables: Collection[TableName] | None = None) -> AsyncIterator[None]:
+    async def marked_ddl(self, tables: Collection[TableName] | None = None) -> AsyncIterator[None]:
         """Hold the leader's intent mark (DDL-in-progress marker) while the caller executes DDL."""
         number = self.connection.connection_id
         try:

@@ -167,7 +167,7 @@ def setting_default(name: Name, roles: Sequence[Name]) -> str:
 
 async def _run(target: Target, cluster: Connection, statements: Sequence[str]) -> None:
     if statements:
-        async with target.definition(cluster, ()):
+        async with target.marked_ddl(cluster, ()):
             for statement in statements:
                 await (
                     query_unchecked(cluster, statement)

@@ -267,7 +267,7 @@ async def _change(
             f"collation_connection={literal(event.collation)}"
         )
         statements += [settings, create, SESSION]
-    async with target.definition(cluster, ()):
+    async with target.marked_ddl(cluster, ()):
         # If the source is lost, nothing could bring back an event that is only dropped.
         with trio.CancelScope(shield=True):
             for statement in statements:

@@ -44,7 +44,7 @@ async def advance_sequences(source: Connection, target: Target, databases: Seque
         if not behind:
             return []
         await cluster.query(f"SET SESSION lock_wait_timeout={LOCK_WAIT_SECONDS}, innodb_strict_mode=0")
-        async with target.definition(cluster, behind):
+        async with target.marked_ddl(cluster, behind):
             return [
                 f"{quoted(name)} may issue the ids of deleted rows again; this prevents it, but rebuilds "
                 f"the table: {statement.removesuffix(_NO_REBUILD)}"

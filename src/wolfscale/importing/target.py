@@ -37,7 +37,7 @@ class Target(Protocol):
             WolfScaleError: no leader has appeared in time.
         """
 
-    def definition(
+    def marked_ddl(
         self, connection: Connection, tables: Collection[TableName] | None = None
     ) -> AbstractAsyncContextManager[None]:
         """Hold the leader's intent mark, which each statement needs that is no InnoDB transaction.

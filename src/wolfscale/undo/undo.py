@@ -153,7 +153,7 @@ class Undo:
                     await self._check_basis(session)
                     return
                 await self._cluster.pace({gtid.sequence for gtid in self._written})
-                async with self._cluster.target.definition(session, [records.TABLE]):
+                async with self._cluster.target.marked_ddl(session, [records.TABLE]):
                     await self._write(session, steps)
                 self._progress(f"undone {plan.size - self._below} of {counted(plan.size, 'change')}")
             raise Conflicts
@@ -164,7 +164,7 @@ class Undo:
         if await session.value("SELECT @@slave_run_triggers_for_rbr = 'NO'") != "1":
             raise UndoFailed("triggers could fire again: set slave_run_triggers_for_rbr = NO on the leader")
         if not await Catalog(session.query).tables([records.TABLE]):
-            async with self._cluster.target.definition(session, [records.TABLE]):
+            async with self._cluster.target.marked_ddl(session, [records.TABLE]):
                 await session.query(records.CREATE_TABLE)
         binlog_format = BinlogFormat(server_version=session.server_version)
         await session.query(binlog_statement(build_format_description(binlog_format, server_id=0)))

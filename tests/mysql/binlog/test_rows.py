@@ -102,7 +102,7 @@ def test_compressed_events_are_refused_and_not_miscounted(writer: Writer) -> Non
 
 @pytest.mark.mariadb
 def test_group_names_the_connection_that_wrote_it(writer: Writer) -> None:
-    """Transactional groups do so from 11.5 on, definitions always."""
+    """Transactional groups do so from 11.5 on, DDL always."""
     logs_threads = (parse_version(writer.version) or (0, 0)) >= (11, 5)
     for statements in (
         ("INSERT INTO demo.t (v) VALUES ('x')",),

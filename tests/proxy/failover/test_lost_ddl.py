@@ -29,12 +29,12 @@ REFUSED_AGAIN = {1050, 1051, 1060, 1061, 1091, 1146}
 @pytest.mark.parametrize("begun", [False, True], ids=["alone", "after BEGIN"])
 @pytest.mark.parametrize("committed", [True, False], ids=["logged", "not logged"])
 @pytest.mark.parametrize("sql", DEFINITIONS)
-async def test_definition_is_carried_out_once_whatever_became_of_its_leader(
+async def test_ddl_is_carried_out_once_whatever_became_of_its_leader(
     servers: Pair, monkeypatch: pytest.MonkeyPatch, sql: str, committed: bool, begun: bool
 ) -> None:
     """MariaDB logs who has defined something in any version.
 
-    Knex, Drizzle and TypeORM run each migration in a transaction, which its first definition ends.
+    Knex, Drizzle and TypeORM run each migration in a transaction, which its first DDL statement ends.
     """
     servers.primary.execute("DROP TABLE IF EXISTS demo.made", "CREATE OR REPLACE TABLE demo.o (i INT)")
     async with dying(servers, monkeypatch) as (proxy, leader), raw_client(proxy) as client:
@@ -42,7 +42,7 @@ async def test_definition_is_carried_out_once_whatever_became_of_its_leader(
         await client.query("DELETE FROM n WHERE id = 0")
         if begun:
             await client.query("BEGIN;")
-        # Other clients' transactions and definitions are no response.
+        # Other clients' transactions and DDL statements are no response.
         servers.primary.execute(
             "INSERT INTO demo.n (v) VALUES ('d')", "CREATE OR REPLACE TABLE demo.p (i INT)"
         )
@@ -57,10 +57,10 @@ async def test_definition_is_carried_out_once_whatever_became_of_its_leader(
     ("logged", "errno"),
     [("all", 0), ("rows", 0), ("nothing", 1213), ("unknown", 1180)],
 )
-async def test_definition_after_changes_of_rows_commits_them_once(
+async def test_ddl_after_changes_of_rows_commits_them_once(
     servers: Pair, monkeypatch: pytest.MonkeyPatch, logged: str, errno: int
 ) -> None:
-    """It commits them first. Before 11.5, the log may tell of the definition only."""
+    """It commits them first. Before 11.5, the log may tell of the DDL only."""
     rows_alone = WrittenGroup(sequence=1, plain=True, events=b"")
 
     async def written(self: Cluster, *, definition: bool, **_: int) -> Sequence[WrittenGroup] | None:
@@ -95,7 +95,7 @@ async def test_definition_after_changes_of_rows_commits_them_once(
         ("CREATE OR REPLACE PROCEDURE p() SELECT 1", 1180, 0),
     ],
 )
-async def test_definition_that_may_be_half_done_gets_no_response(
+async def test_ddl_that_may_be_half_done_gets_no_response(
     servers: Pair, monkeypatch: pytest.MonkeyPatch, sql: str, errno: int, again: int
 ) -> None:
     servers.primary.execute("CREATE OR REPLACE TABLE demo.o (i INT)")

@@ -26,7 +26,7 @@ from wolfscale.proxy.rules.summary import NamedParameter, summarize
 )
 def test_summary_of_a_query_says_so(sql: str) -> None:
     found = summarize(sql)
-    assert (found.statements, found.complete, found.is_query, found.is_definition) == (1, True, True, False)
+    assert (found.statements, found.complete, found.is_query, found.is_schema_ddl) == (1, True, True, False)
 
 
 @pytest.mark.parametrize(
@@ -57,17 +57,17 @@ def test_summary_of_what_asks_for_no_rows_is_no_query(sql: str) -> None:
         "CREATE PROCEDURE p() BEGIN SELECT 1; SELECT 2; END",
     ],
 )
-def test_summary_of_a_definition_says_so(sql: str) -> None:
+def test_summary_of_ddl_says_so(sql: str) -> None:
     found = summarize(sql)
-    assert (found.statements, found.is_definition, found.is_temporary) == (1, True, False)
+    assert (found.statements, found.is_schema_ddl, found.is_temporary) == (1, True, False)
 
 
 @pytest.mark.parametrize(
     "sql",
     ["CREATE USER a", "CREATE OR REPLACE USER a", "DROP ROLE a", "ALTER USER a", "GRANT ALL ON *.* TO a"],
 )
-def test_summary_of_account_statements_is_no_definition(sql: str) -> None:
-    assert not summarize(sql).is_definition
+def test_summary_of_account_statements_is_no_schema_ddl(sql: str) -> None:
+    assert not summarize(sql).is_schema_ddl
 
 
 def test_summary_tells_a_temporary_table_apart() -> None:

@@ -466,7 +466,7 @@ async def test_address_is_known_only_while_it_listens() -> None:
     assert feed.address is None
 
 
-async def test_what_is_committed_while_a_definition_is_settled_has_the_next_turn(monkeypatch):
+async def test_what_is_committed_while_ddl_is_settled_has_the_next_turn(monkeypatch):
     monkeypatch.setattr(batches, "MIN_SECONDS", 10 * LIMIT_SECONDS)
     hooks, log = Hooks(), log_of(1)
     async with (

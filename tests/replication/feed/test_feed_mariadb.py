@@ -141,7 +141,7 @@ async def assert_equal(primary: ScratchMariaDB, replica: ScratchMariaDB, log: Me
     assert await contents_of(replica, "t") == await contents_of(primary, "t")
 
 
-async def test_rows_of_every_kind_and_definitions_reach_the_replica(
+async def test_rows_of_every_kind_and_ddl_reach_the_replica(
     primary: ScratchMariaDB, replica: ScratchMariaDB, log: MemoryLog
 ) -> None:
     calls: list[tuple[str, Gtid]] = []

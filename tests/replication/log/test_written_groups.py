@@ -107,7 +107,7 @@ async def test_commit_marker_names_the_connection_however_its_group_is_sliced(
     assert await groups_written(log, term=7, thread_id=32, after=0, marked=True) == []
 
 
-async def test_definition_is_found_in_the_log_of_any_server() -> None:
+async def test_ddl_is_found_in_the_log_of_any_server() -> None:
     log = MemoryLog()
     append_group(log, 1)
     append_group(log, 2, transactional=False)  # by connection 1

@@ -355,7 +355,7 @@ def test_primary_of_this_process_whose_binlog_showed_all_needs_no_majority() -> 
     assert decide(recovery, PRIMARY, _without_majority(committed=10)) == _stands_at(9)
 
 
-def test_primary_of_this_process_with_a_waiting_definition_is_cloned() -> None:
+def test_primary_of_this_process_with_waiting_ddl_is_cloned() -> None:
     recovery = replace(_recovered(last=9, last_sequence=12, first_not_plain="0-7-11"), own_primary_term=True)
     assert isinstance(decide(recovery, PRIMARY, _without_majority(11, committed=10)), CloneNeeded)
 

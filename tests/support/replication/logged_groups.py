@@ -16,7 +16,7 @@ def events(
 ) -> list[bytes]:
     """A group: its Gtid event, row events of these sizes, and its end; as of 11.5 if it names a thread.
 
-    One that is non-transactional is a definition without row events, else a change in a table without
+    One that is non-transactional is DDL without row events, else a change in a table without
     transactions.
     """
     flags2 = 0x0C if transactional else 0x08 if sizes else 0x29

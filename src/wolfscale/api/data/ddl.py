@@ -27,7 +27,7 @@ from wolfscale.mysql.errors import ConnectionLost, RemoteProtocolError, ServerEr
 _READABLE = frozenset({"information_schema"})
 
 
-def check_definition(gateway: SqlGateway, request: DdlRequest) -> None:
+def check_ddl(gateway: SqlGateway, request: DdlRequest) -> None:
     """Check that a request holds exactly one DDL statement on an application's database.
 
     The account that runs the statement has no privileges on the system databases. This check reports that
@@ -48,7 +48,7 @@ def check_definition(gateway: SqlGateway, request: DdlRequest) -> None:
         )
     if seen.refusal is not None:
         raise Problem(403, "refused", f"the cluster does not allow this: {seen.refusal}", field="ddl")
-    if not seen.is_definition:
+    if not seen.is_schema_ddl:
         raise Problem(
             422,
             "no_definition",
@@ -76,7 +76,7 @@ async def define(gateway: SqlGateway, request: DdlRequest, key: RetryKey | None)
     Raises:
         Problem: the error response for the client.
     """
-    check_definition(gateway, request)
+    check_ddl(gateway, request)
     database = request.database or gateway.default_database
 
     async def attempt(session: LeaderSession) -> Written:
@@ -108,7 +108,7 @@ async def _attempt(session: LeaderSession, ddl: str, key: RetryKey | None) -> Wr
 
 
 async def _run(session: LeaderSession, ddl: str) -> Result:
-    async with session.definition():
+    async with session.marked_ddl():
         try:
             result = await session.connection.query(ddl)
         except (ConnectionLost, RemoteProtocolError) as error:

@@ -48,7 +48,7 @@ class LeaderSession(Protocol):
         """
         ...
 
-    def definition(self) -> AbstractAsyncContextManager[None]:
+    def marked_ddl(self) -> AbstractAsyncContextManager[None]:
         """Return a context for running DDL, during which the intent mark is on the leader's disk.
 
         Raises:
@@ -100,7 +100,7 @@ class StatementSummary(Protocol):
         ...
 
     @property
-    def is_definition(self) -> bool:
+    def is_schema_ddl(self) -> bool:
         """Return whether the statement is DDL on something other than accounts."""
         ...
 

@@ -150,7 +150,7 @@ class _TableCopy:
         async def load() -> None:
             async for insert in waiting:
                 await insert.prepare(self._leader)
-                async with self._target.definition(self._leader, [self._name.table]):
+                async with self._target.marked_ddl(self._leader, [self._name.table]):
                     await insert.run(self._leader)
                 insert.loaded(insert)
 
@@ -159,5 +159,5 @@ class _TableCopy:
             await copy_rows(self._source, self._name.table, inserts, lambda _rows, _bytes: None)
 
     async def _write(self, statement: str) -> None:
-        async with self._target.definition(self._leader, [self._name.table]):
+        async with self._target.marked_ddl(self._leader, [self._name.table]):
             await self._leader.query(statement)

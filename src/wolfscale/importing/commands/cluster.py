@@ -121,8 +121,8 @@ class _UnderPlan:
     """This `Target` opens sessions only while the import has a certain plan."""
 
     def __init__(self, target: Target, plan: Plan) -> None:
-        self.definition, self.checked, self.has_defined = (
-            target.definition,
+        self.marked_ddl, self.checked, self.has_defined = (
+            target.marked_ddl,
             target.checked,
             target.has_defined,
         )
@@ -143,7 +143,7 @@ async def define(target: Target, *statements: str) -> None:
     """Run idempotent DDL on the leader."""
 
     async def work(session: Connection) -> None:
-        async with target.definition(session):
+        async with target.marked_ddl(session):
             for statement in statements:
                 await query_unchecked(session, statement)
 

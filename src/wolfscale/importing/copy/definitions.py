@@ -124,7 +124,7 @@ class Definer:
             if settings:
                 await connection.query(f"SET {settings}")
             has_rows = name.kind in {Kind.TABLE, Kind.SEQUENCE}
-            async with self._target.definition(connection, [name.table] if has_rows else []):
+            async with self._target.marked_ddl(connection, [name.table] if has_rows else []):
                 is_repeated, was_sent = was_sent, True
                 try:
                     await connection.query(checked)

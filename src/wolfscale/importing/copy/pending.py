@@ -63,7 +63,7 @@ class PendingTables:
         async def truncate(session: Connection) -> None:
             # The followers would keep any other time zone (MARIADB.md, 40.4).
             await session.query("SET SESSION foreign_key_checks=0, time_zone=DEFAULT")
-            async with self._target.definition(session, tables):
+            async with self._target.marked_ddl(session, tables):
                 for table in tables:
                     await session.query(f"TRUNCATE {quoted(table)}")
 

@@ -7,7 +7,7 @@ from contextlib import closing, contextmanager
 
 from wolfscale.importing.copy.pending import PendingTables
 from wolfscale.importing.errors import StatementStop
-from wolfscale.importing.follow.definitions import Definitions
+from wolfscale.importing.follow.ddl import DdlRunner
 from wolfscale.importing.follow.dump import Dump
 from wolfscale.importing.follow.reader import End, Format, Reader, Savepoint, Step
 from wolfscale.importing.follow.statements import (
@@ -45,31 +45,31 @@ class Applier:
     Args:
         session: the session of `transactions`.
         transactions: the owner of the position.
-        definitions: runs DDL.
+        ddl: runs DDL.
         scope: the imported databases.
         pending: the tables whose rows are left out, during the copy.
         decision: what the operator has put in the place of a statement.
         clock_offset: by how many seconds the source's clock is ahead of this one.
 
     Attributes:
-        definitions_run: the number of DDL statements on the imported databases that have been reached.
+        ddl_run: the number of DDL statements on the imported databases that have been reached.
     """
 
     def __init__(
         self,
         session: Connection,
         transactions: Transactions,
-        definitions: Definitions,
+        ddl: DdlRunner,
         *,
         scope: Scope,
         pending: PendingTables | None,
         decision: Decision | None,
         clock_offset: float,
     ) -> None:
-        self.definitions_run = 0
+        self.ddl_run = 0
         self._session = session
         self._transactions = transactions
-        self._definitions = definitions
+        self._ddl = ddl
         self._scope = scope
         self._pending = pending
         self._decision = decision
@@ -132,7 +132,7 @@ class Applier:
 
     async def _define(self, query: Query, verdict: Verdict | str, position: Position) -> None:
         transactions, decision = self._transactions, self._decision
-        self.definitions_run += 1
+        self.ddl_run += 1
         instead = decision.instead if decision is not None and decision.position == position else None
         if transactions.has_rows and instead == "":
             return
@@ -152,7 +152,7 @@ class Applier:
         if instead != "" and not (self._pending is not None and is_about_trigger(query)):
             is_usable = verdict is not Verdict.RUN_WITHOUT_DATABASE and query.database in self._scope
             database = query.database if is_usable else ""
-            await self._definitions.run(query, database=database, instead=instead or "")
+            await self._ddl.run(query, database=database, instead=instead or "")
         changes = transactions.reached.changes + 1
         await transactions.commit(
             *await self._outdated(query), position=position, attempt=None, changes=changes

@@ -78,7 +78,7 @@ async def _compare(
         if not await applier.advance(position):
             return False
         await begin_snapshot(ours)
-        definitions_run = applier.definitions_run
+        ddl_run = applier.ddl_run
     deadline = trio.current_time() + seconds
     while True:
         before = so_far or Comparison()
@@ -90,7 +90,7 @@ async def _compare(
             await ours.query("ROLLBACK")
             await theirs.query("ROLLBACK")
             await applier.wait_reached(await end_of_binlog(theirs))
-        has_ddl = applier.definitions_run != definitions_run
+        has_ddl = applier.ddl_run != ddl_run
         if (has_ddl and (is_suspect or so_far is None)) or not await _store(records, so_far, result):
             return False
         if result.ended_at is not None:

@@ -13,7 +13,7 @@ from wolfscale.importing.copy.pending import PendingTables
 from wolfscale.importing.errors import ImportFailed, SourceUnavailable, Superseded
 from wolfscale.importing.follow.applier import Applier, StoppedAt
 from wolfscale.importing.follow.comparer import keep_compared
-from wolfscale.importing.follow.definitions import Definitions
+from wolfscale.importing.follow.ddl import DdlRunner
 from wolfscale.importing.follow.dump import Dump
 from wolfscale.importing.follow.statements import Scope
 from wolfscale.importing.follow.transactions import Transactions
@@ -124,7 +124,7 @@ async def _applying(
         applier = Applier(
             session,
             transactions,
-            Definitions(target, transactions, is_mysql=is_mysql(binlog), time_zone=time_zone or ""),
+            DdlRunner(target, transactions, is_mysql=is_mysql(binlog), time_zone=time_zone or ""),
             scope=Scope(state.plan.databases, folds != "0", state.plan),
             pending=pending,
             decision=state.decision,

@@ -170,7 +170,7 @@ class NewDatabase:
         is_done = present >= set(moves.values()) and present.isdisjoint(moves)
         if is_done and await self._comment(session) == self._account.user:
             return
-        async with self._owner.definition(session, [each.table for each in (*moves, *moves.values())]):
+        async with self._owner.marked_ddl(session, [each.table for each in (*moves, *moves.values())]):
             await session.query(
                 f"RENAME TABLE {', '.join(f'{a.quoted} TO {b.quoted}' for a, b in moves.items())}"
             )
@@ -207,7 +207,7 @@ class NewDatabase:
         """Run idempotent DDL. Its intent mark names its tables, so that a crash puts no others in doubt."""
 
         async def work(session: Connection) -> None:
-            async with self._owner.definition(session, tables):
+            async with self._owner.marked_ddl(session, tables):
                 await query_unchecked(session, statement)
 
         await on_leader(self._owner, work)

@@ -89,17 +89,13 @@ class LostResponses:
         """
         statement, state, alone = loss.statement, loss.state, loss.is_alone
         if alone and self._cannot_commit(writer, statement):
-            if await self._find(writer, definition=True) is not None:
+            if await self._find(writer, is_ddl=True) is not None:
                 raise Undecidable  # It has changed a non-transactional table or a sequence.
             return False
         transaction = self._settings.facts.transaction
         marker = state if statement.commit and isinstance(state, Committing) else None
-        group = await self._find(writer, definition=statement.defines, marker=marker)
-        if (
-            group is None
-            and loss.commits_implicitly
-            and await self._find(writer, definition=False) is not None
-        ):
+        group = await self._find(writer, is_ddl=statement.defines, marker=marker)
+        if group is None and loss.commits_implicitly and await self._find(writer, is_ddl=False) is not None:
             # The transaction's rows were committed, but the DDL was not.
             transaction.reset()
             alone = True
@@ -134,7 +130,7 @@ class LostResponses:
         return statement.kind is Kind.WRITE and statement.one_result and not autocommit
 
     async def _find(
-        self, writer: BackendConnection, *, definition: bool, marker: Committing | None = None
+        self, writer: BackendConnection, *, is_ddl: bool, marker: Committing | None = None
     ) -> WrittenGroup | None:
         """Return the group that the connection has committed since its last response, or None.
 
@@ -150,7 +146,7 @@ class LostResponses:
             term=writer.term,
             thread_id=writer.connection_id,
             after=after,
-            definition=definition,
+            definition=is_ddl,
         )
         try:
             groups = await written(marked=marker is not None)
@@ -163,11 +159,11 @@ class LostResponses:
             raise Undecidable
         if not groups:
             return None
-        if definition:
+        if is_ddl:
             # From 11.5 on, the groups also include the rows that the DDL committed implicitly.
             groups = [group for group in groups if not group.plain] or groups
         # A group of the other kind may have been logged by an earlier statement that failed.
-        if len(groups) > 1 or groups[0].plain is definition or writer.may_have_logged:
+        if len(groups) > 1 or groups[0].plain is is_ddl or writer.may_have_logged:
             raise Undecidable
         return groups[0]
 

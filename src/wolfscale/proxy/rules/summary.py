@@ -38,7 +38,7 @@ class StatementSummary:
         complete: false if a quote or comment is not closed.
         verb: the first word, in upper case.
         is_query: whether the first word is that of a query; a function in the query may still do anything.
-        is_definition: whether the statement is DDL on something other than accounts.
+        is_schema_ddl: whether the statement is DDL on something other than accounts.
         is_temporary: whether the DDL is on a temporary table.
         schemas: the names, in lower case, that appear where a database name may appear.
         refusal: the reason why no client may run the statement, or None.
@@ -49,7 +49,7 @@ class StatementSummary:
     complete: bool
     verb: str = ""
     is_query: bool = False
-    is_definition: bool = False
+    is_schema_ddl: bool = False
     is_temporary: bool = False
     schemas: frozenset[str] = frozenset()
     refusal: str | None = None
@@ -78,7 +78,7 @@ def summarize(sql: str, *, node_account: str = "") -> StatementSummary:
         complete=lexed.complete,
         verb=verb,
         is_query=verb in _QUERY_VERBS,
-        is_definition=is_ddl,
+        is_schema_ddl=is_ddl,
         is_temporary=is_ddl and "TEMPORARY" in head,
         schemas=frozenset(_schemas(tokens)),
         refusal=refusal.reason if refusal is not None else None,

@@ -286,7 +286,7 @@ class PrimaryRole:
         delays_repair = group.is_ddl and any(peer.notice.repair_applies_ddl for peer in cluster.peers())
         throttler.add_non_transactional(trio.current_time(), group.index, delays_repair=delays_repair)
         if group.statement is not None:
-            self._sequence_marks.note_definition(group.statement.sql)
+            self._sequence_marks.note_ddl(group.statement.sql)
 
     async def _after_non_transactional(self, gtid: Gtid) -> None:
         """Settle a non-transactional group, and record the enabled events, which DDL may have changed.

@@ -88,7 +88,7 @@ class SequenceMarks:
         self._missing_since: dict[Name, float] = {}
         self._over = False
 
-    def note_definition(self, sql: str) -> None:
+    def note_ddl(self, sql: str) -> None:
         """Note a DDL statement, which may have created or dropped sequences."""
         if "SEQUENCE" in sql.upper():
             self._names_are_stale = True

@@ -28,7 +28,7 @@ _AMBIGUOUS = frozenset({"big5", "cp932", "gbk", "shift-jis"})
 """The second byte of a character may be a quote in these codecs, which the cluster's checks would misread."""
 
 
-class Definitions:
+class DdlRunner:
     """This class runs the DDL of one source.
 
     Args:
@@ -72,7 +72,7 @@ class Definitions:
                 sql = await self._prepared(session, query, database, instead)
                 await self._transactions.commit(attempt=attempt)
                 tables = changed_tables(sql, database, is_utf8=query.codec == "utf-8")
-                async with self._target.definition(session, tables):
+                async with self._target.marked_ddl(session, tables):
                     await session.query(sql)
             except ImportFailed as error:
                 raise StatementStop(f"the source has run DDL that the cluster cannot: {error}") from error
