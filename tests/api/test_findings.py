@@ -88,7 +88,7 @@ def test_server_that_writes_logs_is_of_no_other_version() -> None:
     assert not any("versions" in finding.what for finding in seen(node(members=members)))
 
 
-def test_word_of_a_silent_member_is_not_judged() -> None:
+def test_word_of_an_unresponsive_member_is_not_judged() -> None:
     silent = with_member(
         3,
         alive=False,

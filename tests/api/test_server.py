@@ -155,7 +155,7 @@ async def test_unusable_endpoint_is_refused(endpoint: str) -> None:
         await ask(endpoint, "/status")
 
 
-async def test_silent_endpoint_is_given_up_after_the_timeout() -> None:
+async def test_unresponsive_endpoint_is_given_up_after_the_timeout() -> None:
     with socket.socket() as silent:
         silent.bind(("127.0.0.1", 0))
         silent.listen()

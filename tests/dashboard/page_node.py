@@ -25,7 +25,7 @@ class FakeNode:
         data: its response.
         token: what it wants to be sent; None: nothing.
         failure: a status with which it fails instead; None: it does not.
-        silent: it takes requests and never responds.
+        unresponsive: it takes requests and never responds.
         asked: how often its data was asked for.
     """
 
@@ -33,7 +33,7 @@ class FakeNode:
         self.data: DashboardData = data()
         self.token: str | None = None
         self.failure: int | None = None
-        self.silent = False
+        self.unresponsive = False
         self.asked = 0
         [self.port] = free_ports(1)
 
@@ -80,7 +80,7 @@ class FakeNode:
 
     async def _respond(self, request: Request) -> Response:
         self.asked += 1
-        if self.silent:
+        if self.unresponsive:
             await trio.sleep_forever()
         if self.failure is not None:
             return _problem(self.failure, "the log is being read, try again")

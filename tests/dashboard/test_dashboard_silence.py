@@ -40,7 +40,9 @@ async def test_dead_node_is_shown_as_such_with_the_way_on_and_found_again(
             assert await page.evaluate("window.same")
 
 
-async def test_node_that_fails_or_hangs_is_silent_with_the_reason(chromium: Chromium, node: FakeNode) -> None:
+async def test_node_that_fails_or_hangs_is_unresponsive_with_the_reason(
+    chromium: Chromium, node: FakeNode
+) -> None:
     async with node.served(), chromium.open_page() as page:
         await page.goto(node.url)
         await page.wait_until(LIVE)
@@ -50,10 +52,10 @@ async def test_node_that_fails_or_hangs_is_silent_with_the_reason(chromium: Chro
         )
         node.failure = None
         await page.wait_until(LIVE)
-        node.silent = True
+        node.unresponsive = True
         await page.wait_until(SILENT)
         await page.wait_until("document.querySelector('#verdict').innerText.includes('it took too long')")
-        node.silent = False
+        node.unresponsive = False
         await page.wait_until(LIVE)
 
 

@@ -95,7 +95,7 @@ async def test_killed_node_can_be_launched_again(tmp_path: Path) -> None:
             cluster.launch(2)
 
 
-async def test_paused_node_is_silent_until_it_is_resumed(
+async def test_paused_node_is_unresponsive_until_it_is_resumed(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(cluster_module, "_STATUS_TIMEOUT_SECONDS", 0.3)

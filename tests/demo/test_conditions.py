@@ -28,7 +28,7 @@ def test_level_needs_equal_positions_and_no_lag() -> None:
     assert not level(1, 2)({1: lagging, 2: follower(2)})
 
 
-def test_description_names_silent_nodes_and_reasons() -> None:
+def test_description_names_unresponsive_nodes_and_reasons() -> None:
     text = describe({1: node(state=DatabaseState.FAILED, reason="disk full"), 2: None})
     assert "MariaDB failed (disk full)" in text
     assert "node-2 is not responding" in text

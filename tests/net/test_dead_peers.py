@@ -1,4 +1,4 @@
-"""Connections to a machine that fell silent while something was on its way to it."""
+"""Connections to a machine that stopped responding while something was on its way to it."""
 
 import contextlib
 import socket
@@ -9,7 +9,7 @@ import trio
 
 from tests.support.lost_packets import lose_packets
 from wolfscale.net import dead_peers
-from wolfscale.net.dead_peers import end_if_silent
+from wolfscale.net.dead_peers import end_if_unresponsive
 from wolfscale.net.streams import NonblockingStream
 
 PATIENCE = 60.0
@@ -25,7 +25,7 @@ def tcp_pair() -> tuple[NonblockingStream, socket.socket]:
 
 
 async def test_connection_to_a_lost_machine_ends(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(dead_peers, "SILENT_MS", 100)
+    monkeypatch.setattr(dead_peers, "UNRESPONSIVE_MS", 100)
     stream, far = tcp_pair()
     with far, trio.fail_after(PATIENCE):
         async with stream, trio.open_nursery() as nursery:
@@ -34,7 +34,7 @@ async def test_connection_to_a_lost_machine_ends(monkeypatch: pytest.MonkeyPatch
 
             async def look() -> None:
                 while True:
-                    end_if_silent(stream)
+                    end_if_unresponsive(stream)
                     await trio.sleep(0.01)
 
             nursery.start_soon(look)
@@ -46,7 +46,7 @@ async def test_connection_to_a_lost_machine_ends(monkeypatch: pytest.MonkeyPatch
 async def test_connection_to_a_reader_that_was_lost_while_it_paused_ends(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(dead_peers, "SILENT_MS", 100)
+    monkeypatch.setattr(dead_peers, "UNRESPONSIVE_MS", 100)
     stream, far = tcp_pair()
     with far, trio.fail_after(PATIENCE):
         async with stream:
@@ -55,20 +55,20 @@ async def test_connection_to_a_reader_that_was_lost_while_it_paused_ends(
                 await trio.sleep(0.01)
             lose_packets(far)
             while stream.plain_socket.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, 1) == _ESTABLISHED:
-                end_if_silent(stream)
+                end_if_unresponsive(stream)
                 await trio.sleep(0.01)
 
 
 async def test_connection_whose_reader_pauses_does_not_end(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(dead_peers, "SILENT_MS", 0)
+    monkeypatch.setattr(dead_peers, "UNRESPONSIVE_MS", 0)
     stream, far = tcp_pair()
     with far, trio.fail_after(PATIENCE):
         async with stream:
             _fill(stream)
             while not _probes(stream.plain_socket):  # Linux asks the reader whether it has room again
-                end_if_silent(stream)
+                end_if_unresponsive(stream)
                 await trio.sleep(0.01)
-            end_if_silent(stream)
+            end_if_unresponsive(stream)
             assert far.recv(1) == b"x"
             with pytest.raises(BlockingIOError):
                 stream.plain_socket.recv(1)

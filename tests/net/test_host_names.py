@@ -98,17 +98,17 @@ async def test_worker_uses_the_address_of_its_node_and_hears_of_a_refusal(server
         await reached(HostNames(lambda: (("db", (REFUSING,)),)), port)
 
 
-async def test_slow_lookup_ends_the_wait_for_a_silent_address(server, port, monkeypatch):
+async def test_slow_lookup_ends_the_wait_for_an_unresponsive_address(server, port, monkeypatch):
     names, connect = HostNames(), trio.open_tcp_stream
     await reached(names, port)
 
-    async def old_is_silent(address, port):
+    async def old_is_unresponsive(address, port):
         if address == OLD:
             server.responds.set()
             await trio.sleep_forever()
         return await connect(address, port)
 
-    monkeypatch.setattr(trio, "open_tcp_stream", old_is_silent)
+    monkeypatch.setattr(trio, "open_tcp_stream", old_is_unresponsive)
     server.responds.clear()
     server.addresses = [NEW]
     assert await reached(names, port) == NEW

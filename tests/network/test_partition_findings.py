@@ -51,7 +51,7 @@ async def test_one_way_cut_is_named_by_every_node(targets: tuple[int, ...]) -> N
 
 @pytest.mark.skipif(not CHAOS, reason="only with WOLFSCALE_HYPOTHESIS=chaos")
 async def test_member_that_stops_or_hangs_and_comes_back_is_in_no_pair() -> None:
-    def is_silent_for_long(statuses: Statuses) -> bool:
+    def is_unresponsive_for_long(statuses: Statuses) -> bool:
         assert names_no_pair(statuses), statuses
         status = statuses[1]
         return status is not None and any((member.silent_seconds or 0) > 15 for member in status.members)
@@ -67,6 +67,6 @@ async def test_member_that_stops_or_hangs_and_comes_back_is_in_no_pair() -> None
             (cluster.network.isolate, lambda _: cluster.network.heal()),
         ]:
             stop(3)
-            await cluster.wait_for(is_silent_for_long, "node-3 to be missed")
+            await cluster.wait_for(is_unresponsive_for_long, "node-3 to be missed")
             go_on(3)
             await cluster.wait_for(is_heard_by_all, "node-3 to be back")

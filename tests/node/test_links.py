@@ -374,7 +374,7 @@ async def test_status_tells_of_a_member_that_can_be_reached_and_gets_nothing(
 async def test_stream_to_a_machine_that_was_lost_meanwhile_ends(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(dead_peers, "SILENT_MS", 100)
+    monkeypatch.setattr(dead_peers, "UNRESPONSIVE_MS", 100)
     lost, ended = trio.Event(), trio.Event()
 
     async def respond(_kind: str, _header: bytes, stream: trio.abc.Stream) -> None:

@@ -10,7 +10,7 @@ from tests.node.node_cluster import PATIENCE, cluster
 from tests.support.lost_packets import lose_packets
 from tests.support.waiting import until
 from wolfscale.net import shared_link
-from wolfscale.net.dead_peers import is_silent
+from wolfscale.net.dead_peers import is_unresponsive
 from wolfscale.net.reactor import EventLoop
 from wolfscale.net.shared_link import SharedLink
 from wolfscale.net.streams import NonblockingStream
@@ -83,7 +83,7 @@ async def test_call_takes_a_new_stream_when_nothing_is_acknowledged_on_the_old_o
         lose_packets(stalled)
         with pytest.raises(RpcUncertain):
             await two.node.call(address, "echo", timeout=0.05)
-        await until(lambda: is_silent(stalled, 0))
+        await until(lambda: is_unresponsive(stalled, 0))
         assert await two.node.call(address, "echo", b"anew", timeout=FOREVER) == b"anew"
 
 
@@ -92,7 +92,7 @@ async def test_idle_link_outlasts_a_peer_that_does_not_read_and_ends_when_its_ma
 ) -> None:
     monkeypatch.setattr(shared_link, "POLL_SECONDS", 0.01)
     monkeypatch.setattr(shared_link, "IDLE_MS", 10)
-    monkeypatch.setattr(shared_link, "MIN_SILENT_SECONDS", 0.0)
+    monkeypatch.setattr(shared_link, "MIN_UNRESPONSIVE_SECONDS", 0.0)
     with socket.create_server(("127.0.0.1", 0)) as server:
         near = NonblockingStream(socket.create_connection(server.getsockname()))
         far, _ = server.accept()
@@ -101,7 +101,7 @@ async def test_idle_link_outlasts_a_peer_that_does_not_read_and_ends_when_its_ma
         async with near, trio.open_nursery() as nursery:
             await nursery.start(loop.run)
             link = SharedLink(loop, near)
-            nursery.start_soon(link.close_when_silent, 0.1)
+            nursery.start_soon(link.close_when_unresponsive, 0.1)
             await trio.lowlevel.wait_readable(far)
             probe = len(far.recv(15, socket.MSG_PEEK))
             await until(lambda: len(far.recv(4096, socket.MSG_PEEK)) >= 20 * probe)

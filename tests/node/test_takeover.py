@@ -34,7 +34,7 @@ CHOICES = {
 @pytest.mark.parametrize(("source", "other", "left_out"), CHOICES.values(), ids=CHOICES)
 def test_plan_continues_the_log_with_the_most_commits(source: Report, other: Report, left_out: str) -> None:
     for reports in ((source, other), (other, source)):
-        plan = plan_takeover(Survey(reports=reports, silent={}))
+        plan = plan_takeover(Survey(reports=reports, unresponsive={}))
         assert plan.source is source
         assert [one.name for one in plan.left_out] == list(left_out)
         assert [member.name for member in plan.lost] == ["c", "d", "e"]
@@ -51,7 +51,7 @@ REFUSALS = {
 @pytest.mark.parametrize(("words", "reports"), REFUSALS.items(), ids=REFUSALS)
 def test_plan_is_refused(words: str, reports: list[Report]) -> None:
     with pytest.raises(TakeoverRefused, match=words):
-        plan_takeover(Survey(reports=tuple(reports), silent={}))
+        plan_takeover(Survey(reports=tuple(reports), unresponsive={}))
 
 
 def report_of(one: Running) -> Report:
@@ -76,7 +76,7 @@ async def give_orders(nodes: Cluster, survivors: Sequence[Running], count: int) 
     """Restart the survivors, of which the first `count` get their orders."""
     for one in survivors:
         await one.stop()
-    plan = plan_takeover(Survey(reports=tuple(map(report_of, survivors)), silent={}))
+    plan = plan_takeover(Survey(reports=tuple(map(report_of, survivors)), unresponsive={}))
     for survivor, order in list(zip(plan.survivors, plan.orders(), strict=True))[:count]:
         directory = nodes.directory / survivor.name
         # The process dies once after it has done all but delete the order.

@@ -28,7 +28,7 @@ def test_failover_takes_as_long_as_the_best_follower_needs() -> None:
     assert found == FailoverStatus(spare_leaders=2, successor="node-3", seconds=4)
 
 
-def test_learners_silent_and_cloning_members_cannot_take_over() -> None:
+def test_learners_unresponsive_and_cloning_members_cannot_take_over() -> None:
     learner, silent = member(3, suffrage="learner"), member(4, alive=False)
     found = failover((member(2), CLONING), (learner, replica(0)), (silent, replica(0)))
     assert found == FailoverStatus(spare_leaders=0)

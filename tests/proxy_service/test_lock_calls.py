@@ -21,11 +21,11 @@ pytestmark = pytest.mark.autojump
         pytest.param(Suffrage.VOTER, True, MEMBER_SECONDS, id="just promoted"),
     ],
 )
-async def test_silent_member_is_waited_for_only_if_it_may_defer_locks(suffrage, locks_first, seconds):
-    async def stay_silent(*_, **__):
+async def test_unresponsive_member_is_waited_for_only_if_it_may_defer_locks(suffrage, locks_first, seconds):
+    async def never_respond(*_, **__):
         await trio.sleep_forever()
 
-    node = Mock(term=1, call=stay_silent)
+    node = Mock(term=1, call=never_respond)
     node.membership.members = [Mock(id="far", suffrage=suffrage)]
     node.notices = {"far": Mock(data=encode_notice(MemberNotice(locks_first=locks_first)))}
     calls = LockCalls(node, Mock(), Mock(), set(), lambda: 0)

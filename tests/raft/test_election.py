@@ -178,7 +178,7 @@ def test_leader_that_is_heard_is_defended() -> None:
         assert cluster.raft(member).term == term
 
 
-def test_leader_that_is_silent_is_not_defended() -> None:
+def test_leader_that_does_not_respond_is_not_defended() -> None:
     cluster = Cluster(1, sync=True)
     make_leader(cluster, N1)
     for _ in range(ELECTION_TICKS):
@@ -254,7 +254,7 @@ def test_member_that_has_more_of_a_lost_leader_s_log_asks_as_soon_as_another_one
 
 @pytest.mark.parametrize("voters", [3, 5, 7])
 @pytest.mark.parametrize("seed", range(20))
-def test_silent_leader_is_replaced_soon_after_the_election_timeout(voters: int, seed: int) -> None:
+def test_unresponsive_leader_is_replaced_soon_after_the_election_timeout(voters: int, seed: int) -> None:
     cluster = Cluster(seed, sync=True, voters=voters)
     leader = cluster.elect()
     for _ in range(seed):
@@ -378,15 +378,15 @@ def test_quiet_ticks_send_nothing_and_end_in_time_for_heartbeats_and_elections()
     assert not was_quiet
 
 
-@pytest.mark.parametrize("is_silent", [False, True])
-def test_member_that_campaigns_late_lets_the_other_one_win(is_silent: bool) -> None:
+@pytest.mark.parametrize("is_unresponsive", [False, True])
+def test_member_that_campaigns_late_lets_the_other_one_win(is_unresponsive: bool) -> None:
     for seed in range(20):
         cluster = Cluster(seed, sync=True)
         leader = cluster.elect()
         cluster.run(ELECTION_TICKS)
         late, other = cluster.random.sample([id for id in cluster.running if id != leader], 2)
         cluster.raft(late).campaign_late(True)
-        (cluster.crash if is_silent else cluster.kill)(leader)
+        (cluster.crash if is_unresponsive else cluster.kill)(leader)
         assert cluster.elect() == other
 
 

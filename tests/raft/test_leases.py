@@ -142,7 +142,7 @@ def test_restarted_holder_gets_no_lease_without_the_entries_of_its_receipts():
     assert N3 in cluster.holders
 
 
-def test_silent_holder_delays_commits_once_and_stays_away_nine_times_as_long():
+def test_unresponsive_holder_delays_commits_once_and_stays_away_nine_times_as_long():
     cluster, absences = leased(), []
     for _ in range(4):
         cluster.isolate(N3)

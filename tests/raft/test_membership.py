@@ -363,7 +363,7 @@ def test_transfer_to_who_may_not_lead_is_refused() -> None:
         cluster.raft(N2).transfer_leadership(N3)
 
 
-def test_transfer_to_a_silent_voter_is_refused() -> None:
+def test_transfer_to_an_unresponsive_voter_is_refused() -> None:
     cluster = a_cluster()
     cluster.crash(N3)
     cluster.run(2 * ELECTION_TICKS)

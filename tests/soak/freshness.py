@@ -124,7 +124,7 @@ def _may_meet_old_leader(read: Read, faults: Injections) -> bool:
     """Return whether a transaction's read may have run on another node that did not know of its successor."""
     return read.form is Form.READ_COMMITTED and any(
         each.nodes != {read.node} and read.began <= each.lifted + WORKERS_SECONDS
-        for each in faults.on_silent_leader(read)
+        for each in faults.on_unresponsive_leader(read)
     )
 
 

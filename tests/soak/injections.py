@@ -128,7 +128,7 @@ class Injections:
         is_several = len(found) > 1 or self._leave_no_majority(found)
         return found if is_several and self.on_leader(period) else []
 
-    def on_silent_leader(self, period: Period) -> list[Injection]:
+    def on_unresponsive_leader(self, period: Period) -> list[Injection]:
         """Return the faults by which a leader may not have known of its successor."""
         silences = self._silences(period)
         return silences if self.upheaval(period) else [each for each in silences if each.deposes]
@@ -137,7 +137,7 @@ class Injections:
         """Return the faults by which a node may not have reached a leader that lived."""
         if node == self.shape.proxy:  # it may be asking any member
             return self._silences(period)
-        return [each for each in self._silences(period) if node in each.nodes] or self.on_silent_leader(
+        return [each for each in self._silences(period) if node in each.nodes] or self.on_unresponsive_leader(
             period
         )
 

@@ -95,7 +95,7 @@ async def _switched_without_output(faults: Faults, leader: int) -> AsyncIterator
 
 
 def _on_both(name: str, strike: Callable, leader_seconds: float, **more) -> dict[str, Single]:
-    # A silent follower holds commits back for its lease, and DDL for the locks that it has deferred.
+    # An unresponsive follower holds commits back for its lease, and DDL for the locks that it has deferred.
     return {
         f"{name}-leader": Single(strike=strike, leads=True, promised_seconds=leader_seconds, **more),
         f"{name}-follower": Single(strike=strike, leads=False, promised_seconds=3, **more),
@@ -128,7 +128,9 @@ SINGLES = SILENCES | ROTATING
 
 
 def singles_of(round_number: int) -> list[str]:
-    """Name the single faults of a round. The leader falls silent only once, since its repair takes long."""
+    """Name the single faults of a round. The leader stops responding only once, since its repair
+    takes long.
+    """
     last = ROTATING_AT_FIRST + ROTATING_A_ROUND * (round_number - 1)
     in_turn = itertools.islice(itertools.cycle(ROTATING), max(0, last - ROTATING_A_ROUND), last)
     silence = "freeze-leader" if round_number % 2 else "isolate-leader"

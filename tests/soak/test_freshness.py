@@ -59,7 +59,7 @@ def test_standalone_proxy_shares_the_excuses_of_members():
     assert judged([read(15, node=PROXY), read(23, node=PROXY)], ALONE).stale == [read(23, node=PROXY)]
 
 
-def test_silent_leader_excuses_only_read_committed_of_other_nodes_until_it_can_know():
+def test_unresponsive_leader_excuses_only_read_committed_of_other_nodes_until_it_can_know():
     early, during, late = (read(at, node=2, form=Form.READ_COMMITTED) for at in (6, 21, 23))
     reads = [early, during, late, read(12, node=2), read(12, form=Form.READ_COMMITTED)]
     verdict = judged(reads, {}, faults_of((Harm.FROZEN, LEADER)))

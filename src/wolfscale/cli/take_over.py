@@ -55,7 +55,7 @@ def _show(plan: Plan, survey: Survey) -> None:
         begun_at = shown_time(one.newest_at) if one.newest_at else ""
         table.add_row(one.name, one.state, one.newest, begun_at, fate)
     for member in plan.lost:
-        why = survey.silent.get(member.address, "another node has its address")
+        why = survey.unresponsive.get(member.address, "another node has its address")
         table.add_row(member.name, Text(why), "", "", "left out")
     wide_console().print(table)
     source = plan.source

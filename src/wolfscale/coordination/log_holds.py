@@ -84,7 +84,7 @@ def holds_of(
     *,
     accepts_clone: bool,
 ) -> Holds:
-    """Return the holds on a member's log. A silent member is cloned if it misses entries.
+    """Return the holds on a member's log. An unresponsive member is cloned if it misses entries.
 
     Args:
         own: this member.
@@ -102,7 +102,7 @@ def holds_of(
     majority = [Hold(id, max(usable.get(id, 0), on_majority)) for id in voters] or [Hold(own.id, 0)]
 
     def hold_of_peer(peer: Peer) -> Hold:
-        # A peer that cannot write its log is no better than a silent one.
+        # A peer that cannot write its log is no better than an unresponsive one.
         received = on_majority if peer.notice.host.log_problem else index_of(peer.notice.committed_sequence)
         return Hold(peer.id, max(peer.notice.settled_index, min(received or 0, on_majority)))
 

@@ -8,7 +8,7 @@ import trio
 
 from wolfscale.links.leader_session import open_leader_session
 from wolfscale.net.channels import Channel
-from wolfscale.net.dead_peers import STALLED_MS, is_silent
+from wolfscale.net.dead_peers import STALLED_MS, is_unresponsive
 from wolfscale.net.reactor import EventLoop
 from wolfscale.net.shared_link import SharedLink
 from wolfscale.net.streams import NonblockingStream
@@ -70,7 +70,7 @@ class LeaderLinks:
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(self._loop.run)
                 async for link, election_seconds in self._unwatched:
-                    nursery.start_soon(link.close_when_silent, election_seconds)
+                    nursery.start_soon(link.close_when_unresponsive, election_seconds)
         finally:
             for link in self._links:
                 link.close()
@@ -140,7 +140,7 @@ class LeaderLinks:
         if leader is not self._leader:
             raise Unreachable(leader.address, _TERM_ENDED)
         available = (link for link in self._links if link.takes_channels and len(link.channels) < SESSIONS)
-        return next((link for link in available if not is_silent(link.plain_socket, STALLED_MS)), None)
+        return next((link for link in available if not is_unresponsive(link.plain_socket, STALLED_MS)), None)
 
     async def _dial(self, leader: _Leader) -> SharedLink:
         """Open a link to the leader; concurrent callers share one attempt and its failure."""

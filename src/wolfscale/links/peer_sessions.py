@@ -86,7 +86,7 @@ class PeerSessions:
         async with trio.open_nursery() as nursery:
             link = SharedLink(self._loop, stream, lambda *opened: nursery.start_soon(serve_one, *opened))
             try:
-                await link.close_when_silent(self._views.current.election_seconds)
+                await link.close_when_unresponsive(self._views.current.election_seconds)
             finally:
                 link.close()
 
@@ -133,7 +133,7 @@ async def serve_passed_on(receiver: socket.socket, acceptor: Acceptor, worker: i
     receiver.setblocking(False)
     with receiver:
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(acceptor.end_silent)
+            nursery.start_soon(acceptor.end_unresponsive)
             while True:
                 await trio.lowlevel.wait_readable(receiver)
                 try:

@@ -1,4 +1,4 @@
-"""This module ends connections to a machine that fell silent while data was in flight to it.
+"""This module ends connections to a machine that stopped responding while data was in flight to it.
 
 TCP keepalive detects the dead peer of an idle connection within seconds, but Linux sends no keepalive probes
 while sent bytes are unacknowledged. TCP then gives up only after a quarter of an hour. TCP_USER_TIMEOUT would
@@ -15,7 +15,7 @@ from wolfscale.net.streams import NonblockingStream
 
 POLL_SECONDS = 2.0
 """A connection is checked for a dead peer this often."""
-SILENT_MS = 10_000
+UNRESPONSIVE_MS = 10_000
 """A peer's machine counts as dead after this long without any TCP acknowledgement."""
 STALLED_MS = 1000
 """Nothing new is started on a connection that has gone this long without any TCP acknowledgement.
@@ -28,14 +28,14 @@ _TCP_INFO = struct.Struct("=8B13I")
 _RETRANSMITS, _PROBES, _UNACKED, _LAST_DATA_RECEIVED, _LAST_ACK_RECEIVED = 2, 3, 12, 19, 20
 
 
-def end_if_silent(stream: NonblockingStream, silent_ms: int | None = None) -> None:
+def end_if_unresponsive(stream: NonblockingStream, timeout_ms: int | None = None) -> None:
     """Shut a connection down if the peer's machine is dead; the connection's user notices at once.
 
     Args:
         stream: the connection.
-        silent_ms: the timeout, if it is not `SILENT_MS`.
+        timeout_ms: the timeout, if it is not `UNRESPONSIVE_MS`.
     """
-    if is_silent(stream.plain_socket, SILENT_MS if silent_ms is None else silent_ms):
+    if is_unresponsive(stream.plain_socket, UNRESPONSIVE_MS if timeout_ms is None else timeout_ms):
         # Without a reset Linux keeps sending after the close: a statement could arrive after its client gave
         # up.
         stream.reset_on_close()
@@ -43,10 +43,11 @@ def end_if_silent(stream: NonblockingStream, silent_ms: int | None = None) -> No
             stream.plain_socket.shutdown(socket.SHUT_RDWR)
 
 
-def is_silent(sock: socket.socket | trio.socket.SocketType, silent_ms: int) -> bool:
-    """Return whether the peer's machine owes a TCP acknowledgement, and has sent none for `silent_ms`.
+def is_unresponsive(sock: socket.socket | trio.socket.SocketType, timeout_ms: int) -> bool:
+    """Return whether the peer's machine owes a TCP acknowledgement, and has sent none for `timeout_ms`.
 
-    The peer's kernel sends the acknowledgements, so a process that is busy or stopped is not silent.
+    The peer's kernel sends the acknowledgements, so a process that is busy or stopped still counts as
+    responding.
     """
     try:
         info = _tcp_info(sock)
@@ -55,7 +56,7 @@ def is_silent(sock: socket.socket | trio.socket.SocketType, silent_ms: int) -> b
     # A slow reader has acknowledged all that it was sent, and responds to Linux's zero-window probes. Linux
     # also sends probes if a local firewall drops the outgoing packets.
     unacknowledged = (info[_UNACKED] and info[_RETRANSMITS]) or info[_PROBES] > 1
-    return bool(unacknowledged) and info[_LAST_ACK_RECEIVED] >= silent_ms
+    return bool(unacknowledged) and info[_LAST_ACK_RECEIVED] >= timeout_ms
 
 
 def is_idle(sock: socket.socket, idle_ms: int) -> bool:

@@ -31,7 +31,7 @@ import trio
 
 from wolfscale import logs
 from wolfscale.net.channels import Channel
-from wolfscale.net.dead_peers import end_if_silent, is_idle
+from wolfscale.net.dead_peers import end_if_unresponsive, is_idle
 from wolfscale.net.reactor import EventLoop
 from wolfscale.net.streams import NOT_NOW, RECORD_BYTES, RECORDS, NonblockingStream
 from wolfscale.tasks.timers import sleep_aligned
@@ -39,13 +39,15 @@ from wolfscale.tasks.timers import sleep_aligned
 log = logs.logger("wolfscale.node.shared_link")
 
 POLL_SECONDS = 0.25
-"""A link checks this often whether the peer's machine is silent."""
+"""A link checks this often whether the peer's machine is not responding."""
 IDLE_MS = 400
 """After this long without a packet, a link sends the peer's machine something to acknowledge."""
-MIN_SILENT_SECONDS = 2.0
+MIN_UNRESPONSIVE_SECONDS = 2.0
 """TCP gets this long to repair a loss, however short the election timeout is: a link carries transactions."""
 MARGIN_SECONDS = 1.0
-"""The side that accepted a link waits this much longer for a silent peer than the side that dialled."""
+"""The side that accepted a link waits this much longer for an unresponsive peer than the side
+that dialled.
+"""
 
 _THIN_LINEAR_TIMEOUTS = 16
 """With this socket option (linux/tcp.h) the first retransmissions of a few packets do not back off."""
@@ -115,8 +117,8 @@ class SharedLink:
         """Close the link at once, which breaks all its channels."""
         self._stream.close(farewell=False)
 
-    async def close_when_silent(self, election_seconds: float) -> None:
-        """Wait until the link has ended, and end it if the peer's machine falls silent.
+    async def close_when_unresponsive(self, election_seconds: float) -> None:
+        """Wait until the link has ended, and end it if the peer's machine stops responding.
 
         The leader ends a silent link to release locks. The proxy ends it first, after an election timeout:
         when a partition heals, no statement may be sent on a link that the leader has given up, or will give
@@ -126,14 +128,14 @@ class SharedLink:
             election_seconds: the cluster's election timeout.
         """
         margin = 0.0 if self._on_open is None else MARGIN_SECONDS
-        silent_ms = round((max(election_seconds, MIN_SILENT_SECONDS) + margin) * 1000)
+        timeout_ms = round((max(election_seconds, MIN_UNRESPONSIVE_SECONDS) + margin) * 1000)
         with contextlib.suppress(OSError):  # closed already
             self.plain_socket.setsockopt(socket.IPPROTO_TCP, _THIN_LINEAR_TIMEOUTS, 1)
 
         async def poll() -> None:
             while True:
                 await sleep_aligned(POLL_SECONDS)
-                end_if_silent(self._stream, silent_ms)
+                end_if_unresponsive(self._stream, timeout_ms)
                 if not (self._unsent or self._queued) and is_idle(self.plain_socket, IDLE_MS):
                     self.grant_window(0, 0)
 

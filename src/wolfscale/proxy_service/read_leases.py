@@ -101,7 +101,7 @@ class ReadLeases:
             self._leaderless_turns = 0
         else:
             self._work.notify()
-        # A silent leader takes one election timeout to notice, and its successor waits for its lease.
+        # An unresponsive leader takes one election timeout to notice, and its successor waits for its lease.
         is_cut_off = max(self._leaderless_turns, self._unconfirmed_turns / 2.5) > self._election_turns
         if is_cut_off and not self.is_cut_off:
             log.info("reads are no longer confirmed by a leader")

@@ -160,10 +160,12 @@ class SessionCalls:
         """
         reports = await self._reports()
         known = {node.node for node in reports}
-        silent = [node_name(member.id) for member in self._node.membership.members if member.id not in known]
-        processes = merged(reports, silent)
+        unresponsive = [
+            node_name(member.id) for member in self._node.membership.members if member.id not in known
+        ]
+        processes = merged(reports, unresponsive)
         if described:
-            return Processes(rows=[], silent=silent, sessions=processes.sessions)
+            return Processes(rows=[], silent=unresponsive, sessions=processes.sessions)
         return msgspec.structs.replace(processes, sessions=[])
 
     async def _is_ambiguous(self, number: int) -> bool:

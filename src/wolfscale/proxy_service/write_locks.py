@@ -97,7 +97,9 @@ class WriteLockCalls:
         node.handle_rpc(REPORT_WITHOUT_TABLES, self._on_report)
 
     async def run(self) -> None:
-        """Forget the holders that have fallen silent and the locks that were released, until cancelled."""
+        """Forget the holders that have stopped responding and the locks that were released, until
+        cancelled.
+        """
         async with trio.open_nursery() as self._nursery:
             while True:
                 await self._changes.wait_until(lambda: bool(self._holders or self._released))

@@ -5,9 +5,9 @@ grows only for an election that can succeed, and a member that returns from a pa
 member that still hears its leader ignores vote requests, unless the leader itself started the election
 (thesis 4.2.3).
 
-The timer has two waits. The long wait, an election timeout plus a few ticks, detects a silent leader; it is
-staggered among the voters to avoid split votes. The short wait, a few ticks that double with every failure,
-applies after a split vote and when the leader is *known* to be gone.
+The timer has two waits. The long wait, an election timeout plus a few ticks, detects an unresponsive leader;
+it is staggered among the voters to avoid split votes. The short wait, a few ticks that double with every
+failure, applies after a split vote and when the leader is *known* to be gone.
 """
 
 from collections.abc import Callable
@@ -45,9 +45,9 @@ class Election:
     __slots__ = (
         "_elapsed",
         "_failures",
-        "_silent",
         "_state",
         "_timeout",
+        "_unresponsive",
         "_votes",
         "_waits_long",
         "_won",
@@ -67,7 +67,7 @@ class Election:
         self._elapsed = 0
         self._timeout = 0
         self._waits_long = False
-        self._silent: NodeId | None = None
+        self._unresponsive: NodeId | None = None
         """The current long wait detects the silence of this leader."""
         self.wait_long()
         if self._is_alone():
@@ -114,12 +114,12 @@ class Election:
         return TURN_TICKS * (len(self._state.membership.voters()) - 1) if self._waits_long else LATE_TICKS
 
     def wait_long(self) -> None:
-        """Restart the election timer with the long wait, which detects a silent leader."""
+        """Restart the election timer with the long wait, which detects an unresponsive leader."""
         state = self._state
         election = state.config.election_ticks
         self._waits_long = True
         self._elapsed = 0
-        self._silent = state.leader
+        self._unresponsive = state.leader
         # Add one tick: voters that heard the leader's last message at the same time may be a tick behind.
         self._timeout = (
             1 + election + TURN_TICKS * self._stagger_position() + state.random.randrange(TURN_TICKS)
@@ -149,7 +149,7 @@ class Election:
         """Reset the election timer after a message from the current leader."""
         self._failures = 0
         self._elapsed = 0
-        if not self._waits_long or self._silent != self._state.leader:
+        if not self._waits_long or self._unresponsive != self._state.leader:
             if self.loss is not None and self.loss[0] == self._state.term:
                 self.loss = None
             self.wait_long()

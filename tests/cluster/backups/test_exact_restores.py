@@ -297,7 +297,7 @@ async def test_restore_gets_past_what_a_follower_would_and_stops_at_damage_with_
     assert (code, f"has a gap after {catalog.files[good - 1].last}" in words) == (Exit.FAILED, True), words
 
 
-async def test_guest_that_falls_silent_with_a_lock_loses_it(cluster):
+async def test_guest_that_stops_responding_with_a_lock_loses_it(cluster):
     leader = await cluster.wait_writable()
     await run(cluster, leader, ["CREATE TABLE locked_by_guest (n INT) ENGINE=MyISAM"])
     config = load(cluster.node(leader).config_path)

@@ -46,7 +46,7 @@ def event_for(scene, ddl):
 
 
 @contextmanager
-def silent_proxy(cluster, number):
+def unresponsive_proxy(cluster, number):
     _node, *workers = cluster.process_ids(number, Part.NODE)
     for worker in workers:
         os.kill(worker, signal.SIGSTOP)
@@ -131,9 +131,9 @@ def test_ddl_of_an_event_on_other_tables_costs_a_transaction_nothing(scene):
 
 
 @pytest.mark.parametrize("sql", [SWAP, "LOCK TABLES b WRITE; UPDATE b SET n = 5; UNLOCK TABLES"])
-def test_silent_proxy_holds_no_statement_up_and_its_transaction_cannot_write(scene, cluster, sql):
+def test_unresponsive_proxy_holds_no_statement_up_and_its_transaction_cannot_write(scene, cluster, sql):
     scene.deferring("b")
-    with silent_proxy(cluster, scene.follower):
+    with unresponsive_proxy(cluster, scene.follower):
         for each in sql.split(";"):
             rows(scene.other, each)
     assert scene.read("b") == (0, True)

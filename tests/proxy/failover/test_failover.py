@@ -936,7 +936,7 @@ async def test_node_that_leads_serves_reads_and_writes_on_one_connection(servers
 async def test_statement_on_its_way_to_a_lost_machine_gets_a_response_without_a_new_leader(
     servers: Pair, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(dead_peers, "SILENT_MS", 100)
+    monkeypatch.setattr(dead_peers, "UNRESPONSIVE_MS", 100)
     async with cluster(servers) as proxy, trio.open_nursery() as nursery:
         far_ends: list[trio.SocketStream] = []
 

@@ -65,7 +65,7 @@ def test_judge_with_all_voters_heard_from(
     assert judge(DataRank(NAMED, sequence=OWN), peers, 2, patient=patient) is last_resort
 
 
-def test_judge_with_a_silent_voter_waits_while_patient() -> None:
+def test_judge_with_an_unresponsive_voter_waits_while_patient() -> None:
     assert judge(DataRank(NAMED, sequence=OWN), [_peer(99)], 2, patient=True) is LastResort.WAIT
     assert judge(DataRank(NAMED, sequence=OWN), [_peer(99)], 2, patient=False) is LastResort.REPLAY
     assert judge(DataRank(NAMED, sequence=OWN), [_peer(101)], 2, patient=False) is LastResort.YIELD
@@ -118,7 +118,7 @@ def test_judge_of_hopeless_members_takes_the_one_that_the_log_can_complete() -> 
     assert judge(surplus, [*others, _peer(1)], 4, patient=True) is LastResort.YIELD
 
 
-def test_judge_of_hopeless_members_waits_for_a_silent_voter_however_long() -> None:
+def test_judge_of_hopeless_members_waits_for_an_unresponsive_voter_however_long() -> None:
     surplus = DataRank(HOPELESS, Salvage.SURPLUS, OWN)
     assert judge(surplus, [_hopeless(99, Salvage.SURPLUS)], 2, patient=False) is LastResort.WAIT
     assert judge(surplus, [_peer(99)], 2, patient=False) is LastResort.YIELD

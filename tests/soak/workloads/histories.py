@@ -112,7 +112,7 @@ class Transfers(Workload):
             if faults.on_leader(attempt) or faults.on(attempt.node, attempt):
                 self._history.leader_changes.append(span)
                 count("transfers that may have been replayed")
-            if faults.on_silent_leader(attempt):
+            if faults.on_unresponsive_leader(attempt):
                 self._history.silences.append(span)
                 count("transfers that may have an old snapshot")
         self._history.final = bank.parse(await self.rows_on(leader, bank.select_all(list(bank.TABLES)).sql))

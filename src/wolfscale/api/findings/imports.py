@@ -9,7 +9,7 @@ from wolfscale.api.models import ImportStatus
 
 CURRENT_SECONDS = 2.0
 """The lag is measured about once a second, so a smaller one says no more than this."""
-SILENT_SECONDS = 60.0
+UNRESPONSIVE_SECONDS = 60.0
 RESUME_COPY = "if its command has ended, run `wolfscale import resume`"
 SHOWN_TABLES = 5
 
@@ -65,5 +65,5 @@ def troubled_import(seen: Seen) -> Iterator[Finding]:
             "run `wolfscale import compare`. If the difference stays, run `wolfscale import cancel` and "
             "start again",
         )
-    if (silent := status.copy_silent_seconds or 0) > SILENT_SECONDS and not status.problem:
+    if (silent := status.copy_silent_seconds or 0) > UNRESPONSIVE_SECONDS and not status.problem:
         yield warning(f"the import's copy has not reported for {duration(silent)}", RESUME_COPY)

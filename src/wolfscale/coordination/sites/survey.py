@@ -71,12 +71,12 @@ class Survey:
 
     Attributes:
         reports: the responses; the first is that of the node with which the survey began.
-        silent: why a node did not respond, by address.
+        unresponsive: why a node did not respond, by address.
         older: the addresses of nodes that run an older release, and cannot respond.
     """
 
     reports: tuple[Report, ...]
-    silent: dict[str, str]
+    unresponsive: dict[str, str]
     older: tuple[str, ...] = ()
 
     def of(self, member: Member) -> Report | None:
@@ -151,7 +151,7 @@ async def take_survey(rpc: RpcClient, address: str) -> Survey:
     failures = {at: error for at, error in responses.items() if isinstance(error, RpcError)}
     return Survey(
         reports=tuple(reports.values()),
-        silent={at: getattr(error.__cause__, "reason", str(error)) for at, error in failures.items()},
+        unresponsive={at: getattr(error.__cause__, "reason", str(error)) for at, error in failures.items()},
         older=tuple(
             at
             for at, error in failures.items()

@@ -1,4 +1,4 @@
-"""The command `take-over` waits for silent members, and then gives each survivor its order."""
+"""The command `take-over` waits for unresponsive members, and then gives each survivor its order."""
 
 import contextlib
 from collections.abc import Callable

@@ -25,7 +25,7 @@ log = logs.logger("wolfscale.app.sites")
 REPLACED = "member.replaced"
 """A replaced member sends its report to the other old members with this RPC."""
 START_SECONDS = 1.0
-"""At a start, clients wait at most this long for silent members; MariaDB boots meanwhile."""
+"""At a start, clients wait at most this long for unresponsive members; MariaDB boots meanwhile."""
 POLL_SECONDS = 1.0
 
 
@@ -116,7 +116,7 @@ class TakeoverWatch:
         return {*self._peers, *(member.address for member in members)} - linked - {node.address}
 
     async def _ask_all(self, addresses: Iterable[str]) -> None:
-        # In the node's own client, other calls would share the failure of a dial to a silent member.
+        # In the node's own client, other calls would share the failure of a dial to an unresponsive member.
         rpc = RpcClient(self._node.dialer)
         async with trio.open_nursery() as nursery:
             await nursery.start(rpc.run)

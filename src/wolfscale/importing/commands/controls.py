@@ -25,7 +25,7 @@ from wolfscale.importing.records import (
 )
 from wolfscale.importing.source import identity_of
 
-SILENT_SECONDS = 5.0
+UNRESPONSIVE_SECONDS = 5.0
 
 _CHANGED = "another command has just changed the import: run this one again"
 
@@ -92,7 +92,7 @@ async def _is_running(cluster: Cluster, state: State) -> bool:
     """Return whether something works on an import that has not stopped; a killed copy falls silent."""
     if state.plan.phase is not Phase.COPYING or state.copying is None:
         return True
-    await trio.sleep(min(SILENT_SECONDS, max(0, state.copying.at + SILENT_SECONDS - time.time())))
+    await trio.sleep(min(UNRESPONSIVE_SECONDS, max(0, state.copying.at + UNRESPONSIVE_SECONDS - time.time())))
     return same(await cluster.state(), state.plan).copying != state.copying
 
 

@@ -8,7 +8,7 @@ import trio
 
 from wolfscale import logs
 from wolfscale.errors import InvariantError
-from wolfscale.net.dead_peers import POLL_SECONDS, end_if_silent
+from wolfscale.net.dead_peers import POLL_SECONDS, end_if_unresponsive
 from wolfscale.net.frames import FrameError, build_frame, read_frame
 from wolfscale.net.streams import NonblockingStream, over_tls
 from wolfscale.node.peers.dialer import SESSION_NAME, describe, format_address, is_secret_mismatch, tune
@@ -89,12 +89,12 @@ class Acceptor:
             turned_away=self._turned_away,
         )
 
-    async def end_silent(self) -> None:
+    async def end_unresponsive(self) -> None:
         """Close the streams of dead peers, which releases their clients' locks; run until cancelled."""
         while True:
             await sleep_aligned(POLL_SECONDS)
             for stream in self._streams:
-                end_if_silent(stream)
+                end_if_unresponsive(stream)
 
     async def serve(self, plain: socket.socket) -> None:
         """Serve a newly accepted connection until it ends."""

@@ -312,7 +312,9 @@ class Links:
             self._send_notice()
 
     def connected(self, peer: NodeId) -> bool:
-        """Return whether a stream from or to the peer is open; a silent host's streams stay open a while."""
+        """Return whether a stream from or to the peer is open; an unresponsive host's streams stay open a
+        while.
+        """
         link = self._links.get(peer)
         return link is not None and (link.outgoing is not None or link.incoming is not None)
 

@@ -33,7 +33,7 @@ class Listener:
         self.bound_address = format_address(host, bound[1])
         task_status.started(self.bound_address)
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(self._acceptor.end_silent)
+            nursery.start_soon(self._acceptor.end_unresponsive)
             await trio.serve_listeners(self._serve, listeners)
 
     async def _serve(self, transport: trio.SocketStream) -> None:

@@ -7,7 +7,7 @@ import trio
 
 from wolfscale import logs
 from wolfscale.errors import InvariantError, WolfScaleError
-from wolfscale.net.dead_peers import STALLED_MS, is_silent
+from wolfscale.net.dead_peers import STALLED_MS, is_unresponsive
 from wolfscale.net.frames import FrameError
 from wolfscale.net.rpc import CallStream, PendingCalls
 from wolfscale.node.errors import LinkError, RpcFailed, RpcUnavailable, RpcUncertain
@@ -128,7 +128,9 @@ class _Channel:
 
     def takes_calls(self) -> bool:
         stream = self.calls.stream
-        stalled = isinstance(stream, trio.SSLStream) and is_silent(stream.transport_stream.socket, STALLED_MS)
+        stalled = isinstance(stream, trio.SSLStream) and is_unresponsive(
+            stream.transport_stream.socket, STALLED_MS
+        )
         return not (stalled or self.scope.cancel_called)
 
 

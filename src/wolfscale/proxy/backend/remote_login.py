@@ -6,9 +6,9 @@ session's settings. It relays nothing to MariaDB until all of that has succeeded
 term that the request names. So after a refusal the statement has reached no server, and the session repeats
 login, settings and statement step by step, which is the only way that reports errors.
 
-A statement behind a pending login is in flight, and its outcome may stay unknown if the leader falls silent.
-`links.leader_links.MAX_PIPELINED` limits their number. A leader of an older release only relays bytes;
-the proxy then runs `login.log_in` across the link.
+A statement behind a pending login is in flight, and its outcome may stay unknown if the leader stops
+responding. `links.leader_links.MAX_PIPELINED` limits their number. A leader of an older release only relays
+bytes; the proxy then runs `login.log_in` across the link.
 
 The request and the response are one packet each, in MessagePack. Nodes of different releases exchange them:
 fields keep their names, and new fields need defaults.

@@ -7,8 +7,8 @@ whole package, and these rules hold:
 * Only the session's task chooses that node, before a local read, so the views and the local connection always
   belong to the same node. When the node must no longer be read from, its view has `database_ready` false or
   `crowded` true, and the relay leaves the next read to the task.
-* The proxy closes a lost node's streams itself, since a silent machine would not. Reads without a response
-  run again. The node's views still name the leader, which a session may be waiting for.
+* The proxy closes a lost node's streams itself, since an unresponsive machine would not. Reads without a
+  response run again. The node's views still name the leader, which a session may be waiting for.
 * After a move, the session asks what a majority has committed, because the former server may have shown more
   than it had reported.
 """

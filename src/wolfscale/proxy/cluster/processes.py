@@ -90,7 +90,7 @@ class Processes(msgspec.Struct, frozen=True, kw_only=True):
         ]
 
 
-def merged(told: Sequence[NodeProcesses], silent: Sequence[str] = ()) -> Processes:
+def merged(told: Sequence[NodeProcesses], unresponsive: Sequence[str] = ()) -> Processes:
     """Merge the nodes' reports into a row for each session and for each other thread on the leader.
 
     The other threads are events, direct clients, and sessions of proxies that did not report. Their rows keep
@@ -122,7 +122,7 @@ def merged(told: Sequence[NodeProcesses], silent: Sequence[str] = ()) -> Process
     listed = _shortened([rows[id] for id in sorted(rows, key=int)])
     sessions = [{"Node": node.node} | row for node in told for row in node.sessions if POOLED not in row]
     sessions.sort(key=lambda session: int(session["Id"]))
-    return Processes(rows=listed, silent=list(silent), places=places, sessions=sessions)
+    return Processes(rows=listed, silent=list(unresponsive), places=places, sessions=sessions)
 
 
 def by_leader_connection(told: Sequence[NodeProcesses], leader: str) -> dict[str, dict[str, str]]:

@@ -18,7 +18,7 @@ POLL_SECONDS = 0.05
 """A worker looks this often whether its sessions have released their locks."""
 RENEW_SECONDS = 1.0
 LAPSE_SECONDS = 10.0
-"""The leader takes a worker that is silent for this long to be gone, and its locks with it."""
+"""The leader takes a worker that does not respond for this long to be gone, and its locks with it."""
 
 
 class WriteLocks:

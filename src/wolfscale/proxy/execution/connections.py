@@ -12,7 +12,7 @@ from msgspec.structs import replace
 from wolfscale.mysql.constants import Capability, Command
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ConnectionLost, RemoteProtocolError, ServerError
-from wolfscale.net.dead_peers import end_if_silent
+from wolfscale.net.dead_peers import end_if_unresponsive
 from wolfscale.net.streams import NonblockingStream
 from wolfscale.proxy.backend.connection import ROLLBACK, BackendConnection
 from wolfscale.proxy.backend.credentials import Credentials
@@ -516,11 +516,11 @@ class Connections:
         if self.writer is not None and self.writer.term < term:
             await self.writer.abort()
 
-    def end_silent(self) -> None:
+    def end_unresponsive(self) -> None:
         """End the session's connections to machines that have stopped responding."""
         for connection in self.held:
             if isinstance(connection.packets.stream, NonblockingStream):
-                end_if_silent(connection.packets.stream)
+                end_if_unresponsive(connection.packets.stream)
 
     async def cut_local(self) -> None:
         """Abort the local connection, which rolls back the transaction that is open on it."""

@@ -1,7 +1,7 @@
 """A proxy that has all the clients it may have still lets a few administrators in, as MariaDB does.
 
 Only the login shows who a client is. So further clients log in, few at a time and with a short timeout, and
-take no place meanwhile. A client that stays silent holds up only the logins of its own address.
+take no place meanwhile. A client that does not respond holds up only the logins of its own address.
 """
 
 from wolfscale.mysql.error_numbers import Errno

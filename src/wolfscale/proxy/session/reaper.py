@@ -1,4 +1,6 @@
-"""The reaper closes connections to old leaders and silent machines, and those that block replication."""
+"""The reaper closes connections to old leaders and unresponsive machines, and those that block
+replication.
+"""
 
 import contextlib
 from collections import defaultdict
@@ -32,7 +34,7 @@ class Reaper:
         """Watch for connections that must be closed, until cancelled."""
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._fence)
-            nursery.start_soon(self._end_silent)
+            nursery.start_soon(self._end_unresponsive)
             nursery.start_soon(self._let_apply)
 
     async def _fence(self) -> None:
@@ -60,8 +62,8 @@ class Reaper:
         for session in self._sessions():
             await session.connections.fence(term)
 
-    async def _end_silent(self) -> None:
-        """Close connections to silent machines.
+    async def _end_unresponsive(self) -> None:
+        """Close connections to unresponsive machines.
 
         If only this proxy has lost one, no new term ends the wait.
         """
@@ -69,7 +71,7 @@ class Reaper:
             await sleep_aligned(POLL_SECONDS)
             for session in self._sessions():
                 if session.idle_since is None:
-                    session.connections.end_silent()
+                    session.connections.end_unresponsive()
 
     async def _let_apply(self) -> None:
         """Roll back local transactions whose locks keep the local MariaDB from applying the log."""

@@ -2,8 +2,9 @@
 deferred.
 
 Until that statement has ended, they lock each further table before they read it. So it waits for them as on
-one MariaDB. A transaction is *overtaken* if such a statement runs all the same: its proxy was silent, or an
-event or the node itself ran the DDL. It keeps its local snapshot, and gets error 1213 if it needs the leader.
+one MariaDB. A transaction is *overtaken* if such a statement runs all the same: its proxy did not respond, or
+an event or the node itself ran the DDL. It keeps its local snapshot, and gets error 1213 if it needs the
+leader.
 
 The transactions of a member without a vote always lock first. Once its notice says so, it is not asked.
 """
@@ -36,11 +37,11 @@ DEMAND = "locks.demand"
 LOCK_TABLES = "locks.lock_tables"
 IS_OVERTAKEN = "locks.is_overtaken"
 WORKER_SECONDS, MEMBER_SECONDS = 2.0, 2.5
-"""A statement waits this long for a silent worker or member."""
+"""A statement waits this long for an unresponsive worker or member."""
 DEMAND_SECONDS = 2 * MEMBER_SECONDS
-"""A demand lapses after this long, which outlasts the wait for a silent member before its renewal."""
-SILENT_SECONDS = 60.0
-"""A member that stays silent is waited for once in this time."""
+"""A demand lapses after this long, which outlasts the wait for an unresponsive member before its renewal."""
+UNRESPONSIVE_SECONDS = 60.0
+"""A member that does not respond is waited for once in this time."""
 LINGER_SECONDS = 0.1
 """A demand outlasts its statement by this long, so that the statements of a migration share one."""
 CALL_SECONDS = 15.0
@@ -49,7 +50,7 @@ VOTE_SECONDS = 0.5
 
 
 class RollCall:
-    """A roll call asks several parties at once, and waits only once for one that stays silent."""
+    """A roll call asks several parties at once, and waits only once for one that does not respond."""
 
     def __init__(self, seconds: float) -> None:
         self._seconds = seconds
@@ -188,7 +189,7 @@ class LockCalls:
                 return await self._on_demand(payload) == b"\x01"
             try:
                 return node.connected(member.id) and (
-                    await node.call(member.address, DEMAND, payload, timeout=SILENT_SECONDS) == b"\x01"
+                    await node.call(member.address, DEMAND, payload, timeout=UNRESPONSIVE_SECONDS) == b"\x01"
                 )
             except RpcFailed as error:
                 return error.kind == UNKNOWN_CALL  # The transactions of an older release defer no locks.

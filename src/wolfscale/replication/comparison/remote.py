@@ -204,7 +204,7 @@ async def serve_reader(
     feed: Feed,
     state: Callable[[], DatabaseState],
 ) -> None:
-    """Serve a peer's requests until it closes the stream, falls silent, or this server's role changes.
+    """Serve a peer's requests until it closes the stream, stops responding, or this server's role changes.
 
     A hold or a lock must not outlast its owner: it would keep this member from leading, or stop writers.
     """

@@ -140,7 +140,9 @@ def primary_of(cluster: Cluster) -> Peer | None:
 
 
 def all_accept_compressed(cluster: Cluster) -> bool:
-    """Return whether every member accepts compressed fragments; a silent one may return with any release."""
+    """Return whether every member accepts compressed fragments; an unresponsive one may return with any
+    release.
+    """
     peers = cluster.peers()
     return len(peers) == cluster.members_elsewhere and all(
         member.notice.accepts_compressed for member in (cluster.own, *peers)

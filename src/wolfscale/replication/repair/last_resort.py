@@ -88,13 +88,14 @@ def judge(
         own: the grade of this member's data.
         peers: the members with a recent status.
         voters_elsewhere: the number of other voters, reachable or not.
-        patient: whether the leader still waits for silent voters.
+        patient: whether the leader still waits for unresponsive voters.
         soundness: what was known against this member's data before the doubt, which counts first.
     """
     voters = [peer for peer in peers if peer.votes]
     best = best_placed(peers)
     other = rank_of(best) if best is not None else DataRank(Doubt.HOPELESS)
-    # A silent voter may have good data, which is better than data that is known to differ from the log.
+    # An unresponsive voter may have good data, which is better than data that is known to differ from the
+    # log.
     patient = patient or max(own, other).doubt is Doubt.HOPELESS
     if patient and len(voters) < voters_elsewhere:
         return LastResort.WAIT
