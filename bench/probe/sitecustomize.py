@@ -10,7 +10,7 @@ import os
 import sys
 
 LOG_VARIABLE = "BENCH_RELAY_LOG"
-WAKING_VERDICTS = ("FALL_BACK", "REPLAY", "UNKNOWN", "BROKEN")
+WAKING_VERDICTS = ("FALL_BACK", "RETRY", "UNKNOWN", "BROKEN")
 CONSEQUENCES = (
     "decline",
     "changes_session",

@@ -147,7 +147,7 @@ def test_node_that_dies_in_a_transaction_leaves_nothing_of_it(tmp_path: Path, ev
     assert found(tmp_path, "0-3-0") == [1, 2, 3, 4, 5]
 
 
-def test_replay_stops_before_a_moment_or_a_transaction(tmp_path: Path) -> None:
+def test_restore_stops_before_a_moment_or_a_transaction(tmp_path: Path) -> None:
     writer = ArchiveWriter(tmp_path)
     begin(writer)
     write(writer, range(1, 9))
@@ -196,7 +196,7 @@ def test_archive_that_begins_after_the_backup_is_refused(tmp_path: Path) -> None
         found(tmp_path, "0-2-39")
 
 
-def test_replay_takes_overlapping_files_once_and_refuses_a_missing_one(tmp_path: Path) -> None:
+def test_restore_takes_overlapping_files_once_and_refuses_a_missing_one(tmp_path: Path) -> None:
     for number, (after, last) in enumerate([(1, 4), (2, 6), (7, 9)], 1):
         writer = ArchiveWriter(tmp_path / "new", position=parse_gtid(f"0-3-{after}"))
         begin(writer)

@@ -1,4 +1,4 @@
-"""An old primary is given what its recovery undid: by strict replay, from the exact position."""
+"""An old primary is given what its recovery undid: applied strictly, from the exact position."""
 
 import pytest
 
@@ -27,7 +27,7 @@ CHANGES = (
     "UPDATE app.parent SET id = 12 WHERE id = 2",
     "DELETE FROM app.parent WHERE id = 3",
 )
-"""Each of them goes wrong without an error when it is replayed over its own effect in idempotent mode."""
+"""Each of them goes wrong without an error when it is applied over its own effect in idempotent mode."""
 
 
 async def test_fact_01_old_primary_is_given_its_own_undone_groups_again() -> None:
@@ -53,7 +53,7 @@ async def test_fact_01_old_primary_is_given_its_own_undone_groups_again() -> Non
             assert await column(node.database, "SELECT parent FROM app.child ORDER BY id") == ["1", "12"]
 
 
-async def test_fact_11_replay_after_recovery_is_strict_and_equal() -> None:
+async def test_fact_11_apply_after_recovery_is_strict_and_equal() -> None:
     async with capturing_primary(*SETUP) as (node, primary):
         await primary.execute(*CHANGES)
         expected = await contents_of(node.database, "app")

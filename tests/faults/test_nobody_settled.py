@@ -97,17 +97,17 @@ async def test_leader_whose_data_diverged_yields_to_one_whose_data_is_only_in_do
         assert await rig.differences() == []
 
 
-async def test_replay_is_given_up_when_a_member_with_good_data_returns_and_is_elected(
+async def test_last_resort_is_given_up_when_a_member_with_good_data_returns_and_is_elected(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    replaying = trio.Event()
+    applying = trio.Event()
 
-    async def replay_for_hours(*_: object, **__: object) -> None:
-        replaying.set()
+    async def apply_for_hours(*_: object, **__: object) -> None:
+        applying.set()
         await trio.sleep_forever()
 
     monkeypatch.setattr(clone_need, "TIMEOUT_SECONDS", 0.0)
-    monkeypatch.setattr(LastResortStep, "_apply", replay_for_hours)
+    monkeypatch.setattr(LastResortStep, "_apply", apply_for_hours)
     async with running_rig(members=2) as rig:
         await rig.on_leader(*SETUP)
         await rig.level()
@@ -117,7 +117,7 @@ async def test_replay_is_given_up_when_a_member_with_good_data_returns_and_is_el
         await _die_during(rig, KINDS["CREATE TABLE"], chance_from(SEED), sent=False)
         doubtful.start()
         rig.log.elect(doubtful.number)
-        await rig.until(replaying.is_set)
+        await rig.until(applying.is_set)
         good.start()
         rig.log.elect(good.number)
         await rig.level()

@@ -279,13 +279,13 @@ async def apply_log(
     selection = Selection(first, until, server_version=copy.database.version, heartbeat_time=heartbeat)
     tell = partial(_tell, observer, selection, log.size, copy.database.data_directory)
     try:
-        async with copy.following(first) as replay, beside(tell):
+        async with copy.following(first) as applier, beside(tell):
             try:
                 with closing(log.batches(selection)) as batches:
-                    await replay.add_all(batches)
+                    await applier.add_all(batches)
             except LogBroken as error:
                 restored.broken = str(error)
-            await replay.wait_applied(selection.last.sequence)
+            await applier.wait_applied(selection.last.sequence)
     except BaseExceptionGroup as group:
         if isinstance(failure := first_error(group), ReplicaBroken):
             raise ArchiveUnusable(

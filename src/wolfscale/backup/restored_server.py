@@ -49,8 +49,8 @@ _ZONE_FILE: Final = "time-zone"
 _FEED_USER: Final = "wolfscale_feed"
 
 
-class Replay:
-    """A replay has a server apply the entries that are added to its log.
+class LogApplier:
+    """An applier has a server apply the entries that are added to its log.
 
     Attributes:
         log: the entries around the server's position.
@@ -161,8 +161,8 @@ class RestoredServer:
         return int(seconds).to_bytes(4, "big") + int(fraction).to_bytes(3, "big")
 
     @asynccontextmanager
-    async def following(self, position: Gtid) -> AsyncIterator[Replay]:
-        """Yield a replay of what follows the data's last transaction.
+    async def following(self, position: Gtid) -> AsyncIterator[LogApplier]:
+        """Yield an applier of what follows the data's last transaction.
 
         Raises:
             ReplicaBroken, WolfScaleError, OSError: the server has failed; raised in an exception group.
@@ -179,7 +179,7 @@ class RestoredServer:
                 await nursery.start(context.feed.run)
                 await follower.attach()
                 async with follower.running(tracker):
-                    yield Replay(log, context.feed, tracker)
+                    yield LogApplier(log, context.feed, tracker)
                 await database.applier.detach()
                 await follower.row_searches.drop_used_indexes()
                 nursery.cancel_scope.cancel()

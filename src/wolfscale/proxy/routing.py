@@ -42,7 +42,7 @@ class Target(Enum):
     EITHER = auto()
     """The statement runs on the leader if that connection is open, else locally.
 
-    Settings are replayed on the other connection later.
+    Settings are restored on the other connection later.
     """
     CHOSEN = auto()
     """The server of the node that `wolfscale_node` names runs the statement, or no server does."""

@@ -149,7 +149,7 @@ def test_local_connection_that_opens_later_keeps_no_revoked_privilege(tenant):
         ("START TRANSACTION READ ONLY", "SELECT 1"),
     ],
 )
-def test_replayed_use_keeps_no_revoked_privilege(tenant, before, after):
+def test_restored_use_keeps_no_revoked_privilege(tenant, before, after):
     with tenant.connect() as client:
         rows(client, before)
         with tenant.held():

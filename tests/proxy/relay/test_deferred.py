@@ -223,7 +223,7 @@ def test_response_to_what_was_postponed_does_not_reach_the_client(cut: int) -> N
 
 
 @pytest.mark.parametrize(
-    ("errno", "verdict"), [(1927, Verdict.REPLAY), (1053, Verdict.REPLAY), (1317, Verdict.BROKEN)]
+    ("errno", "verdict"), [(1927, Verdict.RETRY), (1053, Verdict.RETRY), (1317, Verdict.BROKEN)]
 )
 def test_what_follows_a_failed_begin_may_have_run_outside_a_transaction(errno: int, verdict: Verdict) -> None:
     """Only a server that closes the connection has certainly not run it."""

@@ -70,7 +70,7 @@ def test_recorded_response_comes_out_as_it_came_in(scenario: rs.Scenario, leader
                 session = following(capabilities, committed_sequence=1 << 40)
                 session.begin(session.writer if leader else session.reader, ANYTHING, command)
                 received, verdict = fed(session, response, cut)
-                if verdict in (Verdict.FALL_BACK, Verdict.REPLAY):
+                if verdict in (Verdict.FALL_BACK, Verdict.RETRY):
                     # Handed over whole from there on, nothing lost: what was let through is its beginning.
                     assert response.startswith(received)
                 else:
@@ -350,7 +350,7 @@ def test_other_status_within_a_transaction_is_seen(status, verdict, facts) -> No
         (1062, "Duplicate entry", True, Verdict.DONE),
         (1213, "Deadlock found", True, Verdict.FALL_BACK),  # the transaction may be gone: it must be asked
         (1213, "Deadlock found", False, Verdict.DONE),
-        (1290, "running with the --read-only option", False, Verdict.REPLAY),
+        (1290, "running with the --read-only option", False, Verdict.RETRY),
         (1290, "running with the --secure-file-priv option", False, Verdict.DONE),
     ],
 )
@@ -366,7 +366,7 @@ def test_error_of_the_leader_ends_as_it_must(
 def test_text_of_several_statements_begins_again_elsewhere_only_if_none_was_carried_out() -> None:
     refused = build_error(1290, "HY000", "running with the --read-only option")
     done = build_ok(Ok(status=int(Status.MORE_RESULTS_EXISTS)), TRACKING)
-    for response, verdict in ((wire(refused), Verdict.REPLAY), (wire(done, refused), Verdict.FALL_BACK)):
+    for response, verdict in ((wire(refused), Verdict.RETRY), (wire(done, refused), Verdict.FALL_BACK)):
         session = following(TRACKING)
         session.begin(session.writer, ANYTHING, Command.QUERY)
         assert session.fast_path.response(response) is verdict
@@ -374,7 +374,7 @@ def test_text_of_several_statements_begins_again_elsewhere_only_if_none_was_carr
 
 @pytest.mark.parametrize(
     ("errno", "verdict"),
-    [(1290, Verdict.REPLAY), (1792, Verdict.REPLAY), (1146, Verdict.REPLAY), (1064, Verdict.DONE)],
+    [(1290, Verdict.RETRY), (1792, Verdict.RETRY), (1146, Verdict.RETRY), (1064, Verdict.DONE)],
 )
 def test_error_of_the_replica_is_the_clients_unless_the_leader_may_know_better(
     errno: int, verdict: Verdict
@@ -388,9 +388,9 @@ def test_error_of_the_replica_is_the_clients_unless_the_leader_may_know_better(
 @pytest.mark.parametrize(
     ("on_leader", "statement", "sent", "verdict"),
     [
-        (False, READ_ONLY_QUERY, False, Verdict.REPLAY),
+        (False, READ_ONLY_QUERY, False, Verdict.RETRY),
         (False, READ_ONLY_QUERY, True, Verdict.BROKEN),
-        (True, READ_ONLY_QUERY, False, Verdict.REPLAY),
+        (True, READ_ONLY_QUERY, False, Verdict.RETRY),
         (True, PLAIN_WRITE, False, Verdict.UNKNOWN),
         (True, PLAIN_WRITE, True, Verdict.BROKEN),
     ],
@@ -409,7 +409,7 @@ def test_connection_that_breaks_means_what_it_must(
 def test_nonsense_from_a_server_counts_as_a_broken_connection() -> None:
     session = following(TRACKING)
     session.begin(session.reader, READ_ONLY_QUERY, Command.QUERY)
-    assert session.fast_path.response(b"\0\0\0\1") is Verdict.REPLAY
+    assert session.fast_path.response(b"\0\0\0\1") is Verdict.RETRY
     assert session.reader.closed
 
 

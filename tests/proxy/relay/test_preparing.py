@@ -126,9 +126,9 @@ def test_response_has_the_clients_number_however_it_comes(cut: int) -> None:
 
 def test_statement_that_the_replica_cannot_prepare_is_left_to_the_leader() -> None:
     session = _preparing()
-    assert session.fast_path.response(packet(build_error(1146, "42S02", "no"), 1)) is Verdict.REPLAY
+    assert session.fast_path.response(packet(build_error(1146, "42S02", "no"), 1)) is Verdict.RETRY
 
 
 @pytest.mark.parametrize("sql", [_SQL, WRITE])
 def test_server_that_is_lost_while_it_prepares_has_done_nothing(sql: bytes) -> None:
-    assert _preparing(sql).fast_path.lost() is Verdict.REPLAY
+    assert _preparing(sql).fast_path.lost() is Verdict.RETRY

@@ -167,7 +167,7 @@ def _taken(members: Sequence[Member], ranks: Sequence[DataRank], leader: int) ->
     for _ in range(len(members) + 1):
         others = [peer for peer in peers if peer.id != str(leader)]
         match judge(ranks[leader], others, len(others), patient=False):
-            case LastResort.REPLAY:
+            case LastResort.APPLY:
                 return leader
             case LastResort.YIELD:
                 best = best_placed(others)

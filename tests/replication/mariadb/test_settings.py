@@ -42,7 +42,7 @@ def test_each_setting_has_a_reason_and_stands_once() -> None:
         ("log_slave_updates", "OFF"),
         ("gtid_strict_mode", "ON"),
         ("rpl_semi_sync_master_wait_point", "AFTER_SYNC"),
-        ("slave_exec_mode", "STRICT"),  # fact 11: idempotent replay diverges silently
+        ("slave_exec_mode", "STRICT"),  # fact 11: idempotent apply diverges silently
         ("slave_parallel_threads", "0"),
         ("log_bin_trust_function_creators", "ON"),  # fact 29.1
         ("rpl_semi_sync_slave_enabled", "OFF"),  # fact 2

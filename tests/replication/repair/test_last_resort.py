@@ -43,20 +43,20 @@ def _peer(
 @pytest.mark.parametrize(
     ("peers", "last_resort"),
     [
-        ((_peer(99), _peer(98)), LastResort.REPLAY),
-        ((_peer(100), _peer(100)), LastResort.REPLAY),
+        ((_peer(99), _peer(98)), LastResort.APPLY),
+        ((_peer(100), _peer(100)), LastResort.APPLY),
         ((_peer(99), _peer(101)), LastResort.YIELD),
         ((_peer(99), _peer(98, DatabaseState.RECOVERING)), LastResort.WAIT),
         ((_peer(101), _peer(98, DatabaseState.STOPPED)), LastResort.WAIT),
         ((_peer(99), _peer(100, DatabaseState.REPLICA)), LastResort.WAIT),
         ((_peer(99), _peer(100, DatabaseState.CLONING)), LastResort.WAIT),
         # Data that diverged or is missing is nothing to go on with, however late it stands.
-        ((_peer(99), _peer(500, doubt=HOPELESS)), LastResort.REPLAY),
+        ((_peer(99), _peer(500, doubt=HOPELESS)), LastResort.APPLY),
         # Nor is a primary's, where a replica's is there.
-        ((_peer(99), _peer(500, doubt=UNNAMED)), LastResort.REPLAY),
+        ((_peer(99), _peer(500, doubt=UNNAMED)), LastResort.APPLY),
         # A learner's data is never complete for sure; it neither waits nor is yielded to.
-        ((_peer(99), _peer(98), _peer(500, votes=False)), LastResort.REPLAY),
-        ((_peer(99), _peer(98), _peer(0, DatabaseState.CLONING, votes=False)), LastResort.REPLAY),
+        ((_peer(99), _peer(98), _peer(500, votes=False)), LastResort.APPLY),
+        ((_peer(99), _peer(98), _peer(0, DatabaseState.CLONING, votes=False)), LastResort.APPLY),
     ],
 )
 def test_judge_with_all_voters_heard_from(
@@ -67,7 +67,7 @@ def test_judge_with_all_voters_heard_from(
 
 def test_judge_with_an_unresponsive_voter_waits_while_patient() -> None:
     assert judge(DataRank(NAMED, sequence=OWN), [_peer(99)], 2, patient=True) is LastResort.WAIT
-    assert judge(DataRank(NAMED, sequence=OWN), [_peer(99)], 2, patient=False) is LastResort.REPLAY
+    assert judge(DataRank(NAMED, sequence=OWN), [_peer(99)], 2, patient=False) is LastResort.APPLY
     assert judge(DataRank(NAMED, sequence=OWN), [_peer(101)], 2, patient=False) is LastResort.YIELD
     assert (
         judge(DataRank(NAMED, sequence=OWN), [_peer(99, DatabaseState.RECOVERING)], 2, patient=False)
@@ -79,7 +79,7 @@ def test_judge_of_a_leader_that_was_primary_yields_to_a_replica_that_is_behind()
     assert judge(DataRank(UNNAMED, sequence=OWN), [_peer(1), _peer(2)], 2, patient=True) is LastResort.YIELD
     assert (
         judge(DataRank(UNNAMED, sequence=OWN), [_peer(99, doubt=UNNAMED)], 1, patient=True)
-        is LastResort.REPLAY
+        is LastResort.APPLY
     )
     assert (
         judge(DataRank(UNNAMED, sequence=OWN), [_peer(101, doubt=UNNAMED)], 1, patient=True)
@@ -109,11 +109,11 @@ def _hopeless(sequence: int, salvage: int) -> Peer:
 def test_judge_of_hopeless_members_takes_the_one_that_the_log_can_complete() -> None:
     surplus, conflicts = DataRank(HOPELESS, Salvage.SURPLUS, OWN), DataRank(HOPELESS, Salvage.CONFLICTS, OWN)
     others = [_hopeless(99, Salvage.SURPLUS), _hopeless(500, Salvage.CONFLICTS), _hopeless(600, 0)]
-    assert judge(surplus, others, 3, patient=True) is LastResort.REPLAY
+    assert judge(surplus, others, 3, patient=True) is LastResort.APPLY
     assert judge(conflicts, others, 3, patient=True) is LastResort.YIELD
     assert best_placed(others) is others[0]
     assert judge(conflicts, others[1:], 2, patient=True) is LastResort.YIELD
-    assert judge(conflicts, others[2:], 1, patient=True) is LastResort.REPLAY
+    assert judge(conflicts, others[2:], 1, patient=True) is LastResort.APPLY
     # Whoever is in doubt only has nothing that the log does not name.
     assert judge(surplus, [*others, _peer(1)], 4, patient=True) is LastResort.YIELD
 
@@ -146,8 +146,8 @@ def test_best_placed_is_a_voter_whose_data_is_in_doubt() -> None:
     assert best_placed([_peer(500, doubt=HOPELESS)]) is None
 
 
-def test_judge_of_a_cluster_of_one_replays_at_once() -> None:
-    assert judge(DataRank(UNNAMED, sequence=OWN), [], 0, patient=True) is LastResort.REPLAY
+def test_judge_of_a_cluster_of_one_applies_at_once() -> None:
+    assert judge(DataRank(UNNAMED, sequence=OWN), [], 0, patient=True) is LastResort.APPLY
 
 
 def test_replica_whose_renames_may_be_lost_ranks_below_a_primary_that_is_behind() -> None:

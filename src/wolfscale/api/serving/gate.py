@@ -126,7 +126,7 @@ class Gate:
         asked = {**scope, "method": "GET" if scope["method"] == "HEAD" else scope["method"]}
         asked["state"] = {**scope.get("state", {}), "scope": granted.scope}
         try:
-            await self._app(asked, _replaying(body, receive), send_on)
+            await self._app(asked, _repeating(body, receive), send_on)
         except Exception as error:
             log.error("a request failed", error=error, method=scope["method"], path=scope["path"])
             if not started:
@@ -220,7 +220,7 @@ async def _discard(receive: Receive) -> bool:
     return False
 
 
-def _replaying(body: bytes, receive: Receive) -> Receive:
+def _repeating(body: bytes, receive: Receive) -> Receive:
     """Return an ASGI `receive` that yields the body already read, and then the later messages."""
     given = False
 

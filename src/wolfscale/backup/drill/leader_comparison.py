@@ -10,7 +10,7 @@ import trio
 
 from wolfscale.backup.archive import SERVER_ID
 from wolfscale.backup.errors import ArchiveUnusable, first_error
-from wolfscale.backup.restored_server import Replay, RestoredServer
+from wolfscale.backup.restored_server import LogApplier, RestoredServer
 from wolfscale.backup.selection import Selection, Until
 from wolfscale.errors import InvariantError, WolfScaleError
 from wolfscale.mysql.binlog.dump import DumpDecoder
@@ -92,12 +92,12 @@ async def compare_with_leader(copy: RestoredServer, position: Gtid, open_leader:
     report, failures = progress.report, 0
     heartbeat = await copy.heartbeat_time()
     selection = Selection(position, Until(), server_version=copy.database.version, heartbeat_time=heartbeat)
-    async with copy.following(position) as replay:
+    async with copy.following(position) as applier:
         while failures < ATTEMPTS:
             rows = report.rows
             try:
-                async with beside(partial(_follow, open_leader, selection, replay)):
-                    unread = await _compare(copy, replay, open_leader, progress)
+                async with beside(partial(_follow, open_leader, selection, applier)):
+                    unread = await _compare(copy, applier, open_leader, progress)
             except (WolfScaleError, OSError, ExceptionGroup) as raised:
                 error = first_error(raised)
                 if isinstance(error, InvariantError) or not isinstance(error, WolfScaleError | OSError):
@@ -115,7 +115,7 @@ async def compare_with_leader(copy: RestoredServer, position: Gtid, open_leader:
     return report
 
 
-async def _follow(open_leader: OpenLeader, selection: Selection, replay: Replay) -> None:
+async def _follow(open_leader: OpenLeader, selection: Selection, applier: LogApplier) -> None:
     """Add the leader's log to the copy's, until cancelled."""
     position, decoder = str(selection.last), DumpDecoder(semi_sync=False)
     request = LogRequest(server_id=SERVER_ID, position=position, heartbeat_seconds=1.0, non_blocking=False)
@@ -128,8 +128,8 @@ async def _follow(open_leader: OpenLeader, selection: Selection, replay: Replay)
                 if not data:
                     raise ConnectionError("the leader has ended the stream of its log")
                 for part in decoder.feed(data):
-                    replay.log.propose(selection.take(part.data, first=part.first, last=part.last))
-                await replay.wait_for_room()
+                    applier.log.propose(selection.take(part.data, first=part.first, last=part.last))
+                await applier.wait_for_room()
     except (trio.TooSlowError, trio.BrokenResourceError) as error:
         raise ConnectionError("the leader does not send its log") from error
     except ServerError as error:
@@ -137,19 +137,19 @@ async def _follow(open_leader: OpenLeader, selection: Selection, replay: Replay)
 
 
 async def _compare(
-    copy: RestoredServer, replay: Replay, open_leader: OpenLeader, progress: _Progress
+    copy: RestoredServer, applier: LogApplier, open_leader: OpenLeader, progress: _Progress
 ) -> list[str]:
     """Compare what is not done yet, and return each object that could not be read, with the reason."""
     database, report = copy.database, progress.report
     async with (
         await open_leader(COMPARE_STREAM, _AS_GUEST) as stream,
-        LocalReader.open(database, replay.log, replay.feed) as local,
+        LocalReader.open(database, applier.log, applier.feed) as local,
     ):
         leader = RemoteReader(stream, trio.CancelScope)
         for _ in range(2):  # the second time only for what was committed during the first
-            await replay.wait_applied(await leader.newest())
+            await applier.wait_applied(await leader.newest())
         members = [await _member("the leader", leader), await _member("the copy", local)]
-        comparison = Comparison(members, replay.log, report, node_user=database.account.user, share=SHARE)
+        comparison = Comparison(members, applier.log, report, node_user=database.account.user, share=SHARE)
         comparison.bookmarks = progress.bookmarks
         if _HEARTBEAT not in progress.done:
             await _check_cluster(comparison, report)

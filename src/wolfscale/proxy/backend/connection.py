@@ -66,7 +66,7 @@ class BackendConnection:
         connection_id: the server's connection id; 0 while the login is pending on the leader's node.
         term: the term in which the connection was opened.
         leader: the server is the leader's, so the connection takes writes.
-        applied_settings: the number of the newest entry of the settings journal that was replayed here.
+        applied_settings: the number of the newest entry of the settings journal that was restored here.
         statement_ids: the server's id of each prepared statement, by the client's id.
         types_sent: the parameter types that the server knows, by the client's statement id.
         deferred: commands that the client already has an OK for; they are sent before any other command.

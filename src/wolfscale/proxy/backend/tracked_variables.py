@@ -26,7 +26,7 @@ LEFT_BY_PROGRAMS = (
 )
 """These variables affect what a statement computes or may do.
 
-A procedure may set them for its caller, so they must be replayed on the next leader. `max_statement_time` is
+A procedure may set them for its caller, so they must be restored on the next leader. `max_statement_time` is
 left out, because tracking it would change the status in the response to SET STATEMENT.
 """
 _OURS = ",".join(

@@ -30,7 +30,7 @@ from wolfscale.proxy.errors import (
     TransactionLost,
 )
 from wolfscale.proxy.execution.leader_opening import LeaderOpening
-from wolfscale.proxy.execution.settings_replay import replay_settings
+from wolfscale.proxy.execution.restored_settings import restore_settings
 from wolfscale.proxy.execution.waits import RECEIVING, LeaderWait, Waits
 from wolfscale.proxy.state.facts import RoutingFacts
 from wolfscale.proxy.state.settings_journal import SettingsJournal
@@ -192,11 +192,11 @@ class Connections:
             return None
         reader = self.reader
         if reader is not None and not reader.closed:
-            return reader if await self.may_replay(reader, is_local) else None
+            return reader if await self.may_restore_settings(reader, is_local) else None
         await self._drop_reader()
         return await self._open_local(is_local)
 
-    async def may_replay(self, connection: BackendConnection, is_local: IsLocal) -> bool:
+    async def may_restore_settings(self, connection: BackendConnection, is_local: IsLocal) -> bool:
         """Return whether a connection's server is fresh enough for the settings that the connection lacks."""
         return (
             connection is not self.reader
@@ -349,8 +349,10 @@ class Connections:
                 self.mark_broken()
 
     async def bring_up_to_date(self, connection: BackendConnection) -> None:
-        """Replay on a connection the settings that the session has made since it last used the connection."""
-        await replay_settings(connection, self._journal, self._facts)
+        """Restore on a connection the settings that the session has made since it last used the
+        connection.
+        """
+        await restore_settings(connection, self._journal, self._facts)
 
     async def _give_up_writer(self, *, rollback: bool) -> None:
         """Close a broken or outdated leader connection, and raise an error if session state was lost."""

@@ -127,7 +127,7 @@ class Executor:
         Args:
             statement: the statement's classification.
             request: the command to send.
-            sql: the statement's SQL, which is replayed on other connections if it changes settings.
+            sql: the statement's SQL, which is repeated on other connections if it changes settings.
 
         Raises:
             ProxyError: the client should get this error instead; nothing has been sent to it.
@@ -225,7 +225,7 @@ class Executor:
         if knows.leader or knows not in self._connections.held or knows.closed:
             return False
         try:
-            if knows is not self._context.last and await self._connections.may_replay(
+            if knows is not self._context.last and await self._connections.may_restore_settings(
                 knows, self._context.is_access_local
             ):
                 await self._connections.bring_up_to_date(knows)
@@ -236,7 +236,7 @@ class Executor:
         return True
 
     async def _run_setting(self, statement: Statement, request: Request, sql: bytes) -> bool:
-        """Run a SET or USE on the local connection; it is replayed on the leader connection later."""
+        """Run a SET or USE on the local connection; it is repeated on the leader connection later."""
         is_local = self._context.is_access_local
         connection = await self._connections.local(is_local)
         if connection is None or (checks_access(statement) and not await is_local()):

@@ -22,7 +22,7 @@ from wolfscale.proxy.backend.requests import Request
 from wolfscale.proxy.cluster.backends import Backends
 from wolfscale.proxy.cluster.limits import SessionLimits
 from wolfscale.proxy.cluster.view import View
-from wolfscale.proxy.execution.settings_replay import replay_settings
+from wolfscale.proxy.execution.restored_settings import restore_settings
 from wolfscale.proxy.rules.statement import Statement
 from wolfscale.proxy.state.facts import RoutingFacts
 from wolfscale.proxy.state.settings_journal import SettingsJournal
@@ -142,7 +142,7 @@ class LeaderOpening:
             if self.given_insert_id:
                 await writer.run((b"%cSET insert_id=%d" % (Command.QUERY, self.given_insert_id),))
             if begins := self._facts.transaction.opening:
-                await replay_settings(writer, self._journal, self._facts)
+                await restore_settings(writer, self._journal, self._facts)
                 if self._facts.transaction.characteristics:
                     await writer.track_characteristics()
                 await writer.run(begins)

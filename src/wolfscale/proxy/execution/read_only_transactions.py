@@ -221,12 +221,14 @@ class LocalTransactions:
     ) -> bool:
         context, was_on_leader = self._context, self._transaction.state.on_leader
         known = reader.applied_settings
-        replays = statement.kind is not Kind.TRANSACTION or not context.journal.checks_access_on(reader)
+        restores = statement.kind is not Kind.TRANSACTION or not context.journal.checks_access_on(reader)
         # Only this server has the snapshot. If it is late for a USE that the leader has allowed, it gets that
         # again until it has caught up, and so keeps no outdated privileges.
-        is_late = replays and not await context.connections.may_replay(reader, context.is_access_local)
+        is_late = restores and not await context.connections.may_restore_settings(
+            reader, context.is_access_local
+        )
         try:
-            if replays and known != context.journal.last_number:
+            if restores and known != context.journal.last_number:
                 await context.connections.bring_up_to_date(reader)
             done = await self._runner.run_on(reader, statement, request, sql, may_decline=may_decline)
         except (ConnectionLost, RemoteProtocolError) as error:

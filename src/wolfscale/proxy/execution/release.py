@@ -5,7 +5,7 @@ first. Below that limit sessions keep their connections: open sessions should su
 each statement after a pause would cost a login. The session's own task does the release, so that no command
 can intervene.
 
-The next connections get the session's settings replayed, as after a leader change. State that the journal
+The next connections get the session's settings restored, as after a leader change. State that the journal
 lacks is queried first: FOUND_ROWS(), ROW_COUNT(), LAST_INSERT_ID(), and the user variables, role and named
 locks that stored functions and triggers may have left. The connections stay open if there are warnings or a
 pending INSERT_ID, or if a stored program may have left state that cannot be restored: the connection has

@@ -15,7 +15,7 @@ from wolfscale.mysql.lexer import Token, decode_sql, tokenize
 from wolfscale.proxy.backend.connection import ROLLBACK, BackendConnection
 from wolfscale.proxy.execution.context import SessionContext
 from wolfscale.proxy.execution.prepared_requests import ExecuteRequest, prepared_id
-from wolfscale.proxy.execution.settings_replay import replay_settings
+from wolfscale.proxy.execution.restored_settings import restore_settings
 from wolfscale.proxy.failover.replay_inquiry import Inquiry, ReplayFailed
 from wolfscale.proxy.failover.replayed_ids import ReplayedIds, WrongGuess
 from wolfscale.proxy.failover.replayed_variables import ReplayedVariables, names_variables
@@ -63,7 +63,7 @@ class ReplayedSteps:
         """Give the connection the settings with which the transaction began."""
         if self._writer.applied_settings > self._journal.last_number:
             raise ReplayFailed("the connection has later settings")
-        await replay_settings(self._writer, self._journal, self._context.facts)
+        await restore_settings(self._writer, self._journal, self._context.facts)
 
     async def has_written_nothing(self) -> bool:
         """Return whether the transaction has certainly only read, without running its queries.

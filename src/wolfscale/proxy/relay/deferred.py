@@ -106,7 +106,7 @@ class Deferral:
         # If an application toggles autocommit, its server gets only the last value.
         others = [each for each in self._without_ending(writer) if not each.startswith(_SETS_AUTOCOMMIT)]
         writer.deferred = (*others, _QUERY + command)
-        self._skip_replay_on_reader(on)
+        self._skip_restore_on_reader(on)
         changes = SessionChanges(variables={b"autocommit": b"ON" if on else b"OFF"})
         return self._ok(writer, build_session_changes(changes))
 
@@ -143,8 +143,8 @@ class Deferral:
             facts.profiles or facts.foreign_syntax or int(facts.effects) & _TABLE_LOCKS
         )
 
-    def _skip_replay_on_reader(self, autocommit: bool) -> None:
-        """Skip the replay of autocommit on the local connection if a change that it never got is undone."""
+    def _skip_restore_on_reader(self, autocommit: bool) -> None:
+        """Do not restore autocommit on the local connection if a change that it never got is undone."""
         reader = self._context.connections.reader
         if reader is None or bool(reader.tracker.status & _AUTOCOMMIT_BIT) is not autocommit:
             return

@@ -29,7 +29,7 @@ from wolfscale.proxy.relay.response_path import (
     DONE,
     FALL_BACK,
     HOLD,
-    REPLAY,
+    RETRY,
     SEND,
     STEP,
     UNKNOWN,
@@ -279,14 +279,14 @@ class RelayedSession:
             if verdict is STEP:
                 self._take_step()
             else:
-                self._apply_verdict(REPLAY)
+                self._apply_verdict(RETRY)
             return False
         connection = fast_path.connection
         assert connection is not None
         end = self._ends.get(connection) or self._new_end(connection)
         if end is None:
             # The connection closed before the command was sent, so the task runs it from the start.
-            self._apply_verdict(REPLAY)
+            self._apply_verdict(RETRY)
             return False
         if not fast_path.is_recorded:
             fast_path.record(self._command)
@@ -452,7 +452,7 @@ class RelayedSession:
             self._relay.hold(self)
             # The node may have learned of the commit just before it could see that this worker waits.
             self._release()
-        elif verdict is REPLAY:
+        elif verdict is RETRY:
             self._inbound = self._command + self._inbound
             self._arrive(Arrival.COMMAND)
         elif verdict is FALL_BACK:

@@ -34,7 +34,7 @@ class Verdict(Enum):
     """The relay sends the data to the client, which ends the response."""
     HOLD = auto()
     """The end of the response is kept until its GTID is committed: call `release` after each change."""
-    REPLAY = auto()
+    RETRY = auto()
     """The client has received nothing, and the task runs the command from its start."""
     UNKNOWN = auto()
     """The leader's connection broke before it responded, and the task finds out what happened."""
@@ -44,7 +44,7 @@ class Verdict(Enum):
     """The relay first takes `FastPath.step`, and then calls `FastPath.advance`."""
 
 
-FALL_BACK, SEND, DONE, HOLD, REPLAY, UNKNOWN, BROKEN, STEP = Verdict
+FALL_BACK, SEND, DONE, HOLD, RETRY, UNKNOWN, BROKEN, STEP = Verdict
 
 
 class ResponsePath:
@@ -131,7 +131,7 @@ class ResponsePath:
             except ServerError as refusal:
                 # A leader may have run the command outside its transaction, unless it has stopped reading.
                 connection.closed = True
-                return REPLAY if refusal.errno in _CLOSING or not connection.leader else BROKEN
+                return RETRY if refusal.errno in _CLOSING or not connection.leader else BROKEN
             if not data:
                 self.data = data
                 return SEND
@@ -162,17 +162,17 @@ class ResponsePath:
         return FALL_BACK if verdict is HOLD and (writer.term != view.term or view.cut_off) else verdict
 
     def lost(self) -> Verdict:
-        """Decide what happens to a command whose connection broke: REPLAY, UNKNOWN or BROKEN."""
+        """Decide what happens to a command whose connection broke: RETRY, UNKNOWN or BROKEN."""
         connection = self.connection
         assert connection is not None
         connection.closed = True
         if self.sent:
             return BROKEN
         if not connection.leader:
-            return REPLAY
+            return RETRY
         if self._runner.recovery.can_run_again(self.exchange.statement):
             self.exchange.runs_again = True
-            return REPLAY
+            return RETRY
         return UNKNOWN
 
     async def resume(self) -> bool:
@@ -232,7 +232,7 @@ class ResponsePath:
     def _declined(self, connection: BackendConnection) -> Verdict:
         """Decide how the task takes over a statement that another server should run."""
         if not connection.leader:
-            return REPLAY  # The task gets the same error, counts it, and turns to the leader.
+            return RETRY  # The task gets the same error, counts it, and turns to the leader.
         if self.exchange.statement.calls is not None and not self.sent:
             # A procedure may have committed something, which `report_lost` checks.
             return FALL_BACK if self._context.facts.transaction.state.dies_with_connection else UNKNOWN
@@ -241,7 +241,7 @@ class ResponsePath:
         if self.sent or not is_first or self._context.facts.transaction.state.dies_with_connection:
             return FALL_BACK
         assert connection.tracker.error is not None
-        return UNKNOWN if is_interruption(connection.tracker.error) else REPLAY
+        return UNKNOWN if is_interruption(connection.tracker.error) else RETRY
 
     def _begin_preparing(self, statement: Statement, sql: bytes) -> bool:
         """Begin to prepare a statement; return false if the task must send the client an error instead."""
@@ -263,7 +263,7 @@ class ResponsePath:
         if connection.tracker.error is not None:
             self._plan = None
         if self.exchange.consequences().decline is not None:
-            return REPLAY
+            return RETRY
         self.data = request.on_response(connection, bytes(response))
         self._prepared.finish(request, connection)
         return self._accept()

@@ -187,8 +187,8 @@ class SplitTransactions:
         if await connections.local(self._context.is_access_local) is None:
             raise ConnectionLost("the local server cannot be reached")
 
-    async def _replay_settings(self, reader: BackendConnection) -> None:
-        if not await self._connections.may_replay(reader, self._context.is_access_local):
+    async def _restore_settings(self, reader: BackendConnection) -> None:
+        if not await self._connections.may_restore_settings(reader, self._context.is_access_local):
             raise ConnectionLost("the local server may lack a change of the accounts")
         await self._connections.bring_up_to_date(reader)
 
@@ -271,7 +271,7 @@ class SplitTransactions:
         if split.phase is LocalPhase.CLOSED:
             raise _InDoubt("the local transaction has ended")
         if reader.applied_settings != self._context.journal.last_number:
-            yield Await(partial(self._replay_settings, reader))
+            yield Await(partial(self._restore_settings, reader))
         if not isinstance(transaction.state, Split):
             transaction.on_split(split)
         self._context.statistics.split_transactions += 1

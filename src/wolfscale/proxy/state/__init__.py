@@ -1,1 +1,1 @@
-"""This package tracks a session's state, to replay it on new connections and to route statements."""
+"""This package tracks a session's state, to restore it on new connections and to route statements."""

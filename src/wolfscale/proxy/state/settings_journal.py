@@ -1,11 +1,11 @@
-"""The settings journal records a session's settings, and replays them on a new backend connection.
+"""The settings journal records a session's settings, and restores them on a new backend connection.
 
 Its entries are commands (COM_INIT_DB, or COM_QUERY with a SET) in their original order. Each connection
 remembers the number of the last entry that it has applied, and only the journal changes that number.
 
 Temporary tables and locks have no entries: they exist only on the leader connection and are lost with it, so
 this module only tracks whether there are any. User variables also live there, and their known values are
-replayed on a new leader connection.
+restored on a new leader connection.
 """
 
 import functools
@@ -173,7 +173,7 @@ def _name(token: Token) -> str:
 
 
 class Entry(msgspec.Struct, frozen=True):
-    """A journal entry is one command to replay on a new connection.
+    """A journal entry is one command to run on a new connection.
 
     Attributes:
         in_utf8: whether the command must be sent in UTF-8, whatever the session's character set is.
@@ -239,11 +239,11 @@ class SettingsJournal:
             self._add(names, bytes((Command.QUERY,)) + sql, leader_only=is_leader_only(assignments))
 
     def note_applied(self, connection: BackendConnection) -> None:
-        """Record that a connection has all entries so far, so that none of them is replayed there."""
+        """Record that a connection has all entries so far, so that none of them is restored there."""
         connection.applied_settings = self.last_number
 
     def note_pending(self, connection: BackendConnection, known: int) -> None:
-        """Record that the entries after `known` must be replayed on a connection once more."""
+        """Record that the entries after `known` must be restored on a connection once more."""
         connection.applied_settings = known
 
     def checks_access_on(self, connection: BackendConnection) -> bool:
@@ -258,14 +258,14 @@ class SettingsJournal:
         """Record that the session has user variables, which its leader connection, if any, has already."""
         if self._has_variables_from or not len(self.user_variables):
             return
-        # A connection with a lower number is a new one, on which the variables must be replayed.
+        # A connection with a lower number is a new one, on which the variables must be restored.
         if writer is not None and writer.applied_settings == self.last_number:
             writer.applied_settings += 1
         self.last_number += 1
         self._has_variables_from = self.last_number
 
     def add_command(self, name: str, payload: bytes) -> None:
-        """Record a command to replay; a later command with the same name replaces it."""
+        """Record a command to run; a later command with the same name replaces it."""
         self._add(frozenset({name}), payload)
 
     def _add(
@@ -291,7 +291,7 @@ class SettingsJournal:
         return bool(self._entries) and any(name in entry.names for entry in self._entries.values())
 
     def pending(self, known: int, *, leader: bool) -> list[bytes]:
-        """Return, in order, the commands to replay on a connection that has applied entries up to `known`."""
+        """Return, in order, the commands to run on a connection that has applied entries up to `known`."""
         commands = [
             entry.payload
             for entry in self._entries.values()
@@ -304,7 +304,7 @@ class SettingsJournal:
         return commands
 
     def pending_in_utf8(self, known: int, *, leader: bool) -> list[bytes]:
-        """Return the commands that must be replayed in UTF-8, after those of `pending`."""
+        """Return the commands that must be restored in UTF-8, after those of `pending`."""
         commands = [
             entry.payload for entry in self._entries.values() if entry.in_utf8 and entry.number > known
         ]
@@ -359,7 +359,7 @@ def belongs_to_leader(assignments: tuple[Assignment, ...]) -> bool:
 
 
 def is_leader_only(assignments: tuple[Assignment, ...]) -> bool:
-    """Return whether a SET must not be replayed on the local connection."""
+    """Return whether a SET must not be restored on the local connection."""
     return any(
         (assignment.scope is Scope.SESSION and assignment.name in LEADER_ONLY_VARIABLES)
         or (assignment.scope is Scope.TRANSACTION and "READ" in assignment.name.split()[1:2])

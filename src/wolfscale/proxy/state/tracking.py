@@ -1,4 +1,4 @@
-"""The proxy updates a session's settings after each statement, for routing and for replay elsewhere.
+"""The proxy updates a session's settings after each statement, for routing and to restore it elsewhere.
 
 The proxy cannot see the SQL that a stored program builds, so it relies on session tracking. MariaDB reports
 each SET of a tracked variable in the next OK packet that carries tracking data, even if the value was
@@ -272,7 +272,7 @@ class SettingsTracker:
             self.journal.note_applied(connection)
 
     async def _note_values(self, connection: BackendConnection, assignments: tuple[Assignment, ...]) -> None:
-        """Query the values of a SET whose text cannot be replayed, and record each by itself."""
+        """Query the values of a SET whose text cannot be repeated, and record each by itself."""
         names = sorted(
             _variable_name(name, connection.version) for name in names_of(assignments) if name != "ROLE"
         )
@@ -294,7 +294,7 @@ class SettingsTracker:
             return False
         self.on_counts(found_rows, row_count)
         for name, value in zip(names, values, strict=True):
-            # A clock that runs must not be replayed as a fixed time.
+            # A clock that runs must not be restored as a fixed time.
             runs = name == "TIMESTAMP" and await connection.ask(select("@@SESSION.timestamp")) != (value,)
             self._add_value(name, b"0" if runs else value)
         return True
@@ -306,7 +306,7 @@ class SettingsTracker:
                 self._add_value(name.decode("ascii", "replace").upper(), value)
         self.journal.note_applied(connection)
         if variables.get(b"unique_checks") == b"OFF":
-            # This entry is replayed before the next statement; see `rewrites.fixed_variables`.
+            # This entry is run before the next statement; see `rewrites.fixed_variables`.
             self._add_value("UNIQUE_CHECKS", b"ON")
 
     def _add_value(self, name: str, value: bytes | None) -> None:

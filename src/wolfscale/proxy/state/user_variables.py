@@ -125,7 +125,9 @@ class UserVariables:
             self._check_number()
 
     def on_character_set(self) -> None:
-        """Mark string literals as unread after a change of character set, since a replay would alter them."""
+        """Mark string literals as unread after a change of character set, since restoring would
+        alter them.
+        """
         self.unread |= {name for name, variable in self._known.items() if variable.is_text}
 
     def on_read(self, names: Sequence[str], variables: Sequence[UserVariable | None]) -> None:

@@ -128,7 +128,7 @@ class CloneStep:
         )
 
     async def _do_without_donor(self) -> None:
-        """Wait for a donor, transfer leadership to a member with better data, or replay the log here."""
+        """Wait for a donor, transfer leadership to a member with better data, or apply the log here."""
         condition, need, cluster = self._condition, self._need, self._context.cluster
         needed = need.needed
         match need.last_resort():
@@ -143,9 +143,9 @@ class CloneStep:
                     best.id if best else None, "it needed a clone, and found no donor"
                 )
                 await self._pause(RETRY_SECONDS)
-            case LastResort.REPLAY if needed is not None:
+            case LastResort.APPLY if needed is not None:
                 doubt = await doubt_of_chosen(needed, self._context.records.current, cluster.log)
                 async with self._context.concerns.last_resorts.attempting(doubt, need.data_rank.sequence):
                     # Leadership may have moved while the attempt was recorded.
-                    if need.last_resort() is LastResort.REPLAY:
+                    if need.last_resort() is LastResort.APPLY:
                         await self._last_resort.run(needed)

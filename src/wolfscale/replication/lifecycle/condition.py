@@ -35,7 +35,7 @@ class Condition:
         tracker: follows the replica's applied position; None until the server first becomes a replica.
         committed: the GTID sequence number of the newest group that this node knows to be committed.
         retiring: whether this member is about to stop.
-        replaying: whether this member leads and replays the log on doubtful data as a last resort.
+        applies_doubtful: whether this member leads and applies the log to doubtful data as a last resort.
         repairing: whether a repair is running with the leader.
         lag: measures how far the replica is behind.
     """
@@ -54,7 +54,7 @@ class Condition:
         self.alter_holds = 0
         self.tracker: AppliedTracker | None = None
         self.committed = CommittedSequence(context.cluster.log)
-        self.retiring = self.replaying = self.repairing = False
+        self.retiring = self.applies_doubtful = self.repairing = False
         self.lag = ReplicaLag(
             context,
             self.committed,

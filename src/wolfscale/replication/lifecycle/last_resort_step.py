@@ -49,7 +49,7 @@ class LastResortStep:
         self._settings = settings
 
     async def run(self, needed: CloneNeeded) -> None:
-        """Replay the log on doubtful data, but abort if a returning member with good data is elected."""
+        """Apply the log to doubtful data, but abort if a returning member with good data is elected."""
         cluster, condition = self._context.cluster, self._condition
 
         async def end_at_another_primary() -> None:
@@ -60,16 +60,16 @@ class LastResortStep:
                 "another member with good data is the leader; the node clones that data instead"
             )
 
-        condition.replaying = True
+        condition.applies_doubtful = True
         try:
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(end_at_another_primary)
-                await self._replay_doubtful(needed)
+                await self._apply_doubtful(needed)
                 nursery.cancel_scope.cancel()
         finally:
-            condition.replaying = False
+            condition.applies_doubtful = False
 
-    async def _replay_doubtful(self, needed: CloneNeeded) -> None:
+    async def _apply_doubtful(self, needed: CloneNeeded) -> None:
         """Continue with this member's doubtful data, and apply every acknowledged group to it."""
         context, condition = self._context, self._condition
         cluster, database, records = context.cluster, context.database, context.records

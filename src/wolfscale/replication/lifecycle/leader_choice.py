@@ -97,7 +97,9 @@ class LeaderChoice:
             term_start_committed=cluster.term_start_committed,
             is_transferring=cluster.is_transferring,
             is_ready=is_ready,
-            is_bound=condition.primary_term is not None or condition.replaying or self._transfer.planned,
+            is_bound=condition.primary_term is not None
+            or condition.applies_doubtful
+            or self._transfer.planned,
         )
 
     async def _wait(self, deadline: float) -> None:

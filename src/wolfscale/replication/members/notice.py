@@ -41,7 +41,7 @@ class Doubt(IntEnum):
     UNNAMED = 1
     """The data is a former primary's, and may hold a half-executed statement that the log does not record."""
     NAMED = 2
-    """The data is a replica's, and may hold a half-applied group that can be replayed from the log."""
+    """The data is a replica's, and may hold a half-applied group that can be applied again from the log."""
 
 
 class Salvage(IntEnum):

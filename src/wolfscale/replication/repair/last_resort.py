@@ -26,8 +26,8 @@ class LastResort(Enum):
     """The leader waits, because another member may still turn out to have better data."""
     YIELD = "yield"
     """The leader transfers leadership to a member whose doubtful data is better."""
-    REPLAY = "replay"
-    """The leader replays the log on its own data, because no member has better data."""
+    APPLY = "replay"
+    """The leader applies the log to its own data, because no member has better data."""
 
 
 class DataRank(NamedTuple):
@@ -82,7 +82,7 @@ def judge(
     patient: bool,
     soundness: Soundness = Soundness.SOUND,
 ) -> LastResort:
-    """Decide whether a leader with doubtful data waits, transfers leadership or replays the log.
+    """Decide whether a leader with doubtful data waits, transfers leadership or applies the log.
 
     Args:
         own: the grade of this member's data.
@@ -103,7 +103,7 @@ def judge(
         return LastResort.WAIT
     if best is not None and (not own.usable or (best.notice.soundness, other) > (soundness, own)):
         return LastResort.YIELD
-    return LastResort.REPLAY if own.usable else LastResort.WAIT
+    return LastResort.APPLY if own.usable else LastResort.WAIT
 
 
 def best_placed(peers: Sequence[Peer]) -> Peer | None:

@@ -1,4 +1,4 @@
-"""The proxy replays a session's settings on a connection that has missed some of them."""
+"""The proxy restores a session's settings on a connection that has missed some of them."""
 
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ServerError
@@ -9,10 +9,10 @@ from wolfscale.proxy.state.facts import RoutingFacts
 from wolfscale.proxy.state.settings_journal import SettingsJournal
 
 
-async def replay_settings(
+async def restore_settings(
     connection: BackendConnection, journal: SettingsJournal, facts: RoutingFacts
 ) -> None:
-    """Replay on a connection the settings that the session has made since it last used the connection.
+    """Restore on a connection the settings that the session has made since it last used the connection.
 
     Raises:
         ServerError: a replica rejects a setting.
@@ -23,7 +23,7 @@ async def replay_settings(
     pending = journal.pending(known, leader=connection.leader)
     in_utf8 = journal.pending_in_utf8(known, leader=connection.leader)
     if pending or in_utf8:
-        connection.profiles = False  # the replay may change profiling, so the flag is set afterwards
+        connection.profiles = False  # the settings may change profiling, so the flag is set afterwards
         try:
             if pending:
                 await connection.run(pending)
@@ -32,7 +32,7 @@ async def replay_settings(
                 await connection.run((before, *in_utf8, after))
         except ServerError as error:
             if error.errno == Errno.MUST_CHANGE_PASSWORD:
-                # Even USE fails until the password is changed, which may happen next. The replay is retried
+                # Even USE fails until the password is changed, which may happen next. They are restored
                 # later.
                 return
             if not connection.leader:
