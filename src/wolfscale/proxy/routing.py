@@ -192,7 +192,7 @@ def _by_replica(
 ) -> Route:
     """Route a read that its session would let run locally, by what the local server can show.
 
-    `ReadPlan.admits` must refuse each read for which a condition here may have changed.
+    `CachedRoute.admits` must refuse each read for which a condition here may have changed.
     """
     view, state = views.current, facts.transaction.state
     snapshot = state.snapshot if state is not IDLE and isinstance(state, ReadOnly) else None

@@ -212,7 +212,7 @@ class Servers:
 
 
 def _forbid_plans() -> None:
-    fast_path.plan_for = lambda *_: None
+    fast_path.cached_route_for = lambda *_: None
 
 
 @asynccontextmanager

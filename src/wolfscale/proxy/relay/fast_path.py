@@ -3,7 +3,7 @@
 It takes a statement whose digest is known, whose route has nothing to wait for, and whose connection is open
 and up to date. It also takes the steps of a split transaction that need no task (`execution.steps`). For
 everything else it falls back to the task, which can then run the command from its start.
-A run of read-only queries outside a transaction is routed only once (`read_plan`).
+A run of read-only queries outside a transaction is routed only once (`cached_route`).
 """
 
 import struct
@@ -21,8 +21,8 @@ from wolfscale.proxy.execution.runner import Runner
 from wolfscale.proxy.execution.steps import Await, Confirm, Run, Steps, Until
 from wolfscale.proxy.failover.commit_markers import begin_commit, marking
 from wolfscale.proxy.failover.divided_queries import may_divide
+from wolfscale.proxy.relay.cached_route import CachedRoute, cached_route_for
 from wolfscale.proxy.relay.deferred import MAX_SET_BYTES, Deferral, DeferredResponses, ok_packet
-from wolfscale.proxy.relay.read_plan import ReadPlan, plan_for
 from wolfscale.proxy.relay.response_path import DONE, FALL_BACK, SEND, STEP, ResponsePath, Verdict
 from wolfscale.proxy.routing import LOCAL, NO_WAIT, Route, Wait, route, wait_for_leader
 from wolfscale.proxy.rules.classifier import Classifier
@@ -77,7 +77,7 @@ class FastPath(ResponsePath):
     def take_over(self) -> None:
         """Take the session over from its task, and look up what only the task can change."""
         context, settings = self._context, self._context.settings
-        self.connection = self._plan = None
+        self.connection = self._cached_route = None
         self._schema, self._views = context.journal.schema, context.views
         # No digests are cached for a character set that needs special lexing.
         self._digests: Digests | None = (
@@ -101,8 +101,8 @@ class FastPath(ResponsePath):
         if code == _QUERY and self._digests is not None:
             if (statement := self._digests.find(sql := data[5:])) is not None:
                 self._classifier.hits += 1
-                if (plan := self._plan) is not None and plan.admits(statement):
-                    return self._send_planned(plan, code, statement, sql, data)
+                if (cached := self._cached_route) is not None and cached.admits(statement):
+                    return self._send_on_cached_route(cached, code, statement, sql, data)
             return self._text(code, statement, sql, data)
         if code == _STMT_EXECUTE:
             return self._execute(data)
@@ -132,7 +132,7 @@ class FastPath(ResponsePath):
 
     def _text(self, code: int, statement: Statement | None, sql: bytes, data: bytes) -> Verdict:
         """Decide what the relay does with a COM_QUERY or COM_STMT_PREPARE, given its cache entry."""
-        self._plan = None
+        self._cached_route = None
         if statement is None or statement.kind is _SETTINGS:
             return self._defer_set(sql) if code == _QUERY else FALL_BACK
         if not statement.one_result and may_divide(statement, sql, self._context):
@@ -143,7 +143,7 @@ class FastPath(ResponsePath):
         if statement.kind is _TRANSACTION and code == _QUERY and self._defers(connection, statement, sql):
             return DONE
         if statement.kind is _READ and self._context.facts.transaction.state is IDLE:
-            self._plan = plan_for(statement, self._context, connection)
+            self._cached_route = cached_route_for(statement, self._context, connection)
         return self._send_text(code, statement, sql, data, connection)
 
     def _send_text(
@@ -162,21 +162,21 @@ class FastPath(ResponsePath):
             return FALL_BACK
         has_same_schema = prepared.schema == self._schema
         routed = prepared.statement if has_same_schema else prepared.routed
-        if (plan := self._plan) is not None:
+        if (cached := self._cached_route) is not None:
             if (
                 has_same_schema
-                and plan.admits(routed)
-                and (executed := executed_in_place(data, prepared, plan.connection))
+                and cached.admits(routed)
+                and (executed := executed_in_place(data, prepared, cached.connection))
             ):
-                return self._send_planned(plan, _STMT_EXECUTE, routed, prepared.sql, executed)
-            self._plan = None
+                return self._send_on_cached_route(cached, _STMT_EXECUTE, routed, prepared.sql, executed)
+            self._cached_route = None
         connection = self._connection_for(routed)
         if connection is None:
             return self._begin_steps(_STMT_EXECUTE, routed, partial(self._send_execution, prepared, data))
         if routed.kind is _TRANSACTION and self._defers(connection, routed, prepared.sql):
             return DONE
         if routed.kind is _READ and self._context.facts.transaction.state is IDLE:
-            self._plan = plan_for(routed, self._context, connection)
+            self._cached_route = cached_route_for(routed, self._context, connection)
         return self._send_execution(prepared, data, connection)
 
     def _send_execution(self, prepared: Prepared, data: bytes, connection: BackendConnection) -> Verdict:
@@ -305,12 +305,14 @@ class FastPath(ResponsePath):
             self.data = connection.take_deferred() + data
         return SEND
 
-    def _send_planned(self, plan: ReadPlan, code: int, read: Statement, sql: bytes, data: bytes) -> Verdict:
+    def _send_on_cached_route(
+        self, cached: CachedRoute, code: int, read: Statement, sql: bytes, data: bytes
+    ) -> Verdict:
         self.since = now = monotonic()
-        self.connection, self.data = plan.connection, data
+        self.connection, self.data = cached.connection, data
         self.sent, self.is_recorded = False, True
         self.exchange.begin_again(read, code, sql, now)
-        self._meter.begin_again(read, self._schema, now, plan.route)
+        self._meter.begin_again(read, self._schema, now, cached.route)
         self._statistics.planned_reads += 1
         return SEND
 

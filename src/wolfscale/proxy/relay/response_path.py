@@ -13,8 +13,8 @@ from wolfscale.proxy.errors import ProxyError, is_interruption
 from wolfscale.proxy.execution.prepared import PreparedStatements
 from wolfscale.proxy.execution.prepared_requests import PrepareRequest
 from wolfscale.proxy.execution.runner import Runner
+from wolfscale.proxy.relay.cached_route import SESSION_FLAGS, CachedRoute
 from wolfscale.proxy.relay.deferred import DeferredResponses
-from wolfscale.proxy.relay.read_plan import SESSION_FLAGS, ReadPlan
 from wolfscale.proxy.rules.statement import Statement
 from wolfscale.proxy.statistics import Statistics
 
@@ -60,11 +60,11 @@ class ResponsePath:
     """
 
     __slots__ = (
+        "_cached_route",
         "_capabilities",
         "_context",
         "_deferred_responses",
         "_meter",
-        "_plan",
         "_prepared",
         "_preparing",
         "_runner",
@@ -96,8 +96,8 @@ class ResponsePath:
         """This pair holds the current COM_STMT_PREPARE and the part of its response that has arrived."""
         self._deferred_responses: DeferredResponses | None = None
         """The responses to deferred statements come before the response that the client waits for."""
-        self._plan: ReadPlan | None = None
-        """While a session has a plan, each statement that it runs or prepares is a read on that route."""
+        self._cached_route: CachedRoute | None = None
+        """While a session has a cached route, each statement that it runs or prepares is a read on it."""
         self.connection: BackendConnection | None = None
         self.data: bytes | bytearray = b""
         self.sent = self.is_recorded = False
@@ -144,14 +144,14 @@ class ResponsePath:
             return self._continue_preparing(connection)
         if not tracker.done:
             return FALL_BACK if tracker.awaiting_client or exchange.may_be_rebound else SEND
-        if self._plan is not None:
+        if self._cached_route is not None:
             if (
                 tracker.error is None
-                and tracker.status & SESSION_FLAGS == self._plan.status
+                and tracker.status & SESSION_FLAGS == self._cached_route.status
                 and exchange.accept_read()
             ):
                 return self._done()
-            self._plan = None
+            self._cached_route = None
         return self._conclude(connection)
 
     def release(self) -> Verdict:
@@ -261,7 +261,7 @@ class ResponsePath:
             return SEND
         self._preparing = None
         if connection.tracker.error is not None:
-            self._plan = None
+            self._cached_route = None
         if self.exchange.consequences().decline is not None:
             return RETRY
         self.data = request.on_response(connection, bytes(response))

@@ -1,4 +1,4 @@
-"""Two sessions get the same generated commands, responses and news of the cluster; one may keep plans."""
+"""Two sessions get the same generated commands, responses and news of the cluster; one may cache routes."""
 
 import random
 import socket
@@ -44,7 +44,7 @@ VIEW_FLAGS = ("writable", "ending", "is_leader", "database_ready", "crowded", "c
 FOREVER = 1 << 62
 NOT_COMPARED = frozenset(
     {
-        *("_plan", "is_recorded", "planned_reads"),
+        *("_cached_route", "is_recorded", "planned_reads"),
         # These belong to the worker, or to parts that no read outside a transaction uses.
         *("lock_demand", "_splits", "_table", "limits", "_limits"),
         *("_backends", "_views", "_classifier", "_digests", "_opening", "packets", "_client", "_executor"),
@@ -272,16 +272,16 @@ def differences(one: Any, other: Any, path: str = "") -> list[str]:
     ("place", "level"),
     [*((place, level) for place in PLACES for level in Level), *[("follower", Level.CLUSTER)] * 4],
 )
-def test_session_with_plans_is_always_in_the_state_of_one_without(
+def test_session_with_cached_routes_is_always_in_the_state_of_one_without(
     place: str, level: Level, monkeypatch: pytest.MonkeyPatch, request: pytest.FixtureRequest
 ) -> None:
     seed = chance_from(sum(request.node.name.encode())).randrange(1 << 32)
-    planned = play(seed, place, level, monkeypatch)
-    monkeypatch.setattr(fast_path, "plan_for", lambda *_: None)
+    cached = play(seed, place, level, monkeypatch)
+    monkeypatch.setattr(fast_path, "cached_route_for", lambda *_: None)
     routed = play(seed, place, level, monkeypatch)
-    for (*one, state), (*other, expected) in zip(planned.history, routed.history, strict=True):
+    for (*one, state), (*other, expected) in zip(cached.history, routed.history, strict=True):
         assert one == other
         assert not differences(state, expected), one
     assert not routed.session.statistics.planned_reads
     if level not in (Level.STRONG, Level.LEADER) and (place, level) != ("standalone", Level.CLUSTER):
-        assert planned.session.statistics.planned_reads > STEPS // 40
+        assert cached.session.statistics.planned_reads > STEPS // 40

@@ -1,8 +1,8 @@
-"""A session keeps the route of a read-only query outside a transaction as a plan for its next reads (no I/O).
+"""A session caches the route of a read-only query outside a transaction for its next reads (no I/O).
 
-Whatever may change the session ends the plan: another statement, a response that tells something new, and
-the session's task. So a read checks only what changes from outside, and what differs between reads. A plan
-decides nothing itself: it admits a read only if `route` would give the same route again.
+Whatever may change the session ends the cached route: another statement, a response that tells something new,
+and the session's task. So a read checks only what changes from outside, and what differs between reads. A
+cached route decides nothing itself: it admits a read only if `route` would give the same route again.
 """
 
 from wolfscale.mysql.constants import Status
@@ -20,8 +20,8 @@ _AUTOCOMMIT, _NO_BACKSLASH_ESCAPES = int(Status.AUTOCOMMIT), int(Status.NO_BACKS
 _READ, _CLUSTER, _STRONG = Kind.READ, Level.CLUSTER, Level.STRONG
 
 
-class ReadPlan:
-    """A read plan holds a route with its connection, for one view of the cluster.
+class CachedRoute:
+    """A route is cached with its connection, for one view of the cluster.
 
     Attributes:
         route: the route that is kept.
@@ -44,9 +44,7 @@ class ReadPlan:
         self._limits = limits if limits.max_lag or limits.staleness.max_seconds else None
 
     def admits(self, read: Statement) -> bool:
-        """Return whether a statement is a read-only query that can take the plan's route now,
-        without a wait.
-        """
+        """Return whether a statement is a read-only query that can take this route now, without a wait."""
         views, connection = self._views, self.connection
         if read.kind is not _READ or not (read.relayable and read.one_result) or read.shows_counters:
             return False
@@ -73,8 +71,10 @@ class ReadPlan:
         return lease.tables.are_applied(read.reads, self._schema, applied, self._consistency.required)
 
 
-def plan_for(read: Statement, context: SessionContext, connection: BackendConnection) -> ReadPlan | None:
-    """Return a plan for a read that has just been routed without a wait, or None if its route cannot be kept.
+def cached_route_for(
+    read: Statement, context: SessionContext, connection: BackendConnection
+) -> CachedRoute | None:
+    """Return the route of a read that has just been routed without a wait, or None if it cannot be cached.
 
     Only the route to the session's own server is kept: the replica, or the primary on the leader's node.
     """
@@ -87,5 +87,5 @@ def plan_for(read: Statement, context: SessionContext, connection: BackendConnec
         and not context.user_variable_reads.is_active
         and (level := context.consistency.now) is not _STRONG
     ):
-        return ReadPlan(context, connection, level)
+        return CachedRoute(context, connection, level)
     return None
