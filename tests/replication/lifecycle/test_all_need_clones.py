@@ -78,7 +78,7 @@ class Member:
     settled: int = field(default=1)
 
     def found(self, log: MemoryLog) -> tuple[CloneNeeded, NodeRecord, Recovery]:
-        """Why it needs a copy, by the rules of recovery, and with what evidence."""
+        """Why it needs a clone, by the rules of recovery, and with what evidence."""
         record, recovery = _replica(self.settled), Recovery(replicated=_gtid(self.has))
         match self.kind:
             case "replica killed in a DDL":
@@ -188,7 +188,7 @@ def _taken(members: Sequence[Member], ranks: Sequence[DataRank], leader: int) ->
 @example([Member("replica that somebody wrote to", 5, 3)] * 3, 0, True, set())
 @example([Member("replica that cannot apply the log", 5, 3)] * 2, 0, True, set())
 @example([Member("does not start"), Member("primary that committed without a quorum")], 0, False, set())
-def test_members_that_all_need_a_copy_take_the_data_of_one_and_lose_nothing(
+def test_members_that_all_need_a_clone_take_the_data_of_one_and_lose_nothing(
     members: list[Member], leader: int, shortened: bool, non_transactional: set[int]
 ) -> None:
     present = [member for member in members if member.kind not in GONE]

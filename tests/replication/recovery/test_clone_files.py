@@ -1,4 +1,4 @@
-"""The directory that a copy of a peer's data goes into, and what may lie in it."""
+"""The directory that a clone goes into, and what may lie in it."""
 
 import os
 from pathlib import Path
@@ -24,7 +24,7 @@ def data_directory(path: Path, *schemas: str) -> Path:
         ("shop",),  # a copy that was not whole yet
     ],
 )
-def test_data_that_nobody_misses_stays_for_the_copy_to_replace(
+def test_data_that_nobody_misses_stays_for_the_clone_to_replace(
     tmp_path: Path, schemas: tuple[str, ...]
 ) -> None:
     directory = data_directory(tmp_path / "data", *schemas)

@@ -1,4 +1,4 @@
-"""What a leader with doubtful data does when nobody can give it a copy."""
+"""What a leader with doubtful data does when nobody can give it a clone."""
 
 import dataclasses
 

@@ -95,7 +95,7 @@ class Cloning:
         """Return how usable this member's data is as a last resort."""
         return DataRank.of(self.needed, self._context.records.current)
 
-    async def copy(self, donor: Peer) -> None:
+    async def clone(self, donor: Peer) -> None:
         """Replace this member's data with a clone from a peer.
 
         Raises:

@@ -80,7 +80,7 @@ class CloneStep:
             return
         condition.become(DatabaseState.CLONING, str(need.needed or ""))
         try:
-            await need.copy(donor)
+            await need.clone(donor)
         finally:
             if condition.state is DatabaseState.CLONING:
                 condition.become(DatabaseState.CLONE_NEEDED, condition.reason)

@@ -230,7 +230,7 @@ class Concern(msgspec.Struct, frozen=True, kw_only=True):
         cause: a `Cause`; later releases may have others.
         table: the table, or `damage.DEFINITIONS`; None for all data.
         sequence: the GTID sequence number at which the concern arose; 0 if it is not known.
-        source: the name of the member that a copy was taken from, or that a repair did not take it from.
+        source: the name of the member that a clone was taken from, or that a repair did not take it from.
     """
 
     id: int

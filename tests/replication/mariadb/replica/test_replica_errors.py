@@ -76,5 +76,5 @@ def test_failure_is_the_error_that_stopped_a_thread(status: ReplicaStatus, expec
         "no file to rebuild",
     ],
 )
-def test_only_what_speaks_of_the_data_costs_a_copy(status: ReplicaStatus, expected: bool) -> None:
+def test_only_what_speaks_of_the_data_costs_a_clone(status: ReplicaStatus, expected: bool) -> None:
     assert passes(status) is expected
