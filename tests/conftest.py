@@ -67,7 +67,7 @@ MOUNTING = (
     "tests/faults/test_crash_points.py",
     "tests/faults/test_directory_sync.py",
     "tests/faults/test_faulty_disks.py",
-    "tests/faults/test_intent_marks.py",
+    "tests/faults/test_ddl_markers.py",
     "tests/faults/test_loop_disk.py",
     "tests/faults/test_power_cuts.py",
     "tests/replication/mariadb/test_progress_mariadb.py",

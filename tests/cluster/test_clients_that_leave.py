@@ -25,7 +25,7 @@ def _send(client: Client, sql: str) -> Client:
     return client
 
 
-async def test_cancelled_ddl_is_not_executed_and_leaves_no_intent_mark(cluster: ClusterUnderTest) -> None:
+async def test_cancelled_ddl_is_not_executed_and_leaves_no_ddl_marker(cluster: ClusterUnderTest) -> None:
     await cluster.on_writable([TABLE])
     leader = await cluster.wait_writable()
     record = cluster.node(leader).data_dir / RECORD_FILE

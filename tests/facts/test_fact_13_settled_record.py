@@ -101,7 +101,7 @@ async def test_fact_16_replica_killed_in_a_group_that_is_non_transactional_is_cl
         await primary.execute("CREATE TABLE app.made (id INT) ENGINE=Aria")
         made = donor.log.newest()
         reader = replica_position(node.database, node.log.find_sequence)
-        settler = Settler(node.database, node.store, node.intent_mark, reader)
+        settler = Settler(node.database, node.store, node.ddl_marker, reader)
         reached = trio.Event()
 
         async def before(gtid: Gtid, index: int) -> None:
@@ -127,9 +127,9 @@ async def test_fact_16_replica_killed_in_a_group_that_is_non_transactional_is_cl
         assert str(made) in str(outcome)
 
 
-async def test_fact_16_intent_mark_is_on_the_disk_before_the_statement_and_alone_says_clone() -> None:
+async def test_fact_16_ddl_marker_is_on_the_disk_before_the_statement_and_alone_says_clone() -> None:
     async with capturing_primary() as (node, _primary):
-        await node.intent_mark.begin("a session runs a statement that is no plain transaction")
+        await node.ddl_marker.begin("a session runs a statement that is no plain transaction")
         # Killed before it reached the log, or the binlog: nothing else names it.
         recovery = await node.crash()
         assert recovery.tail.groups == 0

@@ -279,8 +279,8 @@ async def test_fact_26_write_that_comes_after_the_drain_is_noticed_before_the_te
             cluster=node,
             database=node.database,
             records=node.store,
-            intent_mark=node.intent_mark,
-            intents=None,
+            ddl_marker=node.ddl_marker,
+            marked_sessions=None,
         )
         role = PrimaryRole(cast("DatabaseContext", context), term=5, announce=lambda _throttled: None)
         await drained(node, primary)

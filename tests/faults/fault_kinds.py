@@ -50,7 +50,7 @@ KINDS: dict[str, tuple[str, ...]] = {
 """The last statement of each is the one that is meant; those before it belong to its session."""
 
 UNMARKED = frozenset({"Aria insert", "InnoDB and Aria insert"})
-"""To a proxy these look like plain DML, so that no intent mark is set for them."""
+"""To a proxy these look like plain DML, so that no DDL marker is set for them."""
 
 TRIED = (
     [*KINDS]

@@ -40,7 +40,7 @@ from wolfscale.replication.members.notice import MemberNotice, Soundness
 from wolfscale.replication.members.steps import DatabaseState
 from wolfscale.replication.recovery.clone_donor import Donor
 from wolfscale.replication.recovery.clone_frames import Request, decode
-from wolfscale.replication.recovery.durable_intent_mark import DurableIntentMark
+from wolfscale.replication.recovery.durable_ddl_marker import DurableDdlMarker
 from wolfscale.replication.recovery.node_record import RecordStore
 from wolfscale.tasks.changes import Changes
 
@@ -97,7 +97,7 @@ class Member:
         server = ManagedServer(self.directory, account=NODE_ACCOUNT, options=OPTIONS)
         self.database = HeldDatabase(server, self.rig.log, self.number, two_phase_alter=self.two_phase_alter)
         self.records = RecordStore.open(self.directory / "record")
-        self.intent_mark = DurableIntentMark(self.records)
+        self.ddl_marker = DurableDdlMarker(self.records)
         self.announce_limit, self.announcements = None, Changes()
         self.hurries = Changes()
         self.feed = Feed(
@@ -113,7 +113,7 @@ class Member:
             records=self.records,
             feed=self.feed,
             feed_login=FEED_LOGIN,
-            intent_mark=self.intent_mark,
+            ddl_marker=self.ddl_marker,
             application=Application(),
             probe_seconds=PROBE_SECONDS,
             side_tasks=FatalSideTasks(),

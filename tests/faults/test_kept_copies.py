@@ -8,7 +8,7 @@ from tests.faults.fault_rig import running_rig
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.replication.lifecycle.last_resort_step import LastResortStep
 from wolfscale.replication.members.notice import Cause
-from wolfscale.replication.recovery.node_record import IntentScope
+from wolfscale.replication.recovery.node_record import DdlMarkerScope
 from wolfscale.replication.recovery.scope import Scope
 
 pytestmark = pytest.mark.faults
@@ -37,7 +37,7 @@ async def crash(member, tables):
     """Kill a member, and leave these tables in doubt as a statement does that the log lacks."""
     member.kill()
     await member.wait_dead()
-    scope = IntentScope(named=Scope.of(names(tables), definitions=True))
+    scope = DdlMarkerScope(named=Scope.of(names(tables), definitions=True))
     await member.records.update(intent="DDL", intent_scope=scope)
 
 

@@ -92,7 +92,7 @@ async def _kill_while_waiting(node: Node, kind: str, order: str, *, in_log: bool
         if order == BEHIND:
             await send_in_vain(primary, await primary.client(), ROW_CHANGE)
         if kind not in UNMARKED:
-            await node.intent_mark.begin(kind)
+            await node.ddl_marker.begin(kind)
         await send_in_vain(primary, session, statement)
         if order == AHEAD:
             await send_in_vain(primary, await primary.client(), ROW_CHANGE)

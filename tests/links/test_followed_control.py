@@ -50,7 +50,7 @@ async def test_read_position_is_asked_of_another_node_if_the_stream_has_ended() 
         assert await control.read_position() == 7
 
 
-async def test_intent_mark_fails_with_its_term_and_is_asked_of_nobody_else() -> None:
+async def test_ddl_marker_fails_with_its_term_and_is_asked_of_nobody_else() -> None:
     async with replaced_when_asked() as (control, asked):
         with pytest.raises(ControlLost, match="the leader changed"):
             await control.intent_begin(1, term=1)

@@ -54,8 +54,8 @@ def test_the_table_is_read() -> None:
     assert {where for _, where, _, _ in ROWS} == {*_WORDS.values(), "refused"}
 
 
-@pytest.mark.parametrize(("sql", "where", "intent", "why"), ROWS, ids=[row[0] for row in ROWS])
-def test_row_of_the_routing_table_holds(sql: str, where: str, intent: bool, why: str) -> None:
+@pytest.mark.parametrize(("sql", "where", "needs_marker", "why"), ROWS, ids=[row[0] for row in ROWS])
+def test_row_of_the_routing_table_holds(sql: str, where: str, needs_marker: bool, why: str) -> None:
     statement = classifier().classify(sql.encode(), LexerMode())
     if statement.refusal is not None:
         assert where == "refused"
@@ -64,7 +64,7 @@ def test_row_of_the_routing_table_holds(sql: str, where: str, intent: bool, why:
         return
     facts = RoutingFacts(transaction=Transaction(Open() if statement.commit or statement.rollback else IDLE))
     assert (where, why) == (_WORDS[route_on_follower(statement, facts).target], statement.reason)
-    assert statement.intent is intent
+    assert statement.needs_marker is needs_marker
 
 
 @pytest.mark.parametrize(

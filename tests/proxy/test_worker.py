@@ -81,7 +81,7 @@ async def test_worker_serves_what_its_control_stream_tells_and_ends_with_it(
                 rows(connection, "DROP TABLE worked")
 
         await node.run(client)
-        # The end of an intent and the counters are told after the client has its response.
+        # The end of a DDL marker and the counters are told after the client has its response.
         await until(
             lambda: (
                 seen.count("intent_begin") == seen.count("intent_end") and counters.get("local_statements")

@@ -30,7 +30,7 @@ from wolfscale.replication.mariadb.server.process import Account
 from wolfscale.replication.mariadb.settings import ServerOptions
 from wolfscale.replication.recovery.boot import begin_primary_term, create_data, recover, settle_recovery
 from wolfscale.replication.recovery.decision import Outcome, Position, Recovery, decide
-from wolfscale.replication.recovery.durable_intent_mark import DurableIntentMark
+from wolfscale.replication.recovery.durable_ddl_marker import DurableDdlMarker
 from wolfscale.replication.recovery.log_evidence import CommittedLog
 from wolfscale.replication.recovery.node_record import RecordStore, Settled
 from wolfscale.replication.recovery.settler import Settler, primary_position
@@ -138,7 +138,7 @@ class Node:
         self.server = ManagedServer(self.directory, account=ACCOUNT, options=self.options)
         self.database = Database(self.server)
         self.store = RecordStore.open(self.directory / "record")
-        self.intent_mark = DurableIntentMark(self.store)
+        self.ddl_marker = DurableDdlMarker(self.store)
 
     def reading(self):
         """Open a comparison's reader of the server."""
@@ -231,7 +231,7 @@ class Primary:
         self.settler = Settler(
             database,
             node.store,
-            node.intent_mark,
+            node.ddl_marker,
             primary_position(EngineCommits(database, node.log), self.acknowledged),
         )
 

@@ -64,7 +64,7 @@ class ClusterTarget:
     async def marked_ddl(
         self, connection: Connection, tables: Collection[TableName] | None = None
     ) -> AsyncIterator[None]:
-        """Hold the leader's intent mark; see `Target.marked_ddl`."""
+        """Hold the leader's DDL marker; see `Target.marked_ddl`."""
         async with self._sessions.marked(connection, tables):
             yield
 

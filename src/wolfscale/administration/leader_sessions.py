@@ -1,8 +1,8 @@
 """Commands and imports reach the leader's MariaDB as a standalone proxy does, by the cluster's secret.
 
 Their accounts have all privileges, so read_only does not stop them. Each session therefore belongs to one
-term, and a switchover ends it. A session of the node's own account is ended only while it holds the intent
-mark, so it must write nothing without one.
+term, and a switchover ends it. A session of the node's own account is ended only while it holds the DDL
+marker, so it must write nothing without one.
 """
 
 from collections.abc import AsyncIterator, Collection, Iterator, Sequence
@@ -89,7 +89,7 @@ class LeaderSessions:
     async def marked(
         self, connection: Connection, tables: Collection[TableName] | None = None
     ) -> AsyncIterator[None]:
-        """Hold the leader's intent mark for statements that may change these tables, or any if None.
+        """Hold the leader's DDL marker for statements that may change these tables, or any if None.
 
         Raises:
             ConnectionLost: the session's leader takes no more writes.

@@ -22,7 +22,7 @@ from wolfscale.replication.lifecycle.lifecycle import Lifecycle
 from wolfscale.replication.lifecycle.tuning import Tuning
 from wolfscale.replication.mariadb.database import Database
 from wolfscale.replication.mariadb.server.process import Account
-from wolfscale.replication.recovery.durable_intent_mark import DurableIntentMark
+from wolfscale.replication.recovery.durable_ddl_marker import DurableDdlMarker
 from wolfscale.replication.recovery.node_record import RECORD_FILE, RecordStore
 
 FEED_USER = "wolfscale_feed"
@@ -86,7 +86,7 @@ def build_database_parts(
         records=records,
         feed=feed,
         feed_login=login,
-        intent_mark=DurableIntentMark(records),
+        ddl_marker=DurableDdlMarker(records),
         application=_application(config),
         probe_seconds=config.cluster.election_timeout_ms / 1000,
         tuning=lambda: tuning_of(reloader.current),

@@ -70,9 +70,9 @@ from wolfscale.proxy.cluster.control_stream import Caller
 from wolfscale.proxy.cluster.shared_numbers import SharedNumbers, shared_memory
 from wolfscale.proxy.cluster.staleness import Staleness
 from wolfscale.proxy_service.account_lookup import AccountLookup
+from wolfscale.proxy_service.ddl_marker_calls import DdlMarkerCalls
 from wolfscale.proxy_service.error_calls import ErrorCalls
 from wolfscale.proxy_service.global_settings import GlobalSettingCalls
-from wolfscale.proxy_service.intent_calls import IntentCalls
 from wolfscale.proxy_service.name_lookup import NameLookup
 from wolfscale.proxy_service.node_queries import NodeQueries
 from wolfscale.proxy_service.procedure_calls import ProcedureCalls
@@ -236,9 +236,13 @@ class _Member:
         callers: set[Caller] = set()
         self._drain = Drain(lambda: reloader.current.proxy.drain_seconds, callers)
         self._locks = LockCalls(
-            node, publisher, announcement, callers, lambda: parts.lifecycle.open_intents.count if parts else 0
+            node,
+            publisher,
+            announcement,
+            callers,
+            lambda: parts.lifecycle.marked_sessions.count if parts else 0,
         )
-        intents = IntentCalls(node, parts.lifecycle if parts else None, self._locks)
+        ddl_markers = DdlMarkerCalls(node, parts.lifecycle if parts else None, self._locks)
         errors = ErrorCalls(node, parts.lifecycle if parts else None)
         self._switch_overs = SwitchOvers(
             node, parts.lifecycle if parts else None, publisher.views, long_snapshots
@@ -263,7 +267,7 @@ class _Member:
             node=node,
             views=publisher.views,
             acknowledged=Acknowledged(numbers),
-            intents=intents,
+            ddl_markers=ddl_markers,
             errors=errors,
             zones=self._zones,
             account=self._api_account,
@@ -290,7 +294,7 @@ class _Member:
                 handlers = call_handlers(
                     views=publisher.views,
                     accounts=accounts,
-                    intents=intents,
+                    ddl_markers=ddl_markers,
                     procedures=procedures,
                     zones=self._zones,
                     errors=errors,

@@ -37,9 +37,9 @@ from wolfscale.replication.members.notice import Cause
 from wolfscale.replication.recovery.boot import make_durable, recover, settle_recovery
 from wolfscale.replication.recovery.clone_files import begin, discard
 from wolfscale.replication.recovery.decision import Position
-from wolfscale.replication.recovery.durable_intent_mark import DurableIntentMark
+from wolfscale.replication.recovery.durable_ddl_marker import DurableDdlMarker
+from wolfscale.replication.recovery.marked_sessions import MarkedSessions
 from wolfscale.replication.recovery.node_record import RECORD_FILE, DataState, NodeRecord, RecordStore
-from wolfscale.replication.recovery.open_intents import OpenIntents
 from wolfscale.replication.recovery.system_tables import upgrade_tables
 
 ERROR_LOG: Final = "replay.err"
@@ -105,8 +105,8 @@ class RestoredServer:
         self._server = server
         self.misfits: set[str] = set()
         self._records = records
-        intents = OpenIntents(database, DurableIntentMark(records))
-        self._settings = GlobalSettings(database, intents, keeps_buffer_pool=True)
+        marked_sessions = MarkedSessions(database, DurableDdlMarker(records))
+        self._settings = GlobalSettings(database, marked_sessions, keeps_buffer_pool=True)
 
     @classmethod
     @asynccontextmanager

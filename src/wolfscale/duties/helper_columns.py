@@ -47,14 +47,16 @@ class HelperColumns:
                 await self._watch()
 
     async def _watch(self) -> None:
-        intents = self._lifecycle.open_intents
+        marked_sessions = self._lifecycle.marked_sessions
         sessions: dict[TableName, int] | None = None
         while True:
             await trio.sleep(POLL_SECONDS)
             try:
                 if sessions is None:
                     sessions = dict.fromkeys(await self._helpers(_USERS_TABLES), _NO_SESSION)
-                sessions |= intents.take_changed() if sessions else await intents.wait_changed()
+                sessions |= (
+                    marked_sessions.take_changed() if sessions else await marked_sessions.wait_changed()
+                )
                 for table, session in list(sessions.items()):
                     # A table that fails goes to the end, so that it holds up no other.
                     sessions[table] = sessions.pop(table)

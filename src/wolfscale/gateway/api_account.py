@@ -87,7 +87,7 @@ async def _make_account(database: Database, lifecycle: Lifecycle, account: Accou
         return
     async with await database.connect() as connection:
         number = connection.connection_id
-        await lifecycle.open_intents.begin(number)
+        await lifecycle.marked_sessions.begin(number)
         finished = False
         try:
             await _run(connection, account_statements(account))
@@ -96,7 +96,7 @@ async def _make_account(database: Database, lifecycle: Lifecycle, account: Accou
             finished = True
             raise
         finally:
-            lifecycle.open_intents.end(number, finished=finished)
+            lifecycle.marked_sessions.end(number, finished=finished)
     log.info("made the account of the HTTP side", user=account.user)
 
 

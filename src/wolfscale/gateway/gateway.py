@@ -33,8 +33,8 @@ from wolfscale.proxy.cluster.zone_verdicts import ZoneVerdicts
 from wolfscale.proxy.errors import ClosedDatabase
 from wolfscale.proxy.rules.summary import StatementSummary, summarize
 from wolfscale.proxy.sql.database_names import named_databases
+from wolfscale.proxy_service.ddl_marker_calls import DdlMarkerCalls
 from wolfscale.proxy_service.error_calls import ErrorCalls
-from wolfscale.proxy_service.intent_calls import IntentCalls
 from wolfscale.proxy_service.zone_calls import ZoneCalls
 from wolfscale.raft.errors import RaftError
 from wolfscale.replication.log.positions import CommittedSequence
@@ -85,7 +85,7 @@ class GatewaySession:
         term: int,
         views: Views,
         acknowledged: Acknowledged,
-        intents: IntentCalls,
+        ddl_markers: DdlMarkerCalls,
         zones: ZoneVerdicts,
         wait: float,
     ) -> None:
@@ -93,7 +93,7 @@ class GatewaySession:
         self._acknowledged = acknowledged
         self._term = term
         self._views = views
-        self._intents = intents
+        self._ddl_markers = ddl_markers
         self._zones = zones
         self._wait = wait
 
@@ -141,10 +141,10 @@ class GatewaySession:
 
     @asynccontextmanager
     async def marked_ddl(self, tables: Collection[TableName] | None = None) -> AsyncIterator[None]:
-        """Hold the leader's intent mark (DDL-in-progress marker) while the caller executes DDL."""
+        """Hold the leader's DDL-in-progress marker while the caller executes DDL."""
         number = self.connection.connection_id
         try:
-            await self._intents.begin(number, term=self._term, tables=tables)
+            await self._ddl_markers.begin(number, term=self._term, tables=tables)
         except NodeError as error:
             raise NoLeaderError(f"the leader could not prepare for the DDL statement: {error}") from error
         finished = False
@@ -158,7 +158,7 @@ class GatewaySession:
             # If this call fails, the leader detects by itself that the session has ended.
             with trio.CancelScope(shield=True), trio.move_on_after(self._wait), self._views.unless_cut_off():
                 try:
-                    await self._intents.end(number, term=self._term, finished=finished)
+                    await self._ddl_markers.end(number, term=self._term, finished=finished)
                 except NodeError as error:
                     log.debug("the end of a definition was not told", reason=str(error))
             if not finished:
@@ -174,7 +174,7 @@ class Gateway:
         node: the Raft node, which connects to the leader and requests read indexes.
         views: the current view of the cluster.
         acknowledged: the record of the commits that were acknowledged to clients.
-        intents: the RPCs that set and clear the leader's intent mark.
+        ddl_markers: the RPCs that set and clear the leader's DDL marker.
         errors: the RPC that reports errors which may show damage.
         zones: the RPC that checks writes outside the global time zone.
         account: the account that the gateway logs in with on every server.
@@ -191,7 +191,7 @@ class Gateway:
         node: Node,
         views: Views,
         acknowledged: Acknowledged,
-        intents: IntentCalls,
+        ddl_markers: DdlMarkerCalls,
         errors: ErrorCalls,
         zones: ZoneCalls,
         account: Account,
@@ -208,7 +208,7 @@ class Gateway:
         self._node = node
         self._views = views
         self._acknowledged = acknowledged
-        self._intents = intents
+        self._ddl_markers = ddl_markers
         self._errors = errors
         self._zones = ZoneVerdicts(zones.check)
         self._account = account
@@ -270,7 +270,7 @@ class Gateway:
                 term=pool.epoch_of(connection),
                 views=self._views,
                 acknowledged=self._acknowledged,
-                intents=self._intents,
+                ddl_markers=self._ddl_markers,
                 zones=self._zones,
                 wait=self.write_wait_seconds,
             )

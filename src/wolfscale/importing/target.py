@@ -40,7 +40,7 @@ class Target(Protocol):
     def marked_ddl(
         self, connection: Connection, tables: Collection[TableName] | None = None
     ) -> AbstractAsyncContextManager[None]:
-        """Hold the leader's intent mark, which each statement needs that is no InnoDB transaction.
+        """Hold the leader's DDL marker, which each statement needs that is no InnoDB transaction.
 
         Args:
             connection: the session that runs the statements.

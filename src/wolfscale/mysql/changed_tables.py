@@ -1,6 +1,6 @@
 """This module reads from a statement's text which tables' rows it may replace, move or remove.
 
-It is meant for statements other than DML: those of the binary log, and those under an intent mark. A name
+It is meant for statements other than DML: those of the binary log, and those under a DDL marker. A name
 too many costs a needless comparison, while a name too few would hide a difference. So the result is unknown
 for any statement that is not recognized.
 """

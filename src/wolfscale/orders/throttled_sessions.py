@@ -11,7 +11,7 @@ class ThrottledSessions(msgspec.Struct, frozen=True, kw_only=True):
         responses: those of them that the follower will not even begin within the limit. Their responses wait
             too, since a job that changes its connection has no next transaction on this one.
         alters: whether ALTER statements wait, since a follower could not begin them beside the leader.
-        ddl: whether statements wait briefly for their intent mark. The leader's node does that itself, so
+        ddl: whether statements wait briefly for their DDL marker. The leader's node does that itself, so
             that it covers HTTP and the proxies of all versions.
     """
 

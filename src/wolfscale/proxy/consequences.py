@@ -121,7 +121,9 @@ def consequences(
     decline = (
         None
         if error is None
-        else decline_of(connection, error, views.current, has_writer=has_writer, may_alter=statement.intent)
+        else decline_of(
+            connection, error, views.current, has_writer=has_writer, may_alter=statement.needs_marker
+        )
     )
     is_corrupt = error is not None and is_corruption(error.errno, error.message)
     if not connection.leader:

@@ -22,7 +22,7 @@ def waits_for_followers(
     return (
         (
             statement.kind is Kind.WRITE
-            or statement.intent
+            or statement.needs_marker
             or (may_open and Trait.USES_TABLES in statement.traits)
         )
         and any(sequence in throttled.writers for sequence in consistency.written)

@@ -456,7 +456,7 @@ def _is_hard_to_repeat(statement: Statement, facts: RoutingFacts) -> bool:
     return (
         statement.kind is Kind.TRANSACTION
         or statement.begins
-        or statement.intent
+        or statement.needs_marker
         or facts.transaction.state.on_leader
         or not facts.autocommit
         or bool(statement.effects & Effect.USER_LOCKS and not facts.effects & Effect.USER_LOCKS)

@@ -47,7 +47,7 @@ class Cluster:
     """An undo works on the cluster through this object.
 
     Attributes:
-        target: gives sessions of the node's account, which may write only under the intent mark.
+        target: gives sessions of the node's account, which may write only under the DDL marker.
         log: reads the log.
         closed: returns the databases that an import closes to other writers.
         pace: waits while the leader holds back the writer of any of these GTID sequence numbers.

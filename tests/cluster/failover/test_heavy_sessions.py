@@ -93,7 +93,7 @@ async def test_temporary_tables_and_uploads_to_other_tables_do_not_wait(cluster)
             while True:
                 assert await state() not in (FOR_FOLLOWERS, AFTER_COMMIT, "Writing the intent mark")
 
-        # The last of these waits for its intent mark, but not for ever.
+        # The last of these waits for its DDL marker, but not for ever.
         await run(cluster, leader, ["TRUNCATE files"] * (MAX_UNSETTLED + 1))
         async with trio.open_nursery() as nursery:
             nursery.start_soon(never_waits)

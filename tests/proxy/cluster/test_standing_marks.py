@@ -1,4 +1,4 @@
-"""One intent mark serves a burst of statements, and never longer than it may."""
+"""One DDL marker serves a burst of statements, and never longer than it may."""
 
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager

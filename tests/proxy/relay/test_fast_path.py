@@ -141,7 +141,7 @@ def test_plain_change_goes_to_the_leader() -> None:
 @pytest.mark.parametrize(
     "text",
     [
-        b"CREATE TABLE x (a INT)",  # an intent mark
+        b"CREATE TABLE x (a INT)",  # a DDL marker
         b"SET time_zone = '+01:00'",
         b"SET @a = 1",
         b"USE demo",
@@ -475,7 +475,7 @@ def test_other_account_of_the_node_forgets_what_was_known() -> None:
 
 
 @pytest.mark.parametrize("kind", list(Kind))
-@pytest.mark.parametrize("fields", [{"intent": True}, {"effects": Effect.HANDLERS}, {"source": (0, 1)}])
+@pytest.mark.parametrize("fields", [{"needs_marker": True}, {"effects": Effect.HANDLERS}, {"source": (0, 1)}])
 def test_statement_that_takes_care_is_not_plain(kind: Kind, fields: dict[str, object]) -> None:
     assert not Statement(kind=kind, reason="", **fields).relayable  # type: ignore[arg-type]
 

@@ -66,7 +66,7 @@ READ_ONLY_QUERIES = (
 )
 
 LEADERS = (
-    # statement, intent
+    # statement, needs_marker
     ("INSERT INTO t VALUES (1)", False),
     ("INSERT INTO t (a) VALUES (1) RETURNING id", False),
     ("REPLACE t VALUES (1)", False),
@@ -284,15 +284,15 @@ REFUSED = (
 def test_read_only_query_stays_local(sql: str) -> None:
     statement = classified(sql)
     assert route_on_follower(statement, RoutingFacts()).target is LOCAL, statement.reason
-    assert not statement.intent
+    assert not statement.needs_marker
     assert statement.refusal is None
 
 
-@pytest.mark.parametrize(("sql", "intent"), LEADERS)
-def test_anything_else_goes_to_the_leader(sql: str, intent: bool) -> None:
+@pytest.mark.parametrize(("sql", "needs_marker"), LEADERS)
+def test_anything_else_goes_to_the_leader(sql: str, needs_marker: bool) -> None:
     statement = classified(sql)
     assert route_on_follower(statement, RoutingFacts()).target is LEADER, statement.reason
-    assert statement.intent is intent, statement.reason
+    assert statement.needs_marker is needs_marker, statement.reason
     assert statement.refusal is None
 
 
@@ -300,7 +300,7 @@ def test_anything_else_goes_to_the_leader(sql: str, intent: bool) -> None:
 def test_session_settings_may_run_on_either(sql: str) -> None:
     statement = classified(sql)
     assert route_on_follower(statement, RoutingFacts()).target is EITHER, statement.reason
-    assert not statement.intent
+    assert not statement.needs_marker
 
 
 @pytest.mark.parametrize("sql", DIAGNOSTICS)
@@ -318,7 +318,7 @@ def test_what_would_cut_a_server_loose_is_refused(sql: str) -> None:
 def test_block_of_oracles_dialect_may_leave_temporary_tables() -> None:
     statement = classified("BEGIN CREATE TEMPORARY TABLE t (i INT); END")
     assert statement.effects & Effect.PERHAPS_TEMPORARY_TABLES
-    assert statement.intent
+    assert statement.needs_marker
     assert not statement.begins
     assert classified("BEGIN WORK").begins
 
@@ -405,7 +405,7 @@ def test_backslash_ends_no_string_without_escapes() -> None:
     assert classified(sql).kind is Kind.READ
     statement = classified(sql, LexerMode(backslash_escapes=False))
     assert statement.kind is Kind.OTHER
-    assert statement.intent
+    assert statement.needs_marker
 
 
 def test_text_in_a_multibyte_character_set_is_never_read_locally() -> None:

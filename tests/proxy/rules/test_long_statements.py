@@ -21,7 +21,7 @@ async def classified(sql: bytes, classifier: Classifier | None = None, character
 
 async def test_long_row_change_needs_no_more_care_than_a_short_one() -> None:
     assert (await classified(b"INSERT INTO t VALUES " + VALUES)).relayable
-    assert (await classified(b"INSERT INTO `mysql`.`user` VALUES " + VALUES)).intent
+    assert (await classified(b"INSERT INTO `mysql`.`user` VALUES " + VALUES)).needs_marker
     locking = await classified(b"INSERT INTO t VALUES " + VALUES + b", (GET_LOCK('a', 1), '', 1)")
     assert locking.effects == Effect.USER_LOCKS
     assigning = await classified(b"INSERT INTO t VALUES " + VALUES + b", (@a := 1, '', @b)")

@@ -182,7 +182,7 @@ async def test_alter_in_steps_that_has_its_lock_is_finished(
             await client.send(
                 f"\3ALTER TABLE {table} ADD u TEXT DEFAULT SHA2(REPEAT(UUID(), 400000), 512)".encode()
             )
-            await until(lambda: proxy.intents)
+            await until(lambda: proxy.ddl_markers)
         await _until_empty(proxy)
         assert [row[0] for row in (await holder.query(f"DESCRIBE {table}")).rows] == ["id", "v", "u"]
 

@@ -389,7 +389,7 @@ async def test_kill_statement_of_another_session_reaches_one_that_waits(servers:
 
 
 @pytest.mark.parametrize(("kill", "errno"), [("QUERY", 1317), ("CONNECTION", LOST)])
-async def test_statement_killed_while_its_intent_mark_is_written_is_not_sent_and_takes_it_back(
+async def test_statement_killed_while_its_ddl_marker_is_written_is_not_sent_and_takes_it_back(
     servers: Pair, monkeypatch: pytest.MonkeyPatch, kill: str, errno: int
 ) -> None:
     begun, go_on = trio.Event(), trio.Event()
@@ -397,7 +397,7 @@ async def test_statement_killed_while_its_intent_mark_is_written_is_not_sent_and
     async def slow(self: Cluster, connection_id: int, *, term: int, tables) -> None:
         begun.set()
         await go_on.wait()
-        self.intents.append(("begin", connection_id))
+        self.ddl_markers.append(("begin", connection_id))
 
     monkeypatch.setattr(Cluster, "intent_begin", slow)
     async with cluster(servers) as proxy, _clients(proxy, "app", "app") as (victim, killer):
@@ -409,9 +409,9 @@ async def test_statement_killed_while_its_intent_mark_is_written_is_not_sent_and
             nursery.start_soon(create)
             await begun.wait()
             await proxy.run(rows, killer, f"KILL {kill} {victim.thread_id()}")
-            assert proxy.intents == []
+            assert proxy.ddl_markers == []
             go_on.set()
-        assert [what for what, _ in proxy.intents] == ["begin", "end"]
+        assert [what for what, _ in proxy.ddl_markers] == ["begin", "end"]
         assert await proxy.run(rows, killer, "SHOW TABLES LIKE 'never_made'") == []
 
 

@@ -310,7 +310,7 @@ async def test_statement_from_a_long_expression_is_refused_beyond_a_bound(allowi
         assert "as one literal" in message
 
 
-async def test_long_call_has_an_intent_mark(allowing: Pair, long_bytes: int) -> None:
+async def test_long_call_has_a_ddl_marker(allowing: Pair, long_bytes: int) -> None:
     allowing.primary.execute(
         "CREATE OR REPLACE PROCEDURE demo.keep_long(IN v LONGBLOB) INSERT INTO demo.long_ones (v) VALUES (v)"
     )
@@ -318,7 +318,7 @@ async def test_long_call_has_an_intent_mark(allowing: Pair, long_bytes: int) -> 
         value = b"c" * long_bytes
         await client.command(QUERY + b"CALL keep_long('" + value + b"')")
         assert client.tracker.error is None
-        assert [what for what, _ in proxy.intents] == ["begin", "end"]
+        assert [what for what, _ in proxy.ddl_markers] == ["begin", "end"]
         assert await stored(client) == [told(value)]
 
 
@@ -483,7 +483,7 @@ async def test_command_killed_while_it_is_received_is_not_carried_out_and_the_se
         await client.command(payload)
         assert client.tracker.error is None
         assert len(await stored(client)) == (how != "judged whole")
-        assert proxy.intents == []
+        assert proxy.ddl_markers == []
 
 
 async def test_command_killed_in_a_transaction_while_it_is_received_is_interrupted_when_it_runs(
@@ -611,9 +611,7 @@ async def test_kill_of_an_idle_session_does_not_meet_its_next_long_command(
 
 
 @pytest.mark.parametrize("end", ["client", "kill", "second statement"])
-async def test_call_that_is_cut_short_leaves_no_intent_mark(
-    allowing: Pair, long_bytes: int, end: str
-) -> None:
+async def test_call_that_is_cut_short_leaves_no_ddl_marker(allowing: Pair, long_bytes: int, end: str) -> None:
     allowing.primary.execute(
         "CREATE OR REPLACE PROCEDURE demo.keep_long(IN v LONGBLOB) INSERT INTO demo.long_ones (v) VALUES (v)"
     )
@@ -632,12 +630,12 @@ async def test_call_that_is_cut_short_leaves_no_intent_mark(
                         assert parse_error((await client.read_response(Command.QUERY))[0]).errno == 1317
                     else:
                         await client.packets.aclose_forcefully()
-        await until(lambda: len(proxy.intents) >= 2)
-        assert [what for what, _ in proxy.intents] == ["begin", "end"]
+        await until(lambda: len(proxy.ddl_markers) >= 2)
+        assert [what for what, _ in proxy.ddl_markers] == ["begin", "end"]
         assert await stored(other) == []
 
 
-async def test_call_whose_last_byte_was_sent_keeps_its_intent_mark(allowing: Pair, long_bytes: int) -> None:
+async def test_call_whose_last_byte_was_sent_keeps_its_ddl_marker(allowing: Pair, long_bytes: int) -> None:
     allowing.primary.execute("CREATE OR REPLACE PROCEDURE demo.sleep_long(IN v LONGBLOB) DO SLEEP(50)")
     async with client_of(allowing) as (proxy, client):
         await client.send(QUERY + b"CALL sleep_long('" + b"c" * long_bytes + b"')")
@@ -646,7 +644,7 @@ async def test_call_whose_last_byte_was_sent_keeps_its_intent_mark(allowing: Pai
         proxy.leader_streams[-1].close()
         [packet] = await client.read_response(Command.QUERY)
         assert (parse_error(packet).errno, parse_error(packet).sqlstate) == (1180, "HY000")
-        assert [what for what, _ in proxy.intents] == ["begin", "unknown"]
+        assert [what for what, _ in proxy.ddl_markers] == ["begin", "unknown"]
     allowing.primary.execute(f"KILL {found[0][0]}")
 
 

@@ -174,18 +174,18 @@ async def test_client_address_is_the_real_one_on_both_connections(servers: Pair)
         await proxy.run(client)
 
 
-async def test_ddl_is_surrounded_by_intent_marks_and_dml_is_not(servers: Pair) -> None:
+async def test_ddl_is_surrounded_by_ddl_markers_and_dml_is_not(servers: Pair) -> None:
     async with cluster(servers) as proxy:
 
         def client() -> None:
             with proxy.connect() as connection:
                 rows(connection, "UPDATE t SET v = 'one' WHERE id = 1")
-                assert proxy.intents == []
+                assert proxy.ddl_markers == []
                 rows(connection, "CREATE TABLE made (a INT)")
                 rows(connection, "DROP TABLE made")
 
         await proxy.run(client)
-        assert [name for name, _ in proxy.intents] == ["begin", "end", "begin", "end"]
+        assert [name for name, _ in proxy.ddl_markers] == ["begin", "end", "begin", "end"]
 
 
 async def test_schema_made_through_the_proxy_is_used_at_once(servers: Pair) -> None:

@@ -16,7 +16,7 @@ from wolfscale.replication.lifecycle.first_database import (
     password_statement,
 )
 from wolfscale.replication.mariadb.server.password_rules import query_unchecked
-from wolfscale.replication.recovery.open_intents import OpenIntents
+from wolfscale.replication.recovery.marked_sessions import MarkedSessions
 
 pytestmark = pytest.mark.mariadb
 
@@ -34,7 +34,7 @@ async def bootstrapped() -> AsyncIterator[tuple[Node, Primary]]:
 
 
 async def create(node: Node, application: Application) -> None:
-    await create_missing(node.database, OpenIntents(node.database, node.intent_mark), application)
+    await create_missing(node.database, MarkedSessions(node.database, node.ddl_marker), application)
 
 
 async def log_in(node: Node, user: str, password: str) -> Connection:

@@ -8,7 +8,7 @@ import pytest
 
 from tests.support.single_server import Node, fresh_node
 from wolfscale.replication.lifecycle.global_settings import GlobalSettings
-from wolfscale.replication.recovery.open_intents import OpenIntents
+from wolfscale.replication.recovery.marked_sessions import MarkedSessions
 
 pytestmark = pytest.mark.mariadb
 
@@ -30,7 +30,7 @@ async def bootstrapped() -> AsyncIterator[tuple[Node, GlobalSettings]]:
     """A primary, and what keeps its settings."""
     async with fresh_node() as node:
         await node.boot()
-        settings = GlobalSettings(node.database, OpenIntents(node.database, node.intent_mark))
+        settings = GlobalSettings(node.database, MarkedSessions(node.database, node.ddl_marker))
         await settings.apply()
         async with node.primary(7):
             yield node, settings
@@ -181,7 +181,7 @@ async def test_isolation_that_an_option_has_chosen_holds() -> None:
         options = dataclasses.replace(node.server.options, snapshot_isolation=True)
         node.server.options = options
         await node.boot()
-        settings = GlobalSettings(node.database, OpenIntents(node.database, node.intent_mark))
+        settings = GlobalSettings(node.database, MarkedSessions(node.database, node.ddl_marker))
         await settings.apply()
         await settings.follow_versions(["10.11.19-MariaDB"], complete=True)
         assert await node.database.value("SELECT @@GLOBAL.innodb_snapshot_isolation") == "1"

@@ -331,7 +331,7 @@ def test_decision_about_a_primary_is_the_truth_or_a_clone(
             first_not_plain=next((str(_gtid(n)) for n in in_binlog if n in non_transactional), ""),
         ),
     )
-    # What the log does not hold is named by the intent mark if it is non-transactional.
+    # What the log does not hold is named by the DDL marker if it is non-transactional.
     marked = any(n in non_transactional for n in unsettled if n > captured)
     record = _primary(settled=_settled(settled), intent="DDL" if marked else "")
     outcome = decide(recovery, record, log)

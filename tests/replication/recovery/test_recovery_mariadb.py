@@ -389,13 +389,13 @@ async def test_fact_22_statement_of_an_administrator_on_a_replica_is_divergence_
         assert _reason(node.decide(recovery)) is (None if harmless else CloneReason.DIVERGED)
 
 
-async def test_intent_mark_alone_asks_for_a_clone_until_it_is_lifted() -> None:
+async def test_ddl_marker_alone_asks_for_a_clone_until_it_is_lifted() -> None:
     async with fresh_node() as node:
         await node.boot()
         async with node.primary(5) as primary:
             await _set_up(primary)
-            await node.intent_mark.begin("DDL of a client")
-            node.intent_mark.end()
+            await node.ddl_marker.begin("DDL of a client")
+            node.ddl_marker.end()
             recovery = await node.crash()
             outcome = node.decide(recovery)
             assert isinstance(outcome, CloneNeeded)
@@ -403,14 +403,14 @@ async def test_intent_mark_alone_asks_for_a_clone_until_it_is_lifted() -> None:
             assert "DDL of a client" in outcome.detail
 
 
-async def test_intent_mark_is_lifted_by_the_settled_record_that_covers_it() -> None:
+async def test_ddl_marker_is_lifted_by_the_settled_record_that_covers_it() -> None:
     async with fresh_node() as node:
         await node.boot()
         async with node.primary(5) as primary:
             await _set_up(primary)
-            await node.intent_mark.begin("DDL of a client")
+            await node.ddl_marker.begin("DDL of a client")
             await primary.execute("CREATE TABLE app.fresh (id INT)")
-            node.intent_mark.end()
+            node.ddl_marker.end()
             await primary.settle()
             assert node.store.current.intent == ""
             recovery = await node.crash()

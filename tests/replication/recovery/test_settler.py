@@ -17,7 +17,7 @@ from wolfscale.replication.errors import WritebackLost
 from wolfscale.replication.mariadb.binlog_files import BinlogPosition
 from wolfscale.replication.mariadb.database import Database
 from wolfscale.replication.recovery import settler as settle_module
-from wolfscale.replication.recovery.durable_intent_mark import DurableIntentMark
+from wolfscale.replication.recovery.durable_ddl_marker import DurableDdlMarker
 from wolfscale.replication.recovery.node_record import RecordStore, Settled, Unsettled
 from wolfscale.replication.recovery.settler import Settler, primary_position, replica_position
 
@@ -61,12 +61,12 @@ def database(monkeypatch: pytest.MonkeyPatch) -> FakeDatabase:
     return fake
 
 
-def _replica(fake: FakeDatabase, store: RecordStore) -> tuple[Settler, DurableIntentMark]:
+def _replica(fake: FakeDatabase, store: RecordStore) -> tuple[Settler, DurableDdlMarker]:
     real = cast("Database", fake)
-    intent_mark = DurableIntentMark(store)
+    ddl_marker = DurableDdlMarker(store)
     return Settler(
-        real, store, intent_mark, replica_position(real, lambda sequence: sequence * 10)
-    ), intent_mark
+        real, store, ddl_marker, replica_position(real, lambda sequence: sequence * 10)
+    ), ddl_marker
 
 
 def _at(sequence: int, offset: int | None = None, file: str = "binlog-000001.000001") -> Settled:
@@ -139,11 +139,11 @@ async def test_primary_settles_what_it_was_given_last_as_a_replica(
     database: FakeDatabase, tmp_path: Path
 ) -> None:
     store = RecordStore.open(tmp_path / "record")
-    replica, intent_mark = _replica(database, store)
+    replica, ddl_marker = _replica(database, store)
     await replica.before_non_transactional(Gtid(domain=0, server_id=7, sequence=3), 30)
     # It is promoted as soon as that is applied.
     real = cast("Database", database)
-    primary = Settler(real, store, intent_mark, primary_position(database, lambda: _at(4, 400)))
+    primary = Settler(real, store, ddl_marker, primary_position(database, lambda: _at(4, 400)))
     await primary.settle()
     assert store.current.unsettled is not None
     database.engine = BinlogPosition(file="binlog-000001.000001", offset=400)
@@ -172,7 +172,7 @@ async def test_settler_of_a_primary_purges_binlogs_before_the_settled_one(
     store = RecordStore.open(tmp_path / "record")
     acknowledged = _at(3, 300)
     real = cast("Database", database)
-    settler = Settler(real, store, DurableIntentMark(store), primary_position(database, lambda: acknowledged))
+    settler = Settler(real, store, DurableDdlMarker(store), primary_position(database, lambda: acknowledged))
     database.engine = BinlogPosition(file="binlog-000001.000002", offset=900)
     await settler.settle_now(3)
     acknowledged = _at(4, 400)
@@ -183,22 +183,22 @@ async def test_settler_of_a_primary_purges_binlogs_before_the_settled_one(
     assert purges == ["purge binlog-000001.000001", "purge binlog-000001.000002"]
 
 
-async def test_intent_mark_is_on_the_disk_when_begin_returns(tmp_path: Path) -> None:
+async def test_ddl_marker_is_on_the_disk_when_begin_returns(tmp_path: Path) -> None:
     store = RecordStore.open(tmp_path / "record")
-    intent_mark = DurableIntentMark(store)
-    await intent_mark.begin("DDL")
+    ddl_marker = DurableDdlMarker(store)
+    await ddl_marker.begin("DDL")
     assert RecordStore.open(tmp_path / "record").current.intent == "DDL"
-    assert intent_mark.active == 1
+    assert ddl_marker.active == 1
 
 
-async def test_intent_mark_is_lifted_only_by_a_round_that_began_after_the_last_end(
+async def test_ddl_marker_is_lifted_only_by_a_round_that_began_after_the_last_end(
     database: FakeDatabase, tmp_path: Path
 ) -> None:
     store = RecordStore.open(tmp_path / "record")
-    settler, intent_mark = _replica(database, store)
+    settler, ddl_marker = _replica(database, store)
     database.applied = 1
-    await intent_mark.begin("DDL")
-    database.on_sync = intent_mark.end  # while a round is under way
+    await ddl_marker.begin("DDL")
+    database.on_sync = ddl_marker.end  # while a round is under way
     await settler.settle_now(1)
     database.on_sync = lambda: None
     assert store.current.intent == "DDL"
@@ -206,44 +206,44 @@ async def test_intent_mark_is_lifted_only_by_a_round_that_began_after_the_last_e
     assert store.current.intent == ""
 
 
-async def test_intent_that_begins_during_a_round_keeps_the_mark(
+async def test_marked_statement_that_begins_during_a_round_keeps_the_mark(
     database: FakeDatabase, tmp_path: Path
 ) -> None:
     store = RecordStore.open(tmp_path / "record")
-    settler, intent_mark = _replica(database, store)
+    settler, ddl_marker = _replica(database, store)
     database.applied = 1
-    await intent_mark.begin("DDL")
-    intent_mark.end()
+    await ddl_marker.begin("DDL")
+    ddl_marker.end()
     async with trio.open_nursery() as nursery:
-        database.on_sync = lambda: nursery.start_soon(intent_mark.begin, "another")
+        database.on_sync = lambda: nursery.start_soon(ddl_marker.begin, "another")
         await settler.settle_now(1)
     assert RecordStore.open(tmp_path / "record").current.intent != ""
-    assert intent_mark.active == 1
+    assert ddl_marker.active == 1
 
 
-async def test_intent_that_begins_while_the_mark_is_lifted_sets_it_again(tmp_path: Path) -> None:
+async def test_marked_statement_that_begins_while_the_mark_is_lifted_sets_it_again(tmp_path: Path) -> None:
     store = RecordStore.open(tmp_path / "record")
-    intent_mark = DurableIntentMark(store)
+    ddl_marker = DurableDdlMarker(store)
     for _ in range(20):
-        await intent_mark.begin("first")
-        intent_mark.end()
-        ticket = intent_mark.liftable()
+        await ddl_marker.begin("first")
+        ddl_marker.end()
+        ticket = ddl_marker.liftable()
         assert ticket is not None
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(intent_mark.lift, ticket)
-            nursery.start_soon(intent_mark.begin, "second")
+            nursery.start_soon(ddl_marker.lift, ticket)
+            nursery.start_soon(ddl_marker.begin, "second")
         assert RecordStore.open(tmp_path / "record").current.intent != ""
-        intent_mark.end()
-        ticket = intent_mark.liftable()
+        ddl_marker.end()
+        ticket = ddl_marker.liftable()
         assert ticket is not None
-        await intent_mark.lift(ticket)
+        await ddl_marker.lift(ticket)
         assert RecordStore.open(tmp_path / "record").current.intent == ""
 
 
-async def test_intent_whose_mark_cannot_be_written_is_refused(
+async def test_marked_statement_whose_mark_cannot_be_written_is_refused(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    intent_mark = DurableIntentMark(RecordStore.open(tmp_path / "record"))
+    ddl_marker = DurableDdlMarker(RecordStore.open(tmp_path / "record"))
 
     def fail(*_: object) -> None:
         raise OSError(28, "No space left on device")
@@ -251,16 +251,16 @@ async def test_intent_whose_mark_cannot_be_written_is_refused(
     with monkeypatch.context() as patch:
         patch.setattr("os.fdatasync", fail)
         with pytest.raises(OSError, match="No space"):
-            await intent_mark.begin("DDL")
-    assert intent_mark.active == 0
+            await ddl_marker.begin("DDL")
+    assert ddl_marker.active == 0
 
 
-async def test_cancelled_intent_counts_for_nothing(tmp_path: Path) -> None:
-    intent_mark = DurableIntentMark(RecordStore.open(tmp_path / "record"))
+async def test_cancelled_marked_statement_counts_for_nothing(tmp_path: Path) -> None:
+    ddl_marker = DurableDdlMarker(RecordStore.open(tmp_path / "record"))
     with trio.CancelScope() as scope:
         scope.cancel()
-        await intent_mark.begin("DDL")
-    assert intent_mark.active == 0
+        await ddl_marker.begin("DDL")
+    assert ddl_marker.active == 0
 
 
 async def test_settler_never_vouches_for_anything_after_a_sync_that_failed(

@@ -230,7 +230,7 @@ class Cluster:
         self.rebindings = Rebindings()
         """No log fills this index, so a name that a proxy has found replica-safe stays so."""
         self.plain_names = NameLookup(self._query_local, self.rebindings, self.views).plain_names
-        self.intents: list[tuple[str, int]] = []
+        self.ddl_markers: list[tuple[str, int]] = []
         self.address = ("127.0.0.1", 0)
         self.ids_given = 0
         self.no_ids = ""
@@ -344,10 +344,10 @@ class Cluster:
         return result.mappings()
 
     async def intent_begin(self, connection_id: int, *, term: int, tables=None) -> None:
-        self.intents.append(("begin", connection_id))
+        self.ddl_markers.append(("begin", connection_id))
 
     async def intent_end(self, connection_id: int, *, term: int, finished: bool) -> None:
-        self.intents.append(("end" if finished else "unknown", connection_id))
+        self.ddl_markers.append(("end" if finished else "unknown", connection_id))
 
     async def read_position(self) -> int:
         self.positions_asked += 1

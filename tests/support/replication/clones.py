@@ -54,7 +54,7 @@ def socket_stream(end: socket.socket) -> trio.SocketStream:
 async def replicating(node: Node) -> AsyncIterator[None]:
     """Let a recovered server apply the log."""
     reader = replica_position(node.database, node.log.find_sequence)
-    settler = Settler(node.database, node.store, node.intent_mark, reader)
+    settler = Settler(node.database, node.store, node.ddl_marker, reader)
     feed = Feed(
         node.log,
         user="feed",

@@ -1,4 +1,4 @@
-"""This module executes `/write/ddl`: it runs one DDL statement on the leader, under the intent mark."""
+"""This module executes `/write/ddl`: it runs one DDL statement on the leader, under the DDL marker."""
 
 import contextlib
 

@@ -49,7 +49,7 @@ class LeaderSession(Protocol):
         ...
 
     def marked_ddl(self) -> AbstractAsyncContextManager[None]:
-        """Return a context for running DDL, during which the intent mark is on the leader's disk.
+        """Return a context for running DDL, during which the DDL marker is on the leader's disk.
 
         Raises:
             NoLeaderError: the mark cannot be set; the statement must not be sent.

@@ -5,9 +5,9 @@ from wolfscale.proxy.cluster.declared_calls import Handlers
 from wolfscale.proxy.cluster.node_calls import NodeCalls
 from wolfscale.proxy.cluster.view import Views
 from wolfscale.proxy_service.account_lookup import AccountLookup
+from wolfscale.proxy_service.ddl_marker_calls import DdlMarkerCalls
 from wolfscale.proxy_service.error_calls import ErrorCalls
 from wolfscale.proxy_service.global_settings import GlobalSettingCalls
-from wolfscale.proxy_service.intent_calls import IntentCalls
 from wolfscale.proxy_service.name_lookup import NameLookup
 from wolfscale.proxy_service.node_queries import NodeQueries
 from wolfscale.proxy_service.procedure_calls import ProcedureCalls
@@ -24,7 +24,7 @@ def call_handlers(
     *,
     views: Views,
     accounts: AccountLookup,
-    intents: IntentCalls,
+    ddl_markers: DdlMarkerCalls,
     procedures: ProcedureCalls,
     zones: ZoneCalls,
     errors: ErrorCalls,
@@ -50,8 +50,8 @@ def call_handlers(
     handlers.add(NodeCalls.table_changes, tables.changes)
     handlers.add(NodeCalls.table_sources, tables.sources)
     handlers.add(NodeCalls.plain_names, names.plain_names)
-    handlers.add(NodeCalls.set_mark, intents.begin)
-    handlers.add(NodeCalls.clear_mark, intents.end)
+    handlers.add(NodeCalls.set_mark, ddl_markers.begin)
+    handlers.add(NodeCalls.clear_mark, ddl_markers.end)
     handlers.add(NodeCalls.is_stateless, procedures.is_stateless)
     handlers.add(NodeCalls.check_zones, zones.check)
     handlers.add(NodeCalls.report_table_locks, locks.lock_tables)

@@ -204,7 +204,7 @@ class NewDatabase:
         )
 
     async def _define(self, statement: str, tables: Collection[TableName] = ()) -> None:
-        """Run idempotent DDL. Its intent mark names its tables, so that a crash puts no others in doubt."""
+        """Run idempotent DDL. Its DDL marker names its tables, so that a crash puts no others in doubt."""
 
         async def work(session: Connection) -> None:
             async with self._owner.marked_ddl(session, tables):

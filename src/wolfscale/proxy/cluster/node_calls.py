@@ -116,7 +116,7 @@ class NodeCalls:
     async def set_mark(
         self, connection_id: int, *, term: int = 0, tables: Sequence[TableName] | None = None
     ) -> None:
-        """Have the leader's node write its intent mark to disk before a statement other than ordinary DML.
+        """Have the leader's node write its DDL marker to disk before a statement other than ordinary DML.
 
         Args:
             connection_id: the id of the connection to the leader, by which `clear_mark` names the mark.

@@ -26,7 +26,7 @@ class NodeLink(NodeCalls):
 
     Attributes:
         tables: what the node publishes of the changes of tables.
-        marks: the intent marks that `intent_begin` has set, and that are still on the leader's disk.
+        marks: the DDL markers that `intent_begin` has set, and that are still on the leader's disk.
         procedures: what the leader's node has said about procedures.
         zones: what it has said about writes outside the global time zone.
     """
@@ -50,11 +50,11 @@ class NodeLink(NodeCalls):
     async def intent_begin(
         self, connection_id: int, *, term: int, tables: frozenset[TableName] | None = None
     ) -> None:
-        """Set the connection's intent mark as `set_mark` does, unless it still stands."""
+        """Set the connection's DDL marker as `set_mark` does, unless it still stands."""
         await self.marks.begin(connection_id, term, tables)
 
     async def intent_end(self, connection_id: int, *, term: int, finished: bool) -> None:
-        """Clear the connection's intent mark as `clear_mark` does, unless another statement soon needs it."""
+        """Clear the connection's DDL marker as `clear_mark` does, unless another statement soon needs it."""
         await self.marks.end(connection_id, term, finished=finished)
 
     async def lock_tables(self, *, term: int, begins: bool) -> None:

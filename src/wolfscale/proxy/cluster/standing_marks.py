@@ -1,4 +1,4 @@
-"""A worker keeps an intent mark (DDL-in-progress marker) on the leader for a burst of statements.
+"""A worker keeps a DDL-in-progress marker on the leader for a burst of statements.
 
 Beginning and ending a mark takes two RPCs to the leader's node, which cost more than many a CALL. So a mark
 stays for a moment after its statement, for the next statement on the same connection.
@@ -17,17 +17,17 @@ from wolfscale.proxy.errors import ControlLost
 from wolfscale.tasks.changes import Changes
 
 STANDING_SECONDS = 0.05
-"""An intent mark stays this long after its statement.
+"""A DDL marker stays this long after its statement.
 
 Once it has served `FEW_STATEMENTS`, it is renewed if it is older than this, so that the leader can make the
 next statement wait for lagging followers.
 """
 FEW_STATEMENTS = 12
 MAX_SECONDS = 0.5
-"""An intent mark older than this ends with its statement, however few statements it has served."""
+"""A DDL marker older than this ends with its statement, however few statements it has served."""
 
 _Key = tuple[int, int]
-"""An intent mark is identified by the term and by the id of the connection to that term's leader."""
+"""A DDL marker is identified by the term and by the id of the connection to that term's leader."""
 
 
 @dataclass(slots=True)
@@ -40,7 +40,7 @@ class _Mark:
 
 
 class StandingMarks:
-    """This object holds one worker's intent marks, and ends each shortly after its last statement."""
+    """This object holds one worker's DDL markers, and ends each shortly after its last statement."""
 
     def __init__(self, node: NodeCalls) -> None:
         self._node = node
@@ -48,7 +48,7 @@ class StandingMarks:
         self._changes = Changes()
 
     async def begin(self, connection_id: int, term: int, tables: frozenset[TableName] | None = None) -> None:
-        """Make sure that the connection's intent mark for these tables is on the leader's disk.
+        """Make sure that the connection's DDL marker for these tables is on the leader's disk.
 
         Raises:
             ControlLost: the mark is not known to be on disk.
@@ -65,7 +65,7 @@ class StandingMarks:
         self._marks[term, connection_id] = _Mark(began, tables)
 
     async def end(self, connection_id: int, term: int, *, finished: bool) -> None:
-        """End a connection's intent mark soon, or at once if the proxy did not see the statement's end.
+        """End a connection's DDL marker soon, or at once if the proxy did not see the statement's end.
 
         Raises:
             ControlLost: the node could not be notified.
@@ -108,7 +108,7 @@ class StandingMarks:
         self._changes.notify()
 
     async def run(self) -> None:
-        """End the intent marks that no statement needs any more, until cancelled."""
+        """End the DDL markers that no statement needs any more, until cancelled."""
         # A hanging leader responds late, and the marks on its successor must not wait for that.
         async with trio.open_nursery() as nursery:
             while True:
@@ -120,7 +120,7 @@ class StandingMarks:
                     nursery.start_soon(self._end, *key)
 
     def _idle(self) -> dict[_Key, float]:
-        """Return the expiry time of each intent mark that is not in use."""
+        """Return the expiry time of each DDL marker that is not in use."""
         return {key: mark.until for key, mark in self._marks.items() if mark.until is not None}
 
     async def _end(self, term: int, connection_id: int) -> None:

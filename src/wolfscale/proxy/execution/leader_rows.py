@@ -27,7 +27,7 @@ from wolfscale.proxy.backend.requests import Request, TextRequest
 from wolfscale.proxy.consequences import Decline
 from wolfscale.proxy.errors import ProxyError
 from wolfscale.proxy.execution.connections import Connections
-from wolfscale.proxy.execution.intent_mark import LeaderReplaced
+from wolfscale.proxy.execution.ddl_marker import LeaderReplaced
 from wolfscale.proxy.execution.keepalive import Keepalive
 from wolfscale.proxy.execution.outcomes import Outcomes
 from wolfscale.proxy.execution.table_checks import TableChecks, not_exact
@@ -51,7 +51,7 @@ FEW_ROWS = 100
 """Groups of up to this many equal rows do not count, since their time grows only as the table does."""
 
 _QUERY = bytes((Command.QUERY,))
-_STEP = other_statement("a step of an ALTER TABLE", intent=True, may_write=True)
+_STEP = other_statement("a step of an ALTER TABLE", needs_marker=True, may_write=True)
 _HIDDEN = f"INVISIBLE COMMENT '{HELPER_COMMENT}'"
 _NUMBER = Helper(name=f"{HELPER_PREFIX}number", data_type="BIGINT", value="ROWNUM()")
 _HASH = f"{HELPER_PREFIX}hash"
@@ -118,7 +118,7 @@ class LeaderRows:
         outcomes: Outcomes,
         keepalive: Keepalive,
         statistics: Statistics,
-        intent_mark: Callable[[bytes], AbstractAsyncContextManager[None]],
+        ddl_marker: Callable[[bytes], AbstractAsyncContextManager[None]],
     ) -> None:
         self._writer = writer
         self._alteration = alteration
@@ -127,7 +127,7 @@ class LeaderRows:
         self._outcomes = outcomes
         self._keepalive = keepalive
         self._statistics = statistics
-        self._intent_mark = intent_mark
+        self._ddl_marker = ddl_marker
         self._table = qualified(alteration.schema, alteration.name)
         self._queries = checks.queries(writer)
         self._schema, self._name = map(self._queries.literal, (alteration.schema, alteration.name))
@@ -346,7 +346,7 @@ class LeaderRows:
         self._connections.waits.check()
         # The mark names the table to the node, also if the client's statement is prepared or long.
         marked = _QUERY + f"ALTER TABLE {self._table}".encode("latin-1")
-        async with self._intent_mark(marked) if is_ddl else nullcontext():
+        async with self._ddl_marker(marked) if is_ddl else nullcontext():
             try:
                 await self._keepalive.while_away(writer.run((_QUERY + sql.encode("latin-1"),)), writer)
             except ServerError as error:

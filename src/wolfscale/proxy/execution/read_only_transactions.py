@@ -255,7 +255,7 @@ def _isolation(state: ReadOnly) -> bytes:
 
 def _may_read_rows(statement: Statement) -> bool:
     """Return whether a statement may read from the transaction's snapshot, if only in a stored program."""
-    if statement.intent and statement.one_result:
+    if statement.needs_marker and statement.one_result:
         return False  # DDL ends the transaction first.
     if statement.assignments and statement.evaluates and Trait.USES_TABLES not in statement.traits:
         return any(may_call_a_writer(item.tokens) for item in statement.assignments)

@@ -122,7 +122,9 @@ class Responses:
     ) -> None:
         """Tell the server's node of an error that may show damage to its data."""
         schema, backends = self._journal.schema, self._connections.backends
-        if report := ErrorReport.of(error, sql, schema, leader=connection.leader, is_ddl=statement.intent):
+        if report := ErrorReport.of(
+            error, sql, schema, leader=connection.leader, is_ddl=statement.needs_marker
+        ):
             with suppress(ControlLost):
                 if node := backends.node if connection.leader else backends.reading_node:
                     await node.report_error(report)

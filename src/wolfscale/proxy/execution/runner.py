@@ -1,7 +1,7 @@
 """The runner sends one statement to a server, handles the waits before and after, and relays the response.
 
 Before a local read, the local MariaDB must have applied what the session must see. Before a statement other
-than ordinary DML runs on the leader, the intent mark must be on disk. After a write, its GTID must be
+than ordinary DML runs on the leader, the DDL marker must be on disk. After a write, its GTID must be
 committed in the Raft log before the client gets the OK (the "second lock"; the first is semi-synchronous
 replication).
 """
@@ -27,7 +27,7 @@ from wolfscale.proxy.cluster.view import Views
 from wolfscale.proxy.delays import FOR_SWITCHOVER, alter_wait
 from wolfscale.proxy.errors import ClosedDatabase, NoLeader, RefusedStatement
 from wolfscale.proxy.execution.context import SessionContext
-from wolfscale.proxy.execution.intent_mark import IntentMark, LeaderReplaced
+from wolfscale.proxy.execution.ddl_marker import DdlMarker, LeaderReplaced
 from wolfscale.proxy.execution.leader_opening import LOGGING_IN, may_follow_login
 from wolfscale.proxy.execution.leader_rows import LeaderRows
 from wolfscale.proxy.execution.prepared_requests import ExecuteRequest
@@ -90,8 +90,8 @@ class Runner:
         return self._new_recovery(self.context, self._client, self._client_capabilities)
 
     @cached_property
-    def _intent_mark(self) -> IntentMark:
-        return IntentMark(
+    def _ddl_marker(self) -> DdlMarker:
+        return DdlMarker(
             self._connections, self._connections.backends, self.context.settings, self.context.limits
         )
 
@@ -187,7 +187,7 @@ class Runner:
             if self.context.head_start.delays(statement, self._facts):
                 await self._wait_for_replays()
                 continue
-            if statement.intent:
+            if statement.needs_marker:
                 transaction.on_unrecorded()  # the proxy's own steps before DDL may commit the transaction
             try:
                 if writer.applied_settings != self.context.journal.last_number:
@@ -202,7 +202,7 @@ class Runner:
                 alteration = await self.context.table_checks.before(writer, statement, request, sql)
                 in_steps = None if isinstance(alteration, bytes) else alteration
                 await zones.before(
-                    writer, statement, request, sql, in_steps=in_steps, asking=self._intent_mark.ask
+                    writer, statement, request, sql, in_steps=in_steps, asking=self._ddl_marker.ask
                 )
                 payload = await request.payload_for(writer)
                 await self.recovery.mark_commit(writer, statement)
@@ -223,9 +223,9 @@ class Runner:
                     if statement.effects & Effect.TABLE_LOCKS
                     else nullcontext()
                 )
-                is_marked = statement.intent and writer is not temporary_on
+                is_marked = statement.needs_marker and writer is not temporary_on
                 around: AbstractAsyncContextManager[None] = (
-                    self._intent_mark.around(writer, request, payload) if is_marked else nullcontext()
+                    self._ddl_marker.around(writer, request, payload) if is_marked else nullcontext()
                 )
                 around = self.recovery.second_run(writer, statement) or around
                 steps: AbstractAsyncContextManager[tuple[Request, bytes]] = nullcontext((request, payload))
@@ -243,12 +243,12 @@ class Runner:
                         outcomes=self.context.outcomes,
                         keepalive=self.context.keepalive,
                         statistics=self._statistics,
-                        intent_mark=partial(self._intent_mark.around, writer, request),
+                        ddl_marker=partial(self._ddl_marker.around, writer, request),
                     ).around(statement, request, payload)
                 async with locking, steps as command, around:
                     may_wait = alters and is_marked and alteration is None
                     if may_wait and alter_wait(self._facts, self._views.current) == FOR_SWITCHOVER:
-                        continue  # The switchover began while the statement waited for its intent mark.
+                        continue  # The switchover began while the statement waited for its DDL marker.
                     done = await self._send(
                         writer,
                         statement,
@@ -273,7 +273,7 @@ class Runner:
             # The leader is stepping down and executed nothing, so the next leader may run the statement.
             if isinstance(transaction.state, XaPrepared):
                 transaction.on_lost()
-            if statement.intent and self._views.current.alters_wait:
+            if statement.needs_marker and self._views.current.alters_wait:
                 await self._connections.wait_for_switchover()
                 continue
             waiting = self._connections.waits.interruptible("Waiting for a leader")
@@ -304,7 +304,7 @@ class Runner:
         self, writer: BackendConnection, statement: Statement, sql: bytes
     ) -> AbstractAsyncContextManager[None]:
         writes = Trait.LOCKS_FOR_WRITING in statement.traits
-        return self._intent_mark.locking(writer, self.context.lock_demand, sql, writes=writes)
+        return self._ddl_marker.locking(writer, self.context.lock_demand, sql, writes=writes)
 
     async def _check_open(
         self, writer: BackendConnection, statement: Statement, request: Request, sql: bytes

@@ -1,6 +1,6 @@
 """After the CALL of a stateless procedure, the proxy need not ask what it has left in the session.
 
-Any CALL is sent as one that may do anything: under the intent mark, and with transaction characteristics
+Any CALL is sent as one that may do anything: under the DDL marker, and with transaction characteristics
 tracked. Only its response can show that it was stateless, by the version of the definitions that comes with
 it. So a procedure may be redefined at any moment, and nothing waits for that. This module does no I/O.
 """
@@ -52,7 +52,7 @@ class StatelessCalls:
     def on_sent(
         self, procedure: TableName, writer: BackendConnection, command: int, prepared: Prepared | None
     ) -> None:
-        """Note what is known of a procedure before it runs, and hold the intent mark unless the task does."""
+        """Note what is known of a procedure before it runs, and hold the DDL marker unless the task does."""
         # MariaDB looks a prepared statement's procedure up in the default schema of that time.
         is_named = command == _QUERY or (prepared is not None and prepared.schema == self._journal.schema)
         self._version, self._give_back = self._stateless_in(procedure, writer) if is_named else 0, None
@@ -70,7 +70,7 @@ class StatelessCalls:
         # A denied CALL must not show whether the procedure exists.
         if not version or writer.tracker.error is not None or version != self._version_of(writer):
             return statement
-        return replace(statement, intent=False, effects=statement.effects & _NOT_OPAQUE)
+        return replace(statement, needs_marker=False, effects=statement.effects & _NOT_OPAQUE)
 
     def _stateless_in(self, procedure: TableName, writer: BackendConnection) -> int:
         version = self._version_of(writer)

@@ -170,7 +170,7 @@ class ZoneChecks:
 
     def _may_write_new_columns(self, statement: Statement, sql: bytes, writes: Sequence[Write]) -> bool:
         """Return whether a query may define a generated column or its index, and write it in another zone."""
-        if not (Trait.ALTERS in statement.traits or (statement.intent and _MAY_GENERATE.search(sql))):
+        if not (Trait.ALTERS in statement.traits or (statement.needs_marker and _MAY_GENERATE.search(sql))):
             return False
         zones = self._backends.node.zones.global_zones(self._backends.views.current)
         return any(each.zone not in zones and each.verb is not Verb.FUNCTION for each in writes)

@@ -22,7 +22,7 @@ _STATEMENTS_A_TURN = 16
 
 def may_divide(query: Statement, sql: bytes, context: SessionContext) -> bool:
     """Return whether `should_divide` must see a query's statements; if not, the query is sent whole."""
-    if query.one_result or query.intent or query.refusal is not None or len(sql) > MAX_BYTES:
+    if query.one_result or query.needs_marker or query.refusal is not None or len(sql) > MAX_BYTES:
         return False
     facts = context.facts
     return (

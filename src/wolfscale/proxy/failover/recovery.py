@@ -96,7 +96,7 @@ class StatementRecovery:
                 already committed something.
             ProxyError: the outcome is unknown.
         """
-        if not is_interruption(error) and statement.one_result and not statement.intent:
+        if not is_interruption(error) and statement.one_result and not statement.needs_marker:
             return  # the statement was refused at its start or rolled back at its end
         is_alone = statement.one_result and not self._transaction.state.dies_with_connection
         if is_alone and Trait.ALTERS in statement.traits:

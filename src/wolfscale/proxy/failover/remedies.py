@@ -59,7 +59,7 @@ class Loss(msgspec.Struct, frozen=True, kw_only=True):
         # connection is lost with it, and the next leader gets the user variables as they were before the
         # statement.
         effects = statement.effects & ~_GONE_WITH_CONNECTION
-        may_last = statement.may_write or statement.intent or effects or statement.kill
+        may_last = statement.may_write or statement.needs_marker or effects or statement.kill
         return not may_last and statement.kind is not Kind.DIAGNOSTICS
 
     @property

@@ -17,7 +17,7 @@ def classify_assignments(assignments: tuple[Assignment, ...]) -> Statement:
     effects = Effect.NONE
     scopes = {assignment.scope for assignment in assignments}
     if Scope.ACCOUNT in scopes:
-        return other_statement("changes accounts", intent=True, cacheable=False, may_write=True)
+        return other_statement("changes accounts", needs_marker=True, cacheable=False, may_write=True)
     for assignment in assignments:
         if assignment.scope is Scope.USER:
             effects |= Effect.USER_VARIABLES

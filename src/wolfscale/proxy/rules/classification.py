@@ -1,7 +1,7 @@
 """These rules classify tokenized SQL as a `Statement`, going by its first words.
 
 `queries` classifies queries, and `refusals` decides what is refused. An unknown statement is `Kind.OTHER`
-with an intent mark: it runs on the leader and is treated as if it could change anything.
+with a DDL marker: it runs on the leader and is treated as if it could change anything.
 """
 
 import functools
@@ -64,7 +64,7 @@ def classify_tokens(tokens: Tokens, mode: LexerMode, node_account: str, *, parse
     inspects = statement.kind in (Kind.READ, Kind.DIAGNOSTICS) or (
         len(parts) == 1
         and tokens.complete
-        and not statement.intent
+        and not statement.needs_marker
         and is_inspection(parts[0], executable_comment=tokens.executable_comment)
     )
     return replace(
@@ -99,7 +99,7 @@ def _never_local(statement: Statement, tokens: Tokens) -> Statement:
     return replace(
         on_leader(statement),
         reason=statement.reason if tokens.complete else "has an unclosed quote or comment",
-        intent=statement.intent or not tokens.complete,
+        needs_marker=statement.needs_marker or not tokens.complete,
         may_write=True,
         evaluates=False,
         defines=False,
@@ -126,7 +126,7 @@ def _combine(classified: list[Statement], tokens: Tokens, mode: LexerMode, node_
     return Statement(
         kind=Kind.OTHER,
         reason="a multi-statement query",
-        intent=any(statement.intent for statement in classified),
+        needs_marker=any(statement.needs_marker for statement in classified),
         effects=effects,
         traits=frozenset().union(*(on_leader(statement).traits for statement in classified)),
         refusal=refusal,
@@ -159,7 +159,7 @@ def _classify_one(tokens: Sequence[Token], mode: LexerMode, node_account: str, *
         is_stored = tokens[0].word in ("CREATE", "ALTER")
         compound = other_statement(
             "a stored program or compound statement",
-            intent=True,
+            needs_marker=True,
             refusal=compound_refusal(tokens, node_account),
             # A block that runs at once may leave any state; defining a stored program leaves none.
             effects=Effect.NONE if is_stored else Effect.PERHAPS_TEMPORARY_TABLES,
@@ -227,7 +227,7 @@ def _classify_by_words(
             return classify_explain(tokens, parses=parses)
         case "ANALYZE":
             if second in ("TABLE", "TABLES", "LOCAL", "NO_WRITE_TO_BINLOG"):
-                return other_statement("writes statistics", intent=True, may_write=True)
+                return other_statement("writes statistics", needs_marker=True, may_write=True)
             return other_statement("runs the statement that it explains", may_write=True)
         case "GET":
             return Statement(kind=Kind.DIAGNOSTICS, reason="asks about the session's previous statement")
@@ -248,7 +248,7 @@ def _classify_by_words(
             locking = first == "BACKUP" or {"LOCK", "EXPORT"} & words_of(tokens)
             return other_statement(
                 f"{first} acts on the leader's server",
-                intent=True,
+                needs_marker=True,
                 effects=Effect.TABLE_LOCKS if locking else Effect.NONE,
             )
         case "KILL":
@@ -256,7 +256,7 @@ def _classify_by_words(
         case "CALL":
             return other_statement(
                 "calls a procedure, which may do anything",
-                intent=True,
+                needs_marker=True,
                 may_write=True,
                 one_result=False,
                 effects=Effect.PERHAPS_TEMPORARY_TABLES,
@@ -270,7 +270,7 @@ def _classify_by_words(
         case "XA" if second == "PREPARE":
             return replace(UNKNOWN, prepares=True)
     if first in _ACCOUNT_WORDS:
-        return other_statement("changes accounts", intent=True, cacheable=False, may_write=True)
+        return other_statement("changes accounts", needs_marker=True, cacheable=False, may_write=True)
     return UNKNOWN
 
 
@@ -288,7 +288,7 @@ def _row_change(tokens: Sequence[Token]) -> Statement:
     )
     # The tables of `mysql` use Aria, so a change to them is a non-transactional group.
     if system:
-        return other_statement("changes a system table", intent=True, may_write=True)
+        return other_statement("changes a system table", needs_marker=True, may_write=True)
     return Statement(kind=Kind.WRITE, reason="a change of rows", may_write=True)
 
 
@@ -340,7 +340,7 @@ def _classify_prepare(tokens: Sequence[Token], mode: LexerMode, node_account: st
     if tokens[0].word == "EXECUTE" and not immediate:
         return other_statement(
             "executes a prepared statement by name",
-            intent=True,
+            needs_marker=True,
             may_write=True,
             one_result=False,
             effects=Effect.PERHAPS_TEMPORARY_TABLES,
@@ -366,7 +366,7 @@ def _classify_prepare(tokens: Sequence[Token], mode: LexerMode, node_account: st
         return with_dynamic_sql(outer, inner)
     return other_statement(
         "prepares a statement whose text is not known yet",
-        intent=immediate,
+        needs_marker=immediate,
         effects=effects,
         may_write=True,
         one_result=False,

@@ -37,7 +37,7 @@ def closed_database(
         closed: the names of the closed databases.
         mode: the way in which the server reads the SQL.
     """
-    if not (statement.may_write or statement.intent or statement.effects & Effect.NAMED_STATEMENTS):
+    if not (statement.may_write or statement.needs_marker or statement.effects & Effect.NAMED_STATEMENTS):
         return None
     names = {form.lower(): name for name in closed for form in (name, name.encode().decode("latin-1"))}
     is_long = len(sql) > MAX_CHARACTERS

@@ -15,7 +15,7 @@ def classify_ddl(tokens: Sequence[Token]) -> Statement:
     words = [token.word for token in tokens[:5] if token.kind is TokenKind.WORD]
     accounts = "USER" in words or "ROLE" in words or "SERVER" in words
     reason, effects = "a DDL statement", Effect.NONE
-    # A temporary table cannot outlive a crash, so it needs no intent mark.
+    # A temporary table cannot outlive a crash, so it needs no DDL marker.
     temporary = "TEMPORARY" in words and words[0] in ("CREATE", "DROP")
     if temporary and words[0] == "CREATE":
         reason, effects = "creates a temporary table", Effect.TEMPORARY_TABLES
@@ -24,7 +24,7 @@ def classify_ddl(tokens: Sequence[Token]) -> Statement:
     queries = not QUERY_WORDS.isdisjoint(words_of(tokens))
     return other_statement(
         reason,
-        intent=not temporary,
+        needs_marker=not temporary,
         effects=effects,
         may_write=not temporary or queries,
         defines=not temporary and not queries and _is_logged_once(words),

@@ -158,7 +158,7 @@ def classify_beginning(first_word: str) -> Statement | None:
         return Statement(
             kind=Kind.OTHER,
             reason="calls a procedure, which may do anything",
-            intent=True,
+            needs_marker=True,
             may_write=True,
             one_result=False,
             traits=_UNSEEN,

@@ -127,7 +127,7 @@ class Statement:
 
     Attributes:
         reason: a human-readable explanation of the kind.
-        intent: whether the node's intent mark (DDL-in-progress marker) must be on disk before the statement
+        needs_marker: whether the node's DDL-in-progress marker must be on disk before the statement
             is sent to the leader. The statement is not known to be ordinary DML, so its effect may survive a
             crash without its log entry.
         effects: the state that the statement leaves in the session.
@@ -177,7 +177,7 @@ class Statement:
 
     kind: Kind
     reason: str
-    intent: bool = False
+    needs_marker: bool = False
     effects: Effect = Effect.NONE
     traits: frozenset[Trait] = frozenset()
     refusal: Refusal | None = None
@@ -222,7 +222,7 @@ class Statement:
     def __post_init__(self) -> None:
         relayable = (
             self.kind in _RELAYABLE
-            and not self.intent
+            and not self.needs_marker
             and not self.effects
             and self.refusal is None
             and not self.assignments
@@ -258,7 +258,7 @@ class Statement:
         match self.kind:
             case Kind.OTHER:
                 writes = self.may_write and not self.evaluates
-                return writes or self.intent or bool(self.effects & _COMMITTING)
+                return writes or self.needs_marker or bool(self.effects & _COMMITTING)
             case Kind.TRANSACTION:
                 return not (self.rollback or self.savepoint)
         return any(item.name == "AUTOCOMMIT" for item in self.assignments)
@@ -288,7 +288,7 @@ def other_statement(reason: str, **more: object) -> Statement:
 UNKNOWN = Statement(
     kind=Kind.OTHER,
     reason="a statement that the proxy does not recognize",
-    intent=True,
+    needs_marker=True,
     may_write=True,
     one_result=False,
 )

@@ -2,7 +2,7 @@
 
 MariaDB looks for that end each second of a wait for a metadata or named lock, and every five seconds of a
 SLEEP. It does not see an end that follows unread commands. Nothing else is interrupted, so unlike KILL this
-cannot force a commit. The response still arrives, for the intent mark and for a client that still reads.
+cannot force a commit. The response still arrives, for the DDL marker and for a client that still reads.
 """
 
 import time

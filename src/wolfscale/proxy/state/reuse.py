@@ -37,6 +37,6 @@ _VARIABLES = frozenset(
 
 def is_reusable_after(statement: Statement) -> bool:
     """Return whether a statement is a query, DML, transaction control, USE or an ordinary SET."""
-    return not statement.intent and all(
+    return not statement.needs_marker and all(
         item.scope is not Scope.SESSION or item.name in _VARIABLES for item in statement.assignments
     )

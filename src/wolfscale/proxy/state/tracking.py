@@ -209,7 +209,7 @@ class SettingsTracker:
     def _note_temporary_tables(self, connection: BackendConnection, statement: Statement, sql: bytes) -> None:
         """Update the list of temporary tables; a session that has dropped all of them survives a failover."""
         creates = bool(statement.effects & Effect.TEMPORARY_TABLES)
-        if not (creates or statement.intent or statement.effects & Effect.DROPS_TEMPORARY_TABLES):
+        if not (creates or statement.needs_marker or statement.effects & Effect.DROPS_TEMPORARY_TABLES):
             return
         tables, tracker = self.journal.temporary_tables, connection.tracker
         tables.note(

@@ -25,7 +25,7 @@ NONE_CERTAIN = CertainVariables()
 
 def may_run_programs(statement: Statement) -> bool:
     """Return whether a statement may run a trigger or a stored routine, if only through a view."""
-    return statement.may_write or statement.intent or Trait.USES_TABLES in statement.traits
+    return statement.may_write or statement.needs_marker or Trait.USES_TABLES in statement.traits
 
 
 class UserVariables:

@@ -97,7 +97,7 @@ class LockCalls:
         publisher: the owner of the newest DDL's position.
         announcement: the node's part of its notice.
         workers: a caller for each proxy that follows this node.
-        count_intents: returns the number of statements under this node's intent mark.
+        count_marked: returns the number of statements under this node's DDL marker.
     """
 
     def __init__(
@@ -106,13 +106,13 @@ class LockCalls:
         publisher: ViewPublisher,
         announcement: Announcement,
         workers: set[Caller],
-        count_intents: Callable[[], int],
+        count_marked: Callable[[], int],
     ) -> None:
         self._node = node
         self._publisher = publisher
         self._announcement = announcement
         self._workers = workers
-        self._count_intents = count_intents
+        self._count_marked = count_marked
         self._members_roll, self._workers_roll = RollCall(MEMBER_SECONDS), RollCall(WORKER_SECONDS)
         self._nursery: trio.Nursery | None = None
         self._changes = Changes()
@@ -142,7 +142,7 @@ class LockCalls:
     async def demand(self, seconds: float = LINGER_SECONDS) -> bool:
         """Wait until no transaction has a deferred lock, and return False if some may all the same.
 
-        The demand lasts for the given time, and while an intent is open.
+        The demand lasts for the given time, and while a session is marked.
         """
         self._waiting += 1
         self._changes.notify()
@@ -178,7 +178,7 @@ class LockCalls:
         return await self._node.call(None, name, msgspec.msgpack.encode(arguments), timeout=CALL_SECONDS)
 
     def _is_needed(self) -> bool:
-        return bool(self._waiting or self._count_intents()) or trio.current_time() < self._needed_until
+        return bool(self._waiting or self._count_marked()) or trio.current_time() < self._needed_until
 
     async def _tell_members(self, seconds: float) -> bool:
         node = self._node

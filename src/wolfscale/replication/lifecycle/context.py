@@ -13,8 +13,8 @@ from wolfscale.replication.lifecycle.tuning import Tuning
 from wolfscale.replication.mariadb.held_up import HeldUp
 from wolfscale.replication.mariadb.replica.replica_errors import Retries
 from wolfscale.replication.mariadb.server.process import Account
-from wolfscale.replication.recovery.durable_intent_mark import DurableIntentMark
-from wolfscale.replication.recovery.open_intents import OpenIntents
+from wolfscale.replication.recovery.durable_ddl_marker import DurableDdlMarker
+from wolfscale.replication.recovery.marked_sessions import MarkedSessions
 from wolfscale.replication.repair.context import ConflictContext, RepairContext
 from wolfscale.replication.repair.lost_rows import EmptiedTables
 from wolfscale.tasks.changes import Changes
@@ -38,8 +38,8 @@ class DatabaseContext(RepairContext):
     Attributes:
         feed_login: the account with which MariaDB logs in to the feed.
         barriers: the conditions that the feed waits for before it sends certain groups.
-        intent_mark: the DDL-in-progress marker on disk.
-        intents: the sessions for which that marker is set.
+        ddl_marker: the DDL-in-progress marker on disk.
+        marked_sessions: the sessions for which that marker is set.
         open_alters: the long ALTER statements that the primary is running.
         non_transactional_captured: the notifier for each non-transactional group, before it is acknowledged.
         emptied_tables: the MEMORY tables whose rows were lost when the server started.
@@ -55,8 +55,8 @@ class DatabaseContext(RepairContext):
 
     feed_login: Account
     barriers: FeedBarriers
-    intent_mark: DurableIntentMark
-    intents: OpenIntents
+    ddl_marker: DurableDdlMarker
+    marked_sessions: MarkedSessions
     open_alters: OpenAlters
     non_transactional_captured: Changes
     emptied_tables: EmptiedTables

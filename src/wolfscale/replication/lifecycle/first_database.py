@@ -9,7 +9,7 @@ from wolfscale.mysql.literals import identifier, literal
 from wolfscale.mysql.privileges import ADMINISTRATOR_PRIVILEGES, SHIELDED
 from wolfscale.replication.mariadb.database import Database
 from wolfscale.replication.mariadb.server.password_rules import query_unchecked
-from wolfscale.replication.recovery.open_intents import OpenIntents
+from wolfscale.replication.recovery.marked_sessions import MarkedSessions
 
 log = logs.logger("wolfscale.replication.application")
 
@@ -47,7 +47,9 @@ class Application:
     cluster_accounts: tuple[str, ...] = ()
 
 
-async def create_missing(database: Database, intents: OpenIntents, application: Application) -> None:
+async def create_missing(
+    database: Database, marked_sessions: MarkedSessions, application: Application
+) -> None:
     """Create the application's database and account on the primary; write nothing if both exist.
 
     If the server refuses a statement (an invalid name, say), the error is logged and the cluster serves
@@ -55,7 +57,7 @@ async def create_missing(database: Database, intents: OpenIntents, application: 
 
     Raises:
         ConnectionLost: the server is gone.
-        OSError: the intent mark cannot be written.
+        OSError: the DDL marker cannot be written.
     """
     statements = []
     if application.database is not None and not await _has_database(database, application.database):
@@ -71,7 +73,7 @@ async def create_missing(database: Database, intents: OpenIntents, application: 
     if not statements:
         return
     async with await database.connect() as connection:
-        await intents.begin(connection.connection_id)
+        await marked_sessions.begin(connection.connection_id)
         finished = False
         try:
             for statement in statements:
@@ -81,7 +83,7 @@ async def create_missing(database: Database, intents: OpenIntents, application: 
             finished = True
             log.warning("MariaDB refuses what the configuration wants created", reason=str(error))
         finally:
-            intents.end(connection.connection_id, finished=finished)
+            marked_sessions.end(connection.connection_id, finished=finished)
 
 
 def password_hash(password: str) -> str:

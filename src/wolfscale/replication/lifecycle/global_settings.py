@@ -29,7 +29,7 @@ from wolfscale.replication.mariadb.hardening import hardening_of
 from wolfscale.replication.mariadb.schema import GLOBAL_SETTINGS, SCHEMA
 from wolfscale.replication.mariadb.settings import SNAPSHOT_ISOLATION, TWO_PHASE_ALTER
 from wolfscale.replication.members.settings import ServerVariables, must_agree
-from wolfscale.replication.recovery.open_intents import OpenIntents
+from wolfscale.replication.recovery.marked_sessions import MarkedSessions
 from wolfscale.tasks.changes import Changes
 
 log = logs.logger("wolfscale.replication.global_settings")
@@ -82,19 +82,22 @@ class GlobalSettings:
         variables: the variables that should be equal on all members, as last read; None while unknown.
     """
 
-    def __init__(self, database: Database, intents: OpenIntents, *, keeps_buffer_pool: bool = False) -> None:
+    def __init__(
+        self, database: Database, marked_sessions: MarkedSessions, *, keeps_buffer_pool: bool = False
+    ) -> None:
         """Start without any knowledge of the server's variables.
 
         Args:
             database: the server.
-            intents: sets the intent mark while the table is created, in a cluster whose data predates it.
+            marked_sessions: sets the DDL marker while the table is created, in a cluster whose data predates
+                it.
             keeps_buffer_pool: whether the buffer pool keeps its size, as on a machine outside the cluster.
         """
         self.hardening: dict[str, str] | None = None
         self.hardening_changes = Changes()
         self.variables: ServerVariables | None = None
         self._database = database
-        self._intents = intents
+        self._marked_sessions = marked_sessions
         self._lock = trio.Lock()
         self._started = True
         self._configured: dict[str, Value] = {}
@@ -206,7 +209,7 @@ class GlobalSettings:
             except ServerError as error:
                 if error.errno not in _NO_SUCH_TABLE:
                     raise
-                await self._intents.run(GLOBAL_SETTINGS)
+                await self._marked_sessions.run(GLOBAL_SETTINGS)
                 await self._write(present, defaults, user)
             self._applied |= present
             if "time_zone" in present:

@@ -52,9 +52,9 @@ from wolfscale.replication.members.notice import MemberNotice, Soundness
 from wolfscale.replication.members.steps import DatabaseState, Situation, Step, next_step
 from wolfscale.replication.recovery.boot import stop_in_order
 from wolfscale.replication.recovery.decision import Position
-from wolfscale.replication.recovery.durable_intent_mark import DurableIntentMark
+from wolfscale.replication.recovery.durable_ddl_marker import DurableDdlMarker
+from wolfscale.replication.recovery.marked_sessions import MarkedSessions
 from wolfscale.replication.recovery.node_record import RecordStore
-from wolfscale.replication.recovery.open_intents import OpenIntents
 from wolfscale.replication.repair.concerns import Concerns
 from wolfscale.replication.repair.corruption import CorruptionChecks
 from wolfscale.replication.repair.lost_rows import EmptiedTables
@@ -132,7 +132,7 @@ class Lifecycle:
         records: RecordStore,
         feed: Feed,
         feed_login: Account,
-        intent_mark: DurableIntentMark,
+        ddl_marker: DurableDdlMarker,
         application: Application,
         probe_seconds: float,
         side_tasks: SideTasks,
@@ -141,11 +141,11 @@ class Lifecycle:
     ) -> None:
         self.statistics = LifecycleStatistics()
         """The statistics count recoveries, promotions and clones since the node started."""
-        self.open_intents = OpenIntents(database, intent_mark)
-        """The open intents track the non-transactional statements that are running on this primary."""
+        self.marked_sessions = MarkedSessions(database, ddl_marker)
+        """The marked sessions track the non-transactional statements that are running on this primary."""
         self.non_transactional_captured = Changes()
         """This notifier fires for each non-transactional group of the primary, before it is acknowledged."""
-        self.settings = GlobalSettings(database, self.open_intents)
+        self.settings = GlobalSettings(database, self.marked_sessions)
         """The settings are the global variables that clients have set for the cluster."""
         self.feed_barriers = FeedBarriers(database.data_directory)
         """The feed waits at these barriers before it sends certain groups."""
@@ -176,11 +176,11 @@ class Lifecycle:
             feed=feed,
             feed_login=feed_login,
             barriers=self.feed_barriers,
-            intent_mark=intent_mark,
-            intents=self.open_intents,
+            ddl_marker=ddl_marker,
+            marked_sessions=self.marked_sessions,
             open_alters=OpenAlters(),
             non_transactional_captured=self.non_transactional_captured,
-            emptied_tables=EmptiedTables(database, self.open_intents),
+            emptied_tables=EmptiedTables(database, self.marked_sessions),
             settings=self.settings,
             application=application,
             side_tasks=side_tasks,
@@ -372,7 +372,9 @@ class Lifecycle:
     def _may_change_schema(self) -> bool:
         """Return whether the server may be running a schema change, of a client or of the log."""
         return (
-            self.open_intents.count > 0 or self._context.feed.gate.in_use or self._replica.alters.is_running
+            self.marked_sessions.count > 0
+            or self._context.feed.gate.in_use
+            or self._replica.alters.is_running
         )
 
     async def _count_uploads(self) -> int:

@@ -79,7 +79,7 @@ class LongWork:
 
     def __init__(self, context: DatabaseContext, condition: Condition) -> None:
         self._database = context.database
-        self._intents = context.intents
+        self._marked_sessions = context.marked_sessions
         self._condition = condition
 
     @property
@@ -106,7 +106,7 @@ class LongWork:
                 rows = (await self._database.query(sql)).mappings()
                 # A thread that the server could not lock at once shows no statement (sql/sql_show.cc).
                 hidden = (int(row["id"] or 0) for row in rows if row["command"] == "Busy")
-                if not any(map(self._intents.is_open, hidden)):
+                if not any(map(self._marked_sessions.is_open, hidden)):
                     return [work for row in rows if (work := self._work_of(row)) is not None]
                 await trio.sleep(POLL_SECONDS)
         return None
@@ -118,7 +118,7 @@ class LongWork:
             return [
                 Snapshot(connection_id=int(id or 0), user=user or "", idle_seconds=int(idle or 0))
                 for id, user, idle in (await self._database.query(sql)).rows
-                if not self._intents.is_open(int(id or 0))
+                if not self._marked_sessions.is_open(int(id or 0))
             ]
         return None
 
@@ -154,7 +154,7 @@ class LongWork:
 
     def _work_of(self, row: Mapping[str, str | None]) -> Work | None:
         number = int(row["id"] or 0)
-        is_marked = self._intents.is_open(number)
+        is_marked = self._marked_sessions.is_open(number)
         # Proxies mark all DDL, so the texts of a busy server's other statements need not be parsed.
         tables = altered_tables(row["info"] or "", row["db"] or "") if is_marked else ()
         if tables:

@@ -107,9 +107,9 @@ class PrimaryRole:
         commits = EngineCommits(context.database, context.cluster.log)
         self._announced = AnnouncedCommits(context.cluster, context.database, commits)
         reader = primary_position(commits, self._acknowledged)
-        self.settler = Settler(context.database, context.records, context.intent_mark, reader)
+        self.settler = Settler(context.database, context.records, context.ddl_marker, reader)
         self._context = context
-        self._sequence_marks = SequenceMarks(context.database, context.intents)
+        self._sequence_marks = SequenceMarks(context.database, context.marked_sessions)
         self._enabled_events = EnabledEvents(context.database.events)
         self._announce = announce
         self.term = term
@@ -174,7 +174,10 @@ class PrimaryRole:
         )
         nursery.start_soon(self._progress.run)
         context.side_tasks.start(
-            nursery, "end of abandoned DDL markers", context.intents.sweep, raises=(WolfScaleError, OSError)
+            nursery,
+            "end of abandoned DDL markers",
+            context.marked_sessions.sweep,
+            raises=(WolfScaleError, OSError),
         )
         context.side_tasks.start(nursery, "announcement of long ALTERs", context.open_alters.run)
         nursery.start_soon(self._enabled_events.run)
@@ -203,7 +206,7 @@ class PrimaryRole:
             OSError: the disk failed.
         """
         context = self._context
-        await create_missing(context.database, context.intents, context.application)
+        await create_missing(context.database, context.marked_sessions, context.application)
 
     def end_flow_control(self) -> None:
         """Turn flow control off, so that throttled commits do not delay a switchover."""
@@ -226,7 +229,7 @@ class PrimaryRole:
         database, log = self._context.database, self._context.cluster.log
 
         async def count_unrepeatable() -> int:
-            return self._context.intents.count + await count_uploads()
+            return self._context.marked_sessions.count + await count_uploads()
 
         gtid = (
             await drain(database, self._capture, count_unrepeatable, self._finish_own_writes, overdue)

@@ -99,7 +99,7 @@ class PrimaryStep:
         finally:
             condition.writable_term, condition.ending = 0, False
             context.barriers.settle_by(None)
-            context.intents.forget_all()
+            context.marked_sessions.forget_all()
             condition.changes.notify()
         if drained is not None:
             await self._become_replica(role, drained, stepped_down)

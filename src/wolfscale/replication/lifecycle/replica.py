@@ -119,7 +119,7 @@ class ReplicaRole:
         self.tracker = tracker
         reader = replica_position(database, cluster.log.find_sequence)
         self.settler = Settler(
-            database, context.records, context.intent_mark, reader, partial(statement_at, cluster.log)
+            database, context.records, context.ddl_marker, reader, partial(statement_at, cluster.log)
         )
         self._cluster = cluster
         self._records = context.records

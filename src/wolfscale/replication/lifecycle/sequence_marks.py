@@ -21,7 +21,7 @@ from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.mysql.literals import identifier, literal
 from wolfscale.replication.mariadb.database import Database
 from wolfscale.replication.mariadb.schema import SCHEMA, SEQUENCE_VALUES
-from wolfscale.replication.recovery.open_intents import OpenIntents
+from wolfscale.replication.recovery.marked_sessions import MarkedSessions
 from wolfscale.tasks.changes import Changes
 
 log = logs.logger("wolfscale.replication.sequences")
@@ -78,9 +78,9 @@ class SequenceState:
 class SequenceMarks:
     """During one term, the node advances the new primary's sequences and then records their values."""
 
-    def __init__(self, database: Database, intents: OpenIntents) -> None:
+    def __init__(self, database: Database, marked_sessions: MarkedSessions) -> None:
         self._database = database
-        self._intents = intents
+        self._marked_sessions = marked_sessions
         self._lock = trio.Lock()
         self._names: Sequence[Name] = ()
         self._names_are_stale = True
@@ -98,7 +98,7 @@ class SequenceMarks:
 
         Raises:
             ConnectionLost: the server is gone.
-            OSError: the intent mark cannot be written.
+            OSError: the DDL marker cannot be written.
         """
         rows = await self._rows()
         self._recorded |= {name: value for name, value, _ in rows}
@@ -111,7 +111,7 @@ class SequenceMarks:
         if behind:
             log.info("sequences go on behind what the last leader gave", sequences=len(behind))
             try:
-                await self._intents.run(f"SELECT {', '.join(behind)}")
+                await self._marked_sessions.run(f"SELECT {', '.join(behind)}")
             except ServerError as error:
                 log.warning("MariaDB refuses to set sequences: they may repeat values", reason=str(error))
 
@@ -123,7 +123,7 @@ class SequenceMarks:
             changes: notified when the server has written more.
 
         Raises:
-            OSError: the intent mark cannot be written.
+            OSError: the DDL marker cannot be written.
         """
         seen: object = None
         while not self._over:
@@ -174,7 +174,7 @@ class SequenceMarks:
             if error.errno != Errno.NO_SUCH_TABLE:
                 raise
             # The cluster's data predates the table.
-            await self._intents.run(SEQUENCE_VALUES)
+            await self._marked_sessions.run(SEQUENCE_VALUES)
             await self._database.query(statement)
         self._recorded |= {name: state.value for name, state in changed.items()}
 

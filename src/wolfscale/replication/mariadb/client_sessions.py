@@ -66,7 +66,7 @@ class ClientSessions:
         self._query = query
         self._own_user = own_user
         self.marked: set[int] = set()
-        """These sessions hold the intent mark. They count as clients, as a command has the node's account."""
+        """These sessions hold the DDL marker. They count as clients, as a command has the node's account."""
 
     async def open_transactions(self) -> set[OpenTransaction]:
         """Return the open transactions of client sessions, except those that are committing."""

@@ -281,9 +281,9 @@ def _doubt(recovery: Recovery, record: NodeRecord, groups: Sequence[LogGroup], *
 
 
 def _left_no_trace(recovery: Recovery, record: NodeRecord) -> bool:
-    """Return whether the statements under the intent mark, such as CALL, have changed InnoDB rows at most."""
-    intent = record.intent_scope
-    if intent is None or intent.named.definitions or record.tenure is None:
+    """Return whether the statements under the DDL marker, such as CALL, have changed InnoDB rows at most."""
+    marked = record.intent_scope
+    if marked is None or marked.named.definitions or record.tenure is None:
         return False
     return recovery.traces == Traces() and not (recovery.tail.has_ddl or recovery.prepared_xa)
 

@@ -59,9 +59,9 @@ async def scope_of(
     for group in groups:
         scope |= Scope.of(group.tables, definitions=group.is_statement)
     scope |= recovery.tail.scope | recovery.traces.written | Scope.of(recovery.tail.interrupted_tables)
-    intent = record.intent_scope if record.intent else None
-    if intent is not None:
-        scope |= intent.named
-    if (intent is not None and intent.opaque) or (recovery.boot_group and not recovery.tail.interrupted):
+    marked = record.intent_scope if record.intent else None
+    if marked is not None:
+        scope |= marked.named
+    if (marked is not None and marked.opaque) or (recovery.boot_group and not recovery.tail.interrupted):
         scope |= recovery.traces.moved | Scope(definitions=True)
     return scope | Scope(definitions=bool(recovery.tail.interrupted))

@@ -149,8 +149,8 @@ class Resumption(msgspec.Struct, frozen=True, kw_only=True):
         return sequence in self.ran or (sequence <= self.through and sequence not in self.again)
 
 
-class IntentScope(msgspec.Struct, frozen=True, kw_only=True):
-    """The intent mark records what its statements may change.
+class DdlMarkerScope(msgspec.Struct, frozen=True, kw_only=True):
+    """The DDL marker records what its statements may change.
 
     Attributes:
         named: the scope of the statements whose text shows it.
@@ -226,7 +226,7 @@ class NodeRecord(msgspec.Struct, frozen=True, kw_only=True):
         running_seconds: how long before `settled_at` such DML may have begun.
         unsettled: the group that a replica may have half executed.
         intent: the reason why a non-transactional statement may be running on this primary, or empty.
-        intent_scope: what such statements may change; None if the intent mark asks for a clone.
+        intent_scope: what such statements may change; None if the DDL marker asks for a clone.
         clean_stop: the position of a clean shutdown; cleared before the next start.
         placed: the server's position while it is being set, since a crash then makes the server forget it.
         own_names: true if every binlog position in InnoDB's data is this server's own; see
@@ -251,7 +251,7 @@ class NodeRecord(msgspec.Struct, frozen=True, kw_only=True):
     running_seconds: float = 0.0
     unsettled: Unsettled | None = None
     intent: str = ""
-    intent_scope: IntentScope | None = None
+    intent_scope: DdlMarkerScope | None = None
     clean_stop: CleanStop | None = None
     placed: Placed | None = None
     own_names: bool = False

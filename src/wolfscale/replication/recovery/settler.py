@@ -6,7 +6,7 @@ earlier: a position read just before `syncfs` was too high in one of twenty powe
 none.
 
 A non-transactional group (DDL, accounts, sequences, Aria, XA) is complete only once it is settled. A replica
-is given such groups with a mark on disk, and each statement among them alone. On a primary the intent mark is
+is given such groups with a mark on disk, and each statement among them alone. On a primary the DDL marker is
 on disk before the statement is sent, and the first round that begins after the statement has ended clears it.
 """
 
@@ -22,7 +22,7 @@ from wolfscale.replication.mariadb.binlog_files import BinlogPosition
 from wolfscale.replication.mariadb.database import Database
 from wolfscale.replication.mariadb.filesystem import sync_file_system
 from wolfscale.replication.mariadb.primary_position import EngineCommits
-from wolfscale.replication.recovery.durable_intent_mark import DurableIntentMark
+from wolfscale.replication.recovery.durable_ddl_marker import DurableDdlMarker
 from wolfscale.replication.recovery.fingerprint import fingerprint
 from wolfscale.replication.recovery.node_record import RecordStore, Settled, Unsettled
 from wolfscale.replication.recovery.running_statements import RunningStatements
@@ -46,7 +46,7 @@ class Settler:
         self,
         database: Database,
         store: RecordStore,
-        intent_mark: DurableIntentMark,
+        ddl_marker: DurableDdlMarker,
         read: PositionReader,
         statement_at: Callable[[int], Statement | None] = lambda _sequence: None,
     ) -> None:
@@ -55,13 +55,13 @@ class Settler:
         Args:
             database: the node's server.
             store: the node record.
-            intent_mark: the node's intent mark.
+            ddl_marker: the node's DDL marker.
             read: the position reader for the role: `replica_position` or `primary_position`.
             statement_at: returns the statement that a replica gets with a GTID sequence number, if any.
         """
         self._database = database
         self._store = store
-        self._intent_mark = intent_mark
+        self._ddl_marker = ddl_marker
         self._read = read
         self._statement_at = statement_at
         self._lock = trio.Lock()
@@ -152,7 +152,7 @@ class Settler:
     async def _round(self, *, at_once: bool = False, alone: Settled | None = None) -> None:
         """Settle the previous round's position, the current one (`at_once`), or a given group (`alone`)."""
         async with self._lock:
-            liftable = self._intent_mark.liftable()
+            liftable = self._ddl_marker.liftable()
             times = await self._times()
             position = await self._read()
             settled, settled_times = (position, times) if at_once else (self._previous, self._previous_times)
@@ -171,11 +171,11 @@ class Settler:
                 await self._store.update(settled=settled, **settled_times, **left)
                 await self._purge(settled.binlog)
             if liftable is not None:
-                await self._intent_mark.lift(liftable)
+                await self._ddl_marker.lift(liftable)
 
     async def _times(self) -> dict[str, float]:
         """Return the node record's times for the position that is read next."""
-        at = self._intent_mark.quiet_until()
+        at = self._ddl_marker.quiet_until()
         since = at if self._store.current.tenure is None else await self._running.since()
         return {"settled_at": at, "running_seconds": max(0.0, at - since)}
 

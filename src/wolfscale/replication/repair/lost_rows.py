@@ -19,7 +19,7 @@ from wolfscale.mysql.literals import identifier, literal
 from wolfscale.replication.mariadb.database import Database
 from wolfscale.replication.mariadb.replica.applier import Applier
 from wolfscale.replication.mariadb.replica.replica_threads import ReplicaStatus
-from wolfscale.replication.recovery.open_intents import OpenIntents
+from wolfscale.replication.recovery.marked_sessions import MarkedSessions
 
 log = logs.logger("wolfscale.replication.memory_tables")
 
@@ -32,15 +32,15 @@ MEMORY_TABLES: Final = "engine = 'MEMORY' AND table_type = 'BASE TABLE'"
 class EmptiedTables:
     """The node tracks the MEMORY tables that the server's last start has emptied."""
 
-    def __init__(self, database: Database, intents: OpenIntents) -> None:
+    def __init__(self, database: Database, marked_sessions: MarkedSessions) -> None:
         """Start without any knowledge of the server's MEMORY tables.
 
         Args:
             database: the server.
-            intents: sets the intent mark while a table is truncated.
+            marked_sessions: sets the DDL marker while a table is truncated.
         """
         self._database = database
-        self._intents = intents
+        self._marked_sessions = marked_sessions
         self._lock = trio.Lock()
         self._names: Sequence[tuple[str, str]] | None = None
 
@@ -78,14 +78,14 @@ class EmptiedTables:
 
         Raises:
             ServerError, ConnectionLost: the server returned an error or is gone.
-            OSError: the intent mark cannot be written.
+            OSError: the DDL marker cannot be written.
         """
         await self.find()
         if self._names:
             log.info("MEMORY tables are empty since MariaDB was started", tables=len(self._names))
         for schema, name in self._names or ():
             try:
-                await self._intents.run(f"TRUNCATE TABLE {identifier(schema)}.{identifier(name)}")
+                await self._marked_sessions.run(f"TRUNCATE TABLE {identifier(schema)}.{identifier(name)}")
             except ServerError as error:
                 if error.errno != Errno.NO_SUCH_TABLE:
                     log.warning("a MEMORY table may differ between servers", reason=str(error))

@@ -19,7 +19,7 @@ from wolfscale.replication.mariadb.server.server_files import read_server_files
 from wolfscale.replication.mariadb.settings import Boot
 from wolfscale.replication.recovery.boot import create_data
 from wolfscale.replication.recovery.decision import Position
-from wolfscale.replication.recovery.durable_intent_mark import DurableIntentMark
+from wolfscale.replication.recovery.durable_ddl_marker import DurableDdlMarker
 from wolfscale.replication.recovery.node_record import RecordStore
 from wolfscale.replication.server_errors import ServerElsewhere, ServerFilesRefused
 
@@ -46,7 +46,7 @@ def adopted_node(service: Service, store: RecordStore) -> Node:
     """What the helpers for a node's own server do, over this one."""
     node = Node(service.directory)
     node.database, node.store = service.database, store
-    node.intent_mark = DurableIntentMark(store)
+    node.ddl_marker = DurableDdlMarker(store)
     return node
 
 

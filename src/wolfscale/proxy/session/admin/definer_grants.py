@@ -35,7 +35,7 @@ _HEAD = re.compile(
     re.IGNORECASE,
 )
 _STEP = other_statement(
-    "a definer's grants", intent=True, may_write=True, statement_scoped=frozenset({b"sql_mode"})
+    "a definer's grants", needs_marker=True, may_write=True, statement_scoped=frozenset({b"sql_mode"})
 )
 # In ORACLE, GRANT knows packages and creates no account. An account that may not grant gets 1370.
 # GRANT clears the warnings, so the first is raised again; the CAST makes it a note or a warning.
@@ -67,7 +67,7 @@ class _Held(TextRequest):
 
 async def definer_step(context: SessionContext, statement: Statement, sql: bytes) -> bytes:
     """Return the SQL that must follow a statement which is about to run, or b"" if it needs none."""
-    if not statement.intent or not _mentions_definer(sql, 0, _HEAD_BYTES):
+    if not statement.needs_marker or not _mentions_definer(sql, 0, _HEAD_BYTES):
         return b""
     mode, character_set = context.settings.mode, context.settings.character_set
     tokens = tokenize(decode_sql(sql[:_HEAD_BYTES], character_set), mode).tokens[:_HEAD_TOKENS]

@@ -29,8 +29,8 @@ async def delegate_globals(context: SessionContext, statement: Statement) -> boo
         ServerError: MariaDB refuses a value.
     """
     names = {item.name.lower() for item in statement.assignments if item.scope is Scope.GLOBAL} & DELEGATED
-    # A SET needs the intent mark only if it is malformed or comes with DDL; MariaDB responds to those.
-    if not names or statement.intent or not await _needs_node(context):
+    # A SET needs the DDL marker only if it is malformed or comes with DDL; MariaDB responds to those.
+    if not names or statement.needs_marker or not await _needs_node(context):
         return False
     values: dict[str, str] = {}
     for item in statement.assignments:

@@ -131,7 +131,7 @@ class ProxyResponses:
             )
         columns = ("Runs on", "Because", "Kind", "Consistency", "Intent mark")
         level = self._context.consistency.now.value
-        return columns, [(target, why, statement.reason, level, "yes" if statement.intent else "no")]
+        return columns, [(target, why, statement.reason, level, "yes" if statement.needs_marker else "no")]
 
     def _target(self, statement: Statement) -> tuple[str, str]:
         if statement.refusal is not None:

@@ -294,7 +294,7 @@ def _outside_transaction(state: State, response: Response) -> State:
     if isinstance(state, XaActive):
         # XA COMMIT reports an earlier rollback in the class XA1, and ends the transaction too.
         is_done = response.error is None or response.error.sqlstate.startswith("XA1")
-        return IDLE if is_done and statement.intent else XaRollbackOnly()
+        return IDLE if is_done and statement.needs_marker else XaRollbackOnly()
     if response.error is not None and response.error.errno in MAY_ROLL_BACK and not _is_default(state):
         return Idle(is_in_doubt=True)  # An implicit rollback leaves the characteristics in force.
     if autocommit:

@@ -1,7 +1,7 @@
 """The primary loses power right after a statement that is non-transactional was sent: the mark says clone.
 
 The power cut takes the end of the binlog with it, and the group never reached the log: often nothing but the
-intent mark, which was on the disk before the statement was sent, knows that there was one.
+DDL marker, which was on the disk before the statement was sent, knows that there was one.
 """
 
 import os
@@ -75,7 +75,7 @@ async def _cut_while_waiting(node: Node, disk: LoopDisk, kind: str, chance: rand
             await session.query(each)
         node.log.held = True
         if kind not in UNMARKED:
-            await node.intent_mark.begin(kind)
+            await node.ddl_marker.begin(kind)
         await send_in_vain(primary, session, statement)
         await trio.sleep(chance.uniform(0, MAX_WAIT_SECONDS))
         os.kill(node.server.process_id, signal.SIGSTOP)

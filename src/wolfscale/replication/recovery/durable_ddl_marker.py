@@ -1,4 +1,4 @@
-"""The intent mark is a DDL-in-progress marker: a non-transactional statement may be running on the primary.
+"""The DDL-in-progress marker says that a non-transactional statement may be running on the primary.
 
 A primary that is killed during DDL can have changes that neither the log nor its binlog shows. So the mark is
 written to the node record before such a statement is sent, with the tables that the statement names. A
@@ -12,13 +12,13 @@ from dataclasses import dataclass
 import trio
 
 from wolfscale.mysql.changed_tables import TableName
-from wolfscale.replication.recovery.node_record import IntentScope, RecordStore
+from wolfscale.replication.recovery.node_record import DdlMarkerScope, RecordStore
 from wolfscale.replication.recovery.scope import Scope
 
 
 @dataclass(eq=False, slots=True, kw_only=True)
-class Intent:
-    """An intent is one statement that the mark covers until the statement is settled.
+class MarkedStatement:
+    """The marker covers such a statement until the statement is settled.
 
     Attributes:
         session: the connection id of the statement's session.
@@ -33,8 +33,8 @@ class Intent:
     running: bool = True
 
 
-class DurableIntentMark:
-    """This class tracks running non-transactional statements, and keeps the intent mark on disk for them.
+class DurableDdlMarker:
+    """This class tracks running non-transactional statements, and keeps the DDL marker on disk for them.
 
     The mark is set before the first statement and stays until the last is settled. Any number of tasks of one
     event loop may use the class.
@@ -42,22 +42,22 @@ class DurableIntentMark:
 
     def __init__(self, store: RecordStore) -> None:
         self._store = store
-        self._intents: list[Intent] = []
+        self._statements: list[MarkedStatement] = []
         self._lock = trio.Lock()
 
     @property
     def active(self) -> int:
         """Return the number of non-transactional statements that are running."""
-        return sum(intent.running for intent in self._intents)
+        return sum(statement.running for statement in self._statements)
 
     def quiet_until(self) -> float:
         """Return the Unix time before which no statement that is still running can have changed anything."""
-        return min([time.time(), *(intent.began for intent in self._intents if intent.running)])
+        return min([time.time(), *(statement.began for statement in self._statements if statement.running)])
 
     async def begin(
         self, reason: str, *, session: int = 0, tables: Collection[TableName] | None = ()
     ) -> None:
-        """Make the intent mark durable before a non-transactional statement is sent.
+        """Make the DDL marker durable before a non-transactional statement is sent.
 
         Each call that returns must be followed by one `end`. A cancelled call must not.
 
@@ -69,14 +69,14 @@ class DurableIntentMark:
         Raises:
             OSError: the mark cannot be written; the statement must not be sent.
         """
-        intent = Intent(session=session, tables=tables, began=time.time())
-        self._intents.append(intent)
+        statement = MarkedStatement(session=session, tables=tables, began=time.time())
+        self._statements.append(statement)
         try:
             # The lock waits for a `lift` in progress, after which the mark must be set again.
             async with self._lock:
                 await self._write(reason or "DDL or another non-transactional statement")
         except BaseException:
-            self._intents.remove(intent)
+            self._statements.remove(statement)
             raise
 
     def end(self, session: int = 0) -> None:
@@ -84,35 +84,35 @@ class DurableIntentMark:
 
         The mark stays until a settled position covers the statement.
         """
-        for intent in self._intents:
-            if intent.running and intent.session == session:
-                intent.running = False
+        for statement in self._statements:
+            if statement.running and statement.session == session:
+                statement.running = False
                 return
 
-    def liftable(self) -> Sequence[Intent] | None:
+    def liftable(self) -> Sequence[MarkedStatement] | None:
         """Return the statements that have ended, as a ticket for `lift`; None if it would change nothing."""
-        ended = [intent for intent in self._intents if not intent.running]
-        return ended if ended or (self._store.current.intent and not self._intents) else None
+        ended = [statement for statement in self._statements if not statement.running]
+        return ended if ended or (self._store.current.intent and not self._statements) else None
 
-    async def lift(self, ticket: Sequence[Intent]) -> None:
-        """Take statements out of the intent mark, and clear it if none is left; they must be settled.
+    async def lift(self, ticket: Sequence[MarkedStatement]) -> None:
+        """Take statements out of the DDL marker, and clear it if none is left; they must be settled.
 
         Raises:
             OSError: the node record cannot be written.
         """
         async with self._lock:
             settled = set(ticket)
-            self._intents = [intent for intent in self._intents if intent not in settled]
-            if self._intents:
+            self._statements = [statement for statement in self._statements if statement not in settled]
+            if self._statements:
                 await self._write("DDL or another non-transactional statement")
             else:
                 await self._store.update(intent="", intent_scope=None)
 
     async def _write(self, reason: str) -> None:
         """Write the mark for the present statements, unless the node record has it already."""
-        known = [intent.tables for intent in self._intents if intent.tables is not None]
+        known = [statement.tables for statement in self._statements if statement.tables is not None]
         named = Scope.of((table for tables in known for table in tables), definitions=bool(known))
-        scope = IntentScope(named=named, opaque=len(known) < len(self._intents))
+        scope = DdlMarkerScope(named=named, opaque=len(known) < len(self._statements))
         record = self._store.current
         if not record.intent or record.intent_scope != scope:
             await self._store.update(intent=record.intent or reason, intent_scope=scope)

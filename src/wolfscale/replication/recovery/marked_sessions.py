@@ -1,7 +1,7 @@
 """This module tracks, by session, the non-transactional statements that are running on the primary.
 
 A proxy reports when such a statement begins and ends. A proxy that dies reports nothing more, but its session
-in MariaDB may still be executing. So an intent stays open until the server no longer knows the session.
+in MariaDB may still be executing. So a session stays marked until the server no longer knows it.
 """
 
 from collections.abc import Collection
@@ -9,20 +9,20 @@ from collections.abc import Collection
 from wolfscale.mysql.changed_tables import TableName, changed_tables
 from wolfscale.mysql.errors import ServerError
 from wolfscale.replication.mariadb.database import Database
-from wolfscale.replication.recovery.durable_intent_mark import DurableIntentMark
+from wolfscale.replication.recovery.durable_ddl_marker import DurableDdlMarker
 from wolfscale.tasks.changes import Changes
 from wolfscale.tasks.timers import sleep_aligned
 
 SWEEP_SECONDS = 2.0
 
 
-class OpenIntents:
-    """This class reports each session's non-transactional statements to the `DurableIntentMark`.
+class MarkedSessions:
+    """This class reports each session's non-transactional statements to the `DurableDdlMarker`.
 
     An instance belongs to one term as primary. Any task of the event loop may call it.
     """
 
-    def __init__(self, database: Database, mark: DurableIntentMark) -> None:
+    def __init__(self, database: Database, mark: DurableDdlMarker) -> None:
         self._database = database
         self._mark = mark
         self._open: dict[int, int] = {}
@@ -40,9 +40,9 @@ class OpenIntents:
         return connection_id in self._open
 
     async def begin(self, connection_id: int, tables: Collection[TableName] | None = None) -> None:
-        """Make the intent mark durable before a session's non-transactional statement is sent.
+        """Make the DDL marker durable before a session's non-transactional statement is sent.
 
-        Until the intent is closed, a switchover ends the session, even one of the node's account.
+        While the session is marked, a switchover ends it, even one of the node's account.
 
         Args:
             connection_id: the session's connection id in this MariaDB.
@@ -61,7 +61,7 @@ class OpenIntents:
         self._named.setdefault(connection_id, set()).update(tables or ())
 
     def take_changed(self) -> dict[TableName, int]:
-        """Return the tables of the intents that were closed since the last call, each with its session."""
+        """Return the tables of the sessions that were unmarked since the last call, each with its session."""
         changed, self._changed = self._changed, {}
         return changed
 
@@ -71,12 +71,12 @@ class OpenIntents:
         return self.take_changed()
 
     def end(self, connection_id: int, *, finished: bool) -> None:
-        """Close a session's intent if its statement got a response; otherwise leave it to `sweep`."""
+        """Unmark a session if its statement got a response; otherwise leave it to `sweep`."""
         if finished:
             self._close(connection_id)
 
     async def run(self, statement: str) -> None:
-        """Execute one of the node's own non-transactional statements under the intent mark.
+        """Execute one of the node's own non-transactional statements under the DDL marker.
 
         Raises:
             ServerError, ConnectionLost: the server refused, or is gone.
@@ -95,14 +95,14 @@ class OpenIntents:
                 self.end(connection.connection_id, finished=finished)
 
     def forget_all(self) -> None:
-        """Close all intents after the server was killed; recovery relies on the intent mark on disk."""
+        """Unmark all sessions after the server was killed; recovery relies on the DDL marker on disk."""
         self._database.sessions.marked.clear()
         for connection_id in list(self._open):
             while connection_id in self._open:
                 self._close(connection_id)
 
     async def sweep(self) -> None:
-        """Periodically close the intents of sessions that the server no longer knows, until cancelled.
+        """Periodically unmark the sessions that the server no longer knows, until cancelled.
 
         Raises:
             ServerError, ConnectionLost: the server refused or is gone.
@@ -111,7 +111,7 @@ class OpenIntents:
             await sleep_aligned(SWEEP_SECONDS)
             if not self._open:
                 continue
-            # A session that connects while the list is fetched is not in it, and must keep its intent.
+            # A session that connects while the list is fetched is not in it, and must stay marked.
             opened_before = set(self._open)
             for connection_id in opened_before - await self._database.sessions.ids():
                 while connection_id in self._open:

@@ -1,4 +1,4 @@
-"""Proxy workers on any node set and clear the leader's intent mark (DDL-in-progress marker) by RPC."""
+"""Proxy workers on any node set and clear the leader's DDL-in-progress marker by RPC."""
 
 from collections.abc import Iterable, Sequence
 
@@ -18,7 +18,7 @@ CALL_SECONDS = 15.0
 """A slow leader has usually handed over within this time, and the statement then runs on the next one."""
 
 
-class IntentCall(msgspec.Struct, frozen=True, kw_only=True):
+class DdlMarkerCall(msgspec.Struct, frozen=True, kw_only=True):
     """This RPC request reports that a session on the primary begins or ends a non-transactional statement.
 
     Attributes:
@@ -35,7 +35,7 @@ class IntentCall(msgspec.Struct, frozen=True, kw_only=True):
     tables: list[TableName] | None = None
 
 
-class IntentCalls:
+class DdlMarkerCalls:
     """This class is both client and server of the RPCs that set and clear the DDL-in-progress marker.
 
     It registers the RPC handlers, so it must be created before the node runs.
@@ -64,7 +64,7 @@ class IntentCalls:
             RpcUnavailable, RpcUncertain, RpcFailed: the marker may not be on disk.
         """
         names = None if tables is None else [TableName(str(schema), str(name)) for schema, name in tables]
-        await self._call(BEGIN, IntentCall(connection_id=connection_id, term=term, tables=names))
+        await self._call(BEGIN, DdlMarkerCall(connection_id=connection_id, term=term, tables=names))
 
     async def end(self, connection_id: int, *, term: int = 0, finished: bool) -> None:
         """Report to the leader that a statement under its DDL-in-progress marker has ended.
@@ -73,23 +73,23 @@ class IntentCalls:
             RpcUnavailable, RpcUncertain, RpcFailed: the report may be lost; the leader's periodic sweep then
                 clears the marker.
         """
-        await self._call(END, IntentCall(connection_id=connection_id, finished=finished, term=term))
+        await self._call(END, DdlMarkerCall(connection_id=connection_id, finished=finished, term=term))
 
-    async def _call(self, name: str, call: IntentCall) -> None:
+    async def _call(self, name: str, call: DdlMarkerCall) -> None:
         await self._node.call(None, name, msgspec.msgpack.encode(call), timeout=CALL_SECONDS)
 
     async def _on_begin(self, payload: bytes) -> bytes:
-        call = msgspec.msgpack.decode(payload, type=IntentCall)
+        call = msgspec.msgpack.decode(payload, type=DdlMarkerCall)
         lifecycle = await self._primary_of(call)
         with trio.move_on_after(MAX_DDL_WAIT_SECONDS):
             await lifecycle.changes.wait_until(lambda: not lifecycle.throttled.ddl)
         # That wait is long enough for a switchover.
         await self._primary_of(call)
-        await lifecycle.open_intents.begin(call.connection_id, call.tables)
+        await lifecycle.marked_sessions.begin(call.connection_id, call.tables)
         await self._locks.demand()
         return b""
 
-    async def _primary_of(self, call: IntentCall) -> Lifecycle:
+    async def _primary_of(self, call: DdlMarkerCall) -> Lifecycle:
         lifecycle = self._lifecycle
         if (
             lifecycle is None
@@ -100,7 +100,7 @@ class IntentCalls:
         return lifecycle
 
     async def _on_end(self, payload: bytes) -> bytes:
-        call = msgspec.msgpack.decode(payload, type=IntentCall)
+        call = msgspec.msgpack.decode(payload, type=DdlMarkerCall)
         if self._lifecycle is not None and call.term in (0, self._node.term):
-            self._lifecycle.open_intents.end(call.connection_id, finished=call.finished)
+            self._lifecycle.marked_sessions.end(call.connection_id, finished=call.finished)
         return b""

@@ -1,4 +1,4 @@
-"""Which statements the leader's node makes intent marks for."""
+"""Which statements the leader's node makes DDL markers for."""
 
 from collections.abc import Awaitable, Callable
 from typing import cast
@@ -7,7 +7,7 @@ import pytest
 import trio
 
 from wolfscale.node.node import Node
-from wolfscale.proxy_service.intent_calls import IntentCalls
+from wolfscale.proxy_service.ddl_marker_calls import DdlMarkerCalls
 from wolfscale.replication.errors import DatabaseUnavailable
 from wolfscale.replication.lifecycle.lifecycle import Lifecycle
 
@@ -33,7 +33,7 @@ class _Lifecycle:
     """A primary's, with the parts that are asked here."""
 
     def __init__(self) -> None:
-        self.changes = self.open_intents = self
+        self.changes = self.marked_sessions = self
         self.writable = True
         self.while_waiting: Callable[[], None] = lambda: None
         self.open: list[int] = []
@@ -61,11 +61,11 @@ def lifecycle() -> _Lifecycle:
 
 
 @pytest.fixture
-def calls(lifecycle: _Lifecycle) -> IntentCalls:
-    return IntentCalls(cast("Node", _Node()), cast("Lifecycle", lifecycle), lifecycle)
+def calls(lifecycle: _Lifecycle) -> DdlMarkerCalls:
+    return DdlMarkerCalls(cast("Node", _Node()), cast("Lifecycle", lifecycle), lifecycle)
 
 
-async def test_mark_stands_until_the_statement_ends(calls: IntentCalls, lifecycle: _Lifecycle) -> None:
+async def test_mark_stands_until_the_statement_ends(calls: DdlMarkerCalls, lifecycle: _Lifecycle) -> None:
     await calls.begin(SESSION, term=TERM)
     await calls.end(SESSION, term=TERM - 1, finished=True)
     assert lifecycle.open == [SESSION]
@@ -74,7 +74,7 @@ async def test_mark_stands_until_the_statement_ends(calls: IntentCalls, lifecycl
 
 
 async def test_old_leaders_connection_gets_no_mark_from_the_next(
-    calls: IntentCalls, lifecycle: _Lifecycle
+    calls: DdlMarkerCalls, lifecycle: _Lifecycle
 ) -> None:
     with pytest.raises(DatabaseUnavailable):
         await calls.begin(SESSION, term=TERM - 1)
@@ -82,7 +82,7 @@ async def test_old_leaders_connection_gets_no_mark_from_the_next(
 
 
 async def test_statement_whose_turn_comes_after_a_switch_over_gets_no_mark(
-    calls: IntentCalls, lifecycle: _Lifecycle
+    calls: DdlMarkerCalls, lifecycle: _Lifecycle
 ) -> None:
     def switch_over() -> None:
         lifecycle.writable = False

@@ -1,4 +1,4 @@
-"""The leader's node writes an intent mark (DDL-in-progress marker) before it runs DDL or unknown SQL."""
+"""The leader's node writes a DDL-in-progress marker before it runs DDL or unknown SQL."""
 
 import contextlib
 from collections.abc import AsyncIterator, Awaitable, Callable
@@ -27,11 +27,11 @@ GONE_SECONDS = 5.0
 
 
 class LeaderReplaced(WolfScaleError):
-    """The leader changed before the intent mark was written, and the statement was not sent."""
+    """The leader changed before the DDL marker was written, and the statement was not sent."""
 
 
-class IntentMark:
-    """This class has the leader's node keep an intent mark while a session's statement runs there."""
+class DdlMarker:
+    """This class has the leader's node keep a DDL marker while a session's statement runs there."""
 
     def __init__(
         self,
@@ -49,7 +49,7 @@ class IntentMark:
     async def around(
         self, writer: BackendConnection, request: Request, payload: bytes
     ) -> AsyncIterator[None]:
-        """Hold the intent mark while the enclosed block sends the request and receives its whole response.
+        """Hold the DDL marker while the enclosed block sends the request and receives its whole response.
 
         Raises:
             LeaderReplaced: nothing was sent; the next leader may run it, unless a transaction was lost.
