@@ -78,7 +78,7 @@ async def test_memory_table_with_a_client_s_limit_grows_after_a_restart_and_a_sw
     successor, restarted = cluster.followers(leader)
     run(cluster, leader, f"CREATE TABLE lifted_a {MEMORY_COLUMNS}")
     await cluster.wait_level()
-    # The successor's first commit is sent when the DDL is settled, after which a restart needs no clone.
+    # The successor's first commit is sent when the DDL is checkpointed, after which a restart needs no clone.
     await switch_over(cluster.node(leader).endpoint, cluster.node(successor).name, timeout_seconds=PATIENCE)
     await cluster.wait_successor(leader)
     await cluster.wait_level()

@@ -427,7 +427,7 @@ async def test_events_run_on_the_primary_alone_and_again_after_failover(cluster:
     old = await cluster.wait_writable()
     term = (await cluster.status_of(old)).term
     await wait_ticks(cluster, old, term)
-    await cluster.wait_settled(old, (await cluster.status_of(old)).log.commit_index)
+    await cluster.wait_checkpointed(old, (await cluster.status_of(old)).log.commit_index)
     # MariaDB does not log that it has run an event for the last time.
     await cluster.wait_row_count(old, "SELECT 1 FROM wolfscale.enabled_event WHERE event_name = 'once'", 0)
     cluster.kill(old)

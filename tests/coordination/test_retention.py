@@ -51,7 +51,9 @@ CASES = {
     "a witness beside the only server": ("wab", {"a": 90, "w": 0}, (0, 0, 0), "b"),
     "a single node": ("a", {"a": 90}, (89, 89, 89), ""),
 }
-"""A case has the members with this one first, what each has settled, each limit's purge, and the holders."""
+"""A case has the members with this one first, what each has checkpointed, each limit's purge, and the
+holders.
+"""
 
 
 @pytest.mark.parametrize(("ids", "settled", "purged", "holders"), CASES.values(), ids=CASES)

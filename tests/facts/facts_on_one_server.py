@@ -42,12 +42,12 @@ async def session(database: Database, user: str = "plain", *, capabilities: int 
 
 @asynccontextmanager
 async def capturing_primary(*statements: str, term: int = 5) -> AsyncIterator[tuple[Node, Primary]]:
-    """A primary that has run `ACCOUNTS` and these statements, all of it settled."""
+    """A primary that has run `ACCOUNTS` and these statements, all of it checkpointed."""
     async with fresh_node() as node:
         await node.boot()
         async with node.primary(term) as primary:
             await primary.execute(*ACCOUNTS, *statements)
-            await primary.settler.settle_now(node.log.newest().sequence)
+            await primary.checkpointer.checkpoint_now(node.log.newest().sequence)
             yield node, primary
 
 

@@ -5,7 +5,7 @@ import pytest
 from tests.facts.facts_on_one_server import applied, capturing_primary, column, following
 from tests.support.replication.servers import contents_of
 from tests.support.waiting import until
-from wolfscale.replication.recovery.boot import settle_recovery
+from wolfscale.replication.recovery.boot import checkpoint_recovery
 from wolfscale.replication.recovery.decision import Position
 
 pytestmark = pytest.mark.mariadb
@@ -42,7 +42,7 @@ async def test_fact_01_old_primary_is_given_its_own_undone_groups_again() -> Non
         node.log.commit()
         outcome = node.decide(recovery)
         assert isinstance(outcome, Position)
-        await settle_recovery(node.database, node.store, outcome)
+        await checkpoint_recovery(node.database, node.store, outcome)
         last = node.log.newest()
         assert outcome.gtid is not None
         assert outcome.gtid.sequence == last.sequence - 2

@@ -63,7 +63,7 @@ async def test_fact_09_waiting_account_statement_hangs_nothing_of_the_nodes() ->
             assert await database.waiting_commits() == 1
             end = await database.binlog_end()
             assert not await EngineCommits(database, node.log).includes(node.log.newest().sequence + 1, end)
-            await primary.settler.settle()
+            await primary.checkpointer.checkpoint()
             with trio.move_on_after(0.3):
                 await database.native_password_hashes("plain")
             # What hung was cut off, and the next query has a connection of its own.

@@ -1,4 +1,4 @@
-"""What the settled record vouches for, and what it does not, on a real server."""
+"""What the checkpoint record vouches for, and what it does not, on a real server."""
 
 import os
 from dataclasses import replace
@@ -11,8 +11,8 @@ from tests.support import single_server
 from tests.support.single_server import fresh_node
 from wolfscale.mysql.binlog.gtid import Gtid
 from wolfscale.replication.mariadb.settings import Durability
+from wolfscale.replication.recovery.checkpointer import Checkpointer, replica_position
 from wolfscale.replication.recovery.decision import CloneNeeded, CloneReason, Position
-from wolfscale.replication.recovery.settler import Settler, replica_position
 
 pytestmark = pytest.mark.mariadb
 
@@ -23,7 +23,7 @@ async def test_fact_13_record_of_a_primary_is_a_round_older_than_what_was_acknow
         newest = []
         for number in range(4):
             await primary.execute(f"INSERT INTO app.t VALUES ({number}, '')")
-            await primary.settler.settle()
+            await primary.checkpointer.checkpoint()
             recorded.append(node.store.current.settled.gtid)
             newest.append(str(node.log.newest()))
         assert recorded[1:] == newest[:-1]
@@ -38,7 +38,7 @@ async def test_fact_13_group_that_waits_is_not_vouched_for_however_long() -> Non
         # MariaDB counts it already.
         assert await node.database.binlog_position() == node.log.newest()
         for _ in range(5):
-            await primary.settler.settle()
+            await primary.checkpointer.checkpoint()
         assert node.store.current.settled.gtid == acknowledged
 
 
@@ -101,11 +101,11 @@ async def test_fact_16_replica_killed_in_a_group_that_is_non_transactional_is_cl
         await primary.execute("CREATE TABLE app.made (id INT) ENGINE=Aria")
         made = donor.log.newest()
         reader = replica_position(node.database, node.log.find_sequence)
-        settler = Settler(node.database, node.store, node.ddl_marker, reader)
+        checkpointer = Checkpointer(node.database, node.store, node.ddl_marker, reader)
         reached = trio.Event()
 
         async def before(gtid: Gtid, index: int) -> None:
-            await settler.before_non_transactional(gtid, index)
+            await checkpointer.before_non_transactional(gtid, index)
             if gtid == made and moment == "before it is sent":
                 reached.set()
                 await trio.sleep_forever()
@@ -115,7 +115,7 @@ async def test_fact_16_replica_killed_in_a_group_that_is_non_transactional_is_cl
                 await applied(node.database, gtid)
                 reached.set()
                 await trio.sleep_forever()
-            await settler.after_non_transactional(gtid, index)
+            await checkpointer.after_non_transactional(gtid, index)
 
         async with following(node, before, after):
             with trio.fail_after(60):

@@ -19,7 +19,7 @@ import trio.testing
 from tests.faults.fault_workload import connect_to
 from tests.support.contents import Contents, differences
 from tests.support.hold import HeldDatabase, LogView, SharedLog
-from tests.support.replication.groups import until_settled
+from tests.support.replication.groups import until_checkpointed
 from tests.support.replication.servers import contents_of
 from tests.support.side_tasks import FatalSideTasks
 from tests.support.single_server import ACCOUNT as NODE_ACCOUNT
@@ -79,16 +79,16 @@ class Member:
         self.hook()
         self._make_parts()
 
-    def hook(self, *, after_mark: Hook | None = None, before_settling: Hook | None = None) -> None:
+    def hook(self, *, after_mark: Hook | None = None, before_checkpoint: Hook | None = None) -> None:
         """Replace the hooks for non-transactional groups that the log commits from now on.
 
         Earlier groups call no hook, because a replica may have applied one before its feed gets to the hook.
 
         Args:
             after_mark: awaited when such a group was marked and is about to be sent.
-            before_settling: awaited when it was sent, before anything waits for it to be applied.
+            before_checkpoint: awaited when it was sent, before anything waits for it to be applied.
         """
-        self._after_mark, self._before_settling = after_mark, before_settling
+        self._after_mark, self._before_checkpoint = after_mark, before_checkpoint
         self._hooked_after = self.rig.log.commit_index
 
     def _make_parts(self) -> None:
@@ -126,8 +126,8 @@ class Member:
             await self._after_mark(self)
 
     async def _after_non_transactional(self, gtid: Gtid, index: int) -> None:
-        if self._before_settling is not None and index > self._hooked_after:
-            await self._before_settling(self)
+        if self._before_checkpoint is not None and index > self._hooked_after:
+            await self._before_checkpoint(self)
         await self.lifecycle.feed_barriers.after_non_transactional(gtid, index)
 
     # Its life
@@ -349,9 +349,11 @@ class Rig:
         await self.until(self._is_level)
 
     async def settled(self, *members: Member, sequence: int | None = None) -> None:
-        """Wait until these members, or all, have applied and settled a group; by default the newest."""
+        """Wait until these members, or all, have applied and checkpointed a group; by default the newest."""
         records = [member.records for member in members or self.members.values()]
-        await until_settled(self.leader.log, records, sequence, what=self.describe, seconds=LIMIT_SECONDS)
+        await until_checkpointed(
+            self.leader.log, records, sequence, what=self.describe, seconds=LIMIT_SECONDS
+        )
 
     async def sound(self) -> None:
         """Wait until all members are level, and nothing is known against the data of any."""

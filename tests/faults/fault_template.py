@@ -20,7 +20,7 @@ from wolfscale.mysql.client import Connection
 from wolfscale.mysql.error_numbers import is_corruption
 from wolfscale.mysql.errors import ServerError
 from wolfscale.replication.feed.feed import Feed
-from wolfscale.replication.recovery.boot import settle_recovery, stop_in_order
+from wolfscale.replication.recovery.boot import checkpoint_recovery, stop_in_order
 from wolfscale.replication.recovery.decision import Position
 
 STUCK_SECONDS = 0.3
@@ -108,7 +108,7 @@ async def differences(template: Template, node: Node, position: Position) -> lis
 
     Empty as well where the log could not be applied: that is no silent difference.
     """
-    await settle_recovery(node.database, node.store, position)
+    await checkpoint_recovery(node.database, node.store, position)
     try:
         await replay(node)
     except CannotApply:

@@ -35,7 +35,7 @@ async def test_members_that_all_hold_what_the_log_does_not_come_back_identical()
         await rig.on_leader("INSERT INTO app.numbers VALUES (1, 1), (2, 2)")
         await rig.level()
         leader = await rig.writable()
-        # A primary that dies before it has settled its DDL is in doubt for that reason.
+        # A primary that dies before it has checkpointed its DDL is in doubt for that reason.
         await rig.settled(leader, sequence=tables)
         for follower in rig.alive:
             if follower is not leader:

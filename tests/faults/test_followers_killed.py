@@ -48,7 +48,7 @@ async def test_follower_killed_between_mark_and_group_rejoins_equal() -> None:
         assert await rig.differences() == []
 
 
-async def test_follower_killed_when_a_group_is_applied_and_not_settled_rejoins_equal() -> None:
+async def test_follower_killed_when_a_group_is_applied_and_not_checkpointed_rejoins_equal() -> None:
     async with running_rig(members=2) as rig:
         await rig.on_leader(*SETUP)
         await rig.level()
@@ -64,7 +64,7 @@ async def test_follower_killed_when_a_group_is_applied_and_not_settled_rejoins_e
                 dead.set()
                 await trio.sleep_forever()
 
-            follower.hook(before_settling=kill)
+            follower.hook(before_checkpoint=kill)
             await rig.on_leader(*KINDS[kind])
             await dead.wait()
             await _back(rig, follower)
@@ -82,7 +82,7 @@ async def _kill_while_sent(
         dead.set()
         await trio.sleep_forever()
 
-    follower.hook(before_settling=kill)
+    follower.hook(before_checkpoint=kill)
     await rig.on_leader(*statements)
     await dead.wait()
     await _back(rig, follower)

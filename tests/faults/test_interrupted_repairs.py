@@ -158,7 +158,7 @@ async def test_error_that_repeats_is_reported_and_then_repaired(monkeypatch):
 
 @pytest.mark.parametrize("evidence", ["crash", "majority"])
 async def test_torn_myisam_table_takes_the_log_and_is_repaired(monkeypatch, evidence):
-    """MariaDB repairs the file by itself, so a table that was settled only seems to lack rows."""
+    """MariaDB repairs the file by itself, so a table that was checkpointed only seems to lack rows."""
     monkeypatch.setattr(doubtful_apply, "MAX_SKIPPED", 0)
     async with running_rig(members=2 if evidence == "crash" else 3) as rig:
         follower = rig.members[2]
@@ -166,7 +166,7 @@ async def test_torn_myisam_table_takes_the_log_and_is_repaired(monkeypatch, evid
         await rig.level()
         await rig.settled(follower)
         if evidence == "crash":
-            follower.hook(before_settling=lambda _: trio.Event().wait())
+            follower.hook(before_checkpoint=lambda _: trio.Event().wait())
         await rig.on_leader("INSERT INTO demo.t SELECT seq, MD5(seq) FROM demo.seq_1_to_999")
         await rig.level()
         if evidence == "majority":

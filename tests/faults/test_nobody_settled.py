@@ -16,7 +16,7 @@ from tests.support.seeds import CHAOS, chance_from
 from wolfscale.errors import WolfScaleError
 from wolfscale.replication.lifecycle import clone_need
 from wolfscale.replication.lifecycle.last_resort_step import LastResortStep
-from wolfscale.replication.recovery.node_record import RecordStore, Settled
+from wolfscale.replication.recovery.node_record import CheckpointedPosition, RecordStore
 
 pytestmark = pytest.mark.faults
 
@@ -87,7 +87,7 @@ async def test_leader_whose_data_diverged_yields_to_one_whose_data_is_only_in_do
         await _die_during(rig, KINDS["CREATE TABLE"], chance_from(SEED), sent=True)
         diverged = rig.members[1]
         await RecordStore.open(diverged.directory / "record").update(
-            settled=Settled(gtid="0-99-999999"), unsettled=None, tenure=None, last_binlog=None
+            settled=CheckpointedPosition(gtid="0-99-999999"), unsettled=None, tenure=None, last_binlog=None
         )
         for member in rig.members.values():
             member.start()
@@ -137,7 +137,7 @@ async def _accept_keyless_table(rig: Rig, kind: str) -> None:
 
 
 async def _die_during(rig: Rig, statements: tuple[str, ...], chance: random.Random, *, sent: bool) -> Member:
-    """Kill everybody while the primary waits for the ACK and both replicas are unsettled.
+    """Kill everybody while the primary waits for the ACK and both replicas are uncheckpointed.
 
     Args:
         rig: the members.
@@ -152,15 +152,15 @@ async def _die_during(rig: Rig, statements: tuple[str, ...], chance: random.Rand
     followers = [member for member in rig.alive if member is not leader]
     reached: set[int] = set()
 
-    async def stay_unsettled(member: Member) -> None:
+    async def stay_uncheckpointed(member: Member) -> None:
         reached.add(member.number)
         await trio.sleep_forever()
 
     for member in followers:
         if sent:
-            member.hook(before_settling=stay_unsettled)
+            member.hook(before_checkpoint=stay_uncheckpointed)
         else:
-            member.hook(after_mark=stay_unsettled)
+            member.hook(after_mark=stay_uncheckpointed)
     rig.log.hold(Stage.COMMITTED)
     async with trio.open_nursery() as nursery:
         nursery.start_soon(partial(_run_in_vain, leader, statements))

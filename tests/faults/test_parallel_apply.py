@@ -135,7 +135,7 @@ async def test_what_is_non_transactional_meets_no_worker_thread() -> None:
             assert member.records.current.unsettled is not None
             seen.append(await member.database.value("SELECT @@slave_parallel_mode"))
 
-        follower.hook(after_mark=look, before_settling=look)
+        follower.hook(after_mark=look, before_checkpoint=look)
         for statements in (*KINDS.values(), ("SELECT NEXTVAL(app.s)",)):
             await start_workers(rig, follower)
             await write(rig, chance, 100)

@@ -205,7 +205,7 @@ async def _while_applied_in_parallel(disks: DiskCluster, follower: int, chance: 
 
 async def _while_written(workload: Workload, chance: random.Random) -> None:
     """Come to a moment in the middle of the writers' work."""
-    # The servers flush and settle once a second, and the cut is to meet any phase of that.
+    # The servers flush and checkpoint once a second, and the cut is to meet any phase of that.
     await trio.sleep(chance.uniform(0, 1.5))
     wanted = len(workload.acknowledged) + WRITES + chance.randrange(BURST // 4)
     workload.hurry()

@@ -6,7 +6,7 @@ import trio
 from tests.faults.fault_rig import running_rig
 from tests.support.waiting import until
 from wolfscale.replication.lifecycle import sequence_marks
-from wolfscale.replication.recovery.settler import Settler
+from wolfscale.replication.recovery.checkpointer import Checkpointer
 
 pytestmark = pytest.mark.faults
 
@@ -21,11 +21,11 @@ async def _wait_recorded(rig, name, value):
     await until(is_recorded)
 
 
-async def test_new_or_renamed_sequence_is_recorded_before_the_ddl_is_settled(monkeypatch):
+async def test_new_or_renamed_sequence_is_recorded_before_the_ddl_is_checkpointed(monkeypatch):
     async with running_rig(members=1) as rig:
         await rig.on_leader("CREATE SEQUENCE demo.first")
         await _wait_recorded(rig, "first", 1)
-        monkeypatch.setattr(Settler, "settle_now", lambda *_: trio.Event().wait())
+        monkeypatch.setattr(Checkpointer, "checkpoint_now", lambda *_: trio.Event().wait())
         await rig.on_leader(
             "CREATE TABLE demo.t (i INT)", "CREATE SEQUENCE demo.s CACHE 10", "DO NEXTVAL(demo.s)"
         )

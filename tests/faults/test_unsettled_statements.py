@@ -10,7 +10,7 @@ from tests.support.hold import Stage
 from tests.support.seeds import CHAOS, chance_from
 from tests.support.single_server import fresh_node, run_until_killed
 from wolfscale.mysql.changed_tables import TableName
-from wolfscale.replication.recovery.settler import Settler
+from wolfscale.replication.recovery.checkpointer import Checkpointer
 
 pytestmark = pytest.mark.faults
 
@@ -61,7 +61,7 @@ async def die_after(rig, monkeypatch, statements):
     """
     member = await rig.writable()
     with monkeypatch.context() as patch:
-        patch.setattr(Settler, "_round", never)
+        patch.setattr(Checkpointer, "_round", never)
         for statement in statements[:-1]:
             await rig.on_leader(*statement.split(";"))
         session = await member.database.connect()

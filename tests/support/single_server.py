@@ -28,12 +28,12 @@ from wolfscale.replication.mariadb.primary_position import EngineCommits
 from wolfscale.replication.mariadb.server.managed import ManagedServer
 from wolfscale.replication.mariadb.server.process import Account
 from wolfscale.replication.mariadb.settings import ServerOptions
-from wolfscale.replication.recovery.boot import begin_primary_term, create_data, recover, settle_recovery
+from wolfscale.replication.recovery.boot import begin_primary_term, checkpoint_recovery, create_data, recover
+from wolfscale.replication.recovery.checkpointer import Checkpointer, primary_position
 from wolfscale.replication.recovery.decision import Outcome, Position, Recovery, decide
 from wolfscale.replication.recovery.durable_ddl_marker import DurableDdlMarker
 from wolfscale.replication.recovery.log_evidence import CommittedLog
-from wolfscale.replication.recovery.node_record import RecordStore, Settled
-from wolfscale.replication.recovery.settler import Settler, primary_position
+from wolfscale.replication.recovery.node_record import CheckpointedPosition, RecordStore
 from wolfscale.tasks.changes import Changes
 
 ACCOUNT = Account(password='a node\'s "password"')
@@ -157,7 +157,7 @@ class Node:
         """Recover, decide, and stand at the position."""
         outcome = self.decide(await self.recover())
         assert isinstance(outcome, Position), outcome
-        await settle_recovery(self.database, self.store, outcome)
+        await checkpoint_recovery(self.database, self.store, outcome)
         return outcome
 
     async def boot_after_crash(self) -> Position:
@@ -206,7 +206,7 @@ class Primary:
         self.term = term
         self.nursery = nursery
         self.capture: Capture
-        self.settler: Settler
+        self.checkpointer: Checkpointer
 
     async def promote(self, flow_control: FlowControl | None = None, sync=None) -> None:
         """Take the steps of a promotion in their order."""
@@ -228,7 +228,7 @@ class Primary:
         await until(lambda: database.is_semi_sync_client(connection_id))
         await database.write_marker(self.term, "node-1")
         await database.set_read_only(False)
-        self.settler = Settler(
+        self.checkpointer = Checkpointer(
             database,
             node.store,
             node.ddl_marker,
@@ -243,20 +243,20 @@ class Primary:
             if self.node.server.process_id:
                 raise
 
-    def acknowledged(self) -> Settled | None:
-        """What a settler may vouch for: the newest acknowledged group."""
+    def acknowledged(self) -> CheckpointedPosition | None:
+        """What a checkpointer may vouch for: the newest acknowledged group."""
         group = self.capture.acknowledged_group
         if group is None:
             return None
-        return Settled(
+        return CheckpointedPosition(
             gtid=str(group.gtid),
             index=group.index,
             binlog=BinlogPosition(file=group.file, offset=group.end_position),
         )
 
-    async def settle(self) -> None:
-        """Settle the newest group at once, as soon as the server has committed it."""
-        await self.settler.settle_now(self.node.log.newest().sequence)
+    async def checkpoint(self) -> None:
+        """Checkpoint the newest group at once, as soon as the server has committed it."""
+        await self.checkpointer.checkpoint_now(self.node.log.newest().sequence)
 
     async def execute(self, *statements: str) -> None:
         """Run statements of a client to their end, and its session's: a prepared XA is its own until then."""

@@ -34,7 +34,7 @@ from wolfscale.replication.mariadb.server.managed import ManagedServer
 from wolfscale.replication.mariadb.server.process import Account, LogTail, excerpt
 from wolfscale.replication.mariadb.settings import Durability
 from wolfscale.replication.members.notice import Cause
-from wolfscale.replication.recovery.boot import make_durable, recover, settle_recovery
+from wolfscale.replication.recovery.boot import checkpoint_recovery, make_durable, recover
 from wolfscale.replication.recovery.clone_files import begin, discard
 from wolfscale.replication.recovery.decision import Position
 from wolfscale.replication.recovery.durable_ddl_marker import DurableDdlMarker
@@ -168,7 +168,7 @@ class RestoredServer:
             ReplicaBroken, WolfScaleError, OSError: the server has failed; raised in an exception group.
         """
         database = self.database
-        await settle_recovery(database, self._records, Position(gtid=position))
+        await checkpoint_recovery(database, self._records, Position(gtid=position))
         await upgrade_tables(database)
         await self._settings.apply()
         with closing(LogWindow(database.data_directory, position)) as log:
@@ -187,7 +187,7 @@ class RestoredServer:
     def _context(self, log: LogWindow) -> FollowerContext:
         database, login = self.database, Account(user=_FEED_USER, password=secrets.token_hex(16))
         barriers = FeedBarriers(database.data_directory)
-        barriers.settle_by(_Unsettled(database))
+        barriers.checkpoint_by(_Unsettled(database))
         return FollowerContext(
             database=database,
             log=log,

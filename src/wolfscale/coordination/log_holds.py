@@ -20,7 +20,7 @@ _BEING_REPLACED = frozenset({DatabaseState.CLONE_NEEDED, DatabaseState.CLONING})
 class Hold(NamedTuple):
     """The log must keep the entries from `first_index` on, for the sake of the member with this id.
 
-    A server finds its position by the entry of its last settled group, so that entry is among them.
+    A server finds its position by the entry of its last checkpointed group, so that entry is among them.
     """
 
     member: str

@@ -29,7 +29,7 @@ async def interrupt_migration(cluster, *killed):
     async with trio.open_nursery() as nursery:
         nursery.start_soon(migrate, cluster)
         await cluster.wait_row_count(2, "SHOW TABLES FROM demo LIKE 'made'", 1)
-        await cluster.wait_settled(2, (await cluster.status_of(1)).log.commit_index)
+        await cluster.wait_checkpointed(2, (await cluster.status_of(1)).log.commit_index)
         cluster.kill_together(killed)
 
 

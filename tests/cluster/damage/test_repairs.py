@@ -94,7 +94,7 @@ async def test_leader_killed_while_a_procedure_changes_innodb_rows_is_not_in_dou
     leader = await cluster.wait_writable()
     async with repeating(cluster, cluster.followers(leader)[0], ["CALL put()"]):
         for _ in range(2):  # the first checkpoint may be as old as the DDL before it
-            await cluster.wait_settled(leader, (await cluster.status_of(leader)).applied.index + 1)
+            await cluster.wait_checkpointed(leader, (await cluster.status_of(leader)).applied.index + 1)
         cluster.kill(leader)
     cluster.launch(leader)
     await assert_identical(cluster)
@@ -130,7 +130,7 @@ async def test_leader_killed_long_after_the_first_row_of_a_statement_does_not_ke
         await until(lambda: cluster.query(leader, sleeping), "the second row")
         async with repeating(cluster, leader, ["INSERT one (a) VALUES (1)"]):
             for _ in range(2):
-                await cluster.wait_settled(leader, (await cluster.status_of(leader)).applied.index + 1)
+                await cluster.wait_checkpointed(leader, (await cluster.status_of(leader)).applied.index + 1)
         cluster.kill(leader)
     cluster.launch(leader)
     await assert_identical(cluster)

@@ -11,7 +11,7 @@ from tests.support.waiting import until_equal
 from wolfscale.mysql.errors import ServerError
 from wolfscale.proxy.delays import FOR_FOLLOWERS
 from wolfscale.proxy.execution.follower_waits import AFTER_COMMIT
-from wolfscale.replication.capture.throttler import MAX_UNSETTLED
+from wolfscale.replication.capture.throttler import MAX_UNCHECKPOINTED
 
 pytestmark = pytest.mark.cluster
 
@@ -94,7 +94,7 @@ async def test_temporary_tables_and_uploads_to_other_tables_do_not_wait(cluster)
                 assert await state() not in (FOR_FOLLOWERS, AFTER_COMMIT, "Writing the intent mark")
 
         # The last of these waits for its DDL marker, but not for ever.
-        await run(cluster, leader, ["TRUNCATE files"] * (MAX_UNSETTLED + 1))
+        await run(cluster, leader, ["TRUNCATE files"] * (MAX_UNCHECKPOINTED + 1))
         async with trio.open_nursery() as nursery:
             nursery.start_soon(never_waits)
             for _ in range(2):

@@ -40,7 +40,7 @@ async def test_old_majority_stops_serving_is_backed_up_and_joins_again(tmp_path:
         await run(cluster, 1, ["CREATE TABLE demo.orders (site CHAR(3) PRIMARY KEY)"])
         await cluster.wait_level(*cluster.numbers)
         for number in OLD:
-            await cluster.wait_settled(number, (await cluster.status_of(number)).applied.index)
+            await cluster.wait_checkpointed(number, (await cluster.status_of(number)).applied.index)
         cluster.kill_together(OLD)
         await cluster.wait_for(lambda found: bool((one := found[SURVIVOR]) and not one.leader), "no leader")
         code, _, said = await wolfscale("take-over", "--wait", "0", "--yes", *config_of(cluster, SURVIVOR))

@@ -13,11 +13,11 @@ from tests.support.cluster.under_test import ClusterUnderTest
 from tests.support.seeds import CHAOS
 from tests.support.waiting import PATIENCE, until
 from wolfscale.demo.cluster import Part
-from wolfscale.replication.capture.throttler import MAX_UNSETTLED
+from wolfscale.replication.capture.throttler import MAX_UNCHECKPOINTED
 
 pytestmark = pytest.mark.cluster
 
-DEFINITIONS = 4 * MAX_UNSETTLED
+DEFINITIONS = 4 * MAX_UNCHECKPOINTED
 UNKNOWN_OUTCOME, LOST_CONNECTION = 1180, frozenset({2003, 2006, 2013})
 
 
@@ -71,13 +71,13 @@ async def test_successor_is_there_soon_whatever_clients_define(
             lags = [(await cluster.status_of(node)).applied.lag_groups for node in cluster.followers(leader)]
             cluster.kill(leader, Part.BOTH)
             await cluster.wait_successor(leader)
-            await definitions.wait_more(MAX_UNSETTLED)
+            await definitions.wait_more(MAX_UNCHECKPOINTED)
             cluster.launch(leader)
             if returns_slower:
                 nursery.start_soon(slow_down, cluster, leader, definitions.stop)
             await cluster.wait_serving()
         finally:
             definitions.stop.set()
-    assert min(lags) < 2 * MAX_UNSETTLED
+    assert min(lags) < 2 * MAX_UNCHECKPOINTED
     assert all(str(UNKNOWN_OUTCOME) in error for error in definitions.errors), definitions.errors
     await assert_identical(cluster)

@@ -49,9 +49,9 @@ async def test_leader_that_loses_its_majority_under_writers_serves_what_was_comm
     followers = cluster.followers(leader)
     async with writers_running(cluster) as writers:
         await cluster.wait_serving()
-        # A crash before the tables' definitions are settled would need a clone.
+        # A crash before the tables' definitions are checkpointed would need a clone.
         for number in cluster.numbers:
-            await cluster.wait_settled(number, (await cluster.status_of(leader)).applied.index)
+            await cluster.wait_checkpointed(number, (await cluster.status_of(leader)).applied.index)
             cluster.plant(number)
         primary = (await cluster.status_of(leader)).database.process_id
         admin = await cluster.admin(leader)
@@ -65,7 +65,7 @@ async def test_leader_that_loses_its_majority_under_writers_serves_what_was_comm
         assert UNSTORED not in shown
 
         status = await cluster.status_of(leader)
-        await cluster.wait_settled(leader, status.applied.index)
+        await cluster.wait_checkpointed(leader, status.applied.index)
         cluster.kill(leader)
         cluster.launch(leader)
         await _wait_restarted(cluster, leader, DatabaseState.RECOVERING, status.database.process_id)

@@ -11,7 +11,7 @@ from wolfscale.replication.capture.flow_control import FlowControl
 from wolfscale.replication.capture.throttler import (
     MAX_DDL_WAIT_SECONDS,
     MAX_SECONDS,
-    MAX_UNSETTLED,
+    MAX_UNCHECKPOINTED,
     REPAIR_PAUSE_SECONDS,
 )
 from wolfscale.replication.capture.work_history import LARGE_BYTES
@@ -149,9 +149,9 @@ def test_alter_waits_for_a_long_one_before_it_and_for_any_long_backlog():
 
 
 @pytest.mark.parametrize("follower", [None, MemberNotice(settled_index=1)])
-def test_ddl_waits_until_the_follower_has_settled_enough_or_is_gone(follower):
+def test_ddl_waits_until_the_follower_has_checkpointed_enough_or_is_gone(follower):
     throttler = throttler_after(limit_seconds=math.inf)
-    for index in range(MAX_UNSETTLED):
+    for index in range(MAX_UNCHECKPOINTED):
         assert not throttler.throttled.ddl
         throttler.add_non_transactional(0, index + 1, delays_repair=False)
     assert throttler.throttled.ddl

@@ -220,7 +220,7 @@ class Hooks:
         await self.applied.setdefault(gtid.sequence, trio.Event()).wait()
         self.calls.append(f"settled {gtid}")
 
-    def settle(self, sequence: int) -> None:
+    def checkpoint(self, sequence: int) -> None:
         self.applied.setdefault(sequence, trio.Event()).set()
 
 
@@ -277,16 +277,16 @@ async def test_group_that_is_non_transactional_is_served_between_its_hooks() -> 
         with trio.fail_after(LIMIT_SECONDS):
             await hooks.called.wait()
         assert hooks.calls == ["before 0-7-2 at 2", "after 0-7-2 at 2"]
-        # Until it is settled nothing but heartbeats comes, however long.
+        # Until it is checkpointed nothing but heartbeats comes, however long.
         for _ in range(3):
             assert parse_header(await client.event()).type == EventType.HEARTBEAT
         assert feed.served == Gtid(domain=0, server_id=7, sequence=2)
-        hooks.settle(2)
+        hooks.checkpoint(2)
         assert await client.data_events(3) == events(3, 5)
         append_group(log, 4, transactional=False)
         log.commit()
         assert await client.data_events(2) == events(4, transactional=False)
-        hooks.settle(4)
+        hooks.checkpoint(4)
         await until(lambda: len(hooks.calls) >= 6, every=0.001)
     assert hooks.calls == [
         "before 0-7-2 at 2",
@@ -299,7 +299,7 @@ async def test_group_that_is_non_transactional_is_served_between_its_hooks() -> 
     assert feed.statistics.non_transactional == 2
 
 
-async def test_rows_without_transactions_are_settled_together_and_each_statement_alone() -> None:
+async def test_rows_without_transactions_are_checkpointed_together_and_each_statement_alone() -> None:
     log = MemoryLog()
     transactional, definitions = {1, 3, 7}, {5, 6}
     for sequence in range(1, 8):
@@ -323,14 +323,14 @@ async def test_rows_without_transactions_are_settled_together_and_each_statement
             assert hooks.calls[-2:] == [
                 f"{hook} 0-7-{sequence} at {sequence}" for hook in ("before", "after")
             ]
-            hooks.settle(sequence)
+            hooks.checkpoint(sequence)
             following = events(7, 5) if sequence == 6 else events(sequence + 1, transactional=False)
             assert await client.data_events(len(following)) == following
     assert len(hooks.calls) == 9
     assert feed.statistics.non_transactional == 4
 
 
-async def test_replica_that_reconnects_gets_nothing_until_what_it_was_sent_is_settled() -> None:
+async def test_replica_that_reconnects_gets_nothing_until_what_it_was_sent_is_checkpointed() -> None:
     hooks = Hooks()
     async with feeding(
         mixed_log(), before_non_transactional=hooks.before, after_non_transactional=hooks.after
@@ -351,7 +351,7 @@ async def test_replica_that_reconnects_gets_nothing_until_what_it_was_sent_is_se
                 else:
                     await client.event()
             assert hooks.calls == ["before 0-7-2 at 2", "after 0-7-2 at 2", "after 0-7-2 at 2"]
-            hooks.settle(2)
+            hooks.checkpoint(2)
             assert await client.data_events(3) == events(3, 5)
 
 
@@ -368,7 +368,7 @@ async def test_replica_that_reconnects_before_the_group_is_served_it_again() -> 
         async with feed_client(feed) as client:
             await client.start("0-7-1")
             assert await client.data_events(2) == events(2, transactional=False)
-            hooks.settle(2)
+            hooks.checkpoint(2)
             assert await client.data_events(3) == events(3, 5)
     assert hooks.calls[-4:-1] != []
 
@@ -466,7 +466,7 @@ async def test_address_is_known_only_while_it_listens() -> None:
     assert feed.address is None
 
 
-async def test_what_is_committed_while_ddl_is_settled_has_the_next_turn(monkeypatch):
+async def test_what_is_committed_while_ddl_is_checkpointed_has_the_next_turn(monkeypatch):
     monkeypatch.setattr(batches, "MIN_SECONDS", 10 * LIMIT_SECONDS)
     hooks, log = Hooks(), log_of(1)
     async with (
@@ -483,7 +483,7 @@ async def test_what_is_committed_while_ddl_is_settled_has_the_next_turn(monkeypa
         await until(lambda: not feed.demand.lasts)
         append_group(log, 3, 5, transactional=False)
         log.commit()
-        hooks.settle(2)
+        hooks.checkpoint(2)
         await trio.testing.wait_all_tasks_blocked()
         assert hooks.calls[-1] == "settled 0-7-2"
         append_group(log, 4, 5, transactional=False)

@@ -22,12 +22,12 @@ from wolfscale.replication.recovery.decision import (
 )
 from wolfscale.replication.recovery.log_evidence import CommittedLog
 from wolfscale.replication.recovery.node_record import (
+    CheckpointedPosition,
     DataState,
     NodeRecord,
     PrimaryTerm,
-    Settled,
     TailEvidence,
-    Unsettled,
+    UncheckpointedMark,
 )
 from wolfscale.replication.recovery.resumption import start_position
 from wolfscale.replication.repair.last_resort import DataRank, LastResort, best_placed, judge
@@ -48,7 +48,7 @@ def _end(sequence: int, more: int = 0) -> BinlogPosition:
 def _replica(settled: int, **changes: object) -> NodeRecord:
     return NodeRecord(
         data=DataState.PRESENT,
-        settled=Settled(gtid=str(_gtid(settled)), index=settled),
+        settled=CheckpointedPosition(gtid=str(_gtid(settled)), index=settled),
         **changes,  # type: ignore[arg-type]
     )
 
@@ -57,7 +57,7 @@ def _primary(settled: int, **changes: object) -> NodeRecord:
     return NodeRecord(
         data=DataState.PRESENT,
         own_names=True,
-        settled=Settled(gtid=str(_gtid(settled)), index=settled, binlog=_end(settled)),
+        settled=CheckpointedPosition(gtid=str(_gtid(settled)), index=settled, binlog=_end(settled)),
         tenure=PrimaryTerm(term=TERM, binlog=_end(0), start=""),
         **changes,  # type: ignore[arg-type]
     )
@@ -82,7 +82,7 @@ class Member:
         record, recovery = _replica(self.settled), Recovery(replicated=_gtid(self.has))
         match self.kind:
             case "replica killed in a DDL":
-                record = _replica(self.settled, unsettled=Unsettled(gtid="0-7-9", index=9))
+                record = _replica(self.settled, unsettled=UncheckpointedMark(gtid="0-7-9", index=9))
             case "replica that somebody wrote to":
                 recovery = Recovery(
                     replicated=_gtid(self.has), tail=TailEvidence(own_change="0-2147483649-9")

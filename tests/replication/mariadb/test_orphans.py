@@ -29,7 +29,7 @@ async def test_recovery_removes_the_orphan_and_keeps_every_table() -> None:
                 "CREATE TABLE app.`kept-1` (id INT)",
                 "INSERT INTO app.`kept-1` VALUES (1)",
             )
-            await primary.settle()
+            await primary.checkpoint()
             await node.database.kill()
         orphan = node.database.data_directory / "app" / "gone.ibd"
         orphan.write_bytes(bytes(65536))

@@ -20,12 +20,12 @@ def test_write_is_seen_although_the_clock_of_files_is_a_tick_behind(tmp_path):
     assert not may_be_half_changed(path, 101)
 
 
-async def settle_later(primary):
-    """Settle a transaction that is clearly later than all writes so far."""
+async def checkpoint_later(primary):
+    """Checkpoint a transaction that is clearly later than all writes so far."""
     later = time.time() + 2 * CLOCK_SECONDS
     while primary.node.store.current.settled_at < later:
         await primary.execute("INSERT app.other VALUES (1)")
-        await primary.settler.settle_now(primary.node.log.newest().sequence)
+        await primary.checkpointer.checkpoint_now(primary.node.log.newest().sequence)
 
 
 @pytest.mark.mariadb
@@ -44,13 +44,13 @@ async def test_table_without_transactions_is_in_doubt_only_if_its_statement_was_
                 "CREATE TABLE app.finished ENGINE=MyISAM SELECT 1 AS id",
                 f"CREATE TABLE app.visits (id INT NOT NULL) ENGINE={engine}",
             )
-            await settle_later(primary)
+            await checkpoint_later(primary)
             insert = "INSERT app.visits SELECT IF(seq < 50000, seq, SLEEP(1000)) FROM app.seq_1_to_50000"
             primary.nursery.start_soon(run_until_killed, await primary.client(), insert)
             await until(sleeps)
             if engine == "Aria":  # as its next checkpoint would
                 (node.database.data_directory / "app/visits.MAD").touch()
-            await settle_later(primary)
+            await checkpoint_later(primary)
             recovery = await node.crash()
         outcome = node.decide(recovery)
         if engine in KEEPING:

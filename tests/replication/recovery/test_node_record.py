@@ -14,14 +14,14 @@ from wolfscale.host.durability import replace_file
 from wolfscale.replication.mariadb.binlog_files import BinlogPosition
 from wolfscale.replication.recovery import node_record as record_module
 from wolfscale.replication.recovery.node_record import (
+    CheckpointedPosition,
     CleanStop,
     DataState,
     NodeRecord,
     PrimaryTerm,
     RecordStore,
-    Settled,
     TailEvidence,
-    Unsettled,
+    UncheckpointedMark,
     decode_record,
     encode_record,
 )
@@ -37,9 +37,13 @@ RECORDS = st.builds(
     recovering=st.booleans(),
     tail=st.builds(TailEvidence, groups=st.integers(0, 1 << 32), first_not_plain=st.text(max_size=20)),
     settled=st.builds(
-        Settled, gtid=st.text(max_size=30), index=st.integers(0, 1 << 62), binlog=st.none() | POSITIONS
+        CheckpointedPosition,
+        gtid=st.text(max_size=30),
+        index=st.integers(0, 1 << 62),
+        binlog=st.none() | POSITIONS,
     ),
-    unsettled=st.none() | st.builds(Unsettled, gtid=st.text(max_size=30), index=st.integers(0, 1 << 62)),
+    unsettled=st.none()
+    | st.builds(UncheckpointedMark, gtid=st.text(max_size=30), index=st.integers(0, 1 << 62)),
     intent=st.text(max_size=50),
     clean_stop=st.none() | st.builds(CleanStop, gtid=st.text(max_size=30)),
 )
@@ -69,7 +73,7 @@ async def test_store_without_a_file_is_a_node_without_data(tmp_path: Path) -> No
 async def test_store_update_is_there_for_the_next_process(tmp_path: Path) -> None:
     store = RecordStore.open(tmp_path / "record")
     await store.update(data=DataState.PRESENT, intent="DDL")
-    await store.update(settled=Settled(gtid="0-7-3", index=9))
+    await store.update(settled=CheckpointedPosition(gtid="0-7-3", index=9))
     assert RecordStore.open(tmp_path / "record").current == store.current
     assert store.current.intent == "DDL"
     assert os.listdir(tmp_path) == ["record"]

@@ -21,14 +21,14 @@ from wolfscale.replication.recovery.decision import (
     decide,
 )
 from wolfscale.replication.recovery.node_record import (
+    CheckpointedPosition,
     CleanStop,
     DataState,
     NodeRecord,
     Placed,
     PrimaryTerm,
-    Settled,
     TailEvidence,
-    Unsettled,
+    UncheckpointedMark,
 )
 
 FILE = "binlog-000007.000001"
@@ -90,15 +90,15 @@ def _log(*non_transactional: int, last: int = 12) -> FakeLog:
     return FakeLog([*old, *(_group(n, transactional=n not in non_transactional) for n in range(4, last + 1))])
 
 
-def _settled(sequence: int, term: int = 7) -> Settled:
-    return Settled(gtid=str(_gtid(sequence, term)), index=sequence * 2, binlog=_end(sequence))
+def _settled(sequence: int, term: int = 7) -> CheckpointedPosition:
+    return CheckpointedPosition(gtid=str(_gtid(sequence, term)), index=sequence * 2, binlog=_end(sequence))
 
 
 PRIMARY = NodeRecord(
     data=DataState.PRESENT, tenure=PrimaryTerm(term=7, binlog=START), recovering=True, settled=_settled(8)
 )
 REPLICA = NodeRecord(
-    data=DataState.PRESENT, recovering=True, settled=Settled(gtid="0-7-8", index=16), tenure=None
+    data=DataState.PRESENT, recovering=True, settled=CheckpointedPosition(gtid="0-7-8", index=16), tenure=None
 )
 
 
@@ -137,7 +137,7 @@ ROWS: dict[str, tuple[Recovery, NodeRecord, FakeLog, Outcome | CloneReason | typ
     ),
     "primary: nothing committed in this term, position of the replica it was": (
         Recovery(last_binlog=BinlogPosition(file="binlog-000006.000002", offset=900), replicated=_gtid(3, 5)),
-        _primary(settled=Settled(gtid="0-5-3", index=6)),
+        _primary(settled=CheckpointedPosition(gtid="0-5-3", index=6)),
         _log(last=3),
         _stands_at(3, 5),
     ),
@@ -177,19 +177,19 @@ ROWS: dict[str, tuple[Recovery, NodeRecord, FakeLog, Outcome | CloneReason | typ
     ),
     "primary: groups of other primaries that are not plain do not matter": (
         _recovered(last=4, replicated=3),
-        _primary(settled=Settled(gtid="0-5-3", index=6)),
+        _primary(settled=CheckpointedPosition(gtid="0-5-3", index=6)),
         FakeLog([*_log(last=4).groups, _group(5, term=9, transactional=False)]),
         _stands_at(4),
     ),
     "replica: gtid_slave_pos": (
-        _recovered(replicated=3), _replica(settled=Settled()), _log(), _stands_at(3, 5),
+        _recovered(replicated=3), _replica(settled=CheckpointedPosition()), _log(), _stands_at(3, 5),
     ),
     "replica: the settled record is later than a copied gtid_slave_pos": (
         _recovered(replicated=3), _replica(), _log(), _stands_at(8),
     ),
     "replica: a group that is not plain was being executed": (
         _recovered(replicated=3),
-        _replica(unsettled=Unsettled(gtid="0-7-9", index=18)),
+        _replica(unsettled=UncheckpointedMark(gtid="0-7-9", index=18)),
         _log(),
         CloneReason.UNSETTLED,
     ),
@@ -206,21 +206,22 @@ ROWS: dict[str, tuple[Recovery, NodeRecord, FakeLog, Outcome | CloneReason | typ
     "primary: as before, and it had not committed anything": (
         # A power cut may have taken some of what it had applied as a replica.
         replace(_recovered(), marker_term=5),
-        _primary(tenure=PrimaryTerm(term=7, binlog=START, start="0-5-3"), settled=Settled()), _log(),
-        CloneReason.UNSETTLED,
+        _primary(tenure=PrimaryTerm(term=7, binlog=START, start="0-5-3"), settled=CheckpointedPosition()),
+        _log(), CloneReason.UNSETTLED,
     ),
     "primary: a power cut took what it had applied as a replica": (
         replace(_recovered(replicated=2), marker_term=5),
-        _primary(tenure=PrimaryTerm(term=7, binlog=START, start="0-5-3"), settled=Settled(gtid="0-5-1", index=2)),
+        _primary(tenure=PrimaryTerm(term=7, binlog=START, start="0-5-3"),
+                 settled=CheckpointedPosition(gtid="0-5-1", index=2)),
         _log(), _stands_at(2, 5),
     ),
     "primary: InnoDB names a copied position, and nothing was committed in this term": (
         Recovery(last_binlog=COPIED, replicated=_gtid(3, 5), marker_term=5),
-        _primary(settled=Settled(gtid="0-5-3", index=6)), _log(), _stands_at(3, 5),
+        _primary(settled=CheckpointedPosition(gtid="0-5-3", index=6)), _log(), _stands_at(3, 5),
     ),
     "primary: as before, the copied position is in a file of the same name": (
         Recovery(last_binlog=_end(4), replicated=_gtid(3, 5), marker_term=5),
-        _primary(settled=Settled(gtid="0-5-3", index=6)), _log(), _stands_at(3, 5),
+        _primary(settled=CheckpointedPosition(gtid="0-5-3", index=6)), _log(), _stands_at(3, 5),
     ),
     "primary: InnoDB names a copied position, and all that was written is settled": (
         Recovery(last_binlog=COPIED, replicated=_gtid(3, 5), marker_term=7),
@@ -232,7 +233,7 @@ ROWS: dict[str, tuple[Recovery, NodeRecord, FakeLog, Outcome | CloneReason | typ
     ),
     "primary: the marker row is an earlier term's, and InnoDB names a position of its own": (
         replace(_recovered(last=5, replicated=3), marker_term=5),
-        _primary(settled=Settled(gtid="0-5-3", index=6), own_names=True), _log(), _stands_at(5),
+        _primary(settled=CheckpointedPosition(gtid="0-5-3", index=6), own_names=True), _log(), _stands_at(5),
     ),
     "replica: the log could not be applied to it, and the copy that it needs failed": (
         _recovered(replicated=3), _replica(differs="error 1032"), _log(), CloneReason.DIVERGED,
@@ -241,7 +242,7 @@ ROWS: dict[str, tuple[Recovery, NodeRecord, FakeLog, Outcome | CloneReason | typ
         _recovered(last=10), _primary(placed=Placed(gtid="0-7-10"), intent="DDL"), _log(), _stands_at(10),
     ),
     "copy of a primary's data, which had never been a replica": (
-        _recovered(), _replica(settled=Settled(gtid="0-7-8")), _log(), _stands_at(8),
+        _recovered(), _replica(settled=CheckpointedPosition(gtid="0-7-8")), _log(), _stands_at(8),
     ),
     "replica: it wrote something by itself": (
         _recovered(replicated=3, own_change="0-2147483649-9"), _replica(), _log(), CloneReason.DIVERGED,
@@ -250,27 +251,29 @@ ROWS: dict[str, tuple[Recovery, NodeRecord, FakeLog, Outcome | CloneReason | typ
         Recovery(boot_group=_gtid(9, 0x80000001)), _replica(), _log(), CloneReason.UNSETTLED,
     ),
     "replica: its position is another primary's": (
-        _recovered(), _replica(settled=Settled(gtid="0-6-8")), _log(), CloneReason.DIVERGED,
+        _recovered(), _replica(settled=CheckpointedPosition(gtid="0-6-8")), _log(), CloneReason.DIVERGED,
     ),
     "replica: its position is before the log's first entry": (
-        _recovered(replicated=3), _replica(settled=Settled()), replace(_log(), first_index=9),
+        _recovered(replicated=3), _replica(settled=CheckpointedPosition()), replace(_log(), first_index=9),
         CloneReason.TOO_FAR_BEHIND,
     ),
     "replica: everything was dropped from the log": (
         _recovered(replicated=3), _replica(), replace(_log(), first_index=40), CloneReason.TOO_FAR_BEHIND,
     ),
     "replica: its position is not committed here yet": (
-        _recovered(), _replica(settled=Settled(gtid="0-7-12")), replace(_log(), complete=False, committed=10),
+        _recovered(), _replica(settled=CheckpointedPosition(gtid="0-7-12")),
+        replace(_log(), complete=False, committed=10),
         LogBehind,
     ),
     "replica: it is ahead of the whole log": (
-        _recovered(), _replica(settled=Settled(gtid="0-7-13")), _log(), CloneReason.DIVERGED,
+        _recovered(), _replica(settled=CheckpointedPosition(gtid="0-7-13")), _log(), CloneReason.DIVERGED,
     ),
     "empty data and a log from its beginning": (
-        Recovery(), _replica(settled=Settled()), _log(), Position(),
+        Recovery(), _replica(settled=CheckpointedPosition()), _log(), Position(),
     ),
     "empty data and a log that begins later": (
-        Recovery(), _replica(settled=Settled()), replace(_log(), first_index=5), CloneReason.TOO_FAR_BEHIND,
+        Recovery(), _replica(settled=CheckpointedPosition()), replace(_log(), first_index=5),
+        CloneReason.TOO_FAR_BEHIND,
     ),
     "clean stop": (
         Recovery(clean_stop=CleanStop(gtid="0-7-10"), replicated=_gtid(3, 5)),

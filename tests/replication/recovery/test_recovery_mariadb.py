@@ -10,7 +10,7 @@ from wolfscale.replication.mariadb.settings import Boot
 from wolfscale.replication.recovery import boot as recovery_module
 from wolfscale.replication.recovery.boot import overwrite_names, stop_in_order
 from wolfscale.replication.recovery.decision import CloneNeeded, CloneReason, LogBehind, Position
-from wolfscale.replication.recovery.node_record import DataState, Settled
+from wolfscale.replication.recovery.node_record import CheckpointedPosition, DataState
 
 pytestmark = pytest.mark.mariadb
 
@@ -31,7 +31,7 @@ async def _ids(node: Node, table: str = "t") -> list[int]:
 
 async def _set_up(primary: Primary) -> None:
     await primary.execute(*SETUP)
-    await primary.settle()
+    await primary.checkpoint()
 
 
 def _reason(outcome: object) -> CloneReason | None:
@@ -101,7 +101,7 @@ async def test_fact_12_recovered_server_is_at_the_last_acknowledged_group_each_t
             assert isinstance(outcome, Position)
             assert outcome.gtid == acknowledged
             assert await _ids(node) == expected
-            await recovery_module.settle_recovery(node.database, node.store, outcome)
+            await recovery_module.checkpoint_recovery(node.database, node.store, outcome)
 
 
 async def _insert_some(primary: Primary, first: int, count: int) -> None:
@@ -121,7 +121,7 @@ async def test_fact_12_acknowledged_xa_prepare_survives_recovery() -> None:
                 "XA END 'transfer'",
                 "XA PREPARE 'transfer'",
             )
-            await primary.settle()
+            await primary.checkpoint()
             settled = node.log.newest()
             recovery = await node.crash()
         outcome = node.decide(recovery)
@@ -266,7 +266,7 @@ async def test_facts_17_and_18_waiting_group_that_is_non_transactional_asks_for_
                     "XA END 'prepared'",
                     "XA PREPARE 'prepared'",
                 )
-                await primary.settle()
+                await primary.checkpoint()
             *before, waiting = WAITING[kind]
             node.log.held = True
             await primary.leave_waiting(waiting, *before)
@@ -309,7 +309,7 @@ async def test_fact_19_waiting_row_change_beside_one_that_is_non_transactional_a
 
 
 @pytest.mark.parametrize("kind", WAITING)
-async def test_fact_20_settled_group_that_is_non_transactional_is_whole_after_a_kill(kind: str) -> None:
+async def test_fact_20_checkpointed_group_that_is_non_transactional_is_whole_after_a_kill(kind: str) -> None:
     async with fresh_node() as node:
         await node.boot()
         async with node.primary(5) as primary:
@@ -323,7 +323,7 @@ async def test_fact_20_settled_group_that_is_non_transactional_is_whole_after_a_
                 )
             await primary.execute(*WAITING[kind])
             last = node.log.newest()
-            await primary.settler.settle_now(last.sequence)
+            await primary.checkpointer.checkpoint_now(last.sequence)
             recovery = await node.crash()
         outcome = node.decide(recovery)
         assert isinstance(outcome, Position), outcome
@@ -379,7 +379,7 @@ async def test_fact_22_statement_of_an_administrator_on_a_replica_is_divergence_
         async with node.primary(5) as primary:
             await _set_up(primary)
             await primary.execute("CREATE TABLE app.volatile (id INT) ENGINE=MEMORY")
-            await primary.settle()
+            await primary.checkpoint()
         await node.boot_after_crash()
         await node.database.query(statement)
         own = await node.database.binlog_position()
@@ -403,7 +403,7 @@ async def test_ddl_marker_alone_asks_for_a_clone_until_it_is_lifted() -> None:
             assert "DDL of a client" in outcome.detail
 
 
-async def test_ddl_marker_is_lifted_by_the_settled_record_that_covers_it() -> None:
+async def test_ddl_marker_is_lifted_by_the_checkpoint_record_that_covers_it() -> None:
     async with fresh_node() as node:
         await node.boot()
         async with node.primary(5) as primary:
@@ -411,7 +411,7 @@ async def test_ddl_marker_is_lifted_by_the_settled_record_that_covers_it() -> No
             await node.ddl_marker.begin("DDL of a client")
             await primary.execute("CREATE TABLE app.fresh (id INT)")
             node.ddl_marker.end()
-            await primary.settle()
+            await primary.checkpoint()
             assert node.store.current.intent == ""
             recovery = await node.crash()
         outcome = node.decide(recovery)
@@ -491,7 +491,7 @@ async def test_position_of_a_log_that_starts_later_is_too_far_behind() -> None:
                 await primary.execute(f"INSERT INTO app.t VALUES ({number})")
             await node.database.kill()
         node.log.first_index = node.log.commit_index
-        await node.store.update(tenure=None, settled=Settled(gtid=str(first)))
+        await node.store.update(tenure=None, settled=CheckpointedPosition(gtid=str(first)))
         node.reopen()
         recovery = await node.recover()
         outcome = node.decide(recovery)

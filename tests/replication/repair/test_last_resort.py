@@ -11,7 +11,7 @@ from wolfscale.replication.members.cluster import Peer
 from wolfscale.replication.members.notice import Doubt, MemberNotice, Salvage
 from wolfscale.replication.members.steps import DatabaseState
 from wolfscale.replication.recovery.decision import CloneNeeded, CloneReason
-from wolfscale.replication.recovery.node_record import NodeRecord, Unsettled
+from wolfscale.replication.recovery.node_record import NodeRecord, UncheckpointedMark
 from wolfscale.replication.repair.last_resort import (
     DataRank,
     LastResort,
@@ -156,6 +156,6 @@ def test_replica_whose_renames_may_be_lost_ranks_below_a_primary_that_is_behind(
         needed = CloneNeeded(reason=CloneReason.UNSETTLED, detail="", position=position)
         return DataRank.of(needed, NodeRecord(**record))
 
-    torn, whole = (Unsettled(gtid="0-1-9", index=9, may_be_torn=each) for each in (True, False))
+    torn, whole = (UncheckpointedMark(gtid="0-1-9", index=9, may_be_torn=each) for each in (True, False))
     assert rank_at(9, unsettled=torn) < rank_at(5, intent="DDL") < rank_at(1, unsettled=whole)
     assert rank_at(9, unsettled=torn).usable

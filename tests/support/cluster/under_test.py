@@ -149,8 +149,10 @@ class ClusterUnderTest(ForkedCluster):
         assert number is not None
         return number
 
-    async def wait_settled(self, number: int, index: int) -> None:
-        """Wait until a node has applied and settled the log up to an index; a crash then needs no clone."""
+    async def wait_checkpointed(self, number: int, index: int) -> None:
+        """Wait until a node has applied and checkpointed the log up to an index; a crash then
+        needs no clone.
+        """
         await self.wait_for(
             lambda found: (status := found[number]) is not None and status.applied.settled_index >= index,
             f"node-{number} to settle its data up to index {index}",

@@ -12,13 +12,13 @@ from tests.support.replication.servers import contents_of
 from tests.support.single_server import Node, Primary, fresh_node
 from wolfscale.replication.feed.feed import Feed
 from wolfscale.replication.mariadb.server.process import Account
+from wolfscale.replication.recovery.checkpointer import Checkpointer, replica_position
 from wolfscale.replication.recovery.clone import CloneState, receive_clone
 from wolfscale.replication.recovery.clone_donor import Donor
 from wolfscale.replication.recovery.clone_files import CLONE_DIRECTORY
 from wolfscale.replication.recovery.clone_frames import Request
 from wolfscale.replication.recovery.decision import Position
 from wolfscale.replication.recovery.node_record import DataState
-from wolfscale.replication.recovery.settler import Settler, replica_position
 from wolfscale.replication.server_errors import CloneFailed
 
 TERM = 5
@@ -54,13 +54,13 @@ def socket_stream(end: socket.socket) -> trio.SocketStream:
 async def replicating(node: Node) -> AsyncIterator[None]:
     """Let a recovered server apply the log."""
     reader = replica_position(node.database, node.log.find_sequence)
-    settler = Settler(node.database, node.store, node.ddl_marker, reader)
+    checkpointer = Checkpointer(node.database, node.store, node.ddl_marker, reader)
     feed = Feed(
         node.log,
         user="feed",
         password="secret",
-        before_non_transactional=settler.before_non_transactional,
-        after_non_transactional=settler.after_non_transactional,
+        before_non_transactional=checkpointer.before_non_transactional,
+        after_non_transactional=checkpointer.after_non_transactional,
     )
     async with node.database.applier.running(), trio.open_nursery() as nursery:
         nursery.start_soon(feed.run)

@@ -28,7 +28,7 @@ def client_groups(log: ReplicatedLog, *, after: int = 0) -> list[LoggedGroup]:
     return [group for group in groups if group.gtid.sequence > after and not is_own(group)]
 
 
-async def until_settled(log, records, sequence=None, *, what=None, seconds=PATIENCE) -> None:
+async def until_checkpointed(log, records, sequence=None, *, what=None, seconds=PATIENCE) -> None:
     """Wait until servers have applied a group so that it survives a power cut, and are in no doubt.
 
     Args:

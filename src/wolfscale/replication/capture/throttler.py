@@ -24,7 +24,7 @@ MAX_RATE = float(4 << 20)
 NEW_JOB_SECONDS = 10.0
 """A low rate counts for this long, since a follower that has caught up with a waiting job forgets it."""
 MAX_GROUPS, MAX_NAMED = 1 << 16, 512
-MAX_UNSETTLED = 50
+MAX_UNCHECKPOINTED = 50
 """The follower may lag by this many non-transactional groups, which it applies serially and with syncs."""
 MAX_DDL_WAIT_SECONDS = 3.0
 """`ThrottledSessions.ddl` delays no statement longer than this, because a follower may apply one that takes
@@ -70,7 +70,7 @@ class Throttler:
         self._window = self._reach = math.inf
         """Within the limit, the follower applies this much work, and gets this far in the history."""
         self._long_ddl = 0
-        self._unsettled: deque[int] = deque(maxlen=MAX_UNSETTLED)
+        self._uncheckpointed: deque[int] = deque(maxlen=MAX_UNCHECKPOINTED)
         self._slow_until = self._paused_until = -math.inf
         self._behind_since = math.inf
 
@@ -95,7 +95,7 @@ class Throttler:
 
         A member under repair must reach the leader's position, and gains no ground at a follower's speed.
         """
-        self._unsettled.append(index)
+        self._uncheckpointed.append(index)
         if delays_repair:
             paused_until = max(self._paused_until, now) + REPAIR_PAUSE_SECONDS
             self._paused_until = min(paused_until, now + MAX_DDL_WAIT_SECONDS)
@@ -139,7 +139,7 @@ class Throttler:
                 or (follower.catch_up_seconds or 0.0) > self.limit_seconds
             )
         self._behind_since = min(self._behind_since, now) if is_behind else math.inf
-        oldest = self._unsettled[0] if len(self._unsettled) == MAX_UNSETTLED else 0
+        oldest = self._uncheckpointed[0] if len(self._uncheckpointed) == MAX_UNCHECKPOINTED else 0
         throttled = ThrottledSessions(
             writers=tuple(group.sequence for group in named),
             responses=tuple(group.sequence for group in named if group.start > self._reach),

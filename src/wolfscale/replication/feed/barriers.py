@@ -19,8 +19,8 @@ log = logs.logger("wolfscale.replication.served_groups")
 RETRY_SECONDS = 1.0
 
 
-class Settler(Protocol):
-    """A settler gets a non-transactional group's GTID and log index; see `recovery.settler`."""
+class Checkpointer(Protocol):
+    """A checkpointer gets a non-transactional group's GTID and log index; see `recovery.checkpointer`."""
 
     async def before_non_transactional(self, gtid: Gtid, index: int) -> None:
         """Return when the group may be sent."""
@@ -30,17 +30,19 @@ class Settler(Protocol):
 
 
 class FeedBarriers:
-    """Feed barriers pass the feed's non-transactional groups to the settler of the server's current role."""
+    """Feed barriers pass the feed's non-transactional groups to the checkpointer of the server's current
+    role.
+    """
 
     def __init__(self, data_directory: Path) -> None:
         self._data_directory = data_directory
-        self._settler: Settler | None = None
+        self._checkpointer: Checkpointer | None = None
         self._ddl_held = True
         self._changes = Changes()
 
-    def settle_by(self, settler: Settler | None) -> None:
-        """Use the settler of the server's new role; with None, the barriers wait until there is one."""
-        self._settler = settler
+    def checkpoint_by(self, checkpointer: Checkpointer | None) -> None:
+        """Use the checkpointer of the server's new role; with None, the barriers wait until there is one."""
+        self._checkpointer = checkpointer
         self._changes.notify()
 
     def hold_ddl(self) -> None:
@@ -65,24 +67,24 @@ class FeedBarriers:
         """
         await self._changes.wait_until(lambda: not self._ddl_held)
         try:
-            await self._until_written(lambda settler: settler.before_non_transactional(gtid, index))
+            await self._until_written(lambda checkpointer: checkpointer.before_non_transactional(gtid, index))
         except (ServerError, ConnectionLost) as error:
             raise ReplicaGone(str(error)) from error
 
     async def after_non_transactional(self, gtid: Gtid, index: int) -> None:
-        """Wait until a non-transactional group that the feed has served is applied and settled."""
+        """Wait until a non-transactional group that the feed has served is applied and checkpointed."""
         try:
-            await self._until_written(lambda settler: settler.after_non_transactional(gtid, index))
+            await self._until_written(lambda checkpointer: checkpointer.after_non_transactional(gtid, index))
         except (ServerError, ConnectionLost, WritebackLost):
             # The server is gone or about to go, and so is its connection to the feed; nothing more may be
-            # sent on it. The settler's next round also detects any writes that the disk lost.
+            # sent on it. The checkpointer's next round also detects any writes that the disk lost.
             await trio.sleep_forever()
 
-    async def _until_written(self, write: Callable[[Settler], Awaitable[None]]) -> None:
+    async def _until_written(self, write: Callable[[Checkpointer], Awaitable[None]]) -> None:
         reported = False
         while True:
             try:
-                await write(await self._current_settler())
+                await write(await self._current_checkpointer())
                 return
             except OSError as error:
                 if not reported:
@@ -91,8 +93,8 @@ class FeedBarriers:
                     reported = True
             await trio.sleep(RETRY_SECONDS)
 
-    async def _current_settler(self) -> Settler:
-        await self._changes.wait_until(lambda: self._settler is not None)
-        settler = self._settler
-        assert settler is not None
-        return settler
+    async def _current_checkpointer(self) -> Checkpointer:
+        await self._changes.wait_until(lambda: self._checkpointer is not None)
+        checkpointer = self._checkpointer
+        assert checkpointer is not None
+        return checkpointer

@@ -77,7 +77,7 @@ class Gate:
     """A gate lets non-transactional groups through one batch at a time, across all connections of a feed.
 
     Attributes:
-        pending: the GTID and log index of the last group that passed and is not known to be settled.
+        pending: the GTID and log index of the last group that passed and is not known to be checkpointed.
         preparation: prepares the replica's tables for the groups that have passed.
         applier: the replica's applier, if it may apply in parallel. Worker threads are never given a
             non-transactional group.
@@ -111,7 +111,7 @@ class Gate:
 
     @property
     def in_use(self) -> bool:
-        """Return whether a non-transactional group is about to be sent or is not yet settled.
+        """Return whether a non-transactional group is about to be sent or is not yet checkpointed.
 
         No worker threads may start in that time.
         """
@@ -141,7 +141,9 @@ class Gate:
             self._entering = False
 
     async def leave(self) -> None:
-        """Wait until the pending group is applied and settled; on cancellation the group stays pending."""
+        """Wait until the pending group is applied and checkpointed; on cancellation the group
+        stays pending.
+        """
         if self.pending is None:
             return
         pending = self.pending
@@ -258,7 +260,7 @@ class FeedDump:
                 if until.is_reached:
                     await self._stop_replica_after(groups)
                     return
-            # Check before sending, so that groups committed while a batch is settled form the next one,
+            # Check before sending, so that groups committed while a batch is checkpointed form the next one,
             # and their rows share one sync.
             is_behind = self._reader.has_more
             if groups:

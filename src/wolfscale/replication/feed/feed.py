@@ -5,8 +5,8 @@ groups, from the position that the replica requests. A new connection replaces t
 has abandoned by then.
 
 A non-transactional group is served separately: its mark is made durable first, and nothing follows the group
-until it is applied and settled. Non-transactional groups that are already committed share one mark, together
-with the transactions between them.
+until it is applied and checkpointed. Non-transactional groups that are already committed share one mark,
+together with the transactions between them.
 """
 
 import socket
@@ -79,7 +79,7 @@ class Feed:
             port: the TCP port to listen on; 0 for any free port.
             before_non_transactional: awaited before a non-transactional group is sent.
             after_non_transactional: awaited after such a group is sent; returns when the group is applied and
-                settled. It is called again for the same group after a cancellation, or if an earlier
+                checkpointed. It is called again for the same group after a cancellation, or if an earlier
                 connection sent the group.
             applies: returns whether the replica may be sent groups that a given MariaDB version wrote.
         """

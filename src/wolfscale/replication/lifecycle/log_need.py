@@ -28,6 +28,7 @@ class LogNeed:
         awaits_clone = condition.state is DatabaseState.CLONE_NEEDED and condition.doubt is None
         if not (awaits_clone or self._recoveries > STARTS_BEFORE_CLONE) or context.concerns.undecided:
             return False
-        # With only the end of its term in the log, a former primary's recovery could overlook unsettled DDL.
+        # With only the end of its term in the log, a former primary's recovery could overlook uncheckpointed
+        # DDL.
         primary_term = context.records.current.tenure
         return primary_term is None or context.cluster.log.term_at(index) > primary_term.term

@@ -36,13 +36,13 @@ from wolfscale.replication.members.cluster import Peer, all_accept_compressed
 from wolfscale.replication.members.notice import MemberFacts
 from wolfscale.replication.members.ranking import ranked
 from wolfscale.replication.recovery.boot import end_primary_term
+from wolfscale.replication.recovery.checkpointer import Checkpointer, primary_position
 from wolfscale.replication.recovery.decision import Position
-from wolfscale.replication.recovery.node_record import Settled
-from wolfscale.replication.recovery.settler import Settler, primary_position
+from wolfscale.replication.recovery.node_record import CheckpointedPosition
 from wolfscale.tasks.changes import Changes
 
 BURST_SECONDS = 0.25
-"""A burst of non-transactional groups is settled at most this often; groups in between share a round."""
+"""A burst of non-transactional groups is checkpointed at most this often; groups in between share a round."""
 POLL_SECONDS = 0.25
 PACE_SECONDS = 0.1
 
@@ -98,7 +98,7 @@ class PrimaryRole:
 
     Attributes:
         term: the term in which the server is primary.
-        settler: makes the acknowledged groups durable.
+        checkpointer: makes the acknowledged groups durable.
     """
 
     def __init__(
@@ -107,7 +107,7 @@ class PrimaryRole:
         commits = EngineCommits(context.database, context.cluster.log)
         self._announced = AnnouncedCommits(context.cluster, context.database, commits)
         reader = primary_position(commits, self._acknowledged)
-        self.settler = Settler(context.database, context.records, context.ddl_marker, reader)
+        self.checkpointer = Checkpointer(context.database, context.records, context.ddl_marker, reader)
         self._context = context
         self._sequence_marks = SequenceMarks(context.database, context.marked_sessions)
         self._enabled_events = EnabledEvents(context.database.events)
@@ -117,9 +117,9 @@ class PrimaryRole:
         self._flow_control: FlowControl | None = None
         self._progress: Progress | None = None
         self._newest_start: Gtid | None = None
-        """This START ALTER has changed nothing, so it need not be settled at once."""
-        self._settled_sequence = 0
-        self._settled_at = float("-inf")
+        """This START ALTER has changed nothing, so it need not be checkpointed at once."""
+        self._checkpointed_sequence = 0
+        self._checkpointed_at = float("-inf")
 
     async def promote(self, nursery: trio.Nursery) -> None:
         """Promote the caught-up replica to primary, and start the primary's tasks in the nursery.
@@ -163,7 +163,7 @@ class PrimaryRole:
             start_capture=start_capture,
         )
         nursery.start_soon(self._announced.run, capture)
-        nursery.start_soon(self.settler.run)
+        nursery.start_soon(self.checkpointer.run)
         self._progress = Progress(
             context.database,
             capture,
@@ -266,12 +266,12 @@ class PrimaryRole:
         if written is not None and written != position.gtid:
             raise Diverged(written, f"it was written after the primary had been drained at {position.gtid}")
 
-    def _acknowledged(self) -> Settled | None:
+    def _acknowledged(self) -> CheckpointedPosition | None:
         group = self._capture.acknowledged_group if self._capture else None
         if group is None:
             return None
         end = BinlogPosition(file=group.file, offset=group.end_position)
-        return Settled(gtid=str(group.gtid), index=group.index, binlog=end)
+        return CheckpointedPosition(gtid=str(group.gtid), index=group.index, binlog=end)
 
     def _on_non_transactional(self, group: CapturedGroup) -> None:
         self._announced.note_non_transactional(group)
@@ -292,16 +292,16 @@ class PrimaryRole:
             self._sequence_marks.note_ddl(group.statement.sql)
 
     async def _after_non_transactional(self, gtid: Gtid) -> None:
-        """Settle a non-transactional group, and record the enabled events, which DDL may have changed.
+        """Checkpoint a non-transactional group, and record the enabled events, which DDL may have changed.
 
-        Settling takes as long as the statement itself and keeps the disk busy, so a burst of DDL, as from a
-        schema file, shares one round.
+        Checkpointing takes as long as the statement itself and keeps the disk busy, so a burst of DDL, as
+        from a schema file, shares one round.
         """
-        if gtid.sequence <= self._settled_sequence or gtid == self._newest_start:
+        if gtid.sequence <= self._checkpointed_sequence or gtid == self._newest_start:
             return
-        await trio.sleep_until(self._settled_at + BURST_SECONDS)
+        await trio.sleep_until(self._checkpointed_at + BURST_SECONDS)
         assert self._capture is not None
         newest = self._capture.acknowledged or gtid
-        await self.settler.settle_now(newest.sequence)
+        await self.checkpointer.checkpoint_now(newest.sequence)
         await self._enabled_events.record()
-        self._settled_sequence, self._settled_at = newest.sequence, trio.current_time()
+        self._checkpointed_sequence, self._checkpointed_at = newest.sequence, trio.current_time()

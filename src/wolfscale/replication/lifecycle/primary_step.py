@@ -98,7 +98,7 @@ class PrimaryStep:
                 nursery.cancel_scope.cancel()
         finally:
             condition.writable_term, condition.ending = 0, False
-            context.barriers.settle_by(None)
+            context.barriers.checkpoint_by(None)
             context.marked_sessions.forget_all()
             condition.changes.notify()
         if drained is not None:
@@ -130,7 +130,7 @@ class PrimaryStep:
                 watching.cancel_scope.cancel()
         await self._settings.apply()
         await self._before_writable()
-        context.barriers.settle_by(role.settler)
+        context.barriers.checkpoint_by(role.checkpointer)
         condition.writable_term = role.term
         condition.become(DatabaseState.PRIMARY)
         seconds = round(trio.current_time() - started, 3)

@@ -12,7 +12,7 @@ from wolfscale.replication.lifecycle.context import DatabaseContext
 from wolfscale.replication.lifecycle.replica import Replica
 from wolfscale.replication.lifecycle.replica_health import watch_process, watch_responses
 from wolfscale.replication.members.steps import DatabaseState
-from wolfscale.replication.recovery.boot import create_data, recover, settle_recovery
+from wolfscale.replication.recovery.boot import checkpoint_recovery, create_data, recover
 from wolfscale.replication.recovery.decision import CloneNeeded, LogBehind, Position, Recovery, decide
 from wolfscale.replication.recovery.doubt import may_be_repaired
 from wolfscale.replication.recovery.log_evidence import CommittedLog
@@ -73,7 +73,7 @@ class RecoveryStep:
                 await database.kill()
             condition.need_clone(outcome)
             return
-        await settle_recovery(database, records, outcome)
+        await checkpoint_recovery(database, records, outcome)
         await upgrade_tables(database)
         await context.emptied_tables.find()
         condition.failed_starts = condition.failed_recoveries = 0

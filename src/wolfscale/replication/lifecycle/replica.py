@@ -22,7 +22,7 @@ from wolfscale.replication.mariadb.settings import RESERVED_SERVER_ID
 from wolfscale.replication.members.candidates import newest_lineage
 from wolfscale.replication.members.notice import Soundness
 from wolfscale.replication.members.steps import DatabaseState
-from wolfscale.replication.recovery.settler import Settler, replica_position
+from wolfscale.replication.recovery.checkpointer import Checkpointer, replica_position
 from wolfscale.tasks.changes import Changes
 from wolfscale.tasks.timers import sleep_aligned
 
@@ -91,13 +91,13 @@ class Replica:
         context, condition = self._context, self._condition
         assert condition.tracker is not None, "`start` comes first"
         role = ReplicaRole(context, condition, condition.tracker, self._follower)
-        context.barriers.settle_by(role.settler)
+        context.barriers.checkpoint_by(role.checkpointer)
         condition.changes.notify()
         try:
             async with role.running(self.applied_changes, self.alters, watch=watch, parallel=parallel):
                 yield role.tracker
         finally:
-            context.barriers.settle_by(None)
+            context.barriers.checkpoint_by(None)
 
 
 class ReplicaRole:
@@ -105,7 +105,7 @@ class ReplicaRole:
 
     Attributes:
         tracker: follows the applied position.
-        settler: makes the applied groups durable.
+        checkpointer: makes the applied groups durable.
     """
 
     def __init__(
@@ -118,7 +118,7 @@ class ReplicaRole:
         cluster, database = context.cluster, context.database
         self.tracker = tracker
         reader = replica_position(database, cluster.log.find_sequence)
-        self.settler = Settler(
+        self.checkpointer = Checkpointer(
             database, context.records, context.ddl_marker, reader, partial(statement_at, cluster.log)
         )
         self._cluster = cluster
@@ -150,7 +150,7 @@ class ReplicaRole:
             self._follower.running(self.tracker, watch=watch, parallel=parallel),
             trio.open_nursery() as nursery,
         ):
-            nursery.start_soon(self.settler.run)
+            nursery.start_soon(self.checkpointer.run)
             nursery.start_soon(self._forward, applied)
             self._side_tasks.start(
                 nursery, "search for blocking locks", self._watch_locks, raises=(WolfScaleError, OSError)

@@ -47,13 +47,13 @@ from wolfscale.replication.recovery.clone_files import CLONE_DIRECTORY, discard,
 from wolfscale.replication.recovery.decision import Position, Recovery
 from wolfscale.replication.recovery.interrupted_ddl import correct_ddl_log, interrupted_statements
 from wolfscale.replication.recovery.node_record import (
+    CheckpointedPosition,
     CleanStop,
     DataState,
     NodeRecord,
     Placed,
     PrimaryTerm,
     RecordStore,
-    Settled,
     TailEvidence,
 )
 from wolfscale.replication.recovery.old_binlog import scan_tail
@@ -93,7 +93,8 @@ async def recover(database: Database, store: RecordStore, *, number: int = 0) ->
     """Kill any running server, bring its data to a consistent state, and boot it as a replica.
 
     Afterwards the server runs read-only with its replica threads stopped, unless the result's `data` shows
-    that there is no data. `decide` then finds the server's position, and `settle_recovery` makes it durable.
+    that there is no data. `decide` then finds the server's position, and `checkpoint_recovery` makes it
+    durable.
 
     Args:
         database: the node's server.
@@ -123,7 +124,7 @@ async def _boot_after_clean_stop(
     database: Database, store: RecordStore, clean_stop: CleanStop, number: int
 ) -> Recovery:
     await trio.to_thread.run_sync(delete_files, database.data_directory, REPLICATION_FILES + BINLOG_FILES)
-    # A kill from here on leads to a recovery; the settled record has the same position as `clean_stop`.
+    # A kill from here on leads to a recovery; the checkpoint record has the same position as `clean_stop`.
     await store.update(clean_stop=None)
     await _boot(database, number)
     return Recovery(clean_stop=clean_stop, replicated=await database.position())
@@ -208,7 +209,7 @@ async def _boot(database: Database, number: int) -> None:
     await database.start(Boot(server_id=RESERVED_SERVER_ID + number))
 
 
-async def settle_recovery(database: Database, store: RecordStore, position: Position) -> None:
+async def checkpoint_recovery(database: Database, store: RecordStore, position: Position) -> None:
     """Durably set a recovered server to the decided position, and discard the recovery's evidence.
 
     If the node is killed meanwhile, the next recovery finds the same position.
@@ -229,7 +230,7 @@ async def settle_recovery(database: Database, store: RecordStore, position: Posi
         unsettled=None,
         intent="",
         intent_scope=None,
-        settled=Settled(gtid=str(position.gtid) if position.gtid else "", index=position.index),
+        settled=CheckpointedPosition(gtid=str(position.gtid) if position.gtid else "", index=position.index),
         placed=None,
         own_names=True,
     )
@@ -324,7 +325,7 @@ async def end_primary_term(database: Database, store: RecordStore, position: Pos
         ServerError, ConnectionLost: the server refused or is gone.
         OSError: the disk failed.
     """
-    await settle_recovery(database, store, position)
+    await checkpoint_recovery(database, store, position)
 
 
 async def stop_in_order(database: Database, store: RecordStore, position: Position) -> bool:
@@ -348,7 +349,7 @@ async def stop_in_order(database: Database, store: RecordStore, position: Positi
     gtid = str(position.gtid) if position.gtid else ""
     await store.update(
         clean_stop=CleanStop(gtid=gtid, index=position.index),
-        settled=Settled(gtid=gtid, index=position.index),
+        settled=CheckpointedPosition(gtid=gtid, index=position.index),
         tenure=None,
         last_binlog=None,
         recovering=False,
@@ -394,9 +395,9 @@ async def put_in_place(database: Database, store: RecordStore) -> None:
     await store.update(**fresh_data(swap.settled) | {"concerns": donors})
 
 
-def fresh_data(settled: Settled | None = None) -> dict[str, object]:
+def fresh_data(checkpointed: CheckpointedPosition | None = None) -> dict[str, object]:
     """Return the node record's fields for data that was just created or cloned and has no history."""
-    empty = NodeRecord(data=DataState.PRESENT, settled=settled or Settled())
+    empty = NodeRecord(data=DataState.PRESENT, settled=checkpointed or CheckpointedPosition())
     return {name: getattr(empty, name) for name in NodeRecord.__struct_fields__}
 
 

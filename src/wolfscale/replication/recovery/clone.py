@@ -33,7 +33,7 @@ from wolfscale.replication.recovery.clone_files import (
 from wolfscale.replication.recovery.clone_frames import End, Frame, Header, Role, decode
 from wolfscale.replication.recovery.clone_inbox import Inbox, Reconnect
 from wolfscale.replication.recovery.clone_space import RESERVE_BYTES, require_room
-from wolfscale.replication.recovery.node_record import DataState, RecordStore, Settled, Swap
+from wolfscale.replication.recovery.node_record import CheckpointedPosition, DataState, RecordStore, Swap
 from wolfscale.replication.recovery.system_tables import mark_tables
 from wolfscale.replication.server_errors import CloneFailed
 
@@ -105,14 +105,16 @@ async def receive_clone(
             header = await _receive_archive(inbox, unpack, target, state)
             state.phase = Phase.PREPARING
             await prepare_copy(backup, target)
-            settled = None
+            checkpointed = None
             if header.role is Role.PRIMARY:
                 gtid = await trio.to_thread.run_sync(position_in_backup, target)
-                settled = Settled(gtid=gtid)
+                checkpointed = CheckpointedPosition(gtid=gtid)
             await trio.to_thread.run_sync(mark_tables, target, header.server_version)
             await trio.to_thread.run_sync(lambda: finish(target, database.server.owner))
             state.phase = Phase.SWAPPING
-            await store.update(data=DataState.UNFINISHED, swap=Swap(settled=settled or Settled()))
+            await store.update(
+                data=DataState.UNFINISHED, swap=Swap(settled=checkpointed or CheckpointedPosition())
+            )
             await put_in_place(database, store)
         except (OSError, trio.BrokenResourceError, trio.ClosedResourceError) as error:
             raise CloneFailed(f"the clone of the donor's data failed: {error}") from error
@@ -120,7 +122,9 @@ async def receive_clone(
             if store.current.swap is None:
                 with trio.CancelScope(shield=True):
                     await trio.to_thread.run_sync(discard, target)
-        log.debug("replaced the data", donor_role=header.role, position=settled.gtid if settled else None)
+        log.debug(
+            "replaced the data", donor_role=header.role, position=checkpointed.gtid if checkpointed else None
+        )
 
 
 async def _receive_archive(inbox: Inbox, unpack: Path, target: Path, state: CloneState) -> Header:

@@ -97,15 +97,15 @@ class Recovery:
         data: the state of the data directory.
         last_binlog: InnoDB's "last binlog file ... position ..."; None when no boot has printed it.
         replicated: the data's `gtid_slave_pos`, which is exact for everything that was replicated.
-        tail: the contents of the server's own binlog after the settled position; a torn or lost binlog shows
-            fewer groups than there were.
+        tail: the contents of the server's own binlog after the checkpointed position; a torn or lost binlog
+            shows fewer groups than there were.
         boot_group: a group that the server wrote by itself while it booted.
         clean_stop: the position at which the server was shut down cleanly, if it was.
         marker_term: the term in the heartbeat row, which is the first row that a primary commits; None if the
             row was not read.
         own_primary_term: true if the server was primary under this same node process, so that there has been
             no power cut since.
-        traces: what the files of a former primary show to have changed after the settled position.
+        traces: what the files of a former primary show to have changed after the checkpointed position.
         prepared_xa: true if the server has a prepared XA transaction.
     """
 
@@ -297,7 +297,7 @@ def _had_position(record: NodeRecord) -> bool:
     """Return whether the node record shows that `gtid_slave_pos` should not be empty.
 
     MariaDB sets the position by emptying its table and filling it again, so a crash in between leaves none.
-    The settled position may then be older than the data.
+    The checkpointed position may then be older than the data.
     """
     if record.tenure is not None:
         return bool(record.tenure.start)
@@ -315,11 +315,11 @@ def _engine_position(
     primary_term, last = record.tenure, recovery.last_binlog
     if primary_term is None:
         return None
-    settled = record.settled
-    settled_here = settled.binlog is not None and _term(settled.gtid) == primary_term.term
+    checkpointed = record.settled
+    checkpointed_here = checkpointed.binlog is not None and _term(checkpointed.gtid) == primary_term.term
     # A later file name than this primary could have written came with a clone of another server.
     unreported = last is None or order(last.file)[0] > order(primary_term.binlog.file)[0]
-    unmarked = recovery.marker_term not in {None, primary_term.term} and not settled_here
+    unmarked = recovery.marker_term not in {None, primary_term.term} and not checkpointed_here
     if unmarked and (unreported or not record.own_names):
         return None  # the primary committed nothing in this term, not even the heartbeat row
     if last is None or unreported:
@@ -333,15 +333,15 @@ def _engine_position(
             )
         return None
     if _key(last) <= _key(primary_term.binlog):
-        if settled_here:
+        if checkpointed_here:
             return _contradiction(last, record)
         return None  # the primary committed nothing in this term, not even the heartbeat row
     for group in groups:
         if group.end == last:
             return group.gtid
-    if settled_here and settled.binlog is not None and _key(last) <= _key(settled.binlog):
+    if checkpointed_here and checkpointed.binlog is not None and _key(last) <= _key(checkpointed.binlog):
         # Non-transactional groups do not advance InnoDB's position, so it may be behind the record.
-        transactional = log.last_transactional(primary_term.term, settled.index)
+        transactional = log.last_transactional(primary_term.term, checkpointed.index)
         if transactional is not None and _key(transactional.end) > _key(last):
             return _contradiction(last, record)
         return None
@@ -380,7 +380,7 @@ def _locate(gtid: Gtid | None, log: LogEvidence) -> Outcome:
     if not log.complete and (newest is None or newest < gtid.sequence):
         known = f"is confirmed up to sequence {newest}" if newest is not None else "is not confirmed yet"
         # A node forgets the commit index when it stops. But a replica is only given what is committed, and
-        # only that is settled.
+        # only that is checkpointed.
         return LogBehind(detail=f"the data is at {gtid}, and the log here {known}", committed=gtid)
     if log.first_index > 1 and (oldest is None or gtid.sequence < oldest):
         return CloneNeeded(

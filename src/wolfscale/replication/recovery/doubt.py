@@ -24,14 +24,16 @@ def may_be_repaired(needed: CloneNeeded, recovery: Recovery, record: NodeRecord,
     )
 
 
-def unsettled_range(record: NodeRecord, log: ReplicatedLog) -> tuple[int, int]:
-    """Return the GTID sequence numbers of the settled group, and of the last one that may be half done."""
-    settled = parse_gtid(record.settled.gtid).sequence if record.settled.gtid else 0
+def uncheckpointed_range(record: NodeRecord, log: ReplicatedLog) -> tuple[int, int]:
+    """Return the GTID sequence numbers of the checkpointed group, and of the last one that may be
+    half done.
+    """
+    checkpointed = parse_gtid(record.settled.gtid).sequence if record.settled.gtid else 0
     until = parse_gtid(record.unsettled.gtid).sequence if record.unsettled is not None else 0
     if record.tenure is not None:
         own = CommittedLog(log, complete=True).groups_of_term(record.tenure.term, record.settled.index)
         until = max([until, *(group.gtid.sequence for group in own)])
-    return settled, until
+    return checkpointed, until
 
 
 async def scope_of(
@@ -47,7 +49,7 @@ async def scope_of(
     """
     groups: list[GroupTables] = []
     try:
-        await visit_groups(log, *unsettled_range(record, log), groups.append)
+        await visit_groups(log, *uncheckpointed_range(record, log), groups.append)
     except GroupsDropped:
         return None
     if any(group.is_xa for group in groups):

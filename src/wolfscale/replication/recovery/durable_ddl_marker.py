@@ -18,7 +18,7 @@ from wolfscale.replication.recovery.scope import Scope
 
 @dataclass(eq=False, slots=True, kw_only=True)
 class MarkedStatement:
-    """The marker covers such a statement until the statement is settled.
+    """The marker covers such a statement until the statement is checkpointed.
 
     Attributes:
         session: the connection id of the statement's session.
@@ -36,8 +36,8 @@ class MarkedStatement:
 class DurableDdlMarker:
     """This class tracks running non-transactional statements, and keeps the DDL marker on disk for them.
 
-    The mark is set before the first statement and stays until the last is settled. Any number of tasks of one
-    event loop may use the class.
+    The mark is set before the first statement and stays until the last is checkpointed. Any number of tasks
+    of one event loop may use the class.
     """
 
     def __init__(self, store: RecordStore) -> None:
@@ -82,7 +82,7 @@ class DurableDdlMarker:
     def end(self, session: int = 0) -> None:
         """Record that a statement has ended: its response has arrived, or its session has left the server.
 
-        The mark stays until a settled position covers the statement.
+        The mark stays until a checkpointed position covers the statement.
         """
         for statement in self._statements:
             if statement.running and statement.session == session:
@@ -95,14 +95,14 @@ class DurableDdlMarker:
         return ended if ended or (self._store.current.intent and not self._statements) else None
 
     async def lift(self, ticket: Sequence[MarkedStatement]) -> None:
-        """Take statements out of the DDL marker, and clear it if none is left; they must be settled.
+        """Take statements out of the DDL marker, and clear it if none is left; they must be checkpointed.
 
         Raises:
             OSError: the node record cannot be written.
         """
         async with self._lock:
-            settled = set(ticket)
-            self._statements = [statement for statement in self._statements if statement not in settled]
+            checkpointed = set(ticket)
+            self._statements = [statement for statement in self._statements if statement not in checkpointed]
             if self._statements:
                 await self._write("DDL or another non-transactional statement")
             else:

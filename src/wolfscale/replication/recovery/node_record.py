@@ -1,9 +1,9 @@
 """The node record is a small file that keeps what a node knows of its database across crashes.
 
-Recovery relies on the record, since the server's own binlog cannot be trusted. The record holds the settled
-position (the node's checkpoint), whether the server was primary, and whether a non-transactional statement
-may have been running. The file is replaced as a whole, and each change is on disk (file and directory) before
-`RecordStore.update` returns.
+Recovery relies on the record, since the server's own binlog cannot be trusted. The record holds the node's
+checkpoint, whether the server was primary, and whether a non-transactional statement may have been running.
+The file is replaced as a whole, and each change is on disk (file and directory) before `RecordStore.update`
+returns.
 """
 
 import zlib
@@ -36,11 +36,11 @@ class DataState(StrEnum):
     PRESENT = "present"
 
 
-class Settled(msgspec.Struct, frozen=True, kw_only=True):
-    """The settled position is a checkpoint: every group up to it, of any kind, is complete on disk.
+class CheckpointedPosition(msgspec.Struct, frozen=True, kw_only=True):
+    """This position is a checkpoint: every group up to it, of any kind, is complete on disk.
 
     Attributes:
-        gtid: the last settled group's GTID, such as "0-7-100"; empty before the first group.
+        gtid: the last checkpointed group's GTID, such as "0-7-100"; empty before the first group.
         index: the log index of that group's last fragment; 0 if unknown.
         binlog: the group's end in the primary's own binlog; None on a replica.
     """
@@ -86,12 +86,13 @@ class Swap(msgspec.Struct, frozen=True, kw_only=True):
         emptied: true once the old data is gone and the clone is being moved in.
     """
 
-    settled: Settled
+    settled: CheckpointedPosition
     emptied: bool = False
 
 
-class Unsettled(msgspec.Struct, frozen=True, kw_only=True):
-    """A non-transactional group is being served to this replica, and may be half done until it is settled.
+class UncheckpointedMark(msgspec.Struct, frozen=True, kw_only=True):
+    """A non-transactional group is being served to this replica, and may be half done until it is
+    checkpointed.
 
     Attributes:
         gtid: the group's GTID; that of the last, if several groups of rows share the mark.
@@ -135,7 +136,7 @@ class Resumption(msgspec.Struct, frozen=True, kw_only=True):
         ran: the later groups that the data has.
         again: the groups that must be applied, although the data may have them wholly or in part.
         uncertain: the tables for which that may not be exact.
-        redefined: the tables that the unsettled statements name.
+        redefined: the tables that the uncheckpointed statements name.
     """
 
     through: int = 0
@@ -176,7 +177,8 @@ class Repairing(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class TailEvidence(msgspec.Struct, frozen=True, kw_only=True):
-    """The tail evidence is what the server's own binlog held after the settled position, before deletion.
+    """The tail evidence is what the server's own binlog held after the checkpointed position, before
+    deletion.
 
     Attributes:
         groups: the number of groups.
@@ -187,7 +189,7 @@ class TailEvidence(msgspec.Struct, frozen=True, kw_only=True):
             scanned the binlog.
         scope: what the statements among the groups may have changed.
         has_xa: true if a group prepares or ends an XA transaction.
-        has_ddl: true if the server's own DDL log was written after the settled position.
+        has_ddl: true if the server's own DDL log was written after the checkpointed position.
         boot_group: the GTID of a group that the server wrote by itself while it booted, or empty.
         interrupted: the statements that the DDL log named.
     """
@@ -246,10 +248,10 @@ class NodeRecord(msgspec.Struct, frozen=True, kw_only=True):
     last_binlog: BinlogPosition | None = None
     recovering: bool = False
     tail: TailEvidence = TailEvidence()
-    settled: Settled = Settled()
+    settled: CheckpointedPosition = CheckpointedPosition()
     settled_at: float = 0.0
     running_seconds: float = 0.0
-    unsettled: Unsettled | None = None
+    unsettled: UncheckpointedMark | None = None
     intent: str = ""
     intent_scope: DdlMarkerScope | None = None
     clean_stop: CleanStop | None = None

@@ -1,8 +1,8 @@
 """This module scans a dead server's own binlog for evidence, before recovery deletes the binlog.
 
-The binlog is evidence only *against* the data: a non-transactional group in it that is not settled may be
-half done. A group's absence proves nothing, since a power cut can truncate the binlog, and a statement that
-changes non-transactional tables is logged only when it ends.
+The binlog is evidence only *against* the data: a non-transactional group in it that is not checkpointed may
+be half done. A group's absence proves nothing, since a power cut can truncate the binlog, and a statement
+that changes non-transactional tables is logged only when it ends.
 """
 
 import re
@@ -30,7 +30,7 @@ _HARMLESS = re.compile(
 
 
 def scan_tail(directory: Path, record: NodeRecord) -> TailEvidence:
-    """Return the evidence in the server's own binlog after the settled position.
+    """Return the evidence in the server's own binlog after the checkpointed position.
 
     The call blocks for about a second per GiB.
 
@@ -41,23 +41,23 @@ def scan_tail(directory: Path, record: NodeRecord) -> TailEvidence:
         (path for path in directory.glob(f"{BINLOG_PREFIX}*") if _BINLOG_FILE.fullmatch(path.name)),
         key=lambda path: order(path.name),
     )
-    settled = record.settled.binlog
-    settled_sequence = int(record.settled.gtid.rpartition("-")[2]) if record.settled.gtid else 0
+    checkpointed = record.settled.binlog
+    checkpointed_sequence = int(record.settled.gtid.rpartition("-")[2]) if record.settled.gtid else 0
     groups = last_sequence = 0
     own_change = ""
     non_transactional: list[ScannedGroup] = []
     for path in files:
         start = 0
-        if settled is not None:
-            if order(path.name) < order(settled.file):
+        if checkpointed is not None:
+            if order(path.name) < order(checkpointed.file):
                 continue
-            start = settled.offset if path.name == settled.file else 0
+            start = checkpointed.offset if path.name == checkpointed.file else 0
         try:
             scan = scan_file(path, start=start)
         except BinlogError:
             continue  # even the file's header is incomplete, so it holds no evidence
         for group in (*scan.groups, *((scan.incomplete,) if scan.incomplete else ())):
-            if group.gtid.sequence <= settled_sequence:
+            if group.gtid.sequence <= checkpointed_sequence:
                 continue
             if group.gtid.server_id >= RESERVED_SERVER_ID:
                 if not own_change and not is_harmless(group):
@@ -94,7 +94,7 @@ def _statements_scope(groups: list[ScannedGroup]) -> Scope:
 
 
 def _half_changed(directory: Path, record: NodeRecord) -> str:
-    """Return a non-transactional table that an unsettled statement of a primary may have changed, or "".
+    """Return a non-transactional table that an uncheckpointed statement of a primary may have changed, or "".
 
     Engines that write straight into their files keep the rows that a statement changed before it was killed.
     The statement reaches the binlog only when it ends, so the file's modification time is the only evidence.

@@ -1,4 +1,4 @@
-"""These pure functions decide which of the unsettled groups a crashed server's data has.
+"""These pure functions decide which of the uncheckpointed groups a crashed server's data has.
 
 The position says that only for InnoDB's transactions. A replica runs one statement at a time, so its
 fingerprint decides, or the statement is repeated before anything else can have met its objects. A primary
@@ -13,7 +13,7 @@ from wolfscale.mysql.changed_tables import TableName
 from wolfscale.replication.members.damage import DEFINITIONS
 from wolfscale.replication.recovery.node_record import Resumption
 from wolfscale.replication.recovery.scope import SYSTEM_SCHEMA
-from wolfscale.replication.recovery.unsettled_groups import UnsettledGroup, XaName
+from wolfscale.replication.recovery.uncheckpointed_groups import UncheckpointedGroup, XaName
 
 _SYSTEM_TABLE = {
     "USER": "global_priv",
@@ -67,11 +67,11 @@ class _Outcome:
     uncertain: Iterable[TableName] = ()
 
 
-def decide_outcomes(groups: Sequence[UnsettledGroup], found: Found) -> Resumption:
-    """Return how the log is applied to the data, given the unsettled groups in their order."""
+def decide_outcomes(groups: Sequence[UncheckpointedGroup], found: Found) -> Resumption:
+    """Return how the log is applied to the data, given the uncheckpointed groups in their order."""
     outcomes = {}
     statements = [group for group in groups if group.statement is not None]
-    by_xa: dict[XaName, list[UnsettledGroup]] = {}
+    by_xa: dict[XaName, list[UncheckpointedGroup]] = {}
     for group in groups:
         by_xa.setdefault(group.xa, []).append(group)
     for group in groups:
@@ -96,7 +96,7 @@ def decide_outcomes(groups: Sequence[UnsettledGroup], found: Found) -> Resumptio
     )
 
 
-def _on_replica(group: UnsettledGroup, found: Found, *, is_last: bool) -> _Outcome:
+def _on_replica(group: UncheckpointedGroup, found: Found, *, is_last: bool) -> _Outcome:
     head = group.head
     uncertain = _objects(group) if found.may_be_torn and head.object not in _SYSTEM_TABLE else ()
     if group.sequence <= found.position:
@@ -107,7 +107,7 @@ def _on_replica(group: UnsettledGroup, found: Found, *, is_last: bool) -> _Outco
     return _Outcome(bool(found.has_changed), _objects(group) if found.has_changed is None else uncertain)
 
 
-def _on_primary(group: UnsettledGroup, later: Sequence[UnsettledGroup], found: Found) -> _Outcome:
+def _on_primary(group: UncheckpointedGroup, later: Sequence[UncheckpointedGroup], found: Found) -> _Outcome:
     if group.xid in found.undone:
         return _Outcome(False)
     if group.sequence <= found.position:
@@ -117,7 +117,7 @@ def _on_primary(group: UnsettledGroup, later: Sequence[UnsettledGroup], found: F
     return _Outcome(not _writes_sequence(group) or _is_redefined(group, later))
 
 
-def _of_system_table(group: UnsettledGroup, later: Sequence[UnsettledGroup]) -> _Outcome:
+def _of_system_table(group: UncheckpointedGroup, later: Sequence[UncheckpointedGroup]) -> _Outcome:
     """Decide about a primary's statement on an account, a routine or an event."""
     table = _SYSTEM_TABLE[group.head.object]
     if any(each.session == group.session or _SYSTEM_TABLE.get(each.head.object) == table for each in later):
@@ -129,7 +129,7 @@ def _of_system_table(group: UnsettledGroup, later: Sequence[UnsettledGroup]) -> 
     return _Outcome(False)
 
 
-def _of_rows(group: UnsettledGroup, later: Sequence[UnsettledGroup], found: Found) -> _Outcome:
+def _of_rows(group: UncheckpointedGroup, later: Sequence[UncheckpointedGroup], found: Found) -> _Outcome:
     traits = {table: found.traits[table] for table in group.tables or () if table in found.traits}
     unsafe = [table for table, each in traits.items() if not each.is_crash_safe]
     is_passed = group.sequence <= found.position
@@ -145,7 +145,7 @@ def _of_rows(group: UnsettledGroup, later: Sequence[UnsettledGroup], found: Foun
     return _Outcome(is_passed and not traits, unsafe)
 
 
-def _of_xa(group: UnsettledGroup, same: Sequence[UnsettledGroup], found: Found) -> _Outcome:
+def _of_xa(group: UncheckpointedGroup, same: Sequence[UncheckpointedGroup], found: Found) -> _Outcome:
     """Decide about a group of an XA transaction; `same` has all groups with that transaction's name."""
     is_prepared = group.xa in found.prepared
     if not found.was_primary:
@@ -162,18 +162,18 @@ def _of_xa(group: UnsettledGroup, same: Sequence[UnsettledGroup], found: Found) 
     return _Outcome(bool(found.prepared), _objects(own))
 
 
-def _writes_sequence(group: UnsettledGroup) -> bool:
+def _writes_sequence(group: UncheckpointedGroup) -> bool:
     """Return whether a statement writes a sequence's row, which InnoDB does not sync (MARIADB.md, 20)."""
     return group.head.object == "SEQUENCE" and group.head.verb in {"CREATE", "ALTER"}
 
 
-def _is_redefined(group: UnsettledGroup, later: Sequence[UnsettledGroup]) -> bool:
+def _is_redefined(group: UncheckpointedGroup, later: Sequence[UncheckpointedGroup]) -> bool:
     return any(
         set(each.tables or ()) & set(group.tables or ()) for each in later if not _writes_sequence(each)
     )
 
 
-def _removes_system_rows(group: UnsettledGroup) -> bool:
+def _removes_system_rows(group: UncheckpointedGroup) -> bool:
     """Return whether a group may have removed what the repetition of an earlier one would bring back."""
     head = group.head
     removes = head.replaces or head.verb in {"DROP", "RENAME", "REVOKE"}
@@ -181,5 +181,5 @@ def _removes_system_rows(group: UnsettledGroup) -> bool:
     return is_direct or (removes and head.object in {"DATABASE", *_SYSTEM_TABLE})
 
 
-def _objects(group: UnsettledGroup) -> Iterable[TableName]:
+def _objects(group: UncheckpointedGroup) -> Iterable[TableName]:
     return group.tables or [DEFINITIONS]

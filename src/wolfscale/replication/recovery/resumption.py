@@ -1,4 +1,4 @@
-"""A server in doubt resumes the log so that each unsettled group takes effect once; see `outcomes`."""
+"""A server in doubt resumes the log so that each uncheckpointed group takes effect once; see `outcomes`."""
 
 from collections.abc import Collection, Sequence
 from pathlib import Path
@@ -17,13 +17,13 @@ from wolfscale.replication.log.positions import newest_group
 from wolfscale.replication.mariadb.database import Database
 from wolfscale.replication.mariadb.directory_sync import SCHEMA_OPTIONS
 from wolfscale.replication.members.damage import DEFINITIONS
-from wolfscale.replication.recovery.boot import make_durable, settle_recovery
+from wolfscale.replication.recovery.boot import checkpoint_recovery, make_durable
 from wolfscale.replication.recovery.decision import Position
-from wolfscale.replication.recovery.doubt import unsettled_range
+from wolfscale.replication.recovery.doubt import uncheckpointed_range
 from wolfscale.replication.recovery.fingerprint import fingerprint
 from wolfscale.replication.recovery.node_record import NodeRecord, Placed, RecordStore, Repairing, Resumption
 from wolfscale.replication.recovery.outcomes import Found, TableTraits, decide_outcomes
-from wolfscale.replication.recovery.unsettled_groups import UnsettledGroup, describe, xa_name
+from wolfscale.replication.recovery.uncheckpointed_groups import UncheckpointedGroup, describe, xa_name
 
 
 async def resume(
@@ -50,7 +50,7 @@ async def resume(
     # The decisions must be on disk before their evidence is discarded.
     placed = Placed(gtid=str(start.gtid or ""))
     await store.update(taken=True, repair=repair, resumption=resumption, placed=placed)
-    await settle_recovery(database, store, start)
+    await checkpoint_recovery(database, store, start)
     return resumption
 
 
@@ -81,12 +81,12 @@ def _position_at(log: ReplicatedLog, sequence: int) -> Position | None:
 
 
 async def _decide(database: Database, record: NodeRecord, log: ReplicatedLog, position: int) -> Resumption:
-    """Decide about the unsettled groups; what was decided before another crash still holds."""
+    """Decide about the uncheckpointed groups; what was decided before another crash still holds."""
     earlier = record.resumption if record.taken else Resumption()
     lacking = frozenset(each for each in earlier.again if each > position)
     if record.taken and record.placed is not None:
         return replace(earlier, again=lacking)
-    groups: list[UnsettledGroup] = []
+    groups: list[UncheckpointedGroup] = []
     unknown = set()
 
     def visit(reader: GroupReader, group: LoggedGroup) -> None:
@@ -94,7 +94,7 @@ async def _decide(database: Database, record: NodeRecord, log: ReplicatedLog, po
             groups.append(describe(reader, group))
 
     try:
-        await walk_groups(log, *unsettled_range(record, log), visit)
+        await walk_groups(log, *uncheckpointed_range(record, log), visit)
     except GroupsDropped:
         unknown = {DEFINITIONS}
     new = decide_outcomes(groups, await _examine(database, record, groups, position))
@@ -114,7 +114,7 @@ async def _decide(database: Database, record: NodeRecord, log: ReplicatedLog, po
 
 
 async def _examine(
-    database: Database, record: NodeRecord, groups: Sequence[UnsettledGroup], position: int
+    database: Database, record: NodeRecord, groups: Sequence[UncheckpointedGroup], position: int
 ) -> Found:
     mark, has_changed = record.unsettled, None
     if mark is not None and mark.fingerprint and groups and (statement := groups[-1].statement):

@@ -55,6 +55,6 @@ async def explains_rows(record: NodeRecord, log: ReplicatedLog) -> bool:
     if record.unsettled is None or record.tenure or record.intent or record.taken or record.differs:
         return True
     groups: list[GroupTables] = []
-    settled = parse_gtid(record.settled.gtid).sequence if record.settled.gtid else 0
-    await visit_groups(log, settled, parse_gtid(record.unsettled.gtid).sequence, groups.append)
+    checkpointed = parse_gtid(record.settled.gtid).sequence if record.settled.gtid else 0
+    await visit_groups(log, checkpointed, parse_gtid(record.unsettled.gtid).sequence, groups.append)
     return not all(group.keeps_rows for group in groups)

@@ -15,7 +15,7 @@ from wolfscale.replication.mariadb.server.external import BOOT_FILE, ExternalSer
 from wolfscale.replication.mariadb.server.process import Account
 from wolfscale.replication.mariadb.server.service import shell_commands, systemd_commands, unit_lines
 from wolfscale.replication.mariadb.settings import Boot
-from wolfscale.replication.recovery.boot import create_data, recover, settle_recovery
+from wolfscale.replication.recovery.boot import checkpoint_recovery, create_data, recover
 from wolfscale.replication.recovery.decision import Position, decide
 from wolfscale.replication.recovery.log_evidence import CommittedLog
 from wolfscale.replication.recovery.node_record import RecordStore
@@ -62,7 +62,7 @@ async def test_external_server_is_adopted_with_its_data_and_recovered_like_any_o
             recovery = await recover(database, store, number=3)
             outcome = decide(recovery, store.current, CommittedLog(log, complete=True))
             assert outcome == Position()
-            await settle_recovery(database, store, outcome)
+            await checkpoint_recovery(database, store, outcome)
             assert await database.value("SELECT id FROM shop.item") == "1"
             assert await database.value("SELECT term FROM wolfscale.term") == "0"
             assert await database.value("SELECT @@server_id") == str(0x80000003)

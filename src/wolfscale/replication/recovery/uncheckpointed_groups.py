@@ -1,4 +1,4 @@
-"""This module reads from the log what a recovery must know of the groups that were not settled."""
+"""This module reads from the log what a recovery must know of the groups that were not checkpointed."""
 
 import re
 from dataclasses import dataclass, field
@@ -23,7 +23,7 @@ XaName = tuple[bytes, ...]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class UnsettledGroup:
+class UncheckpointedGroup:
     """This record describes a non-transactional group of the log.
 
     Attributes:
@@ -55,7 +55,7 @@ def xa_name(sql: str) -> XaName:
     return tuple(bytes.fromhex(text) if is_hex else text.encode() for is_hex, text in parts if text)
 
 
-def describe(reader: GroupReader, group: LoggedGroup) -> UnsettledGroup:
+def describe(reader: GroupReader, group: LoggedGroup) -> UncheckpointedGroup:
     """Describe a group that a reader has just returned.
 
     Raises:
@@ -70,7 +70,7 @@ def describe(reader: GroupReader, group: LoggedGroup) -> UnsettledGroup:
             session = QUERY_HEADER.unpack_from(event, HEADER_BYTES)[0]
             xid = (query_variables(event) or {}).get(Variable.XID, xid)
     statement = statements[0] if group.is_statement and statements else None
-    return UnsettledGroup(
+    return UncheckpointedGroup(
         sequence=group.gtid.sequence,
         tables=named.tables,
         statement=statement,

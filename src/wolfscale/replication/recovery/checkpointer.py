@@ -1,13 +1,14 @@
-"""The settler takes checkpoints: to settle a position is to record that it survives a power cut intact.
+"""To checkpoint a position is to record that it survives a power cut intact.
 
 MariaDB does not sync at each commit. So about once a second the node reads a position, flushes the engine
 logs, calls `syncfs`, and only then updates the node record. It records the position that it read one round
 earlier: a position read just before `syncfs` was too high in one of twenty power cuts, the previous one in
 none.
 
-A non-transactional group (DDL, accounts, sequences, Aria, XA) is complete only once it is settled. A replica
-is given such groups with a mark on disk, and each statement among them alone. On a primary the DDL marker is
-on disk before the statement is sent, and the first round that begins after the statement has ended clears it.
+A non-transactional group (DDL, accounts, sequences, Aria, XA) is complete only once it is checkpointed. A
+replica is given such groups with a mark on disk, and each statement among them alone. On a primary the DDL
+marker is on disk before the statement is sent, and the first round that begins after the statement has ended
+clears it.
 """
 
 import errno
@@ -24,7 +25,7 @@ from wolfscale.replication.mariadb.filesystem import sync_file_system
 from wolfscale.replication.mariadb.primary_position import EngineCommits
 from wolfscale.replication.recovery.durable_ddl_marker import DurableDdlMarker
 from wolfscale.replication.recovery.fingerprint import fingerprint
-from wolfscale.replication.recovery.node_record import RecordStore, Settled, Unsettled
+from wolfscale.replication.recovery.node_record import CheckpointedPosition, RecordStore, UncheckpointedMark
 from wolfscale.replication.recovery.running_statements import RunningStatements
 from wolfscale.tasks.timers import sleep_aligned
 
@@ -35,12 +36,14 @@ FIRST_POLL_SECONDS, LAST_POLL_SECONDS = 0.005, 0.05
 _TRANSIENT_ERRNOS = frozenset({errno.ENOSPC, errno.EDQUOT, errno.EMFILE, errno.ENFILE})
 """A sync that fails with these errors loses nothing: the data stays in memory until a later sync."""
 
-PositionReader = Callable[[], Awaitable[Settled | None]]
+PositionReader = Callable[[], Awaitable[CheckpointedPosition | None]]
 """A position reader returns a position that the engine has committed, or None while there is none."""
 
 
-class Settler:
-    """A settler makes one server's positions durable while the server has one role. Any task may call it."""
+class Checkpointer:
+    """A checkpointer makes one server's positions durable while the server has one role. Any task may call
+    it.
+    """
 
     def __init__(
         self,
@@ -50,7 +53,7 @@ class Settler:
         read: PositionReader,
         statement_at: Callable[[int], Statement | None] = lambda _sequence: None,
     ) -> None:
-        """Set up the settler without starting it.
+        """Set up the checkpointer without starting it.
 
         Args:
             database: the node's server.
@@ -65,14 +68,14 @@ class Settler:
         self._read = read
         self._statement_at = statement_at
         self._lock = trio.Lock()
-        self._previous: Settled | None = None
+        self._previous: CheckpointedPosition | None = None
         self._previous_times: dict[str, float] = {}
         self._running = RunningStatements(database)
         self._first_kept_file = ""
         self._lost: WritebackLost | None = None
 
     async def run(self) -> None:
-        """Settle the server's position about once a second, until cancelled.
+        """Checkpoint the server's position about once a second, until cancelled.
 
         Raises:
             ServerError, ConnectionLost: the server refused or is gone.
@@ -80,11 +83,11 @@ class Settler:
             OSError: the disk is full, or the record cannot be written.
         """
         while True:
-            await self.settle()
+            await self.checkpoint()
             await sleep_aligned(ROUND_SECONDS)
 
-    async def settle(self) -> None:
-        """Settle the position that was read one round earlier; do nothing if nothing has changed.
+    async def checkpoint(self) -> None:
+        """Checkpoint the position that was read one round earlier; do nothing if nothing has changed.
 
         Raises:
             ServerError, ConnectionLost: the server refused or is gone.
@@ -93,8 +96,8 @@ class Settler:
         """
         await self._round(at_once=False)
 
-    async def settle_now(self, sequence: int) -> None:
-        """Wait until the group with this sequence number is committed in the engine, and settle it.
+    async def checkpoint_now(self, sequence: int) -> None:
+        """Wait until the group with this sequence number is committed in the engine, and checkpoint it.
 
         Raises:
             ServerError, ConnectionLost: the server refused or is gone.
@@ -114,7 +117,7 @@ class Settler:
             OSError: the mark cannot be written.
         """
         database, statement = self._database, self._statement_at(gtid.sequence)
-        mark = Unsettled(
+        mark = UncheckpointedMark(
             gtid=str(gtid),
             index=index,
             fingerprint=await fingerprint(database, statement) if statement else "",
@@ -129,7 +132,7 @@ class Settler:
         return mark is not None and mark.sequence > await self._database.replica.applied_sequence()
 
     async def after_non_transactional(self, gtid: Gtid, index: int) -> None:
-        """Wait until a non-transactional group is applied, then settle it and clear the replica's mark.
+        """Wait until a non-transactional group is applied, then checkpoint it and clear the replica's mark.
 
         Raises:
             ServerError, ConnectionLost: the server refused or is gone.
@@ -138,7 +141,7 @@ class Settler:
         """
         await self._wait_committed(gtid.sequence)
         # The position is exactly this group's, since nothing was sent after it.
-        await self._round(alone=Settled(gtid=str(gtid), index=index))
+        await self._round(alone=CheckpointedPosition(gtid=str(gtid), index=index))
 
     async def _wait_committed(self, sequence: int) -> None:
         pause = FIRST_POLL_SECONDS
@@ -149,27 +152,31 @@ class Settler:
             await trio.sleep(pause)
             pause = min(1.3 * pause, LAST_POLL_SECONDS)
 
-    async def _round(self, *, at_once: bool = False, alone: Settled | None = None) -> None:
-        """Settle the previous round's position, the current one (`at_once`), or a given group (`alone`)."""
+    async def _round(self, *, at_once: bool = False, alone: CheckpointedPosition | None = None) -> None:
+        """Checkpoint the previous round's position, the current one (`at_once`), or a given group
+        (`alone`).
+        """
         async with self._lock:
             liftable = self._ddl_marker.liftable()
             times = await self._times()
             position = await self._read()
-            settled, settled_times = (position, times) if at_once else (self._previous, self._previous_times)
-            if settled is not None and _sequence(settled) <= _sequence(self._store.current.settled):
-                settled = None
-            if alone is None and settled is None and liftable is None and position == self._previous:
+            checkpointed, settled_times = (
+                (position, times) if at_once else (self._previous, self._previous_times)
+            )
+            if checkpointed is not None and _sequence(checkpointed) <= _sequence(self._store.current.settled):
+                checkpointed = None
+            if alone is None and checkpointed is None and liftable is None and position == self._previous:
                 return
             await self._database.flush_engine_logs()
             await self._sync()
             self._previous, self._previous_times = position, times
             if alone is not None:
                 await self._store.update(settled=alone, unsettled=None)
-            elif settled is not None:
-                # A promoted replica may leave its mark behind; the group that it marked is settled now.
-                left = {"unsettled": None} if settled.binlog is not None else {}
-                await self._store.update(settled=settled, **settled_times, **left)
-                await self._purge(settled.binlog)
+            elif checkpointed is not None:
+                # A promoted replica may leave its mark behind; the group that it marked is checkpointed now.
+                left = {"unsettled": None} if checkpointed.binlog is not None else {}
+                await self._store.update(settled=checkpointed, **settled_times, **left)
+                await self._purge(checkpointed.binlog)
             if liftable is not None:
                 await self._ddl_marker.lift(liftable)
 
@@ -192,11 +199,11 @@ class Settler:
         if self._lost is not None:
             raise self._lost
 
-    async def _purge(self, settled: BinlogPosition | None) -> None:
-        """Purge the binlog files before the settled position's file, which recovery does not read."""
-        if settled is not None and settled.file != self._first_kept_file:
-            await self._database.purge_binlogs(settled)
-            self._first_kept_file = settled.file
+    async def _purge(self, checkpointed: BinlogPosition | None) -> None:
+        """Purge the binlog files before the checkpointed position's file, which recovery does not read."""
+        if checkpointed is not None and checkpointed.file != self._first_kept_file:
+            await self._database.purge_binlogs(checkpointed)
+            self._first_kept_file = checkpointed.file
 
 
 def replica_position(database: Database, index_of: Callable[[int], int | None]) -> PositionReader:
@@ -209,16 +216,18 @@ def replica_position(database: Database, index_of: Callable[[int], int | None]) 
         index_of: returns the log index of the group with a sequence number, if it is known.
     """
 
-    async def read() -> Settled | None:
+    async def read() -> CheckpointedPosition | None:
         gtid = await database.position()
         if gtid is None:
             return None
-        return Settled(gtid=str(gtid), index=index_of(gtid.sequence) or 0)
+        return CheckpointedPosition(gtid=str(gtid), index=index_of(gtid.sequence) or 0)
 
     return read
 
 
-def primary_position(commits: EngineCommits, acknowledged: Callable[[], Settled | None]) -> PositionReader:
+def primary_position(
+    commits: EngineCommits, acknowledged: Callable[[], CheckpointedPosition | None]
+) -> PositionReader:
     """Return a primary's position reader, for groups that a quorum has acknowledged *and* InnoDB committed.
 
     `gtid_binlog_pos` would be too high, since it counts groups that still wait for their ACK. And a group
@@ -228,9 +237,9 @@ def primary_position(commits: EngineCommits, acknowledged: Callable[[], Settled 
         commits: knows what the primary's engine has committed.
         acknowledged: returns the newest group that the capture has acknowledged, with its binlog position.
     """
-    latest: Settled | None = None
+    latest: CheckpointedPosition | None = None
 
-    async def read() -> Settled | None:
+    async def read() -> CheckpointedPosition | None:
         nonlocal latest
         candidate = acknowledged()
         if candidate is None or candidate == latest or candidate.binlog is None:
@@ -242,5 +251,5 @@ def primary_position(commits: EngineCommits, acknowledged: Callable[[], Settled 
     return read
 
 
-def _sequence(settled: Settled) -> int:
-    return int(settled.gtid.rpartition("-")[2]) if settled.gtid else 0
+def _sequence(checkpointed: CheckpointedPosition) -> int:
+    return int(checkpointed.gtid.rpartition("-")[2]) if checkpointed.gtid else 0

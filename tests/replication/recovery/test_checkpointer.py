@@ -1,4 +1,4 @@
-"""Settling: what is recorded was read a round earlier, and marks are on the disk when they must be."""
+"""Checkpointing: what is recorded was read a round earlier, and marks are on the disk when they must be."""
 
 import errno
 import os
@@ -16,10 +16,10 @@ from wolfscale.mysql.binlog.gtid import Gtid
 from wolfscale.replication.errors import WritebackLost
 from wolfscale.replication.mariadb.binlog_files import BinlogPosition
 from wolfscale.replication.mariadb.database import Database
-from wolfscale.replication.recovery import settler as settle_module
+from wolfscale.replication.recovery import checkpointer as checkpointer_module
+from wolfscale.replication.recovery.checkpointer import Checkpointer, primary_position, replica_position
 from wolfscale.replication.recovery.durable_ddl_marker import DurableDdlMarker
-from wolfscale.replication.recovery.node_record import RecordStore, Settled, Unsettled
-from wolfscale.replication.recovery.settler import Settler, primary_position, replica_position
+from wolfscale.replication.recovery.node_record import CheckpointedPosition, RecordStore, UncheckpointedMark
 
 
 class FakeDatabase:
@@ -57,59 +57,59 @@ class FakeDatabase:
 @pytest.fixture
 def database(monkeypatch: pytest.MonkeyPatch) -> FakeDatabase:
     fake = FakeDatabase()
-    monkeypatch.setattr(settle_module, "sync_file_system", fake.sync)
+    monkeypatch.setattr(checkpointer_module, "sync_file_system", fake.sync)
     return fake
 
 
-def _replica(fake: FakeDatabase, store: RecordStore) -> tuple[Settler, DurableDdlMarker]:
+def _replica(fake: FakeDatabase, store: RecordStore) -> tuple[Checkpointer, DurableDdlMarker]:
     real = cast("Database", fake)
     ddl_marker = DurableDdlMarker(store)
-    return Settler(
+    return Checkpointer(
         real, store, ddl_marker, replica_position(real, lambda sequence: sequence * 10)
     ), ddl_marker
 
 
-def _at(sequence: int, offset: int | None = None, file: str = "binlog-000001.000001") -> Settled:
+def _at(sequence: int, offset: int | None = None, file: str = "binlog-000001.000001") -> CheckpointedPosition:
     binlog = None if offset is None else BinlogPosition(file=file, offset=offset)
-    return Settled(gtid=f"0-7-{sequence}", index=sequence * 10, binlog=binlog)
+    return CheckpointedPosition(gtid=f"0-7-{sequence}", index=sequence * 10, binlog=binlog)
 
 
-async def test_settler_records_the_position_of_the_round_before(
+async def test_checkpointer_records_the_position_of_the_round_before(
     database: FakeDatabase, tmp_path: Path
 ) -> None:
     store = RecordStore.open(tmp_path / "record")
-    settler, _ = _replica(database, store)
+    checkpointer, _ = _replica(database, store)
     seen = []
     for sequence in range(1, 5):
         database.applied = sequence
-        await settler.settle()
+        await checkpointer.checkpoint()
         seen.append(store.current.settled)
-    assert seen == [Settled(), _at(1), _at(2), _at(3)]
+    assert seen == [CheckpointedPosition(), _at(1), _at(2), _at(3)]
 
 
-async def test_settler_of_an_idle_server_leaves_the_disk_alone(
+async def test_checkpointer_of_an_idle_server_leaves_the_disk_alone(
     database: FakeDatabase, tmp_path: Path
 ) -> None:
     store = RecordStore.open(tmp_path / "record")
-    settler, _ = _replica(database, store)
+    checkpointer, _ = _replica(database, store)
     database.applied = 4
     for _ in range(3):
-        await settler.settle()
+        await checkpointer.checkpoint()
     assert store.current.settled == _at(4)
     calls = len(database.calls)
     for _ in range(100):
-        await settler.settle()
+        await checkpointer.checkpoint()
     assert len(database.calls) == calls
 
 
-async def test_settle_now_waits_for_the_group_and_flushes_before_it_syncs(
+async def test_checkpoint_now_waits_for_the_group_and_flushes_before_it_syncs(
     database: FakeDatabase, tmp_path: Path
 ) -> None:
     store = RecordStore.open(tmp_path / "record")
-    settler, _ = _replica(database, store)
+    checkpointer, _ = _replica(database, store)
     database.applied = 4
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(settler.settle_now, 5)
+        nursery.start_soon(checkpointer.checkpoint_now, 5)
         await trio.testing.wait_all_tasks_blocked()
         assert database.calls == []
         database.applied = 5
@@ -117,25 +117,27 @@ async def test_settle_now_waits_for_the_group_and_flushes_before_it_syncs(
     assert store.current.settled == _at(5)
 
 
-async def test_replica_marks_a_group_that_is_non_transactional_until_it_is_settled(
+async def test_replica_marks_a_group_that_is_non_transactional_until_it_is_checkpointed(
     database: FakeDatabase, tmp_path: Path
 ) -> None:
     store = RecordStore.open(tmp_path / "record")
-    settler, _ = _replica(database, store)
+    checkpointer, _ = _replica(database, store)
     gtid = Gtid(domain=0, server_id=7, sequence=5)
-    await settler.before_non_transactional(gtid, 50)
-    assert RecordStore.open(tmp_path / "record").current.unsettled == Unsettled(gtid="0-7-5", index=50)
+    await checkpointer.before_non_transactional(gtid, 50)
+    assert RecordStore.open(tmp_path / "record").current.unsettled == UncheckpointedMark(
+        gtid="0-7-5", index=50
+    )
     marked = []
     database.on_sync = lambda: marked.append(store.current.unsettled)
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(settler.after_non_transactional, gtid, 50)
+        nursery.start_soon(checkpointer.after_non_transactional, gtid, 50)
         database.applied = 5
-    assert marked == [Unsettled(gtid="0-7-5", index=50)]
+    assert marked == [UncheckpointedMark(gtid="0-7-5", index=50)]
     assert store.current.unsettled is None
     assert store.current.settled == _at(5)
 
 
-async def test_primary_settles_what_it_was_given_last_as_a_replica(
+async def test_primary_checkpoints_what_it_was_given_last_as_a_replica(
     database: FakeDatabase, tmp_path: Path
 ) -> None:
     store = RecordStore.open(tmp_path / "record")
@@ -143,17 +145,17 @@ async def test_primary_settles_what_it_was_given_last_as_a_replica(
     await replica.before_non_transactional(Gtid(domain=0, server_id=7, sequence=3), 30)
     # It is promoted as soon as that is applied.
     real = cast("Database", database)
-    primary = Settler(real, store, ddl_marker, primary_position(database, lambda: _at(4, 400)))
-    await primary.settle()
+    primary = Checkpointer(real, store, ddl_marker, primary_position(database, lambda: _at(4, 400)))
+    await primary.checkpoint()
     assert store.current.unsettled is not None
     database.engine = BinlogPosition(file="binlog-000001.000001", offset=400)
-    await primary.settle()
-    await primary.settle()
+    await primary.checkpoint()
+    await primary.checkpoint()
     assert RecordStore.open(tmp_path / "record").current.unsettled is None
 
 
 async def test_primary_position_is_acknowledged_and_in_the_engine(database: FakeDatabase) -> None:
-    acknowledged: Settled | None = None
+    acknowledged: CheckpointedPosition | None = None
     read = primary_position(database, lambda: acknowledged)
     assert await read() is None
     acknowledged = _at(3, 300)
@@ -166,19 +168,21 @@ async def test_primary_position_is_acknowledged_and_in_the_engine(database: Fake
     assert await read() == _at(4, 400)
 
 
-async def test_settler_of_a_primary_purges_binlogs_before_the_settled_one(
+async def test_checkpointer_of_a_primary_purges_binlogs_before_the_checkpointed_one(
     database: FakeDatabase, tmp_path: Path
 ) -> None:
     store = RecordStore.open(tmp_path / "record")
     acknowledged = _at(3, 300)
     real = cast("Database", database)
-    settler = Settler(real, store, DurableDdlMarker(store), primary_position(database, lambda: acknowledged))
+    checkpointer = Checkpointer(
+        real, store, DurableDdlMarker(store), primary_position(database, lambda: acknowledged)
+    )
     database.engine = BinlogPosition(file="binlog-000001.000002", offset=900)
-    await settler.settle_now(3)
+    await checkpointer.checkpoint_now(3)
     acknowledged = _at(4, 400)
-    await settler.settle_now(4)
+    await checkpointer.checkpoint_now(4)
     acknowledged = _at(5, 500, "binlog-000001.000002")
-    await settler.settle_now(5)
+    await checkpointer.checkpoint_now(5)
     purges = [call for call in database.calls if call.startswith("purge")]
     assert purges == ["purge binlog-000001.000001", "purge binlog-000001.000002"]
 
@@ -195,14 +199,14 @@ async def test_ddl_marker_is_lifted_only_by_a_round_that_began_after_the_last_en
     database: FakeDatabase, tmp_path: Path
 ) -> None:
     store = RecordStore.open(tmp_path / "record")
-    settler, ddl_marker = _replica(database, store)
+    checkpointer, ddl_marker = _replica(database, store)
     database.applied = 1
     await ddl_marker.begin("DDL")
     database.on_sync = ddl_marker.end  # while a round is under way
-    await settler.settle_now(1)
+    await checkpointer.checkpoint_now(1)
     database.on_sync = lambda: None
     assert store.current.intent == "DDL"
-    await settler.settle_now(1)
+    await checkpointer.checkpoint_now(1)
     assert store.current.intent == ""
 
 
@@ -210,13 +214,13 @@ async def test_marked_statement_that_begins_during_a_round_keeps_the_mark(
     database: FakeDatabase, tmp_path: Path
 ) -> None:
     store = RecordStore.open(tmp_path / "record")
-    settler, ddl_marker = _replica(database, store)
+    checkpointer, ddl_marker = _replica(database, store)
     database.applied = 1
     await ddl_marker.begin("DDL")
     ddl_marker.end()
     async with trio.open_nursery() as nursery:
         database.on_sync = lambda: nursery.start_soon(ddl_marker.begin, "another")
-        await settler.settle_now(1)
+        await checkpointer.checkpoint_now(1)
     assert RecordStore.open(tmp_path / "record").current.intent != ""
     assert ddl_marker.active == 1
 
@@ -263,13 +267,13 @@ async def test_cancelled_marked_statement_counts_for_nothing(tmp_path: Path) -> 
     assert ddl_marker.active == 0
 
 
-async def test_settler_never_vouches_for_anything_after_a_sync_that_failed(
+async def test_checkpointer_never_vouches_for_anything_after_a_sync_that_failed(
     database: FakeDatabase, tmp_path: Path
 ) -> None:
     store = RecordStore.open(tmp_path / "record")
-    settler, _ = _replica(database, store)
+    checkpointer, _ = _replica(database, store)
     database.applied = 1
-    await settler.settle()
+    await checkpointer.checkpoint()
 
     def fail() -> None:
         database.on_sync = lambda: None
@@ -279,18 +283,18 @@ async def test_settler_never_vouches_for_anything_after_a_sync_that_failed(
     database.applied = 2
     for _ in range(3):
         with pytest.raises(WritebackLost, match="check the disk"):
-            await settler.settle()
+            await checkpointer.checkpoint()
     with pytest.raises(WritebackLost):
-        await settler.after_non_transactional(Gtid(domain=0, server_id=7, sequence=2), 20)
-    assert store.current.settled == Settled()
+        await checkpointer.after_non_transactional(Gtid(domain=0, server_id=7, sequence=2), 20)
+    assert store.current.settled == CheckpointedPosition()
 
 
 @pytest.mark.parametrize("number", [errno.ENOSPC, errno.EMFILE], ids=errno.errorcode.get)
-async def test_settler_goes_on_after_what_loses_nothing(
+async def test_checkpointer_goes_on_after_what_loses_nothing(
     database: FakeDatabase, tmp_path: Path, number: int
 ) -> None:
     store = RecordStore.open(tmp_path / "record")
-    settler, _ = _replica(database, store)
+    checkpointer, _ = _replica(database, store)
 
     def fail() -> None:
         database.on_sync = lambda: None
@@ -299,8 +303,8 @@ async def test_settler_goes_on_after_what_loses_nothing(
     database.on_sync = fail
     database.applied = 1
     with pytest.raises(OSError, match=os.strerror(number)):
-        await settler.settle()
+        await checkpointer.checkpoint()
     database.applied = 2
-    await settler.settle()
-    await settler.settle()
+    await checkpointer.checkpoint()
+    await checkpointer.checkpoint()
     assert store.current.settled == _at(2)
