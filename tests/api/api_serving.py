@@ -14,7 +14,7 @@ from wolfscale.api.models import NodeStatus
 from wolfscale.api.server import ServerOptions, bind_http, serve_http
 from wolfscale.api.services import Services
 
-PATIENCE = 60.0
+TIMEOUT = 60.0
 
 
 class Source:
@@ -58,7 +58,7 @@ async def serving(
             )
 
         await nursery.start(serve)
-        with trio.fail_after(PATIENCE):
+        with trio.fail_after(TIMEOUT):
             yield port
         stop.set()
 

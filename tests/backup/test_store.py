@@ -52,7 +52,7 @@ async def test_backup_goes_up_and_down_in_parts_within_little_memory(
     numbers, written = random.Random(1), hashlib.sha256()
     tracemalloc.start()
     try:
-        async with uploading(store, "b", tmp_path, patience_seconds=0, part_bytes=16 * MIB) as upload:
+        async with uploading(store, "b", tmp_path, timeout_seconds=0, part_bytes=16 * MIB) as upload:
             for _ in range(40):
                 written.update(data := numbers.randbytes(MIB))
                 await trio.to_thread.run_sync(upload.pipe.write, data)
@@ -77,7 +77,7 @@ async def test_part_is_tried_again_until_the_store_is_back(tmp_path: Path) -> No
                 Path(self.target).mkdir(exist_ok=True)
 
     store = BackAfterOneFailure(target=str(tmp_path / "store"))
-    async with uploading(store, "b", tmp_path, patience_seconds=60) as upload:
+    async with uploading(store, "b", tmp_path, timeout_seconds=60) as upload:
         upload.pipe.write(b"data")
     assert store.sizes() == {"backups/b.000001": 4}
 
@@ -88,7 +88,7 @@ async def test_upload_that_fails_releases_its_writer(
 ) -> None:
     async def write_for_ever() -> None:
         missing = Remote(target=str(tmp_path / "missing"))
-        async with uploading(missing, "b", tmp_path, patience_seconds=0, part_bytes=MIB) as upload:
+        async with uploading(missing, "b", tmp_path, timeout_seconds=0, part_bytes=MIB) as upload:
             while True:
                 await trio.to_thread.run_sync(upload.pipe.write, bytes(MIB), abandon_on_cancel=True)
 

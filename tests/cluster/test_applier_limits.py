@@ -10,7 +10,7 @@ import trio
 
 from tests.support.cluster.comparing import assert_identical
 from tests.support.cluster.under_test import ClusterUnderTest
-from tests.support.waiting import PATIENCE
+from tests.support.waiting import TIMEOUT
 from wolfscale.api.client import switch_over
 from wolfscale.replication.lifecycle.row_searches import INDEX
 from wolfscale.replication.mariadb.schema import MARKER_TABLE, SCHEMA
@@ -79,7 +79,7 @@ async def test_memory_table_with_a_client_s_limit_grows_after_a_restart_and_a_sw
     run(cluster, leader, f"CREATE TABLE lifted_a {MEMORY_COLUMNS}")
     await cluster.wait_level()
     # The successor's first commit is sent when the DDL is checkpointed, after which a restart needs no clone.
-    await switch_over(cluster.node(leader).endpoint, cluster.node(successor).name, timeout_seconds=PATIENCE)
+    await switch_over(cluster.node(leader).endpoint, cluster.node(successor).name, timeout_seconds=TIMEOUT)
     await cluster.wait_successor(leader)
     await cluster.wait_level()
     await cluster.terminate(restarted)

@@ -17,7 +17,7 @@ from tests.support.cluster.bytecodes import count_bytecodes, counter_of
 from tests.support.cluster.under_test import ClusterUnderTest
 from tests.support.differential.client import Client
 from tests.support.proxy.raw_client import OLD_CLIENT
-from tests.support.waiting import PATIENCE
+from tests.support.waiting import TIMEOUT
 from wolfscale.demo.accounts import ACCOUNT, DATABASE, PASSWORD
 from wolfscale.demo.cluster import Part
 from wolfscale.demo.plan import LOOPBACK
@@ -141,7 +141,7 @@ async def test_operation_stays_within_its_bytecodes(counting: ClusterUnderTest, 
     ) as connection:
         client = Client(connection)
         await one_round(client, work, counters)  # This fills the caches.
-        deadline = trio.current_time() + PATIENCE
+        deadline = trio.current_time() + TIMEOUT
         while unmet and trio.current_time() < deadline:
             counts = await one_round(client, work, counters)
             shown = (f"{process} {counts.get(process)} of {limit}" for process, limit in unmet.items())

@@ -5,7 +5,7 @@ import trio
 
 from tests.support.cluster.proxy import standalone_proxy
 from tests.support.proxy.raw_client import RawClient
-from tests.support.waiting import PATIENCE
+from tests.support.waiting import TIMEOUT
 from wolfscale.demo.accounts import ACCOUNT, DATABASE, PASSWORD
 from wolfscale.demo.plan import LOOPBACK
 from wolfscale.mysql.client import Connection
@@ -170,7 +170,7 @@ async def test_statement_on_a_chosen_node_is_listed_and_killed(cluster):
             await connect(cluster.node(home).mysql_port, node=f"node-{number}") as client,
             await connect(cluster.node(leader).mysql_port) as killer,
         ):
-            with trio.fail_after(PATIENCE):
+            with trio.fail_after(TIMEOUT):
                 async with trio.open_nursery() as nursery:
                     nursery.start_soon(sleep, client)
                     await cluster.wait_row_count(number, running, 1)

@@ -21,7 +21,7 @@ from tests.support.cluster.http import Http
 from tests.support.cluster.proxy import StandaloneProxy, rows
 from tests.support.cluster.under_test import ClusterUnderTest
 from tests.support.paths import ROOT
-from tests.support.waiting import PATIENCE, until, until_equal
+from tests.support.waiting import TIMEOUT, until, until_equal
 from wolfscale.demo.plan import LOOPBACK
 
 pytestmark = pytest.mark.cluster
@@ -38,7 +38,7 @@ class Balancer:
     admin: tuple[str, int]
 
     def command(self, text: str) -> list[str]:
-        with socket.create_connection(self.admin, PATIENCE) as connection, connection.makefile() as response:
+        with socket.create_connection(self.admin, TIMEOUT) as connection, connection.makefile() as response:
             connection.sendall(f"{text}\n".encode())
             return response.readlines()
 
@@ -83,7 +83,7 @@ def haproxy(cluster: ClusterUnderTest, directory: Path) -> Iterator[Balancer]:
         config.write_text(
             f"global\n maxconn 50\n stats socket fd@{admin.fileno()} level admin\n"
             # A machine that stalls must not fail a check.
-            f"defaults\n timeout check {PATIENCE:.0f}s\n" + recipe.replace("*:3306", f"fd@{front.fileno()}")
+            f"defaults\n timeout check {TIMEOUT:.0f}s\n" + recipe.replace("*:3306", f"fd@{front.fileno()}")
         )
         command = ["/usr/sbin/haproxy", "-db", "-f", config]
         with subprocess.Popen(command, pass_fds=[front.fileno(), admin.fileno()], stderr=output) as process:

@@ -11,7 +11,7 @@ import pytest
 import trio
 
 from tests.support.cluster.under_test import ClusterUnderTest
-from tests.support.waiting import PATIENCE, POLL_SECONDS, until
+from tests.support.waiting import POLL_SECONDS, TIMEOUT, until
 from wolfscale.demo.cluster import Part
 from wolfscale.demo.plan import LOOPBACK
 from wolfscale.ids import NODE_NUMBERS, parse_id
@@ -77,7 +77,7 @@ def _takers(cluster: ClusterUnderTest) -> list[Taker]:
 
     def by_http(number: int) -> list[int]:
         url = f"http://{LOOPBACK}:{cluster.node(number).http_port}/ids?count={BATCH}"
-        with urllib.request.urlopen(url, timeout=PATIENCE) as response:
+        with urllib.request.urlopen(url, timeout=TIMEOUT) as response:
             body = json.load(response)
         assert body["strings"] == [str(id) for id in body["ids"]]
         ids: list[int] = body["ids"]

@@ -10,7 +10,7 @@ import trio
 
 from tests.support.cluster.clients import Client
 from tests.support.cluster.under_test import ClusterUnderTest
-from tests.support.waiting import PATIENCE
+from tests.support.waiting import TIMEOUT
 
 pytestmark = pytest.mark.cluster
 
@@ -52,7 +52,7 @@ async def _killed(
     async def run() -> None:
         heard[0] = await _run(victim, sql)
 
-    with trio.fail_after(PATIENCE):
+    with trio.fail_after(TIMEOUT):
         async with trio.open_nursery() as nursery:
             nursery.start_soon(run)
             await cluster.wait_row_count(
@@ -121,7 +121,7 @@ async def test_commit_that_waits_for_its_majority_is_not_killed(cluster: Cluster
     async def kill(what: str) -> None:
         heard[what] = await _run(killer, f"KILL {what} {_id(victim)}")
 
-    with trio.fail_after(2 * PATIENCE):
+    with trio.fail_after(2 * TIMEOUT):
         async with trio.open_nursery() as nursery:
             for follower in followers:
                 cluster.pause(follower)

@@ -10,7 +10,7 @@ from tests.support.cluster.clients import Client
 from tests.support.cluster.scraping import metrics_text, scrape, wait_scrape
 from tests.support.cluster.under_test import ClusterUnderTest
 from tests.support.cluster.writing import writers_running
-from tests.support.waiting import PATIENCE, until
+from tests.support.waiting import TIMEOUT, until
 from wolfscale.api.client import ask
 from wolfscale.api.dashboard_models import DashboardData
 from wolfscale.demo.cluster import Part
@@ -33,7 +33,7 @@ def _first_name(metric: Metric) -> str:
 
 
 async def dashboard(cluster: ClusterUnderTest, number: int) -> DashboardData:
-    response = await ask(cluster.node(number).endpoint, "/dashboard/data", timeout_seconds=PATIENCE)
+    response = await ask(cluster.node(number).endpoint, "/dashboard/data", timeout_seconds=TIMEOUT)
     assert response.status == 200
     return DashboardData.model_validate(response.body)
 
@@ -41,7 +41,7 @@ async def dashboard(cluster: ClusterUnderTest, number: int) -> DashboardData:
 async def test_all_metrics_are_there_and_well_formed(cluster: ClusterUnderTest) -> None:
     await cluster.wait_level()
     missing = SHOWN
-    with trio.fail_after(PATIENCE):
+    with trio.fail_after(TIMEOUT):
         # Some count requests, and some are the leader's, which may change.
         while missing:
             leader = await cluster.wait_writable()
@@ -88,7 +88,7 @@ async def test_counters_move_with_writes_and_reads(cluster: ClusterUnderTest) ->
     ):
         assert at_leader[name] > before[leader][name], name
     assert at_leader["capture_ack_seconds_bucket{le=+Inf}"] == at_leader["capture_ack_seconds_count"]
-    assert 0 < at_leader["raft_commit_seconds_sum"] < PATIENCE * at_leader["raft_commit_seconds_count"]
+    assert 0 < at_leader["raft_commit_seconds_sum"] < TIMEOUT * at_leader["raft_commit_seconds_count"]
     for name in ("wal_fsync_seconds_count", "feed_bytes_total", "mariadb_applied_sequence"):
         assert at_follower[name] > before[follower][name], name
     assert at_follower["raft_commit_seconds_count"] == before[follower]["raft_commit_seconds_count"]
@@ -136,7 +136,7 @@ async def test_killed_leader_shows_in_counters_events_and_findings(cluster: Clus
     times = [event.time for event in seen.events]
     assert times == sorted(times, reverse=True)
     assert returned["recoveries_total"] >= 1.0
-    assert returned["process_uptime_seconds"] < PATIENCE
+    assert returned["process_uptime_seconds"] < TIMEOUT
 
 
 async def test_history_shows_commits_and_their_latency_on_every_node(cluster: ClusterUnderTest) -> None:

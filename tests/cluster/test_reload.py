@@ -15,7 +15,7 @@ import trio
 
 from tests.support.cluster.proxy import reads_at, rows, standalone_proxy
 from tests.support.forked_nodes import run_command
-from tests.support.waiting import PATIENCE, until, until_equal
+from tests.support.waiting import TIMEOUT, until, until_equal
 from wolfscale.demo.accounts import ACCOUNT
 
 pytestmark = pytest.mark.cluster
@@ -141,7 +141,7 @@ async def test_read_without_fallback_waits_for_its_replica_and_then_fails(cluste
         waiting = threads.submit(rows, reports, read)
         await until(lambda: is_waiting(cluster, follower))
         rows(admin, "ROLLBACK")
-        assert waiting.result(PATIENCE) == [(1,)]
+        assert waiting.result(TIMEOUT) == [(1,)]
     with cluster.clients.connect(leader, user="reports") as reports:
         assert (await reload(cluster, leader, proxy=keys))[0] == 0
         assert rows(reports, read) == [(1,)]

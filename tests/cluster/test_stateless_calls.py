@@ -6,7 +6,7 @@ import pytest
 import trio
 
 from tests.support.cluster.comparing import assert_identical
-from tests.support.waiting import PATIENCE
+from tests.support.waiting import TIMEOUT
 from wolfscale.demo.accounts import ACCOUNT, DATABASE, PASSWORD
 from wolfscale.demo.plan import LOOPBACK
 from wolfscale.mysql.client import Connection
@@ -39,7 +39,7 @@ async def connect(cluster, number, stack):
 
 async def until_queries(client, call, expected=0):
     """Repeat a CALL until the proxy sends the leader only so many queries of its own with it."""
-    with trio.fail_after(PATIENCE):
+    with trio.fail_after(TIMEOUT):
         while True:
             before = int(await client.value(QUERIES + " FOR UPDATE"))
             await client.query(call)
@@ -64,7 +64,7 @@ async def test_stateless_call_is_relayed_and_leaves_reads_on_the_follower(cluste
         await until_queries(first, "CALL add_one(1)")
         await until_queries(first, "CALL shows(1)")
         before, calls = await relayed(cluster, near), 0
-        with trio.fail_after(PATIENCE):
+        with trio.fail_after(TIMEOUT):
             # COM_STMT_PREPARE is relayed too.
             while await relayed(cluster, near) < before + 2 * calls + 50:
                 for _ in range(50):

@@ -11,7 +11,7 @@ import trio
 
 from tests.compat.compat_environment import DIRECTORY
 from tests.support.cluster.under_test import ClusterUnderTest
-from tests.support.waiting import PATIENCE, POLL_SECONDS
+from tests.support.waiting import POLL_SECONDS, TIMEOUT
 from wolfscale.demo.plan import LOOPBACK, free_ports
 
 pytestmark = pytest.mark.compat
@@ -38,7 +38,7 @@ def exporter(tmp_path):
 
 def fetch(address):
     opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
-    with opener.open(f"http://{address}/metrics", timeout=PATIENCE) as response:
+    with opener.open(f"http://{address}/metrics", timeout=TIMEOUT) as response:
         lines = response.read().decode().splitlines()
     samples = (line.rsplit(" ", 1) for line in lines if line.startswith("mysql_"))
     return {name: float(value) for name, value in samples}
@@ -51,7 +51,7 @@ async def scrape(exporter, port, directory):
     command = [exporter, f"--config.my-cnf={options}", f"--web.listen-address={address}"]
     command += [f"--collect.{name}" for name in COLLECTORS]
     metrics = None
-    with log.open("w") as errors, trio.fail_after(PATIENCE):
+    with log.open("w") as errors, trio.fail_after(TIMEOUT):
         async with trio.open_nursery() as nursery:
             nursery.start_soon(functools.partial(trio.run_process, command, stderr=errors))
             while metrics is None:

@@ -16,7 +16,7 @@ from tests.faults.crash_tracer import POLL_SECONDS, Call, Trace, tracing
 from tests.faults.fault_cluster import DiskCluster
 from tests.support.cluster.clients import Client
 from tests.support.cluster.proxy import rows
-from tests.support.waiting import PATIENCE, until, until_equal
+from tests.support.waiting import TIMEOUT, until, until_equal
 from wolfscale.api.client import fetch_diagnosis
 from wolfscale.api.dashboard_models import Severity
 from wolfscale.demo.conditions import level, writable_node
@@ -106,7 +106,7 @@ class Trials:
         cluster = self._cluster
         self._leader = writable_node(await cluster.wait_for(level(*cluster.numbers), "all nodes to be level"))
         port = cluster.node(self._leader).mysql_port
-        with await trio.to_thread.run_sync(lambda: connect(port, read_timeout=int(PATIENCE))) as client:
+        with await trio.to_thread.run_sync(lambda: connect(port, read_timeout=int(TIMEOUT))) as client:
             yield client
 
     def _followers(self) -> list[int]:
@@ -120,7 +120,7 @@ class Trials:
         for number in set(numbers or self._traced()) - {self._leader}:
             [(position,)] = await self._cluster.query(self._leader, "SELECT @@gtid_binlog_pos")
             waited = await self._cluster.query(
-                number, f"SELECT MASTER_GTID_WAIT('{position}', {PATIENCE - 1})"
+                number, f"SELECT MASTER_GTID_WAIT('{position}', {TIMEOUT - 1})"
             )
             assert waited == ((0,),), f"node-{number} has not applied {position}"
 

@@ -6,7 +6,7 @@ import sys
 
 import pytest
 
-from tests.support.waiting import PATIENCE
+from tests.support.waiting import TIMEOUT
 from wolfscale import logs
 
 LINES = 2000
@@ -14,7 +14,7 @@ SCRIPT = f"""
 import os
 from wolfscale.logs import output as log_output
 from wolfscale import logs
-log_output.FLUSH_SECONDS = {PATIENCE}
+log_output.FLUSH_SECONDS = {TIMEOUT}
 logs.configure(format=logs.LogFormat.JSON)
 %s
 for number in range({LINES}):
@@ -58,4 +58,4 @@ def test_lines_that_a_full_disk_refuses_are_counted():
 
 def test_process_whose_output_hangs_still_ends():
     with start("log_output.FLUSH_SECONDS = 0.1") as process:
-        assert process.wait(PATIENCE) == 0
+        assert process.wait(TIMEOUT) == 0

@@ -12,7 +12,7 @@ from wolfscale.net import dead_peers
 from wolfscale.net.dead_peers import end_if_unresponsive
 from wolfscale.net.streams import NonblockingStream
 
-PATIENCE = 60.0
+TIMEOUT = 60.0
 _ESTABLISHED = b"\1"
 """TCP_ESTABLISHED (linux/tcp_states.h), as TCP_INFO begins."""
 
@@ -27,7 +27,7 @@ def tcp_pair() -> tuple[NonblockingStream, socket.socket]:
 async def test_connection_to_a_lost_machine_ends(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(dead_peers, "UNRESPONSIVE_MS", 100)
     stream, far = tcp_pair()
-    with far, trio.fail_after(PATIENCE):
+    with far, trio.fail_after(TIMEOUT):
         async with stream, trio.open_nursery() as nursery:
             lose_packets(far)
             await stream.send_all(b"a question")
@@ -48,7 +48,7 @@ async def test_connection_to_a_reader_that_was_lost_while_it_paused_ends(
 ) -> None:
     monkeypatch.setattr(dead_peers, "UNRESPONSIVE_MS", 100)
     stream, far = tcp_pair()
-    with far, trio.fail_after(PATIENCE):
+    with far, trio.fail_after(TIMEOUT):
         async with stream:
             _fill(stream)
             while not _probes(stream.plain_socket):
@@ -62,7 +62,7 @@ async def test_connection_to_a_reader_that_was_lost_while_it_paused_ends(
 async def test_connection_whose_reader_pauses_does_not_end(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(dead_peers, "UNRESPONSIVE_MS", 0)
     stream, far = tcp_pair()
-    with far, trio.fail_after(PATIENCE):
+    with far, trio.fail_after(TIMEOUT):
         async with stream:
             _fill(stream)
             while not _probes(stream.plain_socket):  # Linux asks the reader whether it has room again

@@ -10,7 +10,7 @@ import trio
 from wolfscale.net import reactor
 from wolfscale.net.reactor import serve
 
-PATIENCE = 60
+TIMEOUT = 60
 
 
 @pytest.fixture(autouse=True, params=["known trio", "another trio"])
@@ -39,7 +39,7 @@ async def test_handler_wakes_a_task_that_writes_again(pair: tuple[socket.socket,
 
     async with trio.open_nursery() as nursery:
         nursery.start_soon(serve, one.fileno(), on_data)
-        with trio.fail_after(PATIENCE):
+        with trio.fail_after(TIMEOUT):
             for number in range(1000):
                 other.send(b"%d" % number)
                 heard.append(await receive.receive())
@@ -55,7 +55,7 @@ async def test_deadlines_threads_and_sockets_of_tasks_are_not_late(
     try:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(serve, reader, lambda: None)
-            with trio.fail_after(PATIENCE):
+            with trio.fail_after(TIMEOUT):
                 await trio.to_thread.run_sync(other.send, b"x")
                 await trio.lowlevel.wait_readable(one)
                 with trio.move_on_after(0.01) as scope:
@@ -79,7 +79,7 @@ async def test_deadline_passes_while_a_descriptor_is_always_ready() -> None:
     try:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(serve, reader, count)
-            with trio.fail_after(PATIENCE):
+            with trio.fail_after(TIMEOUT):
                 while calls < 2:
                     await trio.sleep(0.01)
                 await trio.sleep(0.01)
@@ -105,7 +105,7 @@ async def test_what_a_handler_raises_ends_its_task_alone(pair: tuple[socket.sock
             other.recv(1)
             served.set()
 
-        with trio.fail_after(PATIENCE):
+        with trio.fail_after(TIMEOUT):
             with pytest.raises(ZeroDivisionError):
                 await serve(one.fileno(), break_down)
             nursery.start_soon(serve, other.fileno(), on_other)

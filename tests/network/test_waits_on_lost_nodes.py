@@ -11,7 +11,7 @@ from tests.network.network_cluster import MARKS, NetworkCluster, network_cluster
 from tests.support.cluster.clients import Client
 from tests.support.cluster.http import Http
 from tests.support.cluster.proxy import rows
-from tests.support.waiting import PATIENCE, until_equal
+from tests.support.waiting import TIMEOUT, until_equal
 from wolfscale.demo.plan import Settings
 from wolfscale.mysql.literals import literal
 
@@ -26,7 +26,7 @@ NUMBERS = "SELECT number FROM demo.counters ORDER BY id"
 NOT_EXECUTED, LOCK_WAIT_TIMEOUT, ROLLED_BACK, UNKNOWN = 1290, 1205, 1213, 1180
 WRITE_WAIT_MS = 3000
 REFUSALS = 25
-"""If each of them waited for `WRITE_WAIT_MS`, together they would take longer than `PATIENCE`."""
+"""If each of them waited for `WRITE_WAIT_MS`, together they would take longer than `TIMEOUT`."""
 
 
 @asynccontextmanager
@@ -97,7 +97,7 @@ async def test_node_that_is_cut_off_refuses_writes_without_waiting_until_it_hear
 
         cluster.network.isolate(lost)
         await _expect(in_flight, COUNT.format(1), UNKNOWN)
-        with trio.fail_after(PATIENCE):
+        with trio.fail_after(TIMEOUT):
             for _ in range(REFUSALS):
                 await _expect(writer, COUNT.format(2), NOT_EXECUTED)
                 await _expect(writer, "CREATE TABLE refused (id INT PRIMARY KEY)", NOT_EXECUTED)

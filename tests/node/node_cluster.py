@@ -15,7 +15,7 @@ from wolfscale.raft.types import Index, Suffrage
 from wolfscale.wal import WalOptions
 
 SECRET = b"a secret for tests, long enough"
-PATIENCE = 60.0
+TIMEOUT = 60.0
 
 
 class BreakableStorage(RaftStorage):
@@ -37,7 +37,7 @@ class BreakableStorage(RaftStorage):
         if self.failure is not None:
             raise self.failure
         if self._released is not None:
-            self._released.wait(PATIENCE)
+            self._released.wait(TIMEOUT)
         super().persist(batches)
 
 
@@ -133,7 +133,7 @@ class Cluster:
             bootstrap=bootstrap,
             suffrage=suffrage,
             heartbeat_interval=0.1,
-            join_patience=0.3 if directory == "twin" else PATIENCE,
+            join_patience=0.3 if directory == "twin" else TIMEOUT,
             election_timeout=election_timeout,
         )
         storage = await trio.to_thread.run_sync(open_storage, data_dir / "log")
@@ -179,7 +179,7 @@ def _no_sync(_descriptor: int) -> None:
 @asynccontextmanager
 async def cluster(directory: Path) -> AsyncIterator[Cluster]:
     """A cluster in which every wait is bounded; everything is stopped at the end."""
-    with trio.fail_after(PATIENCE), patch("os.fsync", _no_sync), patch("os.fdatasync", _no_sync):
+    with trio.fail_after(TIMEOUT), patch("os.fsync", _no_sync), patch("os.fdatasync", _no_sync):
         async with trio.open_nursery() as nursery:
             yield Cluster(directory, nursery)
             nursery.cancel_scope.cancel()

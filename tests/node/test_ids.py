@@ -6,7 +6,7 @@ from unittest.mock import patch
 import pytest
 import trio
 
-from tests.node.node_cluster import PATIENCE, cluster
+from tests.node.node_cluster import TIMEOUT, cluster
 from wolfscale.coordination import ids as app_ids
 from wolfscale.coordination.ids import NodeIds, NodePlace
 from wolfscale.ids import IdsUnavailable, parse_id
@@ -18,7 +18,7 @@ async def test_number_is_confirmed_while_a_majority_lives(tmp_path: Path) -> Non
         places = [NodePlace(one.node) for one in nodes.running]
         for place in places:
             await place.changes.wait_until(lambda place=place: place.number != 0)  # type: ignore[misc]
-            with trio.fail_after(PATIENCE):
+            with trio.fail_after(TIMEOUT):
                 while not await place.confirm():
                     pass
         for one in nodes.running[:2]:

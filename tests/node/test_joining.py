@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 import trio
 
-from tests.node.node_cluster import PATIENCE, cluster, committed_everywhere, open_storage, propose
+from tests.node.node_cluster import TIMEOUT, cluster, committed_everywhere, open_storage, propose
 from tests.support.waiting import until
 from wolfscale.demo.plan import free_ports
 from wolfscale.node import BootstrapRefused, ClusterSecret, JoinRefused, NodeOptions
@@ -172,7 +172,7 @@ async def test_bootstrap_beside_a_living_cluster_is_refused(tmp_path: Path) -> N
 async def test_bootstrap_beside_a_cluster_with_another_secret_is_refused_and_makes_no_secret(
     tmp_path: Path,
 ) -> None:
-    with trio.fail_after(PATIENCE):
+    with trio.fail_after(TIMEOUT):
         async with cluster(tmp_path) as nodes:
             one = await nodes.start("node-1", bootstrap=True)
             directory = tmp_path / "flag-left-in-a-unit-file"
@@ -301,7 +301,7 @@ async def test_leader_that_moved_is_known_under_its_new_address(tmp_path: Path) 
                 each.node.name,
                 bind_address=each.node.address,
                 peers=[one.node.address, two.node.address],
-                election_timeout=PATIENCE,
+                election_timeout=TIMEOUT,
             )
             for each in (one, two)
         ]

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.node.node_cluster import PATIENCE, Cluster, Running, cluster, committed_everywhere, propose
+from tests.node.node_cluster import TIMEOUT, Cluster, Running, cluster, committed_everywhere, propose
 from tests.support.waiting import until
 from wolfscale.node import Node, RpcFailed
 from wolfscale.node.leader_history import EXCHANGE, FILE_NAME
@@ -88,7 +88,7 @@ async def test_leader_of_an_older_release_has_no_exact_time_and_gives_no_reason(
         older = await nodes.start("older", bootstrap=True, election_timeout=NEVER, prepare=as_older)
         newer = await nodes.start("newer", election_timeout=NEVER)
         await newer.node.become_voter()
-        assert await older.node.hand_over(newer.node.id, timeout=PATIENCE)
+        assert await older.node.hand_over(newer.node.id, timeout=TIMEOUT)
         first, second = await (await nodes.leader(among=[newer])).node.leader_history.changes()
         assert (first.time_is_exact, second.time_is_exact) == (False, True)
         assert second.cause == "older transferred leadership"

@@ -9,7 +9,7 @@ import msgspec
 import pytest
 import trio
 
-from tests.node.node_cluster import PATIENCE, SECRET, cluster, committed_everywhere, propose
+from tests.node.node_cluster import SECRET, TIMEOUT, cluster, committed_everywhere, propose
 from tests.support.lost_packets import lose_packets
 from tests.support.waiting import until
 from wolfscale.net import dead_peers
@@ -70,7 +70,7 @@ async def test_more_streams_at_once_than_a_node_proves_are_all_opened(tmp_path: 
             async with await dialer.open_nonblocking_stream(one.node.address, "session") as stream:
                 served.append(await receive(stream, 3))
 
-        with trio.fail_after(PATIENCE):
+        with trio.fail_after(TIMEOUT):
             async with trio.open_nursery() as nursery:
                 for _ in range(2 * acceptor.MAX_HANDSHAKES):
                     nursery.start_soon(open_one)

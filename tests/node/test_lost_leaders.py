@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 import trio
 
-from tests.node.node_cluster import PATIENCE, cluster
+from tests.node.node_cluster import TIMEOUT, cluster
 from tests.support.lost_packets import lose_packets
 from tests.support.waiting import until
 from wolfscale.net import shared_link
@@ -19,7 +19,7 @@ from wolfscale.node.node import Node
 from wolfscale.node.peers import rpc
 from wolfscale.node.peers.leader_calls import AtTermEnd
 
-FOREVER = 100 * PATIENCE
+FOREVER = 100 * TIMEOUT
 
 
 async def test_calls_without_a_response_end_with_the_leaders_term_as_their_callers_chose(
@@ -97,7 +97,7 @@ async def test_idle_link_outlasts_a_peer_that_does_not_read_and_ends_when_its_ma
         near = NonblockingStream(socket.create_connection(server.getsockname()))
         far, _ = server.accept()
     loop = EventLoop()
-    with far, trio.fail_after(PATIENCE):
+    with far, trio.fail_after(TIMEOUT):
         async with near, trio.open_nursery() as nursery:
             await nursery.start(loop.run)
             link = SharedLink(loop, near)

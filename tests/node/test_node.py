@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 import trio
 
-from tests.node.node_cluster import PATIENCE, cluster, committed_everywhere, propose
+from tests.node.node_cluster import TIMEOUT, cluster, committed_everywhere, propose
 from tests.support.waiting import until
 from wolfscale.node import NodeStopped, RpcError
 from wolfscale.node.storage import ready_writer
@@ -115,7 +115,7 @@ async def test_leadership_is_handed_to_the_named_voter(tmp_path: Path) -> None:
         await nodes.grow(3, election_timeout=NEVER)
         old = await nodes.leader()
         successor = next(one for one in nodes.running if one is not old)
-        assert await old.node.hand_over(successor.node.id, timeout=PATIENCE)
+        assert await old.node.hand_over(successor.node.id, timeout=TIMEOUT)
         assert await nodes.leader(among=[successor]) is successor
         with pytest.raises(NotLeader):
             old.node.log.propose([b"1"], term=old.node.term)
@@ -251,7 +251,7 @@ async def test_leader_whose_files_are_being_dropped_sends_a_newcomer_the_new_bas
     def drop_slowly(index, base_data):
         drop(index, base_data)
         dropped.set()
-        released.wait(PATIENCE)
+        released.wait(TIMEOUT)
 
     async with cluster(tmp_path) as nodes, trio.open_nursery() as nursery:
         leader, *_ = await nodes.grow(3, election_timeout=NEVER)

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import trio
 
-from tests.node.node_cluster import PATIENCE, SECRET, Cluster, Running, cluster
+from tests.node.node_cluster import SECRET, TIMEOUT, Cluster, Running, cluster
 from tests.support.waiting import until
 from wolfscale.links.descriptor_passing import DescriptorPassing
 from wolfscale.links.peer_sessions import serve_passed_on
@@ -47,7 +47,7 @@ async def passing_on(nodes: Cluster) -> AsyncIterator[tuple[Running, DescriptorP
     one = await nodes.start("node-1", bootstrap=True, prepare=prepare)
     descriptor_passing = DescriptorPassing(one.node, workers=2)
     try:
-        with trio.fail_after(PATIENCE):
+        with trio.fail_after(TIMEOUT):
             yield one, descriptor_passing
     finally:
         descriptor_passing.close()

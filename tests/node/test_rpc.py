@@ -10,7 +10,7 @@ import pytest
 import trio
 import trio.testing
 
-from tests.node.node_cluster import PATIENCE, cluster
+from tests.node.node_cluster import TIMEOUT, cluster
 from wolfscale.api.switching import ClusterChangeFailed
 from wolfscale.coordination.leadership.leader_change import ask_leader
 from wolfscale.coordination.leadership.removal import Call
@@ -191,7 +191,7 @@ async def test_call_cancelled_at_any_step_disturbs_no_other(tmp_path: Path, payl
         one = await nodes.start("node-1", bootstrap=True, prepare=prepare)
         two = await nodes.start("node-2", prepare=prepare)
         one.node.handle_rpc("hold", hold)
-        call = partial(two.node.call, one.node.address, timeout=PATIENCE)
+        call = partial(two.node.call, one.node.address, timeout=TIMEOUT)
 
         async def wait_meanwhile() -> None:
             assert await call("hold") == b"held"

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.node.node_cluster import PATIENCE, cluster, committed_everywhere, propose
+from tests.node.node_cluster import TIMEOUT, cluster, committed_everywhere, propose
 from wolfscale.node.statistics import DiskStatistics
 from wolfscale.node.storage.handed_out import Batch
 from wolfscale.node.storage.measured_files import MeasuredFiles
@@ -23,7 +23,7 @@ async def test_leader_counts_proposals_and_measures_each_entrys_commit(tmp_path:
         counted = leader.node.statistics
         assert (counted.proposals, counted.proposed_bytes) == (3, 4)
         assert counted.commit_seconds.count == 3
-        assert 0 < counted.commit_seconds.total < 3 * PATIENCE
+        assert 0 < counted.commit_seconds.total < 3 * TIMEOUT
         assert leader.storage.statistics.appended_bytes > written
         for one in nodes.running:
             if one is not leader:

@@ -24,7 +24,7 @@ from wolfscale.replication.members.notice import CommitLatency, MemberNotice
 from wolfscale.wal import WalOptions
 from wolfscale.wal.errors import WalFull
 
-PATIENCE = 60.0
+TIMEOUT = 60.0
 
 
 def announcement(directory: Path, more: str = "") -> Announcement:
@@ -75,7 +75,7 @@ async def recording(directory: Path) -> AsyncIterator[Recorded]:
         async with trio.open_nursery() as nursery:
             await nursery.start(recorder.run)
             await nursery.start(node.run)
-            with trio.fail_after(PATIENCE):
+            with trio.fail_after(TIMEOUT):
                 await node.changes.wait_until(lambda: node.is_leader and node.term_start_committed)
             yield Recorded(node, storage, recorder, announced, counters)
             nursery.cancel_scope.cancel()
@@ -94,7 +94,7 @@ async def test_leader_takes_down_rates_and_tells_the_latency_of_its_commits(tmp_
         await until(lambda: any(recorded.recorder.history().series.commit_p99_ms))
         series = recorded.recorder.history().series
         assert recorded.announcement.complete(MemberNotice()).pace.commit_p99_ms is not None
-        assert max(value or 0.0 for value in series.commit_p99_ms) < PATIENCE * 1000
+        assert max(value or 0.0 for value in series.commit_p99_ms) < TIMEOUT * 1000
         assert any(series.commits_per_second)
         assert any(series.local_per_second)
         assert any(series.log_bytes_per_second)

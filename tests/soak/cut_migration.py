@@ -11,7 +11,7 @@ from tests.faults.crash_oracle import creation_of, describe_difference, plain_st
 from tests.soak.excuses import NOT_RUN, Attempt, Risks
 from tests.soak.workloads.base import Stage, in_thread
 from tests.support.cluster.proxy import rows
-from tests.support.waiting import PATIENCE
+from tests.support.waiting import TIMEOUT
 
 DATABASE = "interrupted"
 
@@ -36,7 +36,7 @@ class CutMigration:
         clients, began = self._stage.cluster.clients, time.time()
         try:
             with await in_thread(
-                lambda: clients.connect(self._entrance, database=DATABASE, read_timeout=int(3 * PATIENCE))
+                lambda: clients.connect(self._entrance, database=DATABASE, read_timeout=int(3 * TIMEOUT))
             ) as client:
                 for statement in self._statements:
                     self._stage.timeline.note(DATABASE, statement)

@@ -11,7 +11,7 @@ from tests.soak.cluster import RECOVERY_SECONDS
 from tests.soak.injections import Period
 from tests.soak.timeline import log_events
 from tests.soak.workloads.base import Stage
-from tests.support.waiting import PATIENCE, until
+from tests.support.waiting import TIMEOUT, until
 from wolfscale.api.errors import ApiError
 from wolfscale.api.verification import VerifyRequest
 from wolfscale.api.verify_client import VerifyClient, repair_plan
@@ -85,7 +85,7 @@ class Damage:
                 )
             return False
 
-        await until(is_done, f"the server of node-{number}", seconds=3 * PATIENCE, every=0.5)
+        await until(is_done, f"the server of node-{number}", seconds=3 * TIMEOUT, every=0.5)
         self._timeline.tell("fault", f"damage node-{number}: {'; '.join(sql)}")
 
     async def repair(self) -> None:

@@ -19,7 +19,7 @@ from tests.soak.damage import Damage
 from tests.soak.injections import Harm
 from tests.soak.workloads.base import Stage, in_thread
 from tests.support.cluster.commands import run
-from tests.support.waiting import PATIENCE, until
+from tests.support.waiting import TIMEOUT, until
 from wolfscale.api.client import switch_over
 from wolfscale.api.errors import ApiError
 from wolfscale.api.switching import BUSY, NOT_CAUGHT_UP, SwitchOverFailed
@@ -290,7 +290,7 @@ class Faults:
         """Stop a node in good order, and start it after the block."""
         self._tell(f"stop node-{number}")
         with self.stage.injecting("a restart", Harm.ENDED, number):
-            if code := await self._cluster.terminate(number, 2 * PATIENCE):
+            if code := await self._cluster.terminate(number, 2 * TIMEOUT):
                 self.stage.timeline.problem(f"node-{number} has stopped with the exit code {code}")
             yield
             self._start(number)
@@ -329,7 +329,7 @@ class Faults:
         stage, endpoint = self.stage, self._cluster.node(asked).endpoint
         with stage.injecting("a switchover", Harm.DEPOSED, stage.faults.leader) as own:
             try:
-                await switch_over(endpoint, to, timeout_seconds=PATIENCE + (wait or 0), wait_seconds=wait)
+                await switch_over(endpoint, to, timeout_seconds=TIMEOUT + (wait or 0), wait_seconds=wait)
             except ApiError as error:
                 self._tell(f"no switchover: {error}")
                 if isinstance(error, SwitchOverFailed) and error.word in refusals:

@@ -14,7 +14,7 @@ from tests.soak.injections import Harm, Period
 from tests.soak.workloads.base import Stage, run_on_plain
 from tests.support.cluster.commands import config_of
 from tests.support.forked_nodes import run_command
-from tests.support.waiting import PATIENCE
+from tests.support.waiting import TIMEOUT
 from wolfscale.mysql.binlog.gtid import parse_gtid
 
 TABLE = "{0}.mistaken"
@@ -80,7 +80,7 @@ class Mistake:
         network = Path(cluster.network_namespace(cluster.node(host)))
         for attempt in range(ATTEMPTS):
             since = Period(began=time.time())
-            with trio.move_on_after(3 * PATIENCE if attempt else self._chance.uniform(1, 8)):
+            with trio.move_on_after(3 * TIMEOUT if attempt else self._chance.uniform(1, 8)):
                 arguments = ("undo", *self._gtids, "--yes", *config_of(cluster, host))
                 code, output, errors = await run_command(*arguments, network=network)
                 timeline.tell(

@@ -19,7 +19,7 @@ from tests.support.forked_nodes import run_command
 from tests.support.importing import PASSWORD, SOURCE_ARGUMENTS, USER, as_source
 from tests.support.mariadb import ScratchMariaDB
 from tests.support.network import host_address
-from tests.support.waiting import PATIENCE, until
+from tests.support.waiting import TIMEOUT, until
 
 ATTEMPTS = 12
 KILLED_ATTEMPTS = 4
@@ -62,7 +62,7 @@ class Move(ScratchMariaDB):
                     operator.start_soon(self._copy)
                     yield
                 over.set()
-            await until(self._is_ready, "the import to be ready", seconds=4 * PATIENCE, every=2)
+            await until(self._is_ready, "the import to be ready", seconds=4 * TIMEOUT, every=2)
             code, said = await run_import(self._stage, "finish")
             assert code == 0, said
             await check_imported(self._stage, "moved", await contents(partial(run_on_plain, self)))
@@ -85,7 +85,7 @@ class Move(ScratchMariaDB):
         for attempt in range(1, ATTEMPTS):
             since = Period(began=time.time())
             killed_after = attempt * self._chance.uniform(5, 15)
-            with trio.move_on_after(killed_after if attempt <= KILLED_ATTEMPTS else 3 * PATIENCE):
+            with trio.move_on_after(killed_after if attempt <= KILLED_ATTEMPTS else 3 * TIMEOUT):
                 code, said = await run_import(self._stage, "start", *source)
                 if "under way: run `wolfscale import resume`" in said:
                     code, said = await run_import(self._stage, "resume")

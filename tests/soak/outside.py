@@ -12,7 +12,7 @@ from tests.soak.workloads.base import Stage, in_thread, run_on_plain
 from tests.support.cluster.outside import ACCOUNT, PASSWORD, copy
 from tests.support.contents import Contents, contents
 from tests.support.mariadb import ScratchMariaDB
-from tests.support.waiting import PATIENCE, until
+from tests.support.waiting import TIMEOUT, until
 
 LOG_IS_GONE = "the log does not have"
 """Error 1236 has these words when the log has dropped what a replica needs next."""
@@ -88,7 +88,7 @@ class OutsideReplica:
             return "no member has the log that the replica needs" if is_refused else ""
 
         await until(
-            has_ended, lambda: f"the outside replica: {self._status()}", seconds=2 * PATIENCE, every=0.2
+            has_ended, lambda: f"the outside replica: {self._status()}", seconds=2 * TIMEOUT, every=0.2
         )
         if why := why_left_behind(await in_thread(self._status)):
             self._timeline.tell("outside", f"{why}: it is copied anew")

@@ -18,7 +18,7 @@ from tests.soak.faults import Faults
 from tests.soak.injections import Harm, Period
 from tests.soak.workloads.base import Stage, in_thread
 from tests.support.cluster.proxy import rows
-from tests.support.waiting import PATIENCE, until
+from tests.support.waiting import TIMEOUT, until
 from wolfscale.demo.accounts import ACCOUNT, PASSWORD
 from wolfscale.demo.plan import LOOPBACK
 
@@ -68,7 +68,7 @@ def _recipe(cluster: SoakCluster, address: Path) -> str:
 
 async def _keep_requesting(stage: Stage, address: Path, over: trio.Event) -> None:
     def request() -> None:
-        options = {"user": ACCOUNT, "password": PASSWORD, "autocommit": True, "read_timeout": PATIENCE}
+        options = {"user": ACCOUNT, "password": PASSWORD, "autocommit": True, "read_timeout": TIMEOUT}
         with pymysql.connect(unix_socket=str(address), **options) as client:
             rows(client, "INSERT INTO demo.hits VALUES ()")
 
@@ -110,7 +110,7 @@ async def switched_beside_dump(faults: Faults, leader: int) -> AsyncIterator[Non
             while b"INSERT" not in text and (more := await dump.stdout.receive_some()):
                 text += more
             await trio.sleep(LONG_SECONDS)
-            nursery.start_soon(faults.ask_for_switchover, leader, f"node-{followers[0]}", 2 * PATIENCE, ())
+            nursery.start_soon(faults.ask_for_switchover, leader, f"node-{followers[0]}", 2 * TIMEOUT, ())
             await trio.sleep(DUMP_SECONDS)
             text += b"".join([more async for more in dump.stdout])
     if dump.returncode or b"INSERT INTO `users`" not in text:

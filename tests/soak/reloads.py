@@ -6,7 +6,7 @@ from dataclasses import replace
 
 from tests.soak.workloads.base import Stage
 from tests.support.forked_nodes import run_command
-from tests.support.waiting import PATIENCE
+from tests.support.waiting import TIMEOUT
 from wolfscale.cli.common.exits import Exit
 
 
@@ -24,6 +24,6 @@ async def reload_one(stage: Stage, chance: random.Random) -> None:
     cluster.plan.write_node(replace(node, settings={**node.settings, **merged}))
     arguments = ("reload", "--config", str(node.config_path))
     code, output, errors = await run_command(*arguments, network=cluster.network_namespace(node))
-    is_starting = code == Exit.UNREACHABLE and time.time() < cluster.starts[node.number][-1] + PATIENCE
+    is_starting = code == Exit.UNREACHABLE and time.time() < cluster.starts[node.number][-1] + TIMEOUT
     if (code and not is_starting) or b"restart" in output:
         stage.timeline.problem(f"the reload of {node.name} has ended with {code}: {output!r} {errors}")

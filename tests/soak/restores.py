@@ -23,7 +23,7 @@ from tests.support.cluster.commands import config_of, wolfscale
 from tests.support.cluster.under_test import ClusterUnderTest
 from tests.support.contents import contents
 from tests.support.forked_nodes import run_command
-from tests.support.waiting import PATIENCE, until
+from tests.support.waiting import TIMEOUT, until
 from wolfscale.backup.drill.drill import CUT_SHORT
 from wolfscale.backup.store.catalog import Catalog, Span
 from wolfscale.backup.store.names import MANIFESTS, Manifest
@@ -81,7 +81,7 @@ class Restores:
         await until(
             lambda: any(each.began_at > since for each in self._catalog().backups),
             "a backup beside odd writes",
-            seconds=4 * PATIENCE,
+            seconds=4 * TIMEOUT,
             every=1,
         )
 
@@ -140,7 +140,7 @@ class Restores:
             spans = self._catalog().spans()
             return spans if spans and spans[-1].last.sequence > end.sequence else []
 
-        spans = await until(spans_that_reach_it, "the store to have the log", seconds=3 * PATIENCE, every=0.5)
+        spans = await until(spans_that_reach_it, "the store to have the log", seconds=3 * TIMEOUT, every=0.5)
         await self._note_claims()
         last_resorts = self._cluster.last_resorts()
         due: list[tuple[Manifest, Sample]] = []

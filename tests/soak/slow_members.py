@@ -8,7 +8,7 @@ from http import HTTPStatus
 from tests.soak.faults import Faults
 from tests.soak.injections import ELECTION, Harm, Injection, Injections, Period
 from tests.soak.timeline import Timeline
-from tests.support.waiting import PATIENCE
+from tests.support.waiting import TIMEOUT
 from wolfscale.api.client import ask
 from wolfscale.api.errors import ApiError
 from wolfscale.demo.conditions import Statuses
@@ -52,7 +52,7 @@ class SlowMembers:
         self._polls["all"] += 1
         for node, cause in slow:
             # The nodes that know of a verdict may be down for a while.
-            goes_on = self._rightly_at.get(node, -PATIENCE) + PATIENCE > now
+            goes_on = self._rightly_at.get(node, -TIMEOUT) + TIMEOUT > now
             recently = Period(began=now - (CLEARED_SECONDS if goes_on else VERDICT_SECONDS), ended=now)
             if slowing(self._faults, node, cause, recently):
                 self._polls["right"] += 1

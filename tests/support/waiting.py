@@ -5,13 +5,13 @@ import time
 
 import trio
 
-PATIENCE = 60.0
+TIMEOUT = 60.0
 """Any event may take so many seconds: a machine that stalls is no failure, an event that never comes is."""
 
 POLL_SECONDS = 0.02
 
 
-async def until(condition, what=None, *, seconds=PATIENCE, every=POLL_SECONDS):
+async def until(condition, what=None, *, seconds=TIMEOUT, every=POLL_SECONDS):
     """Call a function, which may be async, until its result is true, and return that result.
 
     `what` names the event for the failure's message. A function in its place describes the state then.
@@ -36,7 +36,7 @@ async def until_equal(ask, expected, **options):
     await until(is_equal, lambda: f"expected {expected!r}, found {found!r}", **options)
 
 
-def until_blocking(condition, what=None, *, seconds=PATIENCE, every=POLL_SECONDS):
+def until_blocking(condition, what=None, *, seconds=TIMEOUT, every=POLL_SECONDS):
     """Do as `until` does, in a thread or a test without trio."""
     deadline = time.monotonic() + seconds
     while not (found := condition()):

@@ -104,7 +104,7 @@ class Driver:
         self.writer = ReadyWriter(
             storage=storage,
             disk=self._disk,
-            patience_ticks=config.election_ticks,
+            timeout_ticks=config.election_ticks,
             on_written=self._on_written,
             on_full=self._give_up_leadership,
             on_failure=self.fail,

@@ -15,7 +15,7 @@ from tests.support.cluster.scraping import scrape
 from tests.support.cluster.writing import writers_running
 from tests.support.held_alters import PROCESSES
 from tests.support.mariadb import ScratchMariaDB, scratch_directory
-from tests.support.waiting import PATIENCE, until
+from tests.support.waiting import TIMEOUT, until
 from wolfscale.administration.as_owner import known_addresses
 from wolfscale.administration.drill import reaching_leader
 from wolfscale.backup.drill.drill import CUT_SHORT
@@ -73,7 +73,7 @@ async def wait_trusted(store):
         _, catalog = catalog_of(store)
         return not against(catalog, catalog.backups[-1]) and catalog.backups[-1]
 
-    return await until(lambda: trio.to_thread.run_sync(trusted), seconds=3 * PATIENCE, every=1)
+    return await until(lambda: trio.to_thread.run_sync(trusted), seconds=3 * TIMEOUT, every=1)
 
 
 async def wait_replaced_and_repair(cluster, store, damaged):

@@ -17,7 +17,7 @@ import trio
 from tests.support.cluster.commands import cluster_from, config_of, run, wolfscale
 from tests.support.cluster.under_test import ClusterUnderTest
 from tests.support.external_service import Service, external_service
-from tests.support.waiting import PATIENCE, until
+from tests.support.waiting import TIMEOUT, until
 from wolfscale.backup.archive import archive_files
 from wolfscale.cli.common.exits import Exit
 from wolfscale.demo.cluster import Part
@@ -123,7 +123,7 @@ async def test_dropped_table_is_back_as_it_was(cluster: ClusterUnderTest, tmp_pa
         [dropped] = await find(archive, "drop table `kiosk`.`orders`")
     assert len(archive_files(archive)) > 1
     moment, gtid = dropped[:25], dropped.split()[2]
-    assert abs((datetime.now().astimezone() - datetime.fromisoformat(moment)).total_seconds()) < PATIENCE
+    assert abs((datetime.now().astimezone() - datetime.fromisoformat(moment)).total_seconds()) < TIMEOUT
     async with (
         running_service() as service,
         cluster_from(

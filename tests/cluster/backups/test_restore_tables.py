@@ -13,7 +13,7 @@ from tests.support.cluster.backups import backing_up, planned, wait_uploaded
 from tests.support.cluster.commands import config_of, run, wolfscale
 from tests.support.forked_nodes import ForkedCommand
 from tests.support.mariadb import ScratchMariaDB, scratch_directory
-from tests.support.waiting import PATIENCE, until
+from tests.support.waiting import TIMEOUT, until
 from wolfscale.api.member_guard import MemberGuard
 from wolfscale.backup.drill.scratch import PREFIX
 from wolfscale.cli.common.exits import Exit
@@ -154,7 +154,7 @@ async def test_copy_that_is_ended_never_looks_whole_and_one_outlasts_a_failover(
 
         async def half_way(act):
             process = ForkedCommand(command, log, patch=partial(hold_third_statement, flag))
-            await until(flag.exists, lambda: log.read_text() if log.exists() else "", seconds=2 * PATIENCE)
+            await until(flag.exists, lambda: log.read_text() if log.exists() else "", seconds=2 * TIMEOUT)
             act(process)
             flag.unlink()
             return await trio.to_thread.run_sync(process.wait, abandon_on_cancel=True)

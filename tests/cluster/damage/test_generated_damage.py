@@ -16,7 +16,7 @@ import trio
 from tests.support.cluster.damage import acknowledged, compare, corrupt, damage, wait_result, wait_sound
 from tests.support.mariadb import ScratchMariaDB
 from tests.support.seeds import CHAOS, chance_from
-from tests.support.waiting import PATIENCE
+from tests.support.waiting import TIMEOUT
 from wolfscale.api.client import switch_over
 from wolfscale.api.errors import ApiError
 from wolfscale.api.verify_client import VerifyClient, repair_plan
@@ -121,7 +121,7 @@ class Round:
 
     async def elect(self, number):
         with suppress(ApiError):  # the cluster may be moving the leadership itself
-            await switch_over(self.cluster.node(number).endpoint, f"node-{number}", timeout_seconds=PATIENCE)
+            await switch_over(self.cluster.node(number).endpoint, f"node-{number}", timeout_seconds=TIMEOUT)
 
     async def crash(self, number):
         self.cluster.kill(number)
@@ -171,7 +171,7 @@ class Round:
         elif kind == "lost":
             await self.write(self.replacing([ROWS]))
         await self.cluster.wait_level()  # a new session need not see the writes of others before
-        with trio.fail_after(2 * PATIENCE):
+        with trio.fail_after(2 * TIMEOUT):
             while not await self.is_readable(victim):
                 for sql in self.scans():
                     assert await acknowledged(self.cluster, victim, sql) == self.oracle.execute(
@@ -186,7 +186,7 @@ class Round:
             return False
 
     async def repair(self, sound):
-        with trio.fail_after(2 * PATIENCE):
+        with trio.fail_after(2 * TIMEOUT):
             while True:
                 await self.cluster.wait_level()
                 with suppress(ApiError):  # the cluster may be at it already

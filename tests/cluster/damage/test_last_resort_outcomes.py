@@ -6,7 +6,7 @@ import trio
 
 from tests.support.cluster.proxy import rows, standalone_proxy
 from tests.support.cluster.under_test import ClusterUnderTest
-from tests.support.waiting import PATIENCE
+from tests.support.waiting import TIMEOUT
 from wolfscale.demo.cluster import Part
 
 pytestmark = pytest.mark.cluster
@@ -33,7 +33,7 @@ async def test_ddl_that_only_the_kept_data_has_runs_once():
         await alone.start()
         await alone.on_writable(["CREATE TABLE demo.t (id INT PRIMARY KEY)"])
         async with (
-            standalone_proxy(alone, write_wait_ms=int(1000 * PATIENCE)) as proxy,
+            standalone_proxy(alone, write_wait_ms=int(1000 * TIMEOUT)) as proxy,
             trio.open_nursery() as nursery,
         ):
             with await alone.admin(1) as holder:

@@ -11,7 +11,7 @@ import trio
 from tests.support.cluster.comparing import assert_identical
 from tests.support.cluster.writing import assert_nothing_lost, writers_running
 from tests.support.seeds import CHAOS, chance_from
-from tests.support.waiting import PATIENCE, until
+from tests.support.waiting import TIMEOUT, until
 
 pytestmark = pytest.mark.cluster
 
@@ -84,7 +84,7 @@ async def repeating(cluster, number, statements, first=20):
     async with trio.open_nursery() as nursery:
         nursery.start_soon(trio.to_thread.run_sync, work)
         try:
-            assert await trio.to_thread.run_sync(begun.wait, PATIENCE)
+            assert await trio.to_thread.run_sync(begun.wait, TIMEOUT)
             yield
         finally:
             over.set()

@@ -18,7 +18,7 @@ from tests.support.cluster.orm_ledger import Payer, Payment, create_tables
 from tests.support.cluster.proxy import standalone_proxy
 from tests.support.cluster.under_test import ClusterUnderTest
 from tests.support.seeds import CHAOS, chance_from
-from tests.support.waiting import PATIENCE, until
+from tests.support.waiting import TIMEOUT, until
 from wolfscale.demo.accounts import ACCOUNT, DATABASE, PASSWORD
 from wolfscale.demo.plan import LOOPBACK
 from wolfscale.mysql.mariadb_versions import parse_version
@@ -92,7 +92,7 @@ async def pay_and_check(cluster: ClusterUnderTest, engine: sqlalchemy.Engine) ->
 
 async def through_standalone_proxy(cluster: ClusterUnderTest) -> None:
     # The clients of a node's own proxy would lose their connections with it.
-    async with standalone_proxy(cluster, cluster.numbers, write_wait_ms=int(1000 * PATIENCE)) as proxy:
+    async with standalone_proxy(cluster, cluster.numbers, write_wait_ms=int(1000 * TIMEOUT)) as proxy:
         engine = sqlalchemy.create_engine(
             f"mysql+pymysql://{ACCOUNT}:{PASSWORD}@{LOOPBACK}:{proxy.port}/{DATABASE}"
         )
@@ -103,7 +103,7 @@ async def through_standalone_proxy(cluster: ClusterUnderTest) -> None:
 
 
 # An async test would have a fixed time limit, whatever the number of kills.
-@pytest.mark.timeout(600 + KILLS * PATIENCE)
+@pytest.mark.timeout(600 + KILLS * TIMEOUT)
 def test_orm_clients_without_retries_under_killed_leaders_keep_an_exact_ledger(
     cluster: ClusterUnderTest,
 ) -> None:

@@ -8,7 +8,7 @@ import pytest
 import trio
 
 from tests.support.cluster.proxy import rows, standalone_proxy
-from tests.support.waiting import PATIENCE, until
+from tests.support.waiting import TIMEOUT, until
 from wolfscale.api.client import switch_over
 from wolfscale.api.switching import SwitchOverFailed
 from wolfscale.replication.lifecycle.long_work import LONG_SECONDS
@@ -61,11 +61,11 @@ async def test_switchover_that_waits_spares_only_reads_that_it_would_end(cluster
                 export.execute("SELECT REPEAT('x', 50000), id FROM dumped")
                 await until_all_are_long(cluster)
                 with pytest.raises(SwitchOverFailed) as failure:
-                    await switch_over(node.endpoint, node.name, timeout_seconds=PATIENCE, wait_seconds=0)
+                    await switch_over(node.endpoint, node.name, timeout_seconds=TIMEOUT, wait_seconds=0)
             assert named_in(str(failure.value)) == {client.thread_id() for client in spared}
             for client in spared:
                 client.commit()
-            await switch_over(node.endpoint, node.name, timeout_seconds=PATIENCE, wait_seconds=30)
+            await switch_over(node.endpoint, node.name, timeout_seconds=TIMEOUT, wait_seconds=30)
             assert all(rows(client, READ) == [(1000,)] for client in survivors)
     await cluster.wait_serving()
 
@@ -76,7 +76,7 @@ async def test_plain_switchover_ends_a_snapshot_and_names_it(cluster):
     with ExitStack() as stack:
         client = begun(stack, cluster.clients.connect(follower), DUMP)
         await until_all_are_long(cluster)
-        done = await switch_over(cluster.node(follower).endpoint, None, timeout_seconds=PATIENCE)
+        done = await switch_over(cluster.node(follower).endpoint, None, timeout_seconds=TIMEOUT)
         assert named_in(str(done.running)) == {client.thread_id()}
         with pytest.raises(pymysql.OperationalError, match=r"1213.*leader changed"):
             rows(client, "SET SESSION character_set_results = 'binary'")  # as mariadb-dump after a table

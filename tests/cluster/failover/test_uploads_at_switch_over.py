@@ -8,7 +8,7 @@ import trio
 from tests.support.cluster.http import Http
 from tests.support.cluster.proxy import standalone_proxy
 from tests.support.cluster.under_test import ClusterUnderTest
-from tests.support.waiting import PATIENCE, until
+from tests.support.waiting import TIMEOUT, until
 from wolfscale.demo.accounts import ACCOUNT, DATABASE, PASSWORD
 from wolfscale.demo.plan import LOOPBACK
 from wolfscale.mysql.client import Connection
@@ -23,7 +23,7 @@ VALUE = bytes(range(256)).replace(b"'", b"").replace(b"\\", b"") * (17 * MEBIBYT
 INSERT = bytes((Command.QUERY,)) + b"INSERT INTO uploaded (v) VALUES ('" + VALUE + b"')"
 WIRE = b"".join(pieces(INSERT, 0))
 MAX_ENTRIES = len(WIRE) - 64 * 1024
-"""So little is left that a busy machine takes it before the drain's patience ends."""
+"""So little is left that a busy machine takes it before the drain's timeout ends."""
 
 
 async def connected(port: int) -> Connection:
@@ -84,7 +84,7 @@ async def test_client_that_stops_in_the_middle_holds_no_switch_over_up_for_long(
     successor = cluster.followers(old)[0]
     async with await connected(cluster.node(old).mysql_port) as client:
         await client.packets.send_raw(WIRE[:MAX_ENTRIES])
-        with trio.fail_after(PATIENCE):
+        with trio.fail_after(TIMEOUT):
             await Http(cluster).done(successor, "/cluster/leader", {"to": cluster.node(successor).name})
         assert await cluster.wait_writable() == successor
         await client.packets.send_raw(WIRE[MAX_ENTRIES:])

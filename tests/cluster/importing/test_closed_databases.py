@@ -17,7 +17,7 @@ from tests.support.cluster.clients import Client, Clients
 from tests.support.cluster.http import Http
 from tests.support.cluster.proxy import rows, standalone_proxy
 from tests.support.cluster.under_test import ClusterUnderTest
-from tests.support.waiting import PATIENCE, until
+from tests.support.waiting import TIMEOUT, until
 from wolfscale.administration.import_target import ClusterTarget, open_target
 from wolfscale.config import load
 from wolfscale.coordination.identity import find_secret, peer_dialer
@@ -96,7 +96,7 @@ async def test_import_closes_its_databases_everywhere_until_it_is_finished(clust
     await cluster.on_writable(SET_UP)
     await cluster.wait_level()
     async with open_target(peer_dialer(config, secret, "test"), addresses, import_account(secret)) as target:
-        with trio.fail_after(4 * PATIENCE):
+        with trio.fail_after(4 * TIMEOUT):
             await _close_and_open(cluster, target)
     await cluster.on_writable([f"DROP TABLE {TABLE}"])
 

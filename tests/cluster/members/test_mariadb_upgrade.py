@@ -14,7 +14,7 @@ from tests.support.cluster.damage import damage, wait_sound
 from tests.support.cluster.under_test import ClusterUnderTest
 from tests.support.cluster.writing import assert_nothing_lost, writers_running
 from tests.support.exact_repairs import BODY, TABLES
-from tests.support.waiting import PATIENCE
+from tests.support.waiting import TIMEOUT
 from wolfscale.api.client import fetch_diagnosis, switch_over
 from wolfscale.api.models import NodeStatus
 from wolfscale.api.switching import SwitchOverFailed
@@ -136,7 +136,7 @@ async def test_newer_server_leads_only_when_no_older_one_can_and_those_wait_for_
         async with writers_running(cluster) as writers:
             await upgrade(cluster, first)
             with pytest.raises(SwitchOverFailed, match="could not follow: upgrade the packages"):
-                await switch_over(cluster.node(last).endpoint, f"node-{first}", timeout_seconds=PATIENCE)
+                await switch_over(cluster.node(last).endpoint, f"node-{first}", timeout_seconds=TIMEOUT)
             cluster.kill(leader)
             assert await cluster.wait_successor(leader) == last
             # Its data was not left in good order by the older server.

@@ -10,7 +10,7 @@ from tests.support.cluster.comparing import assert_identical
 from tests.support.cluster.http import Http
 from tests.support.cluster.under_test import ClusterUnderTest
 from tests.support.cluster.writing import assert_nothing_lost, writers_running
-from tests.support.waiting import PATIENCE
+from tests.support.waiting import TIMEOUT
 from wolfscale.backup.reader import BackupReader
 from wolfscale.cli.common.exits import Exit
 from wolfscale.demo.processes import wait_ended
@@ -21,7 +21,7 @@ pytestmark = pytest.mark.cluster
 async def wait_gone(cluster: ClusterUnderTest, number: int) -> None:
     """Wait until a removed member's node has stopped by itself."""
     cluster.expect_end(number)
-    with trio.fail_after(PATIENCE):
+    with trio.fail_after(TIMEOUT):
         await wait_ended(cluster.process_id(number))
     assert "was removed from the cluster" in cluster.log_tail(number)
     assert "Traceback" not in cluster.log_tail(number)

@@ -8,7 +8,7 @@ import trio
 
 from tests.support.cluster.under_test import ClusterUnderTest
 from tests.support.leftovers import HELPER_COLUMNS
-from tests.support.waiting import PATIENCE, until, until_equal
+from tests.support.waiting import TIMEOUT, until, until_equal
 from wolfscale.demo import Part
 
 pytestmark = pytest.mark.cluster
@@ -28,7 +28,7 @@ async def test_interrupted_alter_leaves_no_helper_column(cluster: ClusterUnderTe
         with cluster.clients.connect(cluster.followers(leader)[0]) as client, pytest.raises(pymysql.Error):
             client.query(ALTER)
 
-    with trio.fail_after(PATIENCE):
+    with trio.fail_after(TIMEOUT):
         async with trio.open_nursery() as nursery:
             nursery.start_soon(trio.to_thread.run_sync, alter)
             waiting = await until(lambda: cluster.query(leader, WAITING), "the ALTER to wait")

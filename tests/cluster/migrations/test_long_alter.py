@@ -18,7 +18,7 @@ from tests.support.held_alters import (
     assert_like_plain,
 )
 from tests.support.mariadb import ScratchMariaDB
-from tests.support.waiting import PATIENCE, until
+from tests.support.waiting import TIMEOUT, until
 from wolfscale.api.client import switch_over
 from wolfscale.api.switching import SwitchOverFailed
 from wolfscale.cli.common.exits import Exit
@@ -50,7 +50,7 @@ async def test_alter_that_a_new_term_ends_is_run_again_for_the_client(cluster, p
     async with altering(cluster, COPY, through=follower) as held:
         if is_planned:
             successor = cluster.node(follower).name
-            done = await switch_over(cluster.node(leader).endpoint, successor, timeout_seconds=PATIENCE)
+            done = await switch_over(cluster.node(leader).endpoint, successor, timeout_seconds=TIMEOUT)
             assert done.running == [f"a schema change of shop.t by {ACCOUNT}"]
             assert logged(cluster, leader, "interrupted a schema change for a switchover")
         else:
@@ -74,7 +74,7 @@ async def test_switchover_that_waits_names_long_work_and_lets_it_finish(cluster,
     async def is_named(work):
         await trio.sleep(OPEN_TRANSACTIONS_RETRY_SECONDS)  # or InnoDB never renews its list
         with pytest.raises(SwitchOverFailed) as failure:
-            await switch_over(node.endpoint, node.name, timeout_seconds=PATIENCE, wait_seconds=0)
+            await switch_over(node.endpoint, node.name, timeout_seconds=TIMEOUT, wait_seconds=0)
         assert (failure.value.status, failure.value.word) == (409, "busy")
         return work in str(failure.value)
 
@@ -99,7 +99,7 @@ async def test_switchover_interrupts_the_alter_of_a_procedure(cluster, plain):
     follower = cluster.followers(leader)[0]
     async with altering(cluster, "CALL migrate()", through=follower) as held:
         successor = cluster.node(follower).name
-        await switch_over(cluster.node(leader).endpoint, successor, timeout_seconds=PATIENCE)
+        await switch_over(cluster.node(leader).endpoint, successor, timeout_seconds=TIMEOUT)
         await held.ended.wait()
         assert held.error.errno == Errno.QUERY_INTERRUPTED
     await cluster.wait_serving()
@@ -153,7 +153,7 @@ async def test_outside_readers_and_archives_get_one_plain_alter(cluster, plain, 
         "SET GLOBAL replicate_wild_ignore_table = 'wolfscale.%'",  # this server lacks the heartbeat table
         "START SLAVE",
     )
-    wait = f"SELECT MASTER_POS_WAIT('{last}', {end}, {PATIENCE}) >= 0"
+    wait = f"SELECT MASTER_POS_WAIT('{last}', {end}, {TIMEOUT}) >= 0"
     assert await trio.to_thread.run_sync(plain.execute, wait) == ((1,),)
     for query in ("SHOW CREATE TABLE shop.t", "SELECT * FROM shop.t"):
         assert plain.execute("STOP SLAVE", query) == await cluster.query(follower, query)

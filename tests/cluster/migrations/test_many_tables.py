@@ -11,7 +11,7 @@ from tests.support.cluster.comparing import assert_identical
 from tests.support.cluster.slowing import stop_for
 from tests.support.cluster.under_test import ClusterUnderTest
 from tests.support.seeds import CHAOS
-from tests.support.waiting import PATIENCE, until
+from tests.support.waiting import TIMEOUT, until
 from wolfscale.demo.cluster import Part
 from wolfscale.replication.capture.throttler import MAX_UNCHECKPOINTED
 
@@ -44,7 +44,7 @@ class Definitions:
 
     async def wait_more(self, count: int) -> None:
         wanted = self.done + count
-        await until(lambda: self.done >= wanted, lambda: f"more DDL; {self.errors}", seconds=3 * PATIENCE)
+        await until(lambda: self.done >= wanted, lambda: f"more DDL; {self.errors}", seconds=3 * TIMEOUT)
 
 
 async def slow_down(cluster, number, stop):

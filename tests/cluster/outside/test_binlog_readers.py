@@ -12,7 +12,7 @@ from pymysqlreplication.row_event import WriteRowsEvent
 
 from tests.support.cluster.under_test import ClusterUnderTest
 from tests.support.mariadb import ScratchMariaDB
-from tests.support.waiting import PATIENCE
+from tests.support.waiting import TIMEOUT
 from wolfscale.api.client import switch_over
 from wolfscale.demo.cluster import Part
 from wolfscale.mysql.binlog.dump import DumpDecoder
@@ -95,7 +95,7 @@ def numbers_from(cluster: ClusterUnderTest, node: int, start: Position) -> list[
 async def run_client(cluster: ClusterUnderTest, node: int, program: str, *arguments: str) -> str:
     command = [program, "--no-defaults", "--skip-ssl", "-h127.0.0.1", f"-P{cluster.node(node).mysql_port}"]
     environment = os.environ | {"MYSQL_PWD": PASSWORD}
-    with trio.fail_after(PATIENCE):
+    with trio.fail_after(TIMEOUT):
         done = await trio.run_process(
             [*command, f"-u{USER}", *arguments], capture_stdout=True, env=environment
         )
@@ -105,7 +105,7 @@ async def run_client(cluster: ClusterUnderTest, node: int, program: str, *argume
 async def change_leader(cluster: ClusterUnderTest) -> None:
     leader = await cluster.wait_writable()
     successor = cluster.node(cluster.followers(leader)[0])
-    await switch_over(cluster.node(leader).endpoint, successor.name, timeout_seconds=PATIENCE)
+    await switch_over(cluster.node(leader).endpoint, successor.name, timeout_seconds=TIMEOUT)
     await cluster.wait_successor(leader)
 
 
@@ -212,7 +212,7 @@ async def test_replica_follows_by_the_file_and_position_of_a_dump(
         await change_leader(cluster)
         await cluster.on_writable([f"INSERT INTO demo.numbers VALUES ({number})"])
         file, offset = await master_status(cluster, node)
-        wait = f"SELECT MASTER_POS_WAIT('{file}', {offset}, {PATIENCE}) >= 0"
+        wait = f"SELECT MASTER_POS_WAIT('{file}', {offset}, {TIMEOUT}) >= 0"
         assert await trio.to_thread.run_sync(replica.execute, wait) == ((1,),), str(
             replica.execute("SHOW SLAVE STATUS")
         )

@@ -11,7 +11,7 @@ import trio
 from tests.support.cluster.outside import ACCOUNT, PASSWORD
 from tests.support.cluster.under_test import ClusterUnderTest
 from tests.support.mariadb import ScratchMariaDB
-from tests.support.waiting import PATIENCE, until
+from tests.support.waiting import TIMEOUT, until
 from wolfscale.mysql.binlog.header import HEADER_BYTES, EventType, parse_header
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.commands import BinlogDump
@@ -72,7 +72,7 @@ async def dump(primary: Primary, settings: str, server_id: int = 1000001) -> lis
         await connection.query("SET @mariadb_slave_capability = 4, @master_binlog_checksum = 'CRC32'")
         await connection.query(f"SET {settings.format(*primary.gtids)}")
         await connection.packets.command(BinlogDump(server_id=server_id).build())
-        with trio.fail_after(PATIENCE):
+        with trio.fail_after(TIMEOUT):
             while (packet := await connection.packets.read())[0] == 0:
                 event = bytes(packet[1:])
                 seen += re.findall(r"write \d", event.decode("latin1"))

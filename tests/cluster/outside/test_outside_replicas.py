@@ -21,7 +21,7 @@ from tests.support.cluster.under_test import ClusterUnderTest
 from tests.support.cluster.writing import writers_running
 from tests.support.contents import contents, differences
 from tests.support.mariadb import ScratchMariaDB
-from tests.support.waiting import PATIENCE, until
+from tests.support.waiting import TIMEOUT, until
 from wolfscale.demo.accounts import PASSWORD as APP_PASSWORD
 from wolfscale.demo.cluster import Part
 from wolfscale.mysql.client import Connection
@@ -51,7 +51,7 @@ async def catch_up(cluster: ClusterUnderTest, replica: ScratchMariaDB) -> None:
     [[(position,)]] = await cluster.on_writable(["SELECT @@gtid_binlog_pos"])
 
     def wait() -> None:
-        found = replica.execute(f"SELECT MASTER_GTID_WAIT('{position}', {PATIENCE})")
+        found = replica.execute(f"SELECT MASTER_GTID_WAIT('{position}', {TIMEOUT})")
         assert found == ((0,),), str(replica.execute("SHOW SLAVE STATUS"))
 
     await trio.to_thread.run_sync(wait)
@@ -261,7 +261,7 @@ async def test_first_copy_of_debezium_and_what_follows_have_each_row_once(cluste
 
 async def printed(cluster: ClusterUnderTest, number: int, *arguments: str, until: str = "") -> str:
     """What mariadb-binlog prints of a node's log, up to a line that has this."""
-    command = ["timeout", str(PATIENCE), "mariadb-binlog", "--no-defaults", "--skip-ssl", "--verbose"]
+    command = ["timeout", str(TIMEOUT), "mariadb-binlog", "--no-defaults", "--skip-ssl", "--verbose"]
     command += ["--read-from-remote-server", "-h127.0.0.1", "-uoutside", "--to-last-log"]
     command += [f"-P{cluster.node(number).mysql_port}", *arguments]
 

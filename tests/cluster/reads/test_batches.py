@@ -6,13 +6,13 @@ import pytest
 import trio
 
 from tests.support.cluster.under_test import ClusterUnderTest
-from tests.support.waiting import PATIENCE, until_blocking
+from tests.support.waiting import TIMEOUT, until_blocking
 from wolfscale.replication.log.pace import HURRIED_ENTRIES, Pace
 
 pytestmark = pytest.mark.cluster
 
 OWN_CLUSTER = True
-SETTINGS = {"proxy": {"read_wait_ms": int(1000 * PATIENCE)}, "cluster": {"verify_percent": 0}}
+SETTINGS = {"proxy": {"read_wait_ms": int(1000 * TIMEOUT)}, "cluster": {"verify_percent": 0}}
 
 
 def stretch_pauses(switch):

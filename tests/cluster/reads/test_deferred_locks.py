@@ -10,7 +10,7 @@ import pytest
 
 from tests.support.cluster.proxy import rows
 from tests.support.cluster.scene import attempts, scene_in
-from tests.support.waiting import PATIENCE
+from tests.support.waiting import TIMEOUT
 from wolfscale.demo import Part
 
 pytestmark = pytest.mark.cluster
@@ -71,7 +71,7 @@ def test_statement_that_needs_a_deferred_lock_waits_for_the_transaction(scene, l
     scene.run("COMMIT")
     assert not scene.is_locked("b")
     # InnoDB's purge of the update takes a metadata lock that holds up DDL, though not LOCK TABLES.
-    rows(scene.other, f"SET lock_wait_timeout = {PATIENCE:.0f}")
+    rows(scene.other, f"SET lock_wait_timeout = {TIMEOUT:.0f}")
     rows(scene.other, sql)
 
 

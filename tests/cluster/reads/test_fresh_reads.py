@@ -9,7 +9,7 @@ import trio
 
 from tests.support.cluster.proxy import rows, standalone_proxy, status
 from tests.support.cluster.scene import attempts
-from tests.support.waiting import PATIENCE, until
+from tests.support.waiting import TIMEOUT, until
 from wolfscale.api.health import RecentPast, health
 from wolfscale.demo import Part
 
@@ -98,7 +98,7 @@ async def test_read_waits_only_for_the_changes_of_its_own_tables(cluster, client
         assert "once the local server has applied" in rows(reader, f"WOLFSCALE EXPLAIN {READ}")[0][1]
         waiting = threads.submit(rows, reader, "SELECT n FROM child")
         rows(admin, "ROLLBACK")
-        assert waiting.result(PATIENCE) == [(1,)]
+        assert waiting.result(TIMEOUT) == [(1,)]
 
 
 async def test_other_tables_are_read_while_a_new_leader_catches_up(cluster, clients):
@@ -140,7 +140,7 @@ async def test_frozen_holder_is_passed_by_commits_and_wakes_without_a_lease(clus
             waiting = [threads.submit(rows, client, READ) for client in (clients[frozen], in_transaction)]
         finally:
             cluster.resume(frozen, Part.NODE)
-        assert [read.result(PATIENCE) for read in waiting] == [[(1,)]] * 2
+        assert [read.result(TIMEOUT) for read in waiting] == [[(1,)]] * 2
     await cluster.wait_serving()
 
 

@@ -14,7 +14,7 @@ from tests.support.snapshots import bank
 from tests.support.snapshots.checker import check
 from tests.support.snapshots.history import History, Read, Span
 from tests.support.snapshots.tellers import TRANSFER_SHARES, Tellers
-from tests.support.waiting import PATIENCE
+from tests.support.waiting import TIMEOUT
 
 pytestmark = pytest.mark.cluster
 
@@ -67,7 +67,7 @@ async def test_history_through_followers_with_leader_changes_is_one_of_a_single_
     )
     history = History(snapshot_isolation=bool(snapshot_isolation))
     tellers, served = Tellers(history, chance), 0
-    login = partial(cluster.clients.connect, database="bank", read_timeout=int(PATIENCE))
+    login = partial(cluster.clients.connect, database="bank", read_timeout=int(TIMEOUT))
     changes: list[Change] = chance.sample([kill, switch_over], 2)
     for change in changes:
         await cluster.wait_level()

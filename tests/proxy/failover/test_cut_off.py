@@ -13,8 +13,8 @@ from wolfscale.proxy.cluster.limits import SessionLimits
 
 pytestmark = pytest.mark.mariadb
 
-PATIENCE = 60.0
-ENDLESS = SessionLimits(leader_seconds=100 * PATIENCE, outcome_seconds=100 * PATIENCE)
+TIMEOUT = 60.0
+ENDLESS = SessionLimits(leader_seconds=100 * TIMEOUT, outcome_seconds=100 * TIMEOUT)
 
 
 async def test_ok_that_waits_for_its_commit_becomes_an_unknown_outcome_and_the_next_write_is_refused(
@@ -25,7 +25,7 @@ async def test_ok_that_waits_for_its_commit_becomes_an_unknown_outcome_and_the_n
         proxy.hold_commits = True
         before = servers.primary.execute("SELECT @@gtid_binlog_pos")
         await client.send(b"\x03INSERT INTO t (v) VALUES ('y')")
-        with trio.fail_after(PATIENCE):
+        with trio.fail_after(TIMEOUT):
             await until(lambda: servers.primary.execute("SELECT @@gtid_binlog_pos") != before)
             proxy.change(leader=None, writable=False, cut_off=True)
             (response,) = await client.read_response(3)
@@ -46,7 +46,7 @@ async def test_write_that_waited_for_the_leader_is_not_sent_on_a_connection_that
         await client.query("UPDATE t SET v = 'one' WHERE id = 1")
         proxy.change(writable=False)
         await client.send(b"\x03UPDATE t SET v = 'two' WHERE id = 1")
-        with trio.fail_after(PATIENCE):
+        with trio.fail_after(TIMEOUT):
             await proxy.until_sessions(
                 lambda found: [row["State"] for row in found] == ["Waiting for a leader"]
             )

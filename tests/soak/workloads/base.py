@@ -21,7 +21,7 @@ from tests.soak.timeline import Timeline
 from tests.support.cluster.clients import Client
 from tests.support.cluster.proxy import status
 from tests.support.mariadb import ScratchMariaDB
-from tests.support.waiting import PATIENCE, until
+from tests.support.waiting import TIMEOUT, until
 from wolfscale.demo.servers import query_server
 
 RETRY_SECONDS = 0.3
@@ -63,9 +63,9 @@ class Stage:
 
     async def expect(self, condition: Callable, what: str) -> bool:
         """Return whether a condition comes true in time; if not, that is a finding."""
-        with trio.move_on_after(PATIENCE):
-            return await until(condition, seconds=2 * PATIENCE, every=0.3)
-        self.timeline.finding(f"waited {PATIENCE:.0f} s in vain until {what}")
+        with trio.move_on_after(TIMEOUT):
+            return await until(condition, seconds=2 * TIMEOUT, every=0.3)
+        self.timeline.finding(f"waited {TIMEOUT:.0f} s in vain until {what}")
         return False
 
     def term_of(self, client: Client, since: float) -> str:
@@ -177,7 +177,7 @@ class Workload:
         await until(
             lambda: self.stage.timeline.problems or all(map(int.__gt__, self._steps, before)),
             f"{self.name} to be served",
-            seconds=2 * PATIENCE,
+            seconds=2 * TIMEOUT,
             every=0.1,
         )
 
@@ -210,7 +210,7 @@ class Workload:
 
     def _work_through(self, number: int, place: int, chance: random.Random) -> None:
         client = self.stage.cluster.clients.connect(
-            number, database=self.DATABASE, client_flag=self.CAPABILITIES, read_timeout=int(3 * PATIENCE)
+            number, database=self.DATABASE, client_flag=self.CAPABILITIES, read_timeout=int(3 * TIMEOUT)
         )
         try:
             self._use(client, number, place, chance)

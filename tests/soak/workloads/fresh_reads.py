@@ -17,7 +17,7 @@ from tests.soak.timeline import Event, log_events
 from tests.soak.workloads.base import Stage, Workload
 from tests.support.cluster.clients import Client
 from tests.support.cluster.proxy import rows
-from tests.support.waiting import PATIENCE, until
+from tests.support.waiting import TIMEOUT, until
 
 WRITES_A_SECOND = 3
 READERS_A_NODE = 4
@@ -76,7 +76,7 @@ class FreshReads(Workload):
         await until(
             lambda: self.stage.timeline.problems or not lacking(),
             lambda: f"fresh reads: {lacking()}",
-            seconds=2 * PATIENCE,
+            seconds=2 * TIMEOUT,
             every=0.5,
         )
 

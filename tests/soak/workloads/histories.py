@@ -17,7 +17,7 @@ from tests.support.cluster.clients import Client
 from tests.support.snapshots import bank, checker
 from tests.support.snapshots.history import History, Span
 from tests.support.snapshots.tellers import TRANSFER_SHARES, Tellers
-from tests.support.waiting import PATIENCE
+from tests.support.waiting import TIMEOUT
 from wolfscale.demo.accounts import ACCOUNT, DATABASE, PASSWORD
 from wolfscale.demo.plan import LOOPBACK
 
@@ -127,7 +127,7 @@ class Orm(Workload):
     async def prepare(self) -> None:
         cluster = self.stage.cluster
         url = (
-            f"mysql+pymysql://{ACCOUNT}:{PASSWORD}@{LOOPBACK}:{{}}/{DATABASE}?read_timeout={3 * PATIENCE:.0f}"
+            f"mysql+pymysql://{ACCOUNT}:{PASSWORD}@{LOOPBACK}:{{}}/{DATABASE}?read_timeout={3 * TIMEOUT:.0f}"
         )
         self._engines = {
             number: sqlalchemy.create_engine(url.format(cluster.node(number).mysql_port))

@@ -6,7 +6,7 @@ from tests.soak.excuses import Risks
 from tests.soak.workloads.base import STEPS_A_LOGIN, Workload
 from tests.support.cluster.clients import Client
 from tests.support.cluster.proxy import rows
-from tests.support.waiting import PATIENCE
+from tests.support.waiting import TIMEOUT
 
 USERS, PASSWORD = ("shop_front", "shop_office"), "request-password"
 _SETTINGS = "SELECT CURRENT_USER(), DATABASE(), @@time_zone = '+03:21', @@autocommit FROM requests.hits"
@@ -39,7 +39,7 @@ class Requests(Workload):
         for turn in range(STEPS_A_LOGIN):
             user = USERS[turn % len(USERS)]
             client = self.stage.cluster.clients.connect(
-                number, user=user, password=PASSWORD, database=None, read_timeout=int(3 * PATIENCE)
+                number, user=user, password=PASSWORD, database=None, read_timeout=int(3 * TIMEOUT)
             )
             try:
                 _request(client, f"{user}@%", chance)

@@ -7,7 +7,7 @@ from contextlib import asynccontextmanager
 import trio
 
 from tests.support.cluster.under_test import ClusterUnderTest
-from tests.support.waiting import PATIENCE, until
+from tests.support.waiting import TIMEOUT, until
 from wolfscale.api.models import BackupStatus
 from wolfscale.demo.plan import Settings
 
@@ -47,7 +47,7 @@ async def wait_backup(
         backup = (await cluster.status_of(number)).backup
         return backup is not None and bool(holds(backup))
 
-    await until(got_there, lambda: f"the backups are {backup!r}", seconds=2 * PATIENCE, every=0.1)
+    await until(got_there, lambda: f"the backups are {backup!r}", seconds=2 * TIMEOUT, every=0.1)
     return backup
 
 

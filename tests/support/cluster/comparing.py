@@ -8,7 +8,7 @@ from tests.support import contents as any_server
 from tests.support.cluster.damage import wait_sound
 from tests.support.cluster.under_test import ClusterUnderTest
 from tests.support.contents import Contents, differences
-from tests.support.waiting import PATIENCE
+from tests.support.waiting import TIMEOUT
 
 _OWN_SCHEMA = "of `wolfscale`."
 
@@ -23,7 +23,7 @@ async def contents(cluster: ClusterUnderTest, number: int) -> Contents:
 
 async def assert_identical(cluster: ClusterUnderTest) -> None:
     """Wait until all nodes are level, then compare everything on their servers."""
-    with trio.fail_after(PATIENCE):
+    with trio.fail_after(TIMEOUT):
         while (differing := await _differences(cluster)) and all(_OWN_SCHEMA in label for label in differing):
             # A primary's node writes rows of its own now and then: they came between the nodes' responses.
             pass

@@ -7,7 +7,7 @@ import pymysql
 import trio
 
 from tests.support.cluster.commands import config_of, run, wolfscale
-from tests.support.waiting import PATIENCE, until
+from tests.support.waiting import TIMEOUT, until
 from wolfscale.api.verification import VerifyRequest
 from wolfscale.api.verify_client import VerifyClient
 from wolfscale.demo.conditions import level
@@ -38,7 +38,7 @@ async def corrupt(cluster, number, table, choose=max):
 
 async def acknowledged(cluster, number, statement):
     """Repeat an idempotent statement through a node until it succeeds, and return its rows."""
-    deadline = trio.current_time() + PATIENCE
+    deadline = trio.current_time() + TIMEOUT
     while trio.current_time() < deadline:
         with suppress(pymysql.MySQLError):
             return (await run(cluster, number, [statement]))[0]
@@ -91,7 +91,7 @@ async def wait_result(cluster, number, sql, wanted):
     await until(
         is_wanted,
         lambda: f"node-{number}: {sql}: {sorted(set(found or ()) ^ set(wanted), key=repr)[:6]}",
-        seconds=2 * PATIENCE,
+        seconds=2 * TIMEOUT,
         every=_RETRY_SECONDS,
     )
 

@@ -7,7 +7,7 @@ from typing import Any
 import trio
 
 from tests.support.cluster.under_test import ClusterUnderTest
-from tests.support.waiting import PATIENCE, until, until_equal
+from tests.support.waiting import TIMEOUT, until, until_equal
 from wolfscale.api.models import DatabaseState, NodeStatus
 from wolfscale.demo.plan import LOOPBACK
 
@@ -16,7 +16,7 @@ async def get(cluster: ClusterUnderTest, number: int, path: str) -> tuple[int, A
     """Status and body of a node's response."""
 
     def ask() -> tuple[int, Any]:
-        connection = http.client.HTTPConnection(LOOPBACK, cluster.node(number).http_port, timeout=PATIENCE)
+        connection = http.client.HTTPConnection(LOOPBACK, cluster.node(number).http_port, timeout=TIMEOUT)
         try:
             connection.request("GET", path)
             response = connection.getresponse()

@@ -9,7 +9,7 @@ from contextlib import suppress
 import pymysql
 
 from tests.support.cluster.commands import config_of, wolfscale
-from tests.support.waiting import PATIENCE, until
+from tests.support.waiting import TIMEOUT, until
 
 SHOP = (
     "CREATE DATABASE shop",
@@ -69,7 +69,7 @@ async def run_import(cluster, number, *arguments):
     return code, output.decode() + errors
 
 
-async def wait_ready(cluster, number, seconds=PATIENCE):
+async def wait_ready(cluster, number, seconds=TIMEOUT):
     """Wait until `status` exits with 0; the command costs more than HTTP, which is asked first."""
     said = ""
 

@@ -11,7 +11,7 @@ import trio
 from tests.support.cluster.clients import Client
 from tests.support.cluster.under_test import ClusterUnderTest
 from tests.support.forked_nodes import ForkedCommand
-from tests.support.waiting import PATIENCE, until
+from tests.support.waiting import TIMEOUT, until
 from wolfscale.demo.accounts import ACCOUNT, DATABASE, PASSWORD
 from wolfscale.demo.plan import LOOPBACK, free_ports
 from wolfscale.demo.processes import wait_ended
@@ -42,8 +42,8 @@ class StandaloneProxy:
             autocommit=True,
             charset="utf8mb4",
             connect_timeout=30,
-            read_timeout=int(PATIENCE),
-            write_timeout=int(PATIENCE),
+            read_timeout=int(TIMEOUT),
+            write_timeout=int(TIMEOUT),
             **options,
         )
 
@@ -97,7 +97,7 @@ async def standalone_proxy(
         raise
     finally:
         process.terminate()
-        with trio.fail_after(PATIENCE, shield=True):
+        with trio.fail_after(TIMEOUT, shield=True):
             await wait_ended(process.pid)
 
 

@@ -8,7 +8,7 @@ import pymysql
 import trio
 
 from tests.support.cluster.proxy import rows, status
-from tests.support.waiting import PATIENCE
+from tests.support.waiting import TIMEOUT
 
 SCHEMA = (
     *(f"CREATE OR REPLACE TABLE {name} (id INT PRIMARY KEY, n INT) SELECT 1 id, 0 n" for name in "abC"),
@@ -71,7 +71,7 @@ class Scene:
 
 
 def attempts():
-    deadline = time.monotonic() + PATIENCE
+    deadline = time.monotonic() + TIMEOUT
     while True:
         assert time.monotonic() < deadline
         yield

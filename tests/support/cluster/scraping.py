@@ -7,7 +7,7 @@ import trio
 from prometheus_client.parser import text_string_to_metric_families
 
 from tests.support.cluster.under_test import ClusterUnderTest
-from tests.support.waiting import PATIENCE, until
+from tests.support.waiting import TIMEOUT, until
 
 Scrape = dict[str, float]
 """Values by the sample's name, with the labels in braces where there are any."""
@@ -18,7 +18,7 @@ async def metrics_text(cluster: ClusterUnderTest, number: int, accept: str = "te
     request = urllib.request.Request(f"{cluster.node(number).endpoint}/metrics", headers={"Accept": accept})
 
     def get() -> str:
-        with urllib.request.urlopen(request, timeout=PATIENCE) as response:
+        with urllib.request.urlopen(request, timeout=TIMEOUT) as response:
             assert response.headers["Content-Type"].startswith(accept.partition(";")[0])
             return str(response.read(), "utf-8")
 

@@ -18,7 +18,7 @@ from tests.support.cluster.logs import DOUBTS, logged
 from tests.support.cluster.pace import REST_SECONDS, Pace
 from tests.support.forked_nodes import ForkedCluster
 from tests.support.places import roomy_place
-from tests.support.waiting import PATIENCE, until, until_equal
+from tests.support.waiting import TIMEOUT, until, until_equal
 from wolfscale.api.models import NodeStatus
 from wolfscale.app.admin import admin_connection_info
 from wolfscale.demo.cluster import STOP_WAIT_SECONDS, Part
@@ -203,7 +203,7 @@ class ClusterUnderTest(ForkedCluster):
                 user=user,
                 password=password,
                 autocommit=True,
-                read_timeout=int(PATIENCE),
+                read_timeout=int(TIMEOUT),
                 ssl_disabled=True,
             )
         )

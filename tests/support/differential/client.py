@@ -7,7 +7,7 @@ from dataclasses import dataclass, field, replace
 import trio
 
 from tests.support.proxy.raw_client import RawClient
-from tests.support.waiting import PATIENCE
+from tests.support.waiting import TIMEOUT
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.constants import Capability, Command, Status
 from wolfscale.mysql.errors import ConnectionLost, ServerError
@@ -70,7 +70,7 @@ class Client:
         if self.connection.closed:
             return (Result(errno=NO_RESPONSE),)
         try:
-            with trio.fail_after(PATIENCE):
+            with trio.fail_after(TIMEOUT):
                 packets = iter(await self._send(sql, binary))
         except ServerError as error:
             return (_failure(error),)

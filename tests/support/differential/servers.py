@@ -14,7 +14,7 @@ from tests.support.differential.brakes import Brakes
 from tests.support.differential.program import Loss
 from tests.support.mariadb import ScratchMariaDB
 from tests.support.proxy.raw_client import MODERN_CLIENT
-from tests.support.waiting import PATIENCE, until
+from tests.support.waiting import TIMEOUT, until
 from wolfscale.demo.accounts import ACCOUNT, DATABASE, PASSWORD, account_statements, database_statement
 from wolfscale.demo.conditions import writable_node
 from wolfscale.demo.plan import LOOPBACK
@@ -31,7 +31,7 @@ COUNTERS = (
     "transactions_lost",
 )
 
-_WAIT_MS = int(PATIENCE * 1000)
+_WAIT_MS = int(TIMEOUT * 1000)
 _SETTINGS = {
     # A strong read that waits long enough is a local one.
     "proxy": {"workers": WORKERS, "read_wait_ms": _WAIT_MS, "write_wait_ms": _WAIT_MS},

@@ -4,7 +4,7 @@ A node commits heartbeat rows and the marks of sequences at any moment. So the n
 test's, and a server may be past the GTID that a test waits for.
 """
 
-from tests.support.waiting import PATIENCE, until
+from tests.support.waiting import TIMEOUT, until
 from wolfscale.replication.log.group_reader import GroupReader, LoggedGroup
 from wolfscale.replication.log.group_tables import group_tables
 from wolfscale.replication.log.interface import ReplicatedLog
@@ -28,7 +28,7 @@ def client_groups(log: ReplicatedLog, *, after: int = 0) -> list[LoggedGroup]:
     return [group for group in groups if group.gtid.sequence > after and not is_own(group)]
 
 
-async def until_checkpointed(log, records, sequence=None, *, what=None, seconds=PATIENCE) -> None:
+async def until_checkpointed(log, records, sequence=None, *, what=None, seconds=TIMEOUT) -> None:
     """Wait until servers have applied a group so that it survives a power cut, and are in no doubt.
 
     Args:

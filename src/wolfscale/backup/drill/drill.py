@@ -161,8 +161,8 @@ class DrillRun:
             result.failures.append(f"{CUT_SHORT}: {error}")
             return False
         assert restored.last is not None
-        patience = self.archive_seconds + UPLOAD_SECONDS
-        later = await self._listed_with(restored.last, wanted, patience)
+        timeout = self.archive_seconds + UPLOAD_SECONDS
+        later = await self._listed_with(restored.last, wanted, timeout)
         if files := later.catalog.log_after(restored.last):
             with later.log(files, self.server.directory) as log:
                 await apply_log(copy, lambda _: log, Until(), restored, self.observer)
@@ -172,7 +172,7 @@ class DrillRun:
         if restored.last.sequence < wanted and not restored.broken:
             result.failures.append(
                 f"the store lacks the log after {restored.last}: the leader was at transaction {wanted}, "
-                f"which has not arrived within {patience:g} s"
+                f"which has not arrived within {timeout:g} s"
             )
         return True
 

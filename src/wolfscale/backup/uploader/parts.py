@@ -34,7 +34,7 @@ class Upload:
 
 @asynccontextmanager
 async def uploading(
-    directory: Remote, backup: str, spool: Path, *, patience_seconds: float, part_bytes: int = PART_BYTES
+    directory: Remote, backup: str, spool: Path, *, timeout_seconds: float, part_bytes: int = PART_BYTES
 ) -> AsyncIterator[Upload]:
     """Yield an upload for a thread to write to; all of its parts are in the store when the block has ended.
 
@@ -42,7 +42,7 @@ async def uploading(
         directory: the cluster's directory.
         backup: the backup's name.
         spool: the place for the parts, of which one is written while another is uploaded.
-        patience_seconds: the time after which a part that keeps failing ends the backup.
+        timeout_seconds: the time after which a part that keeps failing ends the backup.
         part_bytes: the size of each part but the last.
 
     Raises:
@@ -59,7 +59,7 @@ async def uploading(
 
     async def put_all(upload: Upload) -> None:
         async for part in receiver:
-            await _put(directory, part, part_name(backup, upload.parts + 1), patience_seconds)
+            await _put(directory, part, part_name(backup, upload.parts + 1), timeout_seconds)
             upload.parts += 1
             part.unlink()
 
@@ -84,13 +84,13 @@ async def _fill(part: Path, source: trio.abc.ReceiveStream, part_bytes: int) -> 
         return file.tell()
 
 
-async def _put(directory: Remote, part: Path, name: str, patience_seconds: float) -> None:
+async def _put(directory: Remote, part: Path, name: str, timeout_seconds: float) -> None:
     pause, deadline = 1.0, None
     while True:
         try:
             return await trio.to_thread.run_sync(directory.put, part, name)
         except StoreFailed:
-            deadline = deadline or trio.current_time() + patience_seconds
+            deadline = deadline or trio.current_time() + timeout_seconds
             if trio.current_time() + pause > deadline:
                 raise
         await trio.sleep(pause)

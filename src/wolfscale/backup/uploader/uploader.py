@@ -42,7 +42,7 @@ log = logs.logger("wolfscale.backup.keeper")
 
 LARGE_LOG_BYTES: Final = 1 << 30
 """A backup is due early when the stored log since the last one exceeds this size and that backup's."""
-PART_PATIENCE_ROUNDS: Final = 10
+PART_TIMEOUT_ROUNDS: Final = 10
 """A part of a backup is tried again for as long as this many uploads of the log take turns."""
 DRILL_ROUNDS: Final = 3
 """The uploader looks for the reports of drills once in so many uploads of the log."""
@@ -306,7 +306,7 @@ class Uploader:
                 "restored from snapshots: move that directory away"
             )
         name = backup_name(began_at, self._node)
-        patience = PART_PATIENCE_ROUNDS * self._schedule.archive_every
+        timeout = PART_TIMEOUT_ROUNDS * self._schedule.archive_every
         log.info("taking a backup", name=name, place=directory.path)
 
         def on_progress(writer: BackupWriter) -> None:
@@ -315,7 +315,7 @@ class Uploader:
 
         self._copied_bytes = 0
         try:
-            async with uploading(directory, name, self._spool, patience_seconds=patience) as upload:
+            async with uploading(directory, name, self._spool, timeout_seconds=timeout) as upload:
                 server = _server(source, self._spool.parent)
                 taken = await take(
                     server, upload.pipe, node=self._node, clock=self._now, on_progress=on_progress

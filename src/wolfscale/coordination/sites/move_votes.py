@@ -15,7 +15,7 @@ from wolfscale.raft.types import Membership, Suffrage
 from wolfscale.replication.members.steps import SERVING, DatabaseState
 
 POLL_SECONDS = 0.2
-PATIENCE_SECONDS = 10.0
+TIMEOUT_SECONDS = 10.0
 """The command waits this long for a leader, and for members that do not respond."""
 STEP_SECONDS = 120.0
 """A member's step times out after this long, which is more than a switchover and a membership change take."""
@@ -65,7 +65,7 @@ async def plan_move(names: Sequence[str], rpc: RpcClient, address: str) -> Move:
         ChangeFailed: the members are not ready for the move.
     """
     survey = await take_survey(rpc, address)
-    with trio.move_on_after(PATIENCE_SECONDS):
+    with trio.move_on_after(TIMEOUT_SECONDS):
         while survey.unresponsive or not any(report.writable for report in survey.reports):
             await trio.sleep(POLL_SECONDS)
             survey = await take_survey(rpc, address)

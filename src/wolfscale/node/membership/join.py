@@ -104,7 +104,7 @@ class Joiner:
     Args:
         rpc: the client for RPCs to other nodes.
         peers: the peer addresses from the configuration.
-        patience: the seconds to wait for a member with the same name to go away.
+        name_taken_timeout: the seconds to wait for a member with the same name to go away.
         on_progress: a callback that receives a line about what the join is waiting for.
         on_response: a callback that receives the address of each node asked, and its response.
     """
@@ -114,13 +114,13 @@ class Joiner:
         *,
         rpc: RpcClient,
         peers: Iterable[str],
-        patience: float,
+        name_taken_timeout: float,
         on_progress: Callable[[str], None],
         on_response: Callable[[str, JoinResponse], None],
     ) -> None:
         self._rpc = rpc
         self._peers = tuple(peers)
-        self._name_taken_timeout = patience
+        self._name_taken_timeout = name_taken_timeout
         self._on_progress = on_progress
         self._on_response = on_response
 

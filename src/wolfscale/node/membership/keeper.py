@@ -193,7 +193,7 @@ class MembershipKeeper:
         joiner = Joiner(
             rpc=self._rpc,
             peers=self._options.peers,
-            patience=self._options.join_patience,
+            name_taken_timeout=self._options.join_patience,
             on_progress=self._set_joining,
             # If all members have moved, no leader exists to distribute their new addresses.
             on_response=self._learn_from,

@@ -29,7 +29,7 @@ class ReadyWriter:
     Args:
         storage: the storage that the Readys are written to.
         disk: the thread that executes the writes.
-        patience_ticks: the timeout in ticks after which a write counts as hung.
+        timeout_ticks: the timeout in ticks after which a write counts as hung.
         on_written: a callback for Readys that have become durable.
         on_full: a callback for when Readys cannot be written now; it repeats while a write hangs.
         on_failure: a callback for an unrecoverable error.
@@ -47,7 +47,7 @@ class ReadyWriter:
         *,
         storage: RaftStorage,
         disk: DiskThread,
-        patience_ticks: int,
+        timeout_ticks: int,
         on_written: Callable[[Sequence[Ready]], None],
         on_full: Callable[[], None],
         on_failure: Callable[[WolfScaleError | OSError], None],
@@ -59,7 +59,7 @@ class ReadyWriter:
         self.ticks = 0
         self._storage = storage
         self._disk = disk
-        self._timeout_ticks = patience_ticks
+        self._timeout_ticks = timeout_ticks
         self._on_written = on_written
         self._on_full = on_full
         self._on_failure = on_failure

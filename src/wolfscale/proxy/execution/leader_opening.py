@@ -92,15 +92,15 @@ class LeaderOpening:
             self._scope.cancel()
 
     async def open_in(
-        self, view: View, credentials: Credentials, patience: trio.CancelScope | None, *, pipelined: bool
+        self, view: View, credentials: Credentials, timeout_scope: trio.CancelScope | None, *, pipelined: bool
     ) -> BackendConnection:
         """Open a connection to the leader of this view, and restore the previous connection's state on it.
 
         Args:
             view: the view that names the leader.
             credentials: the client's credentials.
-            patience: the timeout for finding a leader, which is suspended while the session queues behind
-                others for a remote leader; None if the caller's timeout also covers that queueing.
+            timeout_scope: the timeout for finding a leader, which is suspended while the session queues
+                behind others for a remote leader; None if the caller's timeout also covers that queueing.
             pipelined: whether the caller has a statement for `finish_login`, so that the connection may be
                 returned with its login still pending.
 
@@ -108,7 +108,7 @@ class LeaderOpening:
             ConnectionLost, OSError, RemoteProtocolError, trio.TooSlowError: the leader is down or deposed.
             ServerError: the leader rejects the session's user or settings.
         """
-        with _suspended(None if view.is_leader else patience):
+        with _suspended(None if view.is_leader else timeout_scope):
             return await self._open(view, credentials, self._settings(view) if pipelined else None)
 
     def _settings(self, view: View) -> list[bytes] | None:

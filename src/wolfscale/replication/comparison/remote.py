@@ -56,7 +56,7 @@ class Opening(msgspec.Struct, frozen=True, kw_only=True):
     copies_files: bool = False
 
     @property
-    def patience(self) -> float:
+    def timeout(self) -> float:
         """Return how long the peer waits with a snapshot or a lock; a member is watched by its notices."""
         return math.inf if self.member else GUEST_SECONDS
 
@@ -96,18 +96,18 @@ class RemoteReader:
 
     Args:
         stream: the stream to the peer.
-        patience: returns a scope for each wait, which is cancelled when the peer counts as gone.
+        timeout_scope: returns a scope for each wait, which is cancelled when the peer counts as gone.
 
     Attributes:
         received_bytes: the bytes that the peer has sent.
     """
 
     def __init__(
-        self, stream: trio.abc.Stream, patience: Callable[[], AbstractContextManager[trio.CancelScope]]
+        self, stream: trio.abc.Stream, timeout_scope: Callable[[], AbstractContextManager[trio.CancelScope]]
     ) -> None:
         self.received_bytes = 0
         self._stream = stream
-        self._patience = patience
+        self._timeout_scope = timeout_scope
 
     @classmethod
     @asynccontextmanager
@@ -183,7 +183,7 @@ class RemoteReader:
     @contextmanager
     def _while_present(self) -> Iterator[None]:
         try:
-            with self._patience() as scope:
+            with self._timeout_scope() as scope:
                 yield
         except (trio.BrokenResourceError, trio.ClosedResourceError, FrameError) as error:
             raise ReaderLost("the connection to it broke, or its role changed") from error
@@ -225,7 +225,7 @@ async def serve_reader(
             async with LocalReader.open(database, cluster.log, feed, yields=opening.yields) as reader:
                 is_frozen = False
                 while True:
-                    with trio.fail_after(opening.patience if is_frozen else math.inf):
+                    with trio.fail_after(opening.timeout if is_frozen else math.inf):
                         request = _decode(await read_frame(stream, _MAX_FRAME_BYTES), _Request)
                     is_frozen = request.method in {"hold", "freeze"} or (
                         is_frozen and request.method != "release"
@@ -267,7 +267,7 @@ async def _respond(
                 sql = request.sql.decode(errors="surrogateescape")
                 if opening.primary and not opening.copies_files:
                     await _refuse_inexact_text(reader, sql)
-                await _send_rows(reader, sql, stream, opening.patience)
+                await _send_rows(reader, sql, stream, opening.timeout)
             case _:
                 return _Response(error=_UNKNOWN_REQUEST.format(request.method))
     except ServerError as error:
@@ -287,12 +287,12 @@ async def _refuse_inexact_text(reader: Reader, sql: str) -> None:
         raise ServerError(Errno.NOT_SUPPORTED_YET, "42000", "upgrade WolfScale to repair this table")
 
 
-async def _send_rows(reader: Reader, sql: str, stream: trio.abc.Stream, patience: float) -> None:
+async def _send_rows(reader: Reader, sql: str, stream: trio.abc.Stream, timeout: float) -> None:
     batch: list[list[bytes | None]] = []
     size = 0
 
     async def flush() -> None:
-        with trio.fail_after(patience):
+        with trio.fail_after(timeout):
             await _send(stream, _Response(rows=batch))
         batch.clear()
 
