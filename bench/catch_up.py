@@ -15,7 +15,7 @@ from bench import page
 from bench.scale import Scale
 from bench.systems import Systems, compile_library
 from tests.support.single_server import OPTIONS, MemoryEntry, MemoryLog, Node, Primary, fresh_node
-from wolfscale.replication.feed.feed import Feed
+from wolfscale.replication.binlog_server.binlog_server import BinlogServer
 from wolfscale.replication.lifecycle.parallel_apply import ParallelApply
 from wolfscale.replication.log.fragments import sequence_of
 from wolfscale.replication.mariadb.replica.applied import AppliedTracker
@@ -150,13 +150,13 @@ async def _write(primary: Primary, backlog: Backlog, transactions: int) -> int:
 async def _apply(node: Node) -> float:
     """Return the seconds from the start of the replica threads until they have applied the whole log."""
     database = node.database
-    feed = Feed(node.log, user="feed", password="feed")
+    binlog_server = BinlogServer(node.log, user="feed", password="feed")
     tracker = AppliedTracker(database.connect, node.log)
     async with database.applier.running(), trio.open_nursery() as nursery:
-        await nursery.start(feed.run)
+        await nursery.start(binlog_server.run)
         nursery.start_soon(tracker.run)
-        nursery.start_soon(ParallelApply(database, feed, tracker).run)
-        host, port = await feed.wait_listening()
+        nursery.start_soon(ParallelApply(database, binlog_server, tracker).run)
+        host, port = await binlog_server.wait_listening()
         began = trio.current_time()
         await database.attach(host, port, Account(user="feed", password="feed"))
         await database.replica.wait_applied(node.log.newest().sequence)

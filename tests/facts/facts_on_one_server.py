@@ -11,8 +11,8 @@ from wolfscale.errors import WolfScaleError
 from wolfscale.mysql.binlog.gtid import Gtid
 from wolfscale.mysql.client import DEFAULT_CAPABILITIES, Connection
 from wolfscale.mysql.errors import ServerError
-from wolfscale.replication.feed.dump import NonTransactionalHook
-from wolfscale.replication.feed.feed import Feed
+from wolfscale.replication.binlog_server.binlog_server import BinlogServer
+from wolfscale.replication.binlog_server.dump import NonTransactionalHook
 from wolfscale.replication.mariadb.database import Database
 from wolfscale.replication.mariadb.server.process import Account
 
@@ -55,8 +55,8 @@ async def capturing_primary(*statements: str, term: int = 5) -> AsyncIterator[tu
 async def following(
     node: Node, before: NonTransactionalHook | None = None, after: NonTransactionalHook | None = None
 ) -> AsyncIterator[None]:
-    """Have the node's booted server replicate from a feed of the node's log."""
-    feed = Feed(
+    """Have the node's booted server replicate from a binlog server of the node's log."""
+    binlog_server = BinlogServer(
         node.log,
         user="feeder",
         password=PASSWORD,
@@ -64,8 +64,8 @@ async def following(
         after_non_transactional=after,
     )
     async with node.database.applier.running(), trio.open_nursery() as nursery:
-        await nursery.start(feed.run)
-        host, port = await feed.wait_listening()
+        await nursery.start(binlog_server.run)
+        host, port = await binlog_server.wait_listening()
         await node.database.attach(host, port, Account(user="feeder", password=PASSWORD))
         yield
         nursery.cancel_scope.cancel()

@@ -28,7 +28,7 @@ async def compared(rig, schema="demo"):
     """Return the report of a comparison of a schema, on which no member acts."""
     leader, report = await _settled(rig), Report()
     async with AsyncExitStack() as stack:
-        readers = {leader.name: LocalReader.open(leader.database, leader.log, leader.feed)}
+        readers = {leader.name: LocalReader.open(leader.database, leader.log, leader.binlog_server)}
         readers |= {peer.name: RemoteReader.open(leader, peer) for peer in leader.peers()}
         members = [
             Member(name=name, version=leader.database.version, reader=await stack.enter_async_context(reader))

@@ -1,4 +1,4 @@
-"""Three members in one process: real servers, the real lifecycle, capture, feed and clone; one log in memory.
+"""Three members in one process: real servers, lifecycle, capture, binlog server and clone; a log in memory.
 
 What Raft and the links would do is done by the test's hand, so that a commit can be held at any stage and a
 member killed at any moment, in a fraction of the time that a cluster of processes needs.
@@ -28,7 +28,7 @@ from tests.support.waiting import until
 from wolfscale.demo.accounts import ACCOUNT, DATABASE, PASSWORD, account_statements, database_statement
 from wolfscale.errors import InvariantError, WolfScaleError
 from wolfscale.mysql.binlog.gtid import Gtid
-from wolfscale.replication.feed.feed import Feed
+from wolfscale.replication.binlog_server.binlog_server import BinlogServer
 from wolfscale.replication.lifecycle.first_database import Application
 from wolfscale.replication.lifecycle.lifecycle import Lifecycle
 from wolfscale.replication.log.interface import ReplicatedLog
@@ -49,7 +49,7 @@ POLL_SECONDS = 0.005
 PROBE_SECONDS = 30.0
 """Long: a primary that a test holds back makes no progress."""
 LEARN_SECONDS = 0.02
-FEED_LOGIN = Account(user="feeder", password="s3cret")
+BINLOG_SERVER_LOGIN = Account(user="feeder", password="s3cret")
 SERVING = frozenset({DatabaseState.REPLICA, DatabaseState.PRIMARY})
 SEQUENCE_MARKS = "checksum of `wolfscale`.`sequence_value`"
 """The leader's node writes this table some time after its clients have used a sequence."""
@@ -82,7 +82,8 @@ class Member:
     def hook(self, *, after_mark: Hook | None = None, before_checkpoint: Hook | None = None) -> None:
         """Replace the hooks for non-transactional groups that the log commits from now on.
 
-        Earlier groups call no hook, because a replica may have applied one before its feed gets to the hook.
+        Earlier groups call no hook, because a replica may have applied one before its binlog server gets to
+        the hook.
 
         Args:
             after_mark: awaited when such a group was marked and is about to be sent.
@@ -100,10 +101,10 @@ class Member:
         self.ddl_marker = DurableDdlMarker(self.records)
         self.announce_limit, self.announcements = None, Changes()
         self.hurries = Changes()
-        self.feed = Feed(
+        self.binlog_server = BinlogServer(
             self.view,
-            user=FEED_LOGIN.user,
-            password=FEED_LOGIN.password,
+            user=BINLOG_SERVER_LOGIN.user,
+            password=BINLOG_SERVER_LOGIN.password,
             before_non_transactional=self._before_non_transactional,
             after_non_transactional=self._after_non_transactional,
         )
@@ -111,8 +112,8 @@ class Member:
             cluster=self,
             database=self.database,
             records=self.records,
-            feed=self.feed,
-            feed_login=FEED_LOGIN,
+            binlog_server=self.binlog_server,
+            binlog_server_login=BINLOG_SERVER_LOGIN,
             ddl_marker=self.ddl_marker,
             application=Application(),
             probe_seconds=PROBE_SECONDS,
@@ -121,14 +122,14 @@ class Member:
         )
 
     async def _before_non_transactional(self, gtid: Gtid, index: int) -> None:
-        await self.lifecycle.feed_barriers.before_non_transactional(gtid, index)
+        await self.lifecycle.binlog_server_barriers.before_non_transactional(gtid, index)
         if self._after_mark is not None and index > self._hooked_after:
             await self._after_mark(self)
 
     async def _after_non_transactional(self, gtid: Gtid, index: int) -> None:
         if self._before_checkpoint is not None and index > self._hooked_after:
             await self._before_checkpoint(self)
-        await self.lifecycle.feed_barriers.after_non_transactional(gtid, index)
+        await self.lifecycle.binlog_server_barriers.after_non_transactional(gtid, index)
 
     # Its life
 
@@ -145,7 +146,7 @@ class Member:
         try:
             with scope:
                 async with trio.open_nursery() as nursery:
-                    await nursery.start(self.feed.run)
+                    await nursery.start(self.binlog_server.run)
                     nursery.start_soon(self._learn)
                     await self.lifecycle.run()
         except* InvariantError:

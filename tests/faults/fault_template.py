@@ -11,7 +11,7 @@ from pathlib import Path
 import trio
 
 from tests.faults.fault_kinds import SETUP
-from tests.faults.fault_rig import FEED_LOGIN, described_differences
+from tests.faults.fault_rig import BINLOG_SERVER_LOGIN, described_differences
 from tests.support.replication.servers import contents_of
 from tests.support.single_server import CannotApply, MemoryLog, Node, Primary, copy_new_data
 from tests.support.waiting import until
@@ -19,7 +19,7 @@ from wolfscale.errors import WolfScaleError
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.error_numbers import is_corruption
 from wolfscale.mysql.errors import ServerError
-from wolfscale.replication.feed.feed import Feed
+from wolfscale.replication.binlog_server.binlog_server import BinlogServer
 from wolfscale.replication.recovery.boot import checkpoint_recovery, stop_in_order
 from wolfscale.replication.recovery.decision import Position
 
@@ -93,11 +93,13 @@ async def _run_until_killed(session: Connection, statement: str) -> None:
 
 async def replay(node: Node) -> None:
     """Give a server everything that the log holds behind its position."""
-    feed = Feed(node.log, user=FEED_LOGIN.user, password=FEED_LOGIN.password)
+    binlog_server = BinlogServer(
+        node.log, user=BINLOG_SERVER_LOGIN.user, password=BINLOG_SERVER_LOGIN.password
+    )
     async with node.database.applier.running(), trio.open_nursery() as nursery:
-        await nursery.start(feed.run)
-        host, port = await feed.wait_listening()
-        await node.database.attach(host, port, FEED_LOGIN)
+        await nursery.start(binlog_server.run)
+        host, port = await binlog_server.wait_listening()
+        await node.database.attach(host, port, BINLOG_SERVER_LOGIN)
         await node.catch_up()
         await node.database.applier.detach()
         nursery.cancel_scope.cancel()

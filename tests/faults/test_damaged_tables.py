@@ -40,7 +40,7 @@ async def test_replica_that_keeps_crashing_on_the_same_group_is_cloned():
         follower = rig.members[2]
         statistics = follower.lifecycle.statistics
         await rig.settled(follower)
-        with follower.feed.gate.holds.hold():
+        with follower.binlog_server.gate.holds.hold():
             await rig.on_leader("CREATE TABLE demo.fatal SELECT 1 AS id")
             while not follower.clone_reasons:
                 failures = statistics.failures

@@ -58,7 +58,7 @@ async def test_follower_killed_when_a_group_is_applied_and_not_checkpointed_rejo
 
             async def kill(member: Member, dead: trio.Event = dead) -> None:
                 # The log may hold more, such as the mark of a new sequence, but this hook keeps that back.
-                sent, _ = member.feed.gate.pending
+                sent, _ = member.binlog_server.gate.pending
                 await rig.until(lambda: member.lifecycle.applied_sequence == sent.sequence)
                 member.kill()
                 dead.set()

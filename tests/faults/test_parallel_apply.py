@@ -14,7 +14,7 @@ from tests.faults.fault_rig import SERVING, Member, Rig, running_rig
 from tests.support.seeds import CHAOS, chance_from
 from tests.support.waiting import until
 from wolfscale.mysql.errors import ServerError
-from wolfscale.replication.feed import dump
+from wolfscale.replication.binlog_server import dump
 from wolfscale.replication.lifecycle import parallel_apply, row_searches
 from wolfscale.replication.members.cluster import Peer
 
@@ -248,11 +248,11 @@ async def test_follower_that_is_held_up_is_not_sent_the_whole_backlog(
             first = rig.log.newest_sequence()
             await until(follower.database.replica.is_blocked)
             await rig.on_leader("INSERT INTO busy.done VALUES ()")
-            await rig.until(lambda: follower.feed.served.sequence > first)
-            served, heartbeats = follower.feed.served, follower.feed.statistics.heartbeats
+            await rig.until(lambda: follower.binlog_server.served.sequence > first)
+            served, heartbeats = follower.binlog_server.served, follower.binlog_server.statistics.heartbeats
             await rig.on_leader("INSERT INTO busy.done VALUES ()")
-            await rig.until(lambda: follower.feed.statistics.heartbeats > heartbeats)
-            assert follower.feed.served == served
+            await rig.until(lambda: follower.binlog_server.statistics.heartbeats > heartbeats)
+            assert follower.binlog_server.served == served
         await assert_equal_without_a_clone(rig)
 
 

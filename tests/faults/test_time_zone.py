@@ -32,11 +32,11 @@ async def test_fact_40_index_on_a_virtual_column_stays_right_after_ddl_in_anothe
             await rig.on_leader("SET time_zone = DEFAULT", "UPDATE demo.t SET at = at + INTERVAL 5 HOUR")
             await assert_same_days(rig, "t")
             # A clone or an error would also give the follower new threads.
-            assert feed.statistics.dumps == dumps
+            assert binlog_server.statistics.dumps == dumps
 
         await rig.level()
-        feed = rig.members[2].feed
-        dumps = feed.statistics.dumps
+        binlog_server = rig.members[2].binlog_server
+        dumps = binlog_server.statistics.dumps
         await rig.on_leader("SET GLOBAL time_zone = '-07:00'")
         await rig.leader.lifecycle.settings.record(["time_zone"], [], "ann")
         await rig.on_leader(

@@ -16,10 +16,10 @@ from tests.support.waiting import until
 from wolfscale.errors import WolfScaleError
 from wolfscale.mysql.binlog.gtid import Gtid
 from wolfscale.mysql.client import Connection
+from wolfscale.replication.binlog_server.binlog_server import BinlogServer
 from wolfscale.replication.capture.capture import Capture
 from wolfscale.replication.capture.flow_control import FlowControl
 from wolfscale.replication.comparison.reader import LocalReader
-from wolfscale.replication.feed.feed import Feed
 from wolfscale.replication.log.fragments import decode_fragment, sequence_of
 from wolfscale.replication.log.interface import EVENTS
 from wolfscale.replication.mariadb.binlog_files import BinlogPosition
@@ -142,7 +142,7 @@ class Node:
 
     def reading(self):
         """Open a comparison's reader of the server."""
-        return LocalReader.open(self.database, self.log, Feed(self.log, user="", password=""))
+        return LocalReader.open(self.database, self.log, BinlogServer(self.log, user="", password=""))
 
     async def recover(self) -> Recovery:
         """Recover and boot the server, to which the capture of an earlier term must not connect."""

@@ -1,4 +1,4 @@
-"""A node's database parts are the MariaDB server, its feed (binlog server) and the task that manages both."""
+"""A node's database parts are the MariaDB server, its binlog server and the task that manages both."""
 
 import math
 import secrets
@@ -15,8 +15,8 @@ from wolfscale.gateway.api_account import USER as API_USER
 from wolfscale.mysql.binlog.gtid import Gtid
 from wolfscale.mysql.mariadb_versions import is_newer
 from wolfscale.node.node import Node
+from wolfscale.replication.binlog_server.binlog_server import BinlogServer
 from wolfscale.replication.comparison.verifier import Background
-from wolfscale.replication.feed.feed import Feed
 from wolfscale.replication.lifecycle.first_database import Application
 from wolfscale.replication.lifecycle.lifecycle import Lifecycle
 from wolfscale.replication.lifecycle.tuning import Tuning
@@ -25,7 +25,7 @@ from wolfscale.replication.mariadb.server.process import Account
 from wolfscale.replication.recovery.durable_ddl_marker import DurableDdlMarker
 from wolfscale.replication.recovery.node_record import RECORD_FILE, RecordStore
 
-FEED_USER = "wolfscale_feed"
+BINLOG_SERVER_USER = "wolfscale_feed"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -33,7 +33,7 @@ class DatabaseParts:
     """A node with a MariaDB server has these parts; a witness has none of them."""
 
     database: Database
-    feed: Feed
+    binlog_server: BinlogServer
     lifecycle: Lifecycle
 
 
@@ -63,16 +63,16 @@ def build_database_parts(
         server, apply_threads=config.database.apply_threads, two_phase_alter=config.database.two_phase_alter
     )
     records = RecordStore.open(config.data_dir / RECORD_FILE)
-    login = Account(user=FEED_USER, password=secrets.token_hex(16))
+    login = Account(user=BINLOG_SERVER_USER, password=secrets.token_hex(16))
 
     async def before_non_transactional(gtid: Gtid, index: int) -> None:
-        await lifecycle.feed_barriers.before_non_transactional(gtid, index)
+        await lifecycle.binlog_server_barriers.before_non_transactional(gtid, index)
 
     async def after_non_transactional(gtid: Gtid, index: int) -> None:
-        await lifecycle.feed_barriers.after_non_transactional(gtid, index)
+        await lifecycle.binlog_server_barriers.after_non_transactional(gtid, index)
         lifecycle.notify_peers()  # the leader throttles DDL by this notice, see `Throttler`
 
-    feed = Feed(
+    binlog_server = BinlogServer(
         node.log,
         user=login.user,
         password=login.password,
@@ -84,8 +84,8 @@ def build_database_parts(
         cluster=NodeCluster(node, complete=announcement.complete, wants_vote=config.node.voter),
         database=database,
         records=records,
-        feed=feed,
-        feed_login=login,
+        binlog_server=binlog_server,
+        binlog_server_login=login,
         ddl_marker=DurableDdlMarker(records),
         application=_application(config),
         probe_seconds=config.cluster.election_timeout_ms / 1000,
@@ -93,7 +93,7 @@ def build_database_parts(
         side_tasks=announcement.side_tasks,
         bootstraps=lambda: creates_first_data(node),
     )
-    return DatabaseParts(database=database, feed=feed, lifecycle=lifecycle)
+    return DatabaseParts(database=database, binlog_server=binlog_server, lifecycle=lifecycle)
 
 
 def tuning_of(config: Config) -> Tuning:

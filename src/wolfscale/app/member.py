@@ -423,8 +423,8 @@ class _Member:
         lifecycle_scope = trio.CancelScope()
         lifecycle_ended = trio.Event()
         if self._parts is not None:
-            nursery.start_soon(hold_for_older_leaders, self._node, self._parts.feed.gate.holds)
-            await nursery.start(self._parts.feed.run)
+            nursery.start_soon(hold_for_older_leaders, self._node, self._parts.binlog_server.gate.holds)
+            await nursery.start(self._parts.binlog_server.run)
             self._start_database_side_tasks(nursery, self._parts)
             nursery.start_soon(self._run_lifecycle, self._parts.lifecycle, lifecycle_scope, lifecycle_ended)
         workers_scope = trio.CancelScope()
@@ -592,7 +592,7 @@ class _Member:
         return build_registry(
             node=self._node,
             storage=self._storage,
-            database=(parts.lifecycle, parts.feed) if parts is not None else None,
+            database=(parts.lifecycle, parts.binlog_server) if parts is not None else None,
             notice=self._notice,
             status=self._status,
             requests=requests,

@@ -17,9 +17,9 @@ from wolfscale.mysql.binlog.gtid import Gtid
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.mysql.literals import identifier, literal
+from wolfscale.replication.binlog_server.barriers import BinlogServerBarriers
+from wolfscale.replication.binlog_server.binlog_server import BinlogServer
 from wolfscale.replication.errors import DatabaseUnavailable
-from wolfscale.replication.feed.barriers import FeedBarriers
-from wolfscale.replication.feed.feed import Feed
 from wolfscale.replication.lifecycle.context import FollowerContext
 from wolfscale.replication.lifecycle.follower import Follower
 from wolfscale.replication.lifecycle.global_settings import GlobalSettings
@@ -46,7 +46,7 @@ ERROR_LOG: Final = "replay.err"
 _OWN_DIRECTORY: Final = "restore"
 _INIT_FILE: Final = "init.sql"
 _ZONE_FILE: Final = "time-zone"
-_FEED_USER: Final = "wolfscale_feed"
+_BINLOG_SERVER_USER: Final = "wolfscale_feed"
 
 
 class LogApplier:
@@ -54,12 +54,12 @@ class LogApplier:
 
     Attributes:
         log: the entries around the server's position.
-        feed: the binlog server from which the server replicates.
+        binlog_server: the binlog server from which the server replicates.
     """
 
-    def __init__(self, log: LogWindow, feed: Feed, tracker: AppliedTracker) -> None:
+    def __init__(self, log: LogWindow, binlog_server: BinlogServer, tracker: AppliedTracker) -> None:
         self.log = log
-        self.feed = feed
+        self.binlog_server = binlog_server
         self._tracker = tracker
 
     async def wait_for_room(self) -> None:
@@ -176,30 +176,30 @@ class RestoredServer:
             follower = Follower(context)
             tracker = await follower.new_tracker()
             async with database.applier.running(), trio.open_nursery() as nursery:
-                await nursery.start(context.feed.run)
+                await nursery.start(context.binlog_server.run)
                 await follower.attach()
                 async with follower.running(tracker):
-                    yield LogApplier(log, context.feed, tracker)
+                    yield LogApplier(log, context.binlog_server, tracker)
                 await database.applier.detach()
                 await follower.row_searches.drop_used_indexes()
                 nursery.cancel_scope.cancel()
 
     def _context(self, log: LogWindow) -> FollowerContext:
-        database, login = self.database, Account(user=_FEED_USER, password=secrets.token_hex(16))
-        barriers = FeedBarriers(database.data_directory)
+        database, login = self.database, Account(user=_BINLOG_SERVER_USER, password=secrets.token_hex(16))
+        barriers = BinlogServerBarriers(database.data_directory)
         barriers.checkpoint_by(_Unsettled(database))
         return FollowerContext(
             database=database,
             log=log,
             records=self._records,
-            feed=Feed(
+            binlog_server=BinlogServer(
                 log,
                 user=login.user,
                 password=login.password,
                 before_non_transactional=barriers.before_non_transactional,
                 after_non_transactional=barriers.after_non_transactional,
             ),
-            feed_login=login,
+            binlog_server_login=login,
             barriers=barriers,
             settings=self._settings,
             retries=Retries(database),

@@ -13,7 +13,7 @@ import msgspec
 from wolfscale.errors import InvariantError
 from wolfscale.mysql.binlog.format import BinlogFormat
 from wolfscale.mysql.binlog.gtid import Gtid
-from wolfscale.replication.feed.session import FEED_VERSION
+from wolfscale.replication.binlog_server.session import BINLOG_SERVER_VERSION
 from wolfscale.replication.log.fragments import Fragment, encode_fragment, sequence_of
 from wolfscale.replication.log.interface import EVENTS
 from wolfscale.tasks.changes import Changes
@@ -68,7 +68,7 @@ class LogWindow:
         self._directory = directory
         self._segments: list[_Segment] = []
         # A replica is served only from a position that the log has.
-        start = BinlogFormat(server_version=FEED_VERSION)
+        start = BinlogFormat(server_version=BINLOG_SERVER_VERSION)
         group = Fragment(gtid=position, flags2=0, number=0, is_last=True, format=start, body=b"")
         self.propose([encode_fragment(group)], term=_TERM)
 

@@ -4,7 +4,7 @@ import trio
 
 from wolfscale.errors import WolfScaleError
 from wolfscale.node import Node
-from wolfscale.replication.feed.holds import Holds
+from wolfscale.replication.binlog_server.holds import Holds
 from wolfscale.replication.lifecycle.announced_commits import PAUSE_SECONDS
 from wolfscale.replication.log.positions import CommittedSequence
 from wolfscale.replication.members.notice import decode_notice

@@ -9,8 +9,8 @@ from wolfscale import logs
 from wolfscale.errors import WolfScaleError
 from wolfscale.mysql.binlog.log_request import LogRequest
 from wolfscale.node.node import Node
+from wolfscale.replication.binlog_server.outside import OutsideReplicas
 from wolfscale.replication.comparison.remote import COMPARE_STREAM
-from wolfscale.replication.feed.outside import OutsideReplicas
 from wolfscale.replication.lifecycle.lifecycle import Lifecycle
 from wolfscale.replication.mariadb.database import Database
 from wolfscale.replication.recovery.clone_donor import Donor

@@ -1,4 +1,4 @@
-"""A node tells its feed how soon the reads of its proxies need each commit, and wakes those that wait."""
+"""A node tells its binlog server how soon its proxies' reads need each commit, and wakes those that wait."""
 
 import socket
 from collections.abc import AsyncIterator
@@ -9,7 +9,7 @@ import trio
 from wolfscale.net.bell import Bell
 from wolfscale.node import Node
 from wolfscale.proxy.cluster.view import Views
-from wolfscale.replication.feed.feed import Feed
+from wolfscale.replication.binlog_server.binlog_server import BinlogServer
 from wolfscale.replication.log.pace import HURRIED_ENTRIES
 
 UNCHECKED_SECONDS = 10.0
@@ -17,20 +17,20 @@ UNCHECKED_SECONDS = 10.0
 
 
 class Readers:
-    """This class connects the readers in a node's own processes with its feed, which a witness lacks."""
+    """This class connects the readers in a node's processes with its binlog server; a witness has none."""
 
-    def __init__(self, node: Node, views: Views, feed: Feed | None) -> None:
+    def __init__(self, node: Node, views: Views, binlog_server: BinlogServer | None) -> None:
         self._node = node
         self._views = views
-        self._feed = feed
+        self._binlog_server = binlog_server
         self._wake_ups = {0: views.moves.notify}
         """Each process is woken by the function under its slot in the shared memory."""
         self._hurried_index = 0
         """The leader need not be hurried again until the log has grown to this index."""
         views.on_waits_for_server = self._hurry
-        if feed is not None:
-            views.follow_server = feed.applied_demand.renew
-            feed.may_be_read = views.progress.has_clients
+        if binlog_server is not None:
+            views.follow_server = binlog_server.applied_demand.renew
+            binlog_server.may_be_read = views.progress.has_clients
 
     @asynccontextmanager
     async def bell_of(self, place: int) -> AsyncIterator[socket.socket]:
@@ -54,14 +54,14 @@ class Readers:
 
     def on_unchecked_reads(self) -> None:
         """Keep the replica fresh for sessions that take whatever it shows of other nodes' writes."""
-        if self._feed is not None:
-            self._feed.demand.renew(UNCHECKED_SECONDS)
+        if self._binlog_server is not None:
+            self._binlog_server.demand.renew(UNCHECKED_SECONDS)
 
     def _hurry(self) -> None:
-        if self._feed is None:
+        if self._binlog_server is None:
             return
         index = self._node.log.last_index
-        self._feed.pace.hurry(index)
+        self._binlog_server.pace.hurry(index)
         if index >= self._hurried_index:
             self._hurried_index = index + HURRIED_ENTRIES - 1
             self._node.reads.hurry_leader()

@@ -67,7 +67,7 @@ class ViewPublisher:
         """This node's own proxy workers receive these views."""
         self.remote_views = Views()
         """Standalone proxies, which have no local MariaDB and connect as peers, receive these views."""
-        self.readers = Readers(node, self.views, None if lifecycle is None else lifecycle.feed)
+        self.readers = Readers(node, self.views, None if lifecycle is None else lifecycle.binlog_server)
         """This object wakes the readers that wait for a position."""
         self._node = node
         self._announcement = announcement

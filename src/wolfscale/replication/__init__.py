@@ -6,10 +6,10 @@ internals, peer connections or clients.
 
 `capture` cuts each of the primary's event groups into fragments and proposes them to the log. Once the log
 has committed the last fragment, the capture acknowledges the group, and only then does the primary commit. On
-every other node, `feed` acts as a binlog server and sends the committed groups to the local MariaDB.
+every other node, `binlog_server` sends the committed groups to the local MariaDB.
 
 The folders are layers, and each imports only from those after it: `lifecycle`, `alters` and `repair`,
-`comparison`, `feed`, `recovery`, `mariadb`, `capture`, `members`, `log`.
+`comparison`, `binlog_server`, `recovery`, `mariadb`, `capture`, `members`, `log`.
 
 `errors` and `server_errors` define the exceptions. Importing this package imports none of its modules.
 """

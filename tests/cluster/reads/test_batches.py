@@ -61,7 +61,7 @@ def counter(reader, name):
     ("level", "counted"),
     [("cluster", "relayed_statements"), ("cluster", "local_statements"), ("strong", "local_statements")],
 )
-def test_read_that_waits_hurries_the_leader_and_the_feed(pausing, level, counted):
+def test_read_that_waits_hurries_the_leader_and_the_binlog_server(pausing, level, counted):
     leader = trio.run(pausing.wait_writable)
     follower = pausing.followers(leader)[0]
     with pausing.clients.connect(leader) as writer, pausing.clients.connect(follower) as reader:

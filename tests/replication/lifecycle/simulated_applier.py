@@ -63,12 +63,12 @@ class Server:
 
 
 class SimulatedApplier:
-    """The applier's task, the tasks that use it, and the feed's gate."""
+    """The applier's task, the tasks that use it, and the binlog server's gate."""
 
     def __init__(self, chance: random.Random, state: ApplierState, seen: Counter) -> None:
         self.chance, self.state, self.seen = chance, state, seen
         self.tasks = []
-        self.feed = None
+        self.binlog_server = None
         self.asked = Counter()
         self.on_kill()
 
@@ -112,12 +112,12 @@ class SimulatedApplier:
         chance, has_run = self.chance, self.server.running
         if self.is_replica and chance.random() < 0.05:
             self._begin_tasks()
-        if self.server.connected and self.feed is None and chance.random() < 0.05:
-            self.feed = self._send_statement()
+        if self.server.connected and self.binlog_server is None and chance.random() < 0.05:
+            self.binlog_server = self._send_statement()
         if self.server.running and not is_primary and chance.random() < 0.002:
             self.server.running, self.server.stopped_from_outside = False, True
         for _ in range(TURNS):
-            if not (self.tasks or self.feed) and self.state.is_reached:
+            if not (self.tasks or self.binlog_server) and self.state.is_reached:
                 break
             self._turn()
             self._check()
@@ -133,8 +133,8 @@ class SimulatedApplier:
                 task.close()
             if next(task, "ended") == "ended":
                 self.tasks.remove(task)
-        if self.feed is not None and next(self.feed, "ended") == "ended":
-            self.feed = None
+        if self.binlog_server is not None and next(self.binlog_server, "ended") == "ended":
+            self.binlog_server = None
         if (action := self.state.current) is None:
             if (action := self.state.next()) is not None:
                 self.state.begin(action)
@@ -148,14 +148,14 @@ class SimulatedApplier:
                 self._end_connection()
 
     def _end_connection(self) -> None:
-        if self.feed is not None:
-            self.feed.close()
-            self.feed = None
+        if self.binlog_server is not None:
+            self.binlog_server.close()
+            self.binlog_server = None
 
     def _check(self) -> None:
         server, state = self.server, self.state
         require(not (self.marked and server.parallel and server.running), "workers run under a marker")
-        self.busy_turns = 0 if state.is_reached or self.tasks or self.feed else self.busy_turns + 1
+        self.busy_turns = 0 if state.is_reached or self.tasks or self.binlog_server else self.busy_turns + 1
         require(self.busy_turns < MAX_BUSY_TURNS, "the applier never ends its work")
         if state.is_reached:
             require(self.asked["lenient"] or not server.lenient, "the server is left lenient")

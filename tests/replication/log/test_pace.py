@@ -7,7 +7,12 @@ import trio
 
 from tests.support.replication.memory_log import MemoryLog
 from tests.support.waiting import until
-from wolfscale.replication.feed.batches import MANY_ENTRIES, MAX_SECONDS, MIN_SECONDS, unread_pause_seconds
+from wolfscale.replication.binlog_server.batches import (
+    MANY_ENTRIES,
+    MAX_SECONDS,
+    MIN_SECONDS,
+    unread_pause_seconds,
+)
 from wolfscale.replication.log.pace import HURRIED_ENTRIES, Pace
 
 

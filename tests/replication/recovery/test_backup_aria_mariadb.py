@@ -175,7 +175,7 @@ async def test_hold_lets_transactions_pass_and_ends_with_its_session_or_by_a_pro
             await primary.execute("INSERT INTO app.safe VALUES (1)")
             await donor.catch_up()
             await primary.execute("INSERT INTO app.con VALUES (1)")
-            await until(donor.database.feed_lock.awaited_holders)
+            await until(donor.database.binlog_server_lock.awaited_holders)
             assert await donor.database.value("SELECT COUNT(*) FROM app.con") == "0"
         await donor.catch_up()
         async with holding(donor) as hold:

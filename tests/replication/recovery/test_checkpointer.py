@@ -29,7 +29,7 @@ class FakeDatabase:
         self.data_directory = Path("/nowhere")
         self.calls: list[str] = []
         self.applied = 0
-        self.feed_lock = SimpleNamespace(held=lambda **_: nullcontext())
+        self.binlog_server_lock = SimpleNamespace(held=lambda **_: nullcontext())
         self.engine = BinlogPosition(file="binlog-000001.000001", offset=0)
         self.on_sync: Callable[[], None] = lambda: None
 

@@ -14,7 +14,7 @@ from types import FrameType
 from wolfscale.net.reactor import Poller
 from wolfscale.proxy.execution import freshness
 from wolfscale.raft import lease_grants
-from wolfscale.replication.feed import feed
+from wolfscale.replication.binlog_server import binlog_server
 from wolfscale.replication.lifecycle import announced_commits
 
 _BYTES = 8
@@ -34,7 +34,7 @@ def count_bytecodes(directory: Path) -> None:
     lease_grants.GRACE_SECONDS = 60.0
     freshness.RELAYED_WAIT_SECONDS = 60.0
     # Counted commits are slow enough to get a batch each.
-    announced_commits.PAUSE_SECONDS = feed.READERS_SECONDS = 1.0
+    announced_commits.PAUSE_SECONDS = binlog_server.READERS_SECONDS = 1.0
     serve = Poller.before_io_wait
 
     def counting(poller: Poller, timeout: float) -> None:

@@ -10,7 +10,7 @@ import trio
 from tests.support.contents import Contents
 from tests.support.replication.servers import contents_of
 from tests.support.single_server import Node, Primary, fresh_node
-from wolfscale.replication.feed.feed import Feed
+from wolfscale.replication.binlog_server.binlog_server import BinlogServer
 from wolfscale.replication.mariadb.server.process import Account
 from wolfscale.replication.recovery.checkpointer import Checkpointer, replica_position
 from wolfscale.replication.recovery.clone import CloneState, receive_clone
@@ -55,7 +55,7 @@ async def replicating(node: Node) -> AsyncIterator[None]:
     """Let a recovered server apply the log."""
     reader = replica_position(node.database, node.log.find_sequence)
     checkpointer = Checkpointer(node.database, node.store, node.ddl_marker, reader)
-    feed = Feed(
+    binlog_server = BinlogServer(
         node.log,
         user="feed",
         password="secret",
@@ -63,8 +63,8 @@ async def replicating(node: Node) -> AsyncIterator[None]:
         after_non_transactional=checkpointer.after_non_transactional,
     )
     async with node.database.applier.running(), trio.open_nursery() as nursery:
-        nursery.start_soon(feed.run)
-        host, port = await feed.wait_listening()
+        nursery.start_soon(binlog_server.run)
+        host, port = await binlog_server.wait_listening()
         await node.database.attach(host, port, Account(user="feed", password="secret"))
         yield
         await node.database.applier.detach()

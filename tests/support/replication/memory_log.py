@@ -1,4 +1,4 @@
-"""A replicated log in memory that commits when told to, for the tests of capture and feed."""
+"""A replicated log in memory that commits when told to, for the tests of capture and binlog server."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass

@@ -1,4 +1,4 @@
-"""Real MariaDB servers with a capture or behind a feed, for the tests of both."""
+"""Real MariaDB servers with a capture or behind a binlog server, for the tests of both."""
 
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
@@ -11,8 +11,8 @@ from tests.support.mariadb import ScratchMariaDB
 from tests.support.replication.memory_log import MemoryLog
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.literals import identifier
+from wolfscale.replication.binlog_server.binlog_server import BinlogServer
 from wolfscale.replication.capture.capture import Capture
-from wolfscale.replication.feed.feed import Feed
 from wolfscale.replication.mariadb.database import Database
 
 TERM = 7
@@ -77,18 +77,18 @@ async def capturing(server: ScratchMariaDB, log: MemoryLog, **options: Any) -> A
 
 
 @asynccontextmanager
-async def feeding(log: MemoryLog, **options: Any) -> AsyncIterator[Feed]:
-    feed = Feed(log, user=USER, password=PASSWORD, **options)
+async def serving_binlog(log: MemoryLog, **options: Any) -> AsyncIterator[BinlogServer]:
+    binlog_server = BinlogServer(log, user=USER, password=PASSWORD, **options)
     async with trio.open_nursery() as nursery:
-        await nursery.start(feed.run)
-        yield feed
+        await nursery.start(binlog_server.run)
+        yield binlog_server
         nursery.cancel_scope.cancel()
 
 
-async def follow(server: ScratchMariaDB, feed: Feed, *, position: str = "") -> None:
-    """Have a replica follow a feed from a position."""
-    assert feed.address is not None
-    host, port = feed.address
+async def follow(server: ScratchMariaDB, binlog_server: BinlogServer, *, position: str = "") -> None:
+    """Have a replica follow a binlog server from a position."""
+    assert binlog_server.address is not None
+    host, port = binlog_server.address
     async with await server.connect() as admin:
         await admin.query("STOP SLAVE")
         await admin.query("RESET SLAVE ALL")

@@ -14,7 +14,7 @@ from wolfscale.mysql.binlog.gtid import Gtid
 from wolfscale.mysql.binlog.header import HEADER_POSITIONS, EventType, build_event
 from wolfscale.mysql.binlog.log_request import LogRequest
 from wolfscale.mysql.binlog.primary_dump import Checkpoint
-from wolfscale.replication.feed.outside import OutsideReplicas
+from wolfscale.replication.binlog_server.outside import OutsideReplicas
 from wolfscale.replication.log.file_names import file_name, first_file
 from wolfscale.replication.log.fragments import (
     checkpoint_fragment,

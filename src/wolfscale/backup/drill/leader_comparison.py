@@ -143,7 +143,7 @@ async def _compare(
     database, report = copy.database, progress.report
     async with (
         await open_leader(COMPARE_STREAM, _AS_GUEST) as stream,
-        LocalReader.open(database, applier.log, applier.feed) as local,
+        LocalReader.open(database, applier.log, applier.binlog_server) as local,
     ):
         leader = RemoteReader(stream, trio.CancelScope)
         for _ in range(2):  # the second time only for what was committed during the first

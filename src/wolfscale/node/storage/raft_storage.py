@@ -2,8 +2,8 @@
 
 The core appends at once and learns later which entries are durable, so the log has two ends here. Entries are
 first *handed out* (held in memory and readable from then on). A worker thread later *persists* them, several
-Readys with one sync. Recent entries stay in memory, so the leader's sends and the feed (the node's binlog
-server) need no disk reads.
+Readys with one sync. Recent entries stay in memory, so the leader's sends and the node's binlog
+server need no disk reads.
 """
 
 import threading

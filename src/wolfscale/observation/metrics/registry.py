@@ -26,10 +26,10 @@ from wolfscale.observation.metrics.metric import Kind, Metric, Sample
 from wolfscale.observation.metrics.process import IDS, process_samples, request_samples, slowness_samples
 from wolfscale.observation.metrics.proxy import proxy_samples
 from wolfscale.observation.metrics.raft import failover_samples, peer_samples, raft_samples
-from wolfscale.observation.metrics.replication import capture_samples, feed_samples
+from wolfscale.observation.metrics.replication import binlog_server_samples, capture_samples
 from wolfscale.observation.metrics.table import METRICS
 from wolfscale.observation.metrics.wal import wal_samples
-from wolfscale.replication.feed.feed import Feed
+from wolfscale.replication.binlog_server.binlog_server import BinlogServer
 from wolfscale.replication.lifecycle.lifecycle import Lifecycle
 from wolfscale.replication.members.notice import MemberNotice
 from wolfscale.reports.histogram import Histogram
@@ -103,7 +103,7 @@ def build_registry(
     *,
     node: Node,
     storage: RaftStorage,
-    database: tuple[Lifecycle, Feed] | None,
+    database: tuple[Lifecycle, BinlogServer] | None,
     notice: Callable[[], MemberNotice],
     status: StatusSource,
     requests: RequestCounts,
@@ -114,7 +114,7 @@ def build_registry(
     Args:
         node: the Raft node.
         storage: the storage of the node's log.
-        database: the lifecycle and the feed of the node's MariaDB; None on a witness.
+        database: the lifecycle and the binlog server of the node's MariaDB; None on a witness.
         notice: a function that returns the node's own notice (member status).
         status: the source of the node status that the HTTP API shows.
         requests: the counters of HTTP requests.
@@ -136,10 +136,10 @@ def build_registry(
         yield from wal_samples(storage, seen.disk_problem)
         yield from database_samples(own_notice, shown.applied.lag_seconds)
         if database is not None:
-            lifecycle, feed = database
+            lifecycle, binlog_server = database
             yield from lifecycle_samples(lifecycle.statistics)
             yield from capture_samples(lifecycle.statistics.capture)
-            yield from feed_samples(feed)
+            yield from binlog_server_samples(binlog_server)
         if shown.proxy is not None:
             yield from proxy_samples(shown.proxy)
         yield from process_samples(node.name, node.id, shown.process, own_notice.host)

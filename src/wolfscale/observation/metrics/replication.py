@@ -1,8 +1,8 @@
-"""These metrics describe the capture (primary's binlog to Raft log) and the feed (Raft log to replica)."""
+"""These metrics describe the capture of the primary's binlog, and the binlog server for the replica."""
 
 from wolfscale.observation.metrics.metric import Sample, Samples, counter, gauge, histogram
+from wolfscale.replication.binlog_server.binlog_server import BinlogServer
 from wolfscale.replication.capture.groups import CaptureStatistics
-from wolfscale.replication.feed.feed import Feed
 
 GROUPS = counter("capture_groups", "Transactions that were captured from the primary.")
 NON_TRANSACTIONAL = counter(
@@ -52,12 +52,12 @@ def capture_samples(counted: CaptureStatistics) -> Samples:
     yield Sample(ACK_SECONDS, counted.ack_seconds)
 
 
-def feed_samples(feed: Feed) -> Samples:
-    """Yield the metric samples for the feed, the binlog server that this node's MariaDB replicates from."""
-    counted = feed.statistics
+def binlog_server_samples(binlog_server: BinlogServer) -> Samples:
+    """Yield the metric samples for the binlog server that this node's MariaDB replicates from."""
+    counted = binlog_server.statistics
     yield Sample(FED_GROUPS, counted.groups)
     yield Sample(FED_NON_TRANSACTIONAL, counted.non_transactional)
     yield Sample(FED_BYTES, counted.bytes)
-    yield Sample(FEED_CONNECTED, feed.connected)
+    yield Sample(FEED_CONNECTED, binlog_server.connected)
     yield Sample(FEED_CONNECTIONS, counted.connections)
     yield Sample(FEED_REFUSED, counted.refused)

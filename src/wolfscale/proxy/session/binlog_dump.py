@@ -2,8 +2,8 @@
 
 Such a client logs in like any other. The leader's server runs its queries and holds its user variables, such
 as `@slave_connect_state`. At COM_BINLOG_DUMP, a server checks the privilege and the node opens a stream of
-the cluster's log (`replication.feed.outside`), which is the same on every node and holds only committed
-transactions. The session forwards that stream until either side closes.
+the cluster's log (`replication.binlog_server.outside`), which is the same on every node and holds only
+committed transactions. The session forwards that stream until either side closes.
 """
 
 from contextlib import suppress

@@ -46,7 +46,7 @@ class AlterConnection:
         self._query = database.query
 
     async def open(self, address: tuple[str, int], login: Account) -> None:
-        """Start replicating from the feed of one ALTER."""
+        """Start replicating from the binlog server of one ALTER."""
         source = Source(host=address[0], port=address[1], user=login.user, password=login.password)
         await self._query(f"CHANGE MASTER '{NAME}' TO {source.options}")
         await self._query(f"SET GLOBAL {NAME}.slave_parallel_mode='conservative'")

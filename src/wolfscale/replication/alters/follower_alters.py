@@ -4,8 +4,8 @@ Nothing depends on this ALTER. It is rolled back whenever it is in the way, or d
 the leader has committed, and the SQL thread then runs the logged statement like any other DDL.
 
 Its phases go to a replication connection of their own, and each records a GTID in the server's one position.
-So START ALTER gets the GTID at which the server stands, and COMMIT ALTER is sent under the feed's marker when
-everything before it is applied.
+So START ALTER gets the GTID at which the server stands, and COMMIT ALTER is sent under the binlog server's
+marker when everything before it is applied.
 """
 
 from collections import deque
@@ -19,12 +19,12 @@ from wolfscale.errors import first_leaf
 from wolfscale.mysql.binlog.gtid import Gtid
 from wolfscale.mysql.binlog.two_phase_alter import Execution, Phase, build_phase, build_phase_gtid
 from wolfscale.mysql.errors import ConnectionLost, ServerError
+from wolfscale.replication.alters.alter_binlog_server import AlterBinlogServer, serving_alter
 from wolfscale.replication.alters.alter_conflicts import AlterConflicts
 from wolfscale.replication.alters.alter_connection import AlterConnection
-from wolfscale.replication.alters.alter_feed import AlterFeed, serving_alter
+from wolfscale.replication.binlog_server.binlog_server import BinlogServer
+from wolfscale.replication.binlog_server.session import ReplicaGone
 from wolfscale.replication.errors import DatabaseUnavailable
-from wolfscale.replication.feed.feed import Feed
-from wolfscale.replication.feed.session import ReplicaGone
 from wolfscale.replication.log.group_reader import LoggedGroup, short_group
 from wolfscale.replication.mariadb.database import Database
 from wolfscale.replication.mariadb.lock_waits import backups
@@ -77,17 +77,22 @@ class FollowerAlters:
     Args:
         cluster: the node and its peers.
         database: the MariaDB server.
-        log_feed: the binlog server of the first replication connection.
-        login: the account with which MariaDB logs in to a feed.
+        log_binlog_server: the binlog server of the first replication connection.
+        login: the account with which MariaDB logs in to a binlog server.
         is_fit: returns whether the server is a replica that has the leader's tables.
     """
 
     def __init__(
-        self, cluster: Cluster, database: Database, log_feed: Feed, login: Account, is_fit: Callable[[], bool]
+        self,
+        cluster: Cluster,
+        database: Database,
+        log_binlog_server: BinlogServer,
+        login: Account,
+        is_fit: Callable[[], bool],
     ) -> None:
         self._cluster = cluster
         self._database = database
-        self._log_feed = log_feed
+        self._log_binlog_server = log_binlog_server
         self._login = login
         self._is_fit = is_fit
         self._connection = AlterConnection(database)
@@ -216,16 +221,16 @@ class FollowerAlters:
         if self._wanted() != start:
             return
         attempt = self._attempt = _Attempt(start=start, execution=group.alter.execution.in_time_zone(zone))
-        async with serving_alter(self._login, group.format) as feed:
-            await self._connection.open(feed.address, self._login)
-            await self._begin(attempt, feed)
+        async with serving_alter(self._login, group.format) as binlog_server:
+            await self._connection.open(binlog_server.address, self._login)
+            await self._begin(attempt, binlog_server)
             if attempt.gtid is None:
                 await self._connection.close(interrupt=True)
-            elif reason := await self._follow(attempt, feed):
+            elif reason := await self._follow(attempt, binlog_server):
                 log.info("the ALTER beside the leader's is rolled back", start=start, reason=reason)
-                await self._roll_back(attempt.gtid, feed)
+                await self._roll_back(attempt.gtid, binlog_server)
             else:
-                await self._commit(attempt, feed)
+                await self._commit(attempt, binlog_server)
 
     async def _reach(self, sequence: int, start: int) -> bool:
         """Wait until the server has applied a group; return False if the ALTER is no longer wanted."""
@@ -234,22 +239,24 @@ class FollowerAlters:
                 return self._wanted() == start
         return False
 
-    async def _begin(self, attempt: _Attempt, feed: AlterFeed) -> None:
+    async def _begin(self, attempt: _Attempt, binlog_server: AlterBinlogServer) -> None:
         """Send START ALTER while the position stands still.
 
         Of two recorded GTIDs the position is the one whose group has *begun* later (`sub_id` in MariaDB's
         sql/rpl_gtid.cc), so the log can go on as soon as a worker thread has the group.
         """
-        with self._log_feed.gate.holds.hold() as hold:
+        with self._log_binlog_server.gate.holds.hold() as hold:
             if not await self._reach(hold.limit, attempt.start):
                 return
             if (gtid := await self._database.position()) is None or self._wanted() != attempt.start:
                 return
             self._begun.append(attempt.start)
             attempt.gtid, attempt.began_at = gtid, trio.current_time()
-            feed.send(build_phase(gtid, Phase.START, gtid.sequence, attempt.execution, comment=BESIDE))
+            binlog_server.send(
+                build_phase(gtid, Phase.START, gtid.sequence, attempt.execution, comment=BESIDE)
+            )
             try:
-                if not await self._wait_taken(1, feed, HANG_SECONDS):
+                if not await self._wait_taken(1, binlog_server, HANG_SECONDS):
                     raise ConnectionLost("no worker thread has taken its START ALTER")
             except (ServerError, ConnectionLost):
                 # A START ALTER that began after the hold would set the position back.
@@ -257,23 +264,23 @@ class FollowerAlters:
                 raise
         log.info("running an ALTER beside the leader", start=attempt.start)
 
-    async def _wait_taken(self, groups: int, feed: AlterFeed, seconds: float) -> bool:
+    async def _wait_taken(self, groups: int, binlog_server: AlterBinlogServer, seconds: float) -> bool:
         """Wait until worker threads have begun this many phases, and return whether they have."""
         deadline = trio.current_time() + seconds
         while (status := await self._connection.status()) is not None and status.groups < groups:
-            if status.is_stopped or feed.is_broken or trio.current_time() > deadline:
+            if status.is_stopped or binlog_server.is_broken or trio.current_time() > deadline:
                 return False
             await trio.sleep(POLL_SECONDS)
         return status is not None
 
-    async def _follow(self, attempt: _Attempt, feed: AlterFeed) -> str:
+    async def _follow(self, attempt: _Attempt, binlog_server: AlterBinlogServer) -> str:
         """Wait for the leader's COMMIT ALTER; return the reason for a rollback, or "" if there is none."""
         conflicts: AlterConflicts | None = None
         while True:
             status = await self._connection.status()
             if status is None:
                 return "the server has restarted"
-            if status.is_stopped or status.error or feed.is_broken:
+            if status.is_stopped or status.error or binlog_server.is_broken:
                 return self._give_up(attempt.start, status.error or _STOPPED)
             if conflicts is None and (thread := await self._connection.thread()) is not None:
                 conflicts = AlterConflicts(self._database, thread)
@@ -293,10 +300,10 @@ class FollowerAlters:
     async def _why_in_the_way(self, start: int, conflicts: AlterConflicts | None) -> str:
         if not self._may_run():
             return "the replica threads are stopped"
-        primary, served = self._primary(), self._log_feed.served
+        primary, served = self._primary(), self._log_binlog_server.served
         sent = served.sequence if served is not None else 0
         is_open = primary is not None and start in primary.open_alters
-        # The feed sends nothing after a COMMIT ALTER until that has been dealt with here.
+        # The binlog server sends nothing after a COMMIT ALTER until that has been dealt with here.
         if primary is not None and not is_open and sent >= primary.committed_sequence:
             return "the leader no longer runs it"
         if conflicts is None:
@@ -310,25 +317,32 @@ class FollowerAlters:
         log.warning("an ALTER runs here only after the leader has finished it", start=start, reason=reason)
         return reason
 
-    async def _roll_back(self, gtid: Gtid, feed: AlterFeed) -> None:
+    async def _roll_back(self, gtid: Gtid, binlog_server: AlterBinlogServer) -> None:
         """Roll the ALTER back without recording a GTID.
 
         MariaDB counts the ALTER statements that it has begun, and begins no more once the count reaches its
         number of worker threads. Only the Gtid event of a last phase lowers the count.
         """
-        feed.send(build_phase_gtid(gtid, Phase.ROLLBACK, gtid.sequence))
-        await self._wait_taken(2, feed, WATCH_SECONDS)
+        binlog_server.send(build_phase_gtid(gtid, Phase.ROLLBACK, gtid.sequence))
+        await self._wait_taken(2, binlog_server, WATCH_SECONDS)
         await self._connection.close(interrupt=True)
 
-    async def _commit(self, attempt: _Attempt, feed: AlterFeed) -> None:
+    async def _commit(self, attempt: _Attempt, binlog_server: AlterBinlogServer) -> None:
         """Send COMMIT ALTER, and wait until the ALTER is committed or has failed."""
         assert attempt.commit is not None
         assert attempt.gtid is not None
         gtid, attempt.is_committing = attempt.commit.gtid, True
-        feed.send(build_phase(gtid, Phase.COMMIT, attempt.gtid.sequence, attempt.execution, comment=BESIDE))
+        binlog_server.send(
+            build_phase(gtid, Phase.COMMIT, attempt.gtid.sequence, attempt.execution, comment=BESIDE)
+        )
         while not await self._database.replica.applies_soon(gtid.sequence, WATCH_SECONDS):
             status = await self._connection.status()
-            if status is None or status.is_stopped or status.error or (feed.is_broken and status.groups < 2):
+            if (
+                status is None
+                or status.is_stopped
+                or status.error
+                or (binlog_server.is_broken and status.groups < 2)
+            ):
                 self._give_up(attempt.start, (status and status.error) or _STOPPED)
                 with trio.move_on_after(HANG_SECONDS):
                     await self._connection.close(interrupt=False)

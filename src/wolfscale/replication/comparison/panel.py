@@ -10,6 +10,7 @@ import trio
 
 from wolfscale.errors import InvariantError, WolfScaleError
 from wolfscale.mysql.changed_tables import TableName
+from wolfscale.replication.binlog_server.binlog_server import BinlogServer
 from wolfscale.replication.comparison.comparison import Comparison, Member, MemberLost
 from wolfscale.replication.comparison.findings import Findings
 from wolfscale.replication.comparison.indexes import IndexChoice
@@ -18,7 +19,6 @@ from wolfscale.replication.comparison.reader import LocalReader, ReaderLost
 from wolfscale.replication.comparison.remote import RemoteReader
 from wolfscale.replication.comparison.report import Report
 from wolfscale.replication.errors import ReplicationError
-from wolfscale.replication.feed.feed import Feed
 from wolfscale.replication.mariadb.database import Database
 from wolfscale.replication.members.cluster import Cluster, Peer
 from wolfscale.replication.members.steps import DatabaseState
@@ -92,14 +92,14 @@ class Panels:
     Attributes:
         cluster: the node and its peers.
         database: the node's server.
-        feed: the node's binlog server.
+        binlog_server: the node's binlog server.
         findings: receives the verdicts.
         is_primary: returns whether the server takes writes.
     """
 
     cluster: Cluster
     database: Database
-    feed: Feed
+    binlog_server: BinlogServer
     findings: Findings
     is_primary: Callable[[], bool]
 
@@ -141,7 +141,9 @@ class Panels:
 
     async def _open_members(self, stack: AsyncExitStack, report: Report) -> list[Member]:
         cluster, database, names = self.cluster, self.database, self.cluster.names_with_data()
-        own = await stack.enter_async_context(LocalReader.open(database, cluster.log, self.feed, yields=True))
+        own = await stack.enter_async_context(
+            LocalReader.open(database, cluster.log, self.binlog_server, yields=True)
+        )
         members = [Member(name=cluster.name, version=database.version, reader=own)]
         peers = {peer.name: peer for peer in cluster.peers()}
         for name in sorted(set(names) - {cluster.name}):

@@ -18,9 +18,9 @@ from wolfscale.mysql.client import Connection, Result, Row, TakeRow
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.mysql.literals import identifier
+from wolfscale.replication.binlog_server.binlog_server import BinlogServer
+from wolfscale.replication.binlog_server.holds import Hold
 from wolfscale.replication.errors import ReplicationError
-from wolfscale.replication.feed.feed import Feed
-from wolfscale.replication.feed.holds import Hold
 from wolfscale.replication.log.interface import ReplicatedLog
 from wolfscale.replication.log.positions import newest_group
 from wolfscale.replication.mariadb.database import Database
@@ -139,7 +139,13 @@ class LocalReader:
     """This reader uses a connection to the node's own MariaDB; see `Reader`."""
 
     def __init__(
-        self, connection: Connection, database: Database, log: ReplicatedLog, feed: Feed, *, yields: bool
+        self,
+        connection: Connection,
+        database: Database,
+        log: ReplicatedLog,
+        binlog_server: BinlogServer,
+        *,
+        yields: bool,
     ) -> None:
         """Set up the reader on a connection with the session settings of `open`.
 
@@ -147,13 +153,13 @@ class LocalReader:
             connection: a dedicated connection of the node's account.
             database: the server.
             log: the node's log.
-            feed: the binlog server from which a replica replicates.
+            binlog_server: the binlog server from which a replica replicates.
             yields: whether a long statement is interrupted when another session waits for a table.
         """
         self._connection = connection
         self._database = database
         self._log = log
-        self._feed = feed
+        self._binlog_server = binlog_server
         self._yields = yields
         self._primary = PrimaryPosition(self._run, log)
         self._holding = ExitStack()
@@ -163,14 +169,14 @@ class LocalReader:
     @classmethod
     @asynccontextmanager
     async def open(
-        cls, database: Database, log: ReplicatedLog, feed: Feed, *, yields: bool = False
+        cls, database: Database, log: ReplicatedLog, binlog_server: BinlogServer, *, yields: bool = False
     ) -> AsyncIterator["LocalReader"]:
         """Yield a reader, and end all that it holds afterwards, even if a statement is still running."""
         try:
             connection = await database.connect()
         except ConnectionLost as error:
             raise ReaderLost(f"its MariaDB cannot be reached: {error}") from error
-        reader = cls(connection, database, log, feed, yields=yields)
+        reader = cls(connection, database, log, binlog_server, yields=yields)
         try:
             for statement in (
                 ROW_SESSION,
@@ -189,7 +195,7 @@ class LocalReader:
     async def hold(self) -> int:
         """Hold the replica; see `Reader.hold`."""
         self._end_hold()
-        self._hold = self._holding.enter_context(self._feed.gate.holds.hold())
+        self._hold = self._holding.enter_context(self._binlog_server.gate.holds.hold())
         return max(self._hold.limit, await self._applied())
 
     async def freeze(self, sequence: int, locked: Sequence[TableName]) -> int:
@@ -213,7 +219,7 @@ class LocalReader:
 
     async def _reaches(self, sequence: int) -> bool:
         """Wait briefly for a position. The node cannot set the position meanwhile, and may end the wait."""
-        self._feed.demand.renew()
+        self._binlog_server.demand.renew()
         try:
             return await self._run(f"SELECT MASTER_GTID_WAIT('0-1-{sequence}', {_WAIT_SECONDS})") == [("0",)]
         except ServerError as error:

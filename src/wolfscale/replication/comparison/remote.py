@@ -20,9 +20,9 @@ from wolfscale.mysql.client import ROWS_A_TURN, Row, TakeRow
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ServerError
 from wolfscale.net.frames import FrameError, build_frame, read_frame
+from wolfscale.replication.binlog_server.binlog_server import BinlogServer
 from wolfscale.replication.comparison.definitions import may_be_inexact
 from wolfscale.replication.comparison.reader import LocalReader, Reader, ReaderLost, rows_of
-from wolfscale.replication.feed.feed import Feed
 from wolfscale.replication.mariadb.database import Database
 from wolfscale.replication.members.cluster import Cluster, Peer
 from wolfscale.replication.members.steps import DatabaseState
@@ -201,7 +201,7 @@ async def serve_reader(
     *,
     cluster: Cluster,
     database: Database,
-    feed: Feed,
+    binlog_server: BinlogServer,
     state: Callable[[], DatabaseState],
 ) -> None:
     """Serve a peer's requests until it closes the stream, stops responding, or this server's role changes.
@@ -222,7 +222,9 @@ async def serve_reader(
     try:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(end_when_invalid, nursery.cancel_scope)
-            async with LocalReader.open(database, cluster.log, feed, yields=opening.yields) as reader:
+            async with LocalReader.open(
+                database, cluster.log, binlog_server, yields=opening.yields
+            ) as reader:
                 is_frozen = False
                 while True:
                     with trio.fail_after(opening.timeout if is_frozen else math.inf):

@@ -174,7 +174,7 @@ class Condition:
             apply_rates=self.lag.backlog.rates,
             slowest_sequence=estimate.slowest_sequence if estimate else 0,
             settled_index=record.settled.index,
-            repair_applies_ddl=self.repairing and context.feed.gate.in_use,
+            repair_applies_ddl=self.repairing and context.binlog_server.gate.in_use,
             reason=self._explanation(),
             doubt=rank.doubt,
             salvage=rank.salvage,
@@ -197,7 +197,7 @@ class Condition:
             heir=self.transfer.unsound_successor,
             two_phase_alter=database.two_phase_alter,
             open_alters=context.open_alters.announced,
-            is_awaited=context.feed.demand.lasts,
+            is_awaited=context.binlog_server.demand.lasts,
         )
 
     def _explanation(self) -> str:

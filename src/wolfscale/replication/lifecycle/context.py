@@ -5,7 +5,7 @@ from dataclasses import dataclass
 
 from wolfscale.replication.alters.open_alters import OpenAlters
 from wolfscale.replication.alters.schema_changes import SchemaChanges
-from wolfscale.replication.feed.barriers import FeedBarriers
+from wolfscale.replication.binlog_server.barriers import BinlogServerBarriers
 from wolfscale.replication.lifecycle.first_database import Application
 from wolfscale.replication.lifecycle.global_settings import GlobalSettings
 from wolfscale.replication.lifecycle.statistics import LifecycleStatistics
@@ -25,8 +25,8 @@ from wolfscale.tasks.side_tasks import SideTasks
 class FollowerContext(ConflictContext):
     """A follower works with these components, which `DatabaseContext` and its base describe."""
 
-    feed_login: Account
-    barriers: FeedBarriers
+    binlog_server_login: Account
+    barriers: BinlogServerBarriers
     settings: GlobalSettings
     retries: Retries
 
@@ -36,8 +36,8 @@ class DatabaseContext(RepairContext):
     """The context holds one member's database and the components that work with it.
 
     Attributes:
-        feed_login: the account with which MariaDB logs in to the feed.
-        barriers: the conditions that the feed waits for before it sends certain groups.
+        binlog_server_login: the account with which MariaDB logs in to the binlog server.
+        barriers: the conditions that the binlog server waits for before it sends certain groups.
         ddl_marker: the DDL-in-progress marker on disk.
         marked_sessions: the sessions for which that marker is set.
         open_alters: the long ALTER statements that the primary is running.
@@ -53,8 +53,8 @@ class DatabaseContext(RepairContext):
         tuning: returns the limits on the member's work.
     """
 
-    feed_login: Account
-    barriers: FeedBarriers
+    binlog_server_login: Account
+    barriers: BinlogServerBarriers
     ddl_marker: DurableDdlMarker
     marked_sessions: MarkedSessions
     open_alters: OpenAlters
@@ -75,8 +75,8 @@ class DatabaseContext(RepairContext):
             database=self.database,
             log=self.cluster.log,
             records=self.records,
-            feed=self.feed,
-            feed_login=self.feed_login,
+            binlog_server=self.binlog_server,
+            binlog_server_login=self.binlog_server_login,
             barriers=self.barriers,
             settings=self.settings,
             retries=self.retries,

@@ -25,7 +25,7 @@ class Follower:
         self.row_searches = RowSearches(context.database, context.barriers)
         self._context = context
         self._preparation = TablePreparation(context.database, self.row_searches, context.settings)
-        context.feed.gate.preparation = self._preparation
+        context.binlog_server.gate.preparation = self._preparation
 
     async def new_tracker(self) -> AppliedTracker:
         """Return a tracker that knows the server's position, for one period of `running`.
@@ -34,7 +34,7 @@ class Follower:
             ServerError, ConnectionLost: the server refused the query, or is gone.
         """
         context = self._context
-        tracker = AppliedTracker(context.database.connect, context.log, context.feed.applied_demand)
+        tracker = AppliedTracker(context.database.connect, context.log, context.binlog_server.applied_demand)
         tracker.reset(await context.database.position())
         return tracker
 
@@ -45,9 +45,9 @@ class Follower:
             ServerError, ConnectionLost: the server refused a step, or is gone.
         """
         context = self._context
-        host, port = await context.feed.wait_listening()
+        host, port = await context.binlog_server.wait_listening()
         self._preparation.on_attach()
-        await context.database.attach(host, port, context.feed_login)
+        await context.database.attach(host, port, context.binlog_server_login)
 
     @asynccontextmanager
     async def running(
@@ -74,6 +74,6 @@ class Follower:
                     watch_replica, database, tracker, context.retries, Conflicts(context).get_past
                 )
             if parallel:
-                nursery.start_soon(ParallelApply(database, context.feed, tracker).run)
+                nursery.start_soon(ParallelApply(database, context.binlog_server, tracker).run)
             yield
             nursery.cancel_scope.cancel()

@@ -136,10 +136,12 @@ class LastResortStep:
                 await conflicts.get_past(ReplicaBroken(*failure(status)))
             return True
 
-        with context.feed.one_by_one():
+        with context.binlog_server.one_by_one():
             await self._replica.start()
             async with self._replica.running(watch=False, parallel=False):
-                await context.database.applier.apply_until(until, get_past, demand=context.feed.demand)
+                await context.database.applier.apply_until(
+                    until, get_past, demand=context.binlog_server.demand
+                )
 
     async def _report(self, tables: Collection[TableName] | None, sequence: int) -> None:
         """Record for the operator that tables, or any, may not be what the log has made of them."""

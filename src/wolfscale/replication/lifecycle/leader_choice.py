@@ -48,7 +48,7 @@ class LeaderChoice:
             self._choose(outlook)
             is_urgent = (bool(outlook.peers) and not outlook.takes_writes) or self._is_awaited()
             if is_urgent:
-                self._context.feed.applied_demand.renew()
+                self._context.binlog_server.applied_demand.renew()
             await self._wait(next_aligned(URGENT_SECONDS if is_urgent else PUBLISH_SECONDS))
 
     async def wait_chosen(self) -> None:

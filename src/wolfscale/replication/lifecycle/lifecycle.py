@@ -14,13 +14,13 @@ from wolfscale.errors import InvariantError, WolfScaleError
 from wolfscale.orders.throttled_sessions import ThrottledSessions
 from wolfscale.replication.alters.open_alters import OpenAlters
 from wolfscale.replication.alters.schema_changes import SchemaChanges
+from wolfscale.replication.binlog_server.barriers import BinlogServerBarriers
+from wolfscale.replication.binlog_server.binlog_server import BinlogServer
 from wolfscale.replication.comparison.arbiter import Arbiter
 from wolfscale.replication.comparison.findings import Findings
 from wolfscale.replication.comparison.panel import Panels
 from wolfscale.replication.comparison.remote import serve_reader
 from wolfscale.replication.comparison.verifier import Verifier
-from wolfscale.replication.feed.barriers import FeedBarriers
-from wolfscale.replication.feed.feed import Feed
 from wolfscale.replication.lifecycle.clone_need import Cloning
 from wolfscale.replication.lifecycle.clone_step import CloneStep
 from wolfscale.replication.lifecycle.condition import DEPOSED, Condition
@@ -130,8 +130,8 @@ class Lifecycle:
         cluster: Cluster,
         database: Database,
         records: RecordStore,
-        feed: Feed,
-        feed_login: Account,
+        binlog_server: BinlogServer,
+        binlog_server_login: Account,
         ddl_marker: DurableDdlMarker,
         application: Application,
         probe_seconds: float,
@@ -147,22 +147,26 @@ class Lifecycle:
         """This notifier fires for each non-transactional group of the primary, before it is acknowledged."""
         self.settings = GlobalSettings(database, self.marked_sessions)
         """The settings are the global variables that clients have set for the cluster."""
-        self.feed_barriers = FeedBarriers(database.data_directory)
-        """The feed waits at these barriers before it sends certain groups."""
+        self.binlog_server_barriers = BinlogServerBarriers(database.data_directory)
+        """The binlog server waits at these barriers before it sends certain groups."""
         self.count_uploads: Callable[[], Awaitable[int]] = no_uploads
         """The callback counts the long commands that proxies are forwarding; a drain lets them finish."""
         self.before_writable: Callable[[], Awaitable[None]] = trio.lowlevel.checkpoint
         """A new primary awaits this callback when it has all data, and before it announces itself."""
         self.record_file = records.path
         """A clone reads the node record from this file."""
-        self.feed = feed
-        """The node tells the feed how soon its readers need each commit."""
+        self.binlog_server = binlog_server
+        """The node tells the binlog server how soon its readers need each commit."""
         self.findings = findings = Findings(cluster, records.directory)
         """The findings hold the verdicts on the objects that differ between members."""
         self.concerns = Concerns(cluster, records, findings)
         """The concerns are what this member has seen against its own data."""
         panels = Panels(
-            cluster=cluster, database=database, feed=feed, findings=findings, is_primary=lambda: self.writable
+            cluster=cluster,
+            database=database,
+            binlog_server=binlog_server,
+            findings=findings,
+            is_primary=lambda: self.writable,
         )
         self._arbiter = Arbiter(cluster, findings, panels)
         self.verifier = Verifier(panels, lambda: tuning().background)
@@ -173,9 +177,9 @@ class Lifecycle:
             cluster=cluster,
             database=database,
             records=records,
-            feed=feed,
-            feed_login=feed_login,
-            barriers=self.feed_barriers,
+            binlog_server=binlog_server,
+            binlog_server_login=binlog_server_login,
+            barriers=self.binlog_server_barriers,
             ddl_marker=ddl_marker,
             marked_sessions=self.marked_sessions,
             open_alters=OpenAlters(),
@@ -193,7 +197,7 @@ class Lifecycle:
             probe_seconds=probe_seconds,
             tuning=tuning,
         )
-        self._versions = versions = VersionRules(cluster, database, feed)
+        self._versions = versions = VersionRules(cluster, database, binlog_server)
         clone_need = Cloning(context)
         self._condition = condition = Condition(context, versions, clone_need)
         self.changes = condition.changes
@@ -365,7 +369,7 @@ class Lifecycle:
             header,
             cluster=self._cluster,
             database=self._database,
-            feed=self._context.feed,
+            binlog_server=self._context.binlog_server,
             state=lambda: self.state,
         )
 
@@ -373,7 +377,7 @@ class Lifecycle:
         """Return whether the server may be running a schema change, of a client or of the log."""
         return (
             self.marked_sessions.count > 0
-            or self._context.feed.gate.in_use
+            or self._context.binlog_server.gate.in_use
             or self._replica.alters.is_running
         )
 
@@ -433,7 +437,7 @@ class Lifecycle:
         with (
             self.concerns.changes.calling(publish),
             self._context.open_alters.changes.calling(publish),
-            self.feed.demand.began.calling(self.notify_peers),
+            self.binlog_server.demand.began.calling(self.notify_peers),
         ):
             while True:
                 await self.findings.changes.wait()

@@ -65,4 +65,4 @@ async def _obstacles(database: Database, *, has_caught_up: bool) -> list[LockHol
     found = await backups(database.query)
     if found and not (has_caught_up or await is_backup_awaited(database.query, database.account.user)):
         found = [holder for holder in found if holder in (in_its_way or ())]
-    return list(dict.fromkeys([*clients, *found, *await database.feed_lock.awaited_holders()]))
+    return list(dict.fromkeys([*clients, *found, *await database.binlog_server_lock.awaited_holders()]))

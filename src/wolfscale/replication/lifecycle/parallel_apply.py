@@ -14,7 +14,7 @@ import trio
 
 from wolfscale import logs
 from wolfscale.mysql.mariadb_versions import can_apply_in_parallel
-from wolfscale.replication.feed.feed import Feed
+from wolfscale.replication.binlog_server.binlog_server import BinlogServer
 from wolfscale.replication.mariadb.database import Database
 from wolfscale.replication.mariadb.lock_waits import lock_holders
 from wolfscale.replication.mariadb.replica.applied import AppliedTracker
@@ -39,17 +39,17 @@ PAUSE_SECONDS = 10.0
 class ParallelApply:
     """The node starts a replica's parallel worker threads when it lags, and stops them afterwards."""
 
-    def __init__(self, database: Database, feed: Feed, tracker: AppliedTracker) -> None:
+    def __init__(self, database: Database, binlog_server: BinlogServer, tracker: AppliedTracker) -> None:
         """Set up the control of parallel replication without starting it.
 
         Args:
             database: the server.
-            feed: the binlog server from which the server replicates.
+            binlog_server: the binlog server from which the server replicates.
             tracker: follows the server's applied position.
         """
         self._database = database
         self._applier = database.applier
-        self._feed = feed
+        self._binlog_server = binlog_server
         self._tracker = tracker
         self._starts, self._errors = logs.Repetition(), logs.Repetition()
         self._serial_speed = 0.0
@@ -63,7 +63,7 @@ class ParallelApply:
         """
         if self._database.apply_threads == 1 or not can_apply_in_parallel(self._database.version):
             return
-        gate, applier = self._feed.gate, self._applier
+        gate, applier = self._binlog_server.gate, self._applier
         gate.applier = applier
         while True:
             if applier.parallel:
@@ -79,16 +79,18 @@ class ParallelApply:
 
     @property
     def _sent(self) -> int:
-        return self._feed.served.sequence if self._feed.served is not None else 0
+        return self._binlog_server.served.sequence if self._binlog_server.served is not None else 0
 
     def _has_backlog(self) -> bool:
-        return self._sent - self._tracker.applied_sequence >= MIN_BACKLOG and not self._feed.gate.in_use
+        return (
+            self._sent - self._tracker.applied_sequence >= MIN_BACKLOG and not self._binlog_server.gate.in_use
+        )
 
     async def _wait_behind(self) -> float:
         """Wait until the SQL thread cannot keep up, and return its transactions per second."""
         tracker = self._tracker
         while True:
-            await self._feed.changes.sleep_until(self._has_backlog)
+            await self._binlog_server.changes.sleep_until(self._has_backlog)
             sent = self._sent
             await trio.sleep(BEHIND_SECONDS)
             if tracker.applied_sequence >= sent:
@@ -104,7 +106,7 @@ class ParallelApply:
 
     async def _watch_workers(self) -> float:
         """Wait until the worker threads should stop, and return the seconds before they may start again."""
-        gate, tracker = self._feed.gate, self._tracker
+        gate, tracker = self._binlog_server.gate, self._tracker
         behind_at = trio.current_time()
         progress: deque[int] = deque(maxlen=TRIAL_POLLS)
         while self._applier.parallel and trio.current_time() < behind_at + CURRENT_SECONDS:

@@ -179,5 +179,5 @@ class PrimaryStep:
         scope.cancel()
 
     async def _cancel_when_outdated(self, scope: trio.CancelScope) -> None:
-        await self._context.feed.changes.wait_until(lambda: self._versions.outdated)
+        await self._context.binlog_server.changes.wait_until(lambda: self._versions.outdated)
         scope.cancel()

@@ -330,7 +330,7 @@ class RepairStep:
 
         async with (
             RemoteReader.open(cluster, leader) as remote,
-            LocalReader.open(context.database, cluster.log, context.feed) as local,
+            LocalReader.open(context.database, cluster.log, context.binlog_server) as local,
         ):
             repair = Repair(
                 context,

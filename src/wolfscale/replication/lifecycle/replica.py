@@ -1,4 +1,4 @@
-"""A replica is attached to the node's binlog server, the feed, and is watched by several tasks."""
+"""A replica is attached to the node's binlog server, and is watched by several tasks."""
 
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
@@ -44,10 +44,14 @@ class Replica:
         self._settings = settings
         self._follower = Follower(context.for_follower())
         self.alters = FollowerAlters(
-            context.cluster, context.database, context.feed, context.feed_login, self._may_alter
+            context.cluster,
+            context.database,
+            context.binlog_server,
+            context.binlog_server_login,
+            self._may_alter,
         )
         """The follower runs the leader's long ALTER statements through this object."""
-        context.feed.gate.alters = self.alters
+        context.binlog_server.gate.alters = self.alters
 
     def _may_alter(self) -> bool:
         is_sound = self._context.concerns.soundness is Soundness.SOUND
@@ -63,7 +67,7 @@ class Replica:
         await self._follower.row_searches.drop_used_indexes()
 
     async def attach(self) -> None:
-        """Start replication from the feed at the server's own position, and let clients read from it.
+        """Start replication from the binlog server at MariaDB's own position, and let clients read.
 
         Raises:
             ServerError, ConnectionLost: the server refused a step, or is gone.
@@ -79,7 +83,7 @@ class Replica:
             ServerError, ConnectionLost: the server refused a step, or is gone.
         """
         context, record = self._context, self._context.records.current
-        context.feed.gate.resumption = record.resumption if record.taken else None
+        context.binlog_server.gate.resumption = record.resumption if record.taken else None
         # The ranking uses a replica's very first status, so its position must be known by then.
         self._condition.tracker = await self._follower.new_tracker()
         await context.database.set_server_id(RESERVED_SERVER_ID + context.cluster.number)
@@ -175,7 +179,7 @@ class ReplicaRole:
                 holders = None
                 if self.tracker.applied_sequence == applied < self._committed.value:
                     applier = await self._database.replica.applier_connection_id()
-                    backups = await self._database.feed_lock.awaited_holders()
+                    backups = await self._database.binlog_server_lock.awaited_holders()
                     holders = backups or await lock_holders(self._database.query, applier)
                 if holders is None:
                     self._held_up.end()

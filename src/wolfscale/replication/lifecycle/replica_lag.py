@@ -126,5 +126,5 @@ class ReplicaLag:
         earlier.append(counters)
 
     def _head_start(self, sequence: int) -> float:
-        alters = self._context.feed.gate.alters
+        alters = self._context.binlog_server.gate.alters
         return alters.seconds_before(sequence) if alters is not None else 0.0

@@ -7,8 +7,8 @@ replica can become primary meanwhile. With any index the UPDATE takes seconds.
 A transaction gets the index once it has proved slow, and is applied again. Changes of MyISAM, Aria and MEMORY
 tables cannot be rolled back, so they get the index ahead, by an estimate.
 
-The index exists on this server only, and no statement that copies the table's definition may see it. The feed
-therefore sends no DDL while the index exists.
+The index exists on this server only, and no statement that copies the table's definition may see it. The
+binlog server therefore sends no DDL while the index exists.
 """
 
 from collections.abc import Callable, Sequence
@@ -21,7 +21,7 @@ from wolfscale.mysql.catalog import Catalog, TableColumn, is_table
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.errors import ServerError
 from wolfscale.mysql.literals import identifier, literal
-from wolfscale.replication.feed.barriers import FeedBarriers
+from wolfscale.replication.binlog_server.barriers import BinlogServerBarriers
 from wolfscale.replication.mariadb.database import Database
 from wolfscale.replication.mariadb.lock_waits import used_tables
 from wolfscale.replication.mariadb.replica.local_changes import alter_locally, query_locally
@@ -67,12 +67,12 @@ _BY_PREFIX: Final = frozenset(
 class RowSearches:
     """The node watches a replica for slow row searches in tables without a key, and adds an index."""
 
-    def __init__(self, database: Database, barriers: FeedBarriers) -> None:
+    def __init__(self, database: Database, barriers: BinlogServerBarriers) -> None:
         """Set up the watch for slow row searches without starting it.
 
         Args:
             database: the server.
-            barriers: the feed's barriers, which hold DDL back.
+            barriers: the binlog server's barriers, which hold DDL back.
         """
         self._database = database
         self._barriers = barriers
@@ -199,7 +199,7 @@ class RowSearches:
         """Stop the replica, add the indexes, and reapply the transaction that follows `position`."""
         self._barriers.hold_ddl()
         self._indexed_after = position
-        # Afterwards the relay logs are discarded and filled again from the feed, without DDL.
+        # Afterwards the relay logs are discarded and filled again from the binlog server, without DDL.
         async with self._database.applier.stopped():
             for table in tables:
                 await self._make_index(table, _INNODB_KEY_BYTES)

@@ -1,4 +1,4 @@
-"""The node prepares a replica's tables before the feed sends a non-transactional group that changes them.
+"""The node prepares a replica's tables before it sends a non-transactional group that changes them.
 
 Such a group cannot be rolled back and tried again, so what it needs must be there before its first row:
 
@@ -20,7 +20,7 @@ from wolfscale.mysql.binlog.row_estimates import RowEstimates
 from wolfscale.mysql.binlog.selection import Slices, split_events
 from wolfscale.mysql.catalog import is_table
 from wolfscale.mysql.errors import ConnectionLost, ServerError
-from wolfscale.replication.feed.session import ReplicaGone
+from wolfscale.replication.binlog_server.session import ReplicaGone
 from wolfscale.replication.lifecycle.global_settings import GlobalSettings
 from wolfscale.replication.lifecycle.row_searches import SCANS_FOR_AN_INDEX, RowSearches
 from wolfscale.replication.log.group_reader import LoggedGroup
@@ -34,7 +34,7 @@ _MAX_REMEMBERED = 10_000
 
 
 class TablePreparation:
-    """The feed calls this object for each non-transactional group, in the order of the log."""
+    """The binlog server calls this object for each non-transactional group, in the order of the log."""
 
     def __init__(self, database: Database, row_searches: RowSearches, settings: GlobalSettings) -> None:
         self._database = database

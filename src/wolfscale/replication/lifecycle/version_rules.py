@@ -9,7 +9,7 @@ from collections.abc import Callable, Sequence
 
 from wolfscale import logs
 from wolfscale.mysql.mariadb_versions import is_newer, series_name
-from wolfscale.replication.feed.feed import Feed
+from wolfscale.replication.binlog_server.binlog_server import BinlogServer
 from wolfscale.replication.log.positions import newest_writer
 from wolfscale.replication.mariadb.database import Database
 from wolfscale.replication.members.candidates import best_donor, version_for_data
@@ -22,15 +22,15 @@ log = logs.logger("wolfscale.replication.version_rules")
 class VersionRules:
     """The version rules compare this member's MariaDB version with those of the other members."""
 
-    def __init__(self, cluster: Cluster, database: Database, feed: Feed) -> None:
+    def __init__(self, cluster: Cluster, database: Database, binlog_server: BinlogServer) -> None:
         self._cluster = cluster
         self._database = database
-        self._feed = feed
+        self._binlog_server = binlog_server
 
     @property
     def outdated(self) -> bool:
         """Return whether a newer server wrote the next group, so that this server must not apply it."""
-        return bool(self._feed.held)
+        return bool(self._binlog_server.held)
 
     async def watch(self, changed: Callable[[], None]) -> None:
         """Call `changed` whenever this server becomes too old for the log, or ceases to be."""
@@ -40,10 +40,10 @@ class VersionRules:
             return self.outdated is not known
 
         while True:
-            await self._feed.changes.sleep_until(has_changed)
+            await self._binlog_server.changes.sleep_until(has_changed)
             known = self.outdated
             if known:
-                log.warning("MariaDB waits for an upgrade", reason=self.why(self._feed.held))
+                log.warning("MariaDB waits for an upgrade", reason=self.why(self._binlog_server.held))
             changed()
 
     def known(self) -> tuple[list[str], bool]:
@@ -65,7 +65,7 @@ class VersionRules:
         """Return the MariaDB version that this member needs to continue, or "" if its own suffices."""
         if state is DatabaseState.CLONE_NEEDED and self.donor() is None:
             return version_for_data(self._cluster.peers(), self._database.version)
-        return self._feed.held if state is DatabaseState.REPLICA else ""
+        return self._binlog_server.held if state is DatabaseState.REPLICA else ""
 
     def why(self, needed: str) -> str:
         """Return the message that asks the operator to upgrade MariaDB to the needed version."""

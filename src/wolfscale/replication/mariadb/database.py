@@ -30,9 +30,9 @@ from wolfscale.mysql.time_zones import time_zone
 from wolfscale.replication.log.file_names import BINLOG_PREFIX
 from wolfscale.replication.log.gtid_position import parse_position
 from wolfscale.replication.mariadb.binlog_files import BinlogPosition
+from wolfscale.replication.mariadb.binlog_server_lock import BinlogServerLock
 from wolfscale.replication.mariadb.client_sessions import ClientSessions, make_room
 from wolfscale.replication.mariadb.directory_sync import make_synchronous
-from wolfscale.replication.mariadb.feed_lock import FeedLock
 from wolfscale.replication.mariadb.replica.applier import Applier
 from wolfscale.replication.mariadb.replica.replica_threads import ReplicaThreads, Source
 from wolfscale.replication.mariadb.scheduled_events import ScheduledEvents
@@ -98,10 +98,10 @@ class Database:
         self.sessions = ClientSessions(self.query, own_user=server.account.user)
         """The node inspects and kills the server's client sessions through this object."""
         self.replica = ReplicaThreads(self.query)
-        """The replica threads replicate from the node's binlog server, the feed."""
+        """The replica threads replicate from the node's binlog server."""
         self.applier = Applier(self.replica)
         """Only the applier starts, stops and configures the replica threads."""
-        self.feed_lock = FeedLock(self._connection, server.account)
+        self.binlog_server_lock = BinlogServerLock(self._connection, server.account)
         """A backup holds back the replica's non-transactional groups with this lock."""
         self.events = ScheduledEvents(self.query, self.connect)
         """The node controls the server's event scheduler through this object."""

@@ -1,8 +1,9 @@
 """A replica's backup ends between its non-transactional groups (MARIADB.md, 15.5).
 
 A replica records the GTID of such a group after the group has taken effect, and BACKUP STAGE BLOCK_COMMIT may
-come between the two. So the backup takes the feed's lock, and waits for the groups under the node's marker.
-The lock only lets the backup succeed: it is the marker that proves the position, once commits are blocked.
+come between the two. So the backup takes the binlog server's lock, and waits for the groups under the node's
+marker. The lock only lets the backup succeed: it is the marker that proves the position, once commits are
+blocked.
 """
 
 from pathlib import Path
@@ -10,7 +11,7 @@ from pathlib import Path
 import trio
 
 from wolfscale.mysql.client import Connection
-from wolfscale.replication.mariadb.feed_lock import try_feed_lock
+from wolfscale.replication.mariadb.binlog_server_lock import try_binlog_server_lock
 from wolfscale.replication.mariadb.replica.replica_threads import ReplicaThreads
 from wolfscale.replication.mariadb.server.process import Account
 from wolfscale.replication.mariadb.settings import RESERVED_SERVER_ID
@@ -53,7 +54,7 @@ class ReplicaHold:
         Raises:
             CloneFailed: the replica does not apply those groups, or the node record cannot be read.
         """
-        while not await try_feed_lock(self._connection, self._account):
+        while not await try_binlog_server_lock(self._connection, self._account):
             pass
         stopped_seconds = 0.0
         while gtid := await self._unfinished():

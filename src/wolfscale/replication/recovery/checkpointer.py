@@ -123,7 +123,7 @@ class Checkpointer:
             fingerprint=await fingerprint(database, statement) if statement else "",
             may_be_torn=bool(statement and database.unsynced_file_system),
         )
-        async with database.feed_lock.held(unless=self._is_mark_open):
+        async with database.binlog_server_lock.held(unless=self._is_mark_open):
             await self._store.update(unsettled=mark)
 
     async def _is_mark_open(self) -> bool:

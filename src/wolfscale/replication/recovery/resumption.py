@@ -29,7 +29,7 @@ from wolfscale.replication.recovery.uncheckpointed_groups import UncheckpointedG
 async def resume(
     database: Database, store: RecordStore, log: ReplicatedLog, start: Position, repair: Repairing | None
 ) -> Resumption:
-    """Decide what a recovered server lacks, record that for the feed, and set the server's position.
+    """Decide what a recovered server lacks, record that for the binlog server, and set the server's position.
 
     Args:
         database: the server, whose replica threads have not started.

@@ -100,7 +100,7 @@ class Conflicts:
         await self._context.report(cause, tables, sequence)
 
     async def _next_groups(self) -> tuple[GroupReader, Sequence[LoggedGroup]]:
-        """Return the next group, with the transactions after it; the feed may have joined them."""
+        """Return the next group, with the transactions after it; the binlog server may have joined them."""
         context = self._context
         position = await context.database.position()
         index = context.log.find_sequence(position.sequence) if position else 0
@@ -112,7 +112,7 @@ class Conflicts:
         alike = list(
             takewhile(lambda group: group.transactional and group.format == groups[0].format, groups)
         )
-        return reader, alike[: context.feed.gate.holds.admit(alike)] or groups[:1]
+        return reader, alike[: context.binlog_server.gate.holds.admit(alike)] or groups[:1]
 
 
 class _Batch:
@@ -164,7 +164,7 @@ class _Batch:
     async def _apply(self, session: Connection) -> None:
         context = self._context
         async with self._session() as scratch:
-            local = LocalReader(scratch, context.database, context.log, context.feed, yields=False)
+            local = LocalReader(scratch, context.database, context.log, context.binlog_server, yields=False)
             displaced = DisplacedRows(scratch, local, self._saved)
             rows = RowApplier(
                 context.database,

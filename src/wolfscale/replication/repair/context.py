@@ -4,8 +4,8 @@ from collections.abc import Awaitable, Callable, Collection
 from dataclasses import dataclass
 
 from wolfscale.mysql.changed_tables import TableName
+from wolfscale.replication.binlog_server.binlog_server import BinlogServer
 from wolfscale.replication.comparison.findings import Findings
-from wolfscale.replication.feed.feed import Feed
 from wolfscale.replication.log.interface import ReplicatedLog
 from wolfscale.replication.mariadb.database import Database
 from wolfscale.replication.mariadb.replica.replica_errors import Retries
@@ -20,14 +20,14 @@ class ConflictContext:
     """These components take a server past a group that does not fit its data, with or without a cluster.
 
     Attributes:
-        log: the log that the feed serves.
+        log: the log that the binlog server serves.
         report: records that a change with this GTID sequence number does not fit some tables, or any.
     """
 
     database: Database
     log: ReplicatedLog
     records: RecordStore
-    feed: Feed
+    binlog_server: BinlogServer
     report: Callable[[Cause, Collection[TableName] | None, int], Awaitable[None]]
 
 
@@ -39,7 +39,7 @@ class RepairContext:
         cluster: the node and its peers.
         database: the MariaDB server.
         records: the node's durable record of the server's data.
-        feed: the node's binlog server, from which MariaDB replicates.
+        binlog_server: the node's binlog server, from which MariaDB replicates.
         retries: restarts the replica threads after transient errors.
         findings: what the comparisons of the members' data have found.
         concerns: what this member has seen against its own data.
@@ -48,7 +48,7 @@ class RepairContext:
     cluster: Cluster
     database: Database
     records: RecordStore
-    feed: Feed
+    binlog_server: BinlogServer
     retries: Retries
     findings: Findings
     concerns: Concerns
@@ -59,6 +59,6 @@ class RepairContext:
             database=self.database,
             log=self.cluster.log,
             records=self.records,
-            feed=self.feed,
+            binlog_server=self.binlog_server,
             report=self.concerns.add,
         )

@@ -121,7 +121,7 @@ class CorruptionChecks:
         """Return whether the server finds a table corrupt, or None if it could not check."""
         context = self._context
         async with LocalReader.open(
-            context.database, context.cluster.log, context.feed, yields=True
+            context.database, context.cluster.log, context.binlog_server, yields=True
         ) as reader:
             try:
                 await _read_whole(reader, table)

@@ -5,7 +5,7 @@ hides errors, so it is used only for groups whose tables have been put in doubt.
 covers twice as many groups as the one before, or the replica might never catch up.
 
 A group that fails even so is skipped. If that keeps happening to the same tables, as when one has another
-definition, the feed leaves out the further groups that change all of them.
+definition, the binlog server leaves out the further groups that change all of them.
 
 A failure that the doubt does not explain shows nothing against this server, and is left to `Conflicts`.
 """
@@ -75,7 +75,7 @@ class DoubtfulApply:
             await self._doubt.follow(position)
             if is_joining and not group.is_statement:
                 # The group that fails may be any of those that were joined with this one.
-                stack.enter_context(self._context.feed.one_by_one())
+                stack.enter_context(self._context.binlog_server.one_by_one())
                 is_joining = False
                 await self._applier.restart()
             elif not (stop.is_own_fault or self._doubt.explains(group)):
@@ -86,7 +86,7 @@ class DoubtfulApply:
                 await self._apply_leniently(target, stop, position)
 
         with ExitStack() as stack:
-            stack.callback(self._context.feed.gate.left_out.clear)
+            stack.callback(self._context.binlog_server.gate.left_out.clear)
             await self._apply(target, get_past, seconds)
         position = await self.position()
         await self._doubt.follow(position)
@@ -109,7 +109,9 @@ class DoubtfulApply:
                 await get_past(ReplicaBroken(errno, message), position, group)
             return True
 
-        await self._applier.apply_until(target, on_error, seconds=seconds, demand=self._context.feed.demand)
+        await self._applier.apply_until(
+            target, on_error, seconds=seconds, demand=self._context.binlog_server.demand
+        )
 
     async def _apply_leniently(self, target: int, stop: ReplicaBroken, position: int) -> None:
         self._failures += 1
@@ -124,7 +126,7 @@ class DoubtfulApply:
                 if stop.errno in _CRASHED:
                     for table in groups[0].tables or ():
                         await query_locally(self._database, table, f"REPAIR TABLE {quoted(table)}")
-                stack.enter_context(self._context.feed.gate.holds.hold()).move(end)
+                stack.enter_context(self._context.binlog_server.gate.holds.hold()).move(end)
                 await stack.enter_async_context(self._applier.lenient())
             await self._apply(end, partial(self._skip, target))
 
@@ -142,7 +144,7 @@ class DoubtfulApply:
     async def _leave_out(
         self, tables: frozenset[TableName], after: int, target: int, stop: ReplicaBroken
     ) -> None:
-        """Have the feed leave out the groups that change all of some tables.
+        """Have the binlog server leave out the groups that change all of some tables.
 
         None lies beyond the target, where the tables may be repaired, or beyond DDL, which may rename them.
         """
@@ -162,7 +164,7 @@ class DoubtfulApply:
         if sequences:
             log.info("further transactions on these tables are left out", count=len(sequences))
             await self._doubt.add_failed(kinds.values(), difference=str(stop))
-            self._context.feed.gate.left_out.update(sequences)
+            self._context.binlog_server.gate.left_out.update(sequences)
 
     async def _groups(self, after: int, until: int) -> list[GroupTables]:
         """Return the groups between two positions; those that repeat an earlier one's tables are left out."""

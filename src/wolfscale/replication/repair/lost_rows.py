@@ -97,8 +97,9 @@ async def pass_lost_rows(
 ) -> bool:
     """Apply, in idempotent mode, a group that stopped the replica on the rows of a MEMORY table.
 
-    Only this group is applied in that mode, because other tables' rows must match the log. The feed sends
-    nothing after the group until it is checkpointed, which takes longer than noticing that it is applied.
+    Only this group is applied in that mode, because other tables' rows must match the log. The binlog server
+    sends nothing after the group until it is checkpointed, which takes longer than noticing that it is
+    applied.
 
     Args:
         query: runs a statement on the server.

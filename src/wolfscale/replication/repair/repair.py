@@ -233,7 +233,7 @@ class Repair:
         leader, locked = self._leader, []
         if self._disturbed[unit[0]] >= MAX_DISTURBED or _lack_snapshots(await self._describe(unit)):
             locked = [name for name in unit if name.name and await read_definition(leader, name)]
-        with self._context.feed.gate.holds.hold() as hold:
+        with self._context.binlog_server.gate.holds.hold() as hold:
             sequence = await leader.freeze(max(hold.limit, await self._apply.position()), locked)
             hold.move(sequence)
             if not await self._apply.until(sequence, LOCKED_SECONDS if locked else math.inf):

@@ -15,10 +15,10 @@ from tests.support.replication.servers import (
     TERM,
     capturing,
     connector,
-    feeding,
     follow,
     replica_arguments,
     run,
+    serving_binlog,
 )
 from wolfscale.mysql.binlog.gtid import Gtid
 from wolfscale.mysql.client import Connection
@@ -61,8 +61,8 @@ Servers = tuple[ScratchMariaDB, ScratchMariaDB, MemoryLog]
 async def test_tracker_follows_the_replica_without_asking_while_it_is_level(servers: Servers) -> None:
     primary, replica, log = servers
     tracker = AppliedTracker(connector(replica), log)
-    async with capturing(primary, log), feeding(log) as feed, tracking(tracker):
-        await follow(replica, feed)
+    async with capturing(primary, log), serving_binlog(log) as binlog_server, tracking(tracker):
+        await follow(replica, binlog_server)
         await run(primary, "CREATE DATABASE t", "CREATE TABLE t.a (i INT)")
         with trio.fail_after(LIMIT_SECONDS):
             await tracker.wait_applied(2)
@@ -89,9 +89,9 @@ async def test_tracker_tells_of_the_way_while_the_replica_catches_up(servers: Se
     tracker = AppliedTracker(connector(replica), log)
     async with (
         capturing(primary, log, start=Gtid(domain=0, server_id=TERM, sequence=12)),
-        feeding(log) as feed,
+        serving_binlog(log) as binlog_server,
     ):
-        await follow(replica, feed, position=f"0-{TERM}-12")
+        await follow(replica, binlog_server, position=f"0-{TERM}-12")
         await run(replica, "STOP SLAVE SQL_THREAD")
         async with await primary.connect() as client:
             for number in range(500):
@@ -122,13 +122,13 @@ async def test_tracker_connects_again_after_the_replica_was_restarted(servers: S
     tracker = AppliedTracker(connector(replica), log)
     async with (
         capturing(primary, log, start=Gtid(domain=0, server_id=TERM, sequence=512)),
-        feeding(log) as feed,
+        serving_binlog(log) as binlog_server,
         tracking(tracker),
     ):
         with trio.fail_after(LIMIT_SECONDS):
             await tracker.wait_applied(512)
         await trio.to_thread.run_sync(lambda: replica.restart(kill=True))
-        await follow(replica, feed, position=f"0-{TERM}-512")
+        await follow(replica, binlog_server, position=f"0-{TERM}-512")
         await run(primary, "INSERT INTO t.a VALUES (-1)")
         with trio.fail_after(LIMIT_SECONDS):
             await tracker.wait_applied(513)
@@ -139,12 +139,12 @@ async def test_nobody_waits_for_a_group_that_takes_long_after_their_own(servers:
     tracker, committed = AppliedTracker(connector(replica), log), CommittedSequence(log)
     async with (
         capturing(primary, log, start=Gtid(domain=0, server_id=TERM, sequence=513)),
-        feeding(log) as feed,
+        serving_binlog(log) as binlog_server,
     ):
-        await follow(replica, feed, position=f"0-{TERM}-513")
+        await follow(replica, binlog_server, position=f"0-{TERM}-513")
         await run(primary, "CREATE TABLE t.locked (i INT)")
         await run(replica, f"SELECT MASTER_GTID_WAIT('0-{TERM}-514')", "STOP SLAVE SQL_THREAD")
-        feed.applied_demand.renew(math.inf)
+        binlog_server.applied_demand.renew(math.inf)
         await run(primary, "INSERT INTO t.a VALUES (-2)", "INSERT INTO t.locked VALUES (1)")
         with trio.fail_after(LIMIT_SECONDS):
             await log.changes.wait_until(lambda: committed.value == 516)

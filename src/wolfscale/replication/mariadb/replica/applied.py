@@ -2,7 +2,7 @@
 
 `MASTER_GTID_WAIT` returns within a quarter of a millisecond after the replica has applied a group, so it
 serves as a notification: the tracker waits with it for one committed group after another. While the replica
-is up to date the tracker sends no query, and otherwise about one for each batch of the feed.
+is up to date the tracker sends no query, and otherwise about one for each batch of the binlog server.
 """
 
 import trio
@@ -50,7 +50,7 @@ class AppliedTracker:
         Args:
             connect: opens a connection to the replica.
             log: the log that the replica applies.
-            demand: the feed's demand, which `wait_applied` renews.
+            demand: the binlog server's demand, which `wait_applied` renews.
         """
         self.changes = Changes()
         self._connect = connect

@@ -1,7 +1,7 @@
 """The applier's next action follows from what is wanted and what is known, without a clock or a socket.
 
 A request to stop outlasts its caller: the threads are stopped and started even if it was withdrawn at once.
-The feed relies on that, since it may be waiting for the connection to end; see `Gate`.
+The binlog server relies on that, since it may be waiting for the connection to end; see `Gate`.
 """
 
 from collections.abc import Iterator

@@ -110,7 +110,7 @@ class Retries:
             log.warning("replica stopped, trying again", errno=errno, reason=message)
         self.count += 1
         await trio.sleep(RETRY_SECONDS)
-        # With both threads stopped, the relay logs are discarded and filled again from the feed.
+        # With both threads stopped, the relay logs are discarded and filled again from the binlog server.
         await self._database.applier.restart()
         return True
 
@@ -127,8 +127,8 @@ def passes(status: ReplicaStatus) -> bool:
     """Return whether the error that stopped a replica thread is transient, not a sign of divergence.
 
     An error of the SQL thread means divergence, unless it is transient or the relay log is unreadable. An
-    error of the I/O thread concerns only its connection and its files, unless the feed can no longer continue
-    from the replica's position.
+    error of the I/O thread concerns only its connection and its files, unless the binlog server can no longer
+    continue from the replica's position.
     """
     errno, message = failure(status)
     if TABLESPACE_MISSING in message or _TABLESPACE_NOT_FOUND.search(message):
@@ -139,4 +139,4 @@ def passes(status: ReplicaStatus) -> bool:
             or errno == Errno.SLAVE_RELAY_LOG_READ_FAILURE
             or _NO_ROOM_FOR_INDEX in message
         )
-    return errno != Errno.MASTER_FATAL_ERROR_READING_BINLOG  # the feed lacks the replica's position
+    return errno != Errno.MASTER_FATAL_ERROR_READING_BINLOG  # the binlog server lacks the replica's position

@@ -1,4 +1,4 @@
-"""A server replicates from the feed with an I/O thread that receives and an SQL thread that applies.
+"""A server replicates from the binlog server with an I/O thread that receives and an SQL thread that applies.
 
 In parallel replication the SQL thread hands the transactions to worker threads, which commit them in order.
 """

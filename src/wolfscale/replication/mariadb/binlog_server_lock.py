@@ -16,7 +16,7 @@ from wolfscale.replication.mariadb.lock_waits import LockHolder
 from wolfscale.replication.mariadb.server.process import Account
 
 
-async def try_feed_lock(connection: Connection, account: Account) -> bool:
+async def try_binlog_server_lock(connection: Connection, account: Account) -> bool:
     """Wait up to a second for the lock, and return whether the session has it.
 
     Raises:
@@ -26,7 +26,7 @@ async def try_feed_lock(connection: Connection, account: Account) -> bool:
     return (await connection.query(f"SELECT GET_LOCK('{name}', 1)")).value == "1"
 
 
-class FeedLock:
+class BinlogServerLock:
     """The node takes the lock through this object; query errors propagate.
 
     Args:
@@ -47,7 +47,7 @@ class FeedLock:
         async with self._session() as connection:
             self._waiters += 1
             try:
-                while not (await try_feed_lock(connection, self._account) or await unless()):
+                while not (await try_binlog_server_lock(connection, self._account) or await unless()):
                     pass
             finally:
                 self._waiters -= 1

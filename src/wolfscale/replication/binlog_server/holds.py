@@ -1,4 +1,4 @@
-"""A hold stops the feed after a chosen group, so that the replica stays at exactly that position."""
+"""A hold stops the binlog server after a chosen group, so that the replica stays at exactly that position."""
 
 from bisect import bisect_right
 from collections.abc import Iterator, Sequence
@@ -9,7 +9,7 @@ from wolfscale.tasks.changes import Changes
 
 
 class Hold:
-    """While a hold lasts, the feed sends no group after its limit.
+    """While a hold lasts, the binlog server sends no group after its limit.
 
     Attributes:
         limit: the GTID sequence number of the last group that may be sent.
@@ -26,7 +26,7 @@ class Hold:
 
 
 class Holds:
-    """This object keeps the holds on one feed, across all its connections."""
+    """This object keeps the holds on one binlog server, across all its connections."""
 
     def __init__(self) -> None:
         self._holds: list[Hold] = []
@@ -35,7 +35,7 @@ class Holds:
 
     @contextmanager
     def hold(self) -> Iterator[Hold]:
-        """Hold the feed inside the context, at first after the newest group that it has ever sent."""
+        """Hold the binlog server inside the context, at first after the newest group that it ever sent."""
         hold = Hold(self._admitted, self._changes)
         self._holds.append(hold)
         try:

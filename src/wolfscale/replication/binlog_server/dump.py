@@ -1,4 +1,4 @@
-"""A feed dump sends event groups from the log to one replica until the replica disconnects."""
+"""A dump sends event groups from the log to one replica until the replica disconnects."""
 
 import time
 from collections.abc import Awaitable, Callable, Iterator
@@ -21,19 +21,19 @@ from wolfscale.mysql.binlog.two_phase_alter import build_dummy
 from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.mysql.results import Eof, build_eof, build_error
 from wolfscale.mysql.transport import PacketStream
-from wolfscale.replication.feed.files import FeedFiles, Files
-from wolfscale.replication.feed.holds import Holds
-from wolfscale.replication.feed.joining import joined
-from wolfscale.replication.feed.preparation import BegunAlters, Preparation
-from wolfscale.replication.feed.session import FEED_SERVER_ID, FEED_VERSION, ReplicaGone
-from wolfscale.replication.feed.until import UntilCondition
+from wolfscale.replication.binlog_server.files import BinlogServerFiles, Files
+from wolfscale.replication.binlog_server.holds import Holds
+from wolfscale.replication.binlog_server.joining import joined
+from wolfscale.replication.binlog_server.preparation import BegunAlters, Preparation
+from wolfscale.replication.binlog_server.session import BINLOG_SERVER_ID, BINLOG_SERVER_VERSION, ReplicaGone
+from wolfscale.replication.binlog_server.until import UntilCondition
 from wolfscale.replication.log.group_reader import GroupSource, LoggedGroup
 from wolfscale.replication.mariadb.replica.applier import Applier
 from wolfscale.replication.recovery.node_record import Resumption
 from wolfscale.tasks.changes import Changes
 
 HEARTBEAT_SECONDS = 10.0
-"""The feed sends an idle replica a heartbeat this often, unless the replica sets its own period."""
+"""The binlog server sends an idle replica a heartbeat this often, unless the replica sets its own period."""
 
 SEND_BYTES = 1 << 18
 AHEAD_BYTES = 64 << 20
@@ -49,8 +49,8 @@ NonTransactionalHook = Callable[[Gtid, int], Awaitable[None]]
 
 
 @dataclass(slots=True, kw_only=True)
-class FeedStatistics:
-    """These counters record what a feed has done since it was created.
+class BinlogServerStatistics:
+    """These counters record what a binlog server has done since it was created.
 
     Attributes:
         connections: connections accepted.
@@ -74,7 +74,7 @@ class FeedStatistics:
 
 
 class Gate:
-    """A gate lets non-transactional groups through one batch at a time, across all connections of a feed.
+    """A gate lets non-transactional groups through one batch at a time, across all connections.
 
     Attributes:
         pending: the GTID and log index of the last group that passed and is not known to be checkpointed.
@@ -173,8 +173,8 @@ class Gate:
             self.waits_for_sql_thread = False
 
 
-class FeedDump:
-    """A feed dump sends event groups to one replica. One task runs `run`."""
+class BinlogServerDump:
+    """A dump sends event groups to one replica. One task runs `run`."""
 
     def __init__(
         self,
@@ -183,7 +183,7 @@ class FeedDump:
         *,
         position: tuple[Gtid, ...] | None,
         gate: Gate,
-        statistics: FeedStatistics,
+        statistics: BinlogServerStatistics,
         wait_more: Callable[[], Awaitable[None]],
         on_served: Callable[[Gtid], None],
         may_serve: Callable[[str], bool],
@@ -199,15 +199,15 @@ class FeedDump:
             packets: the connection to the replica.
             reader: the source of the groups.
             position: the replica's GTID position; None if the replica named a file and position.
-            gate: the feed's gate for non-transactional groups.
-            statistics: the feed's counters.
+            gate: the binlog server's gate for non-transactional groups.
+            statistics: the binlog server's counters.
             wait_more: returns when it is time to send more groups; it may call `send_at_once` meanwhile.
             on_served: called with the newest GTID whenever groups have been sent.
             may_serve: called with the MariaDB version that wrote the next group, whenever the format changes;
                 returns whether the group may be sent.
             heartbeat_seconds: the heartbeat period; if infinite, the replica is sent transactions only.
             non_blocking: true to end the dump at the end of the log instead of waiting.
-            files: the binlog files that the dump reports for the groups; None for `FeedFiles`.
+            files: the binlog files that the dump reports for the groups; None for `BinlogServerFiles`.
             select: yields the events of a group that the replica wants; with None, it gets all events.
             joined_bytes: returns the size up to which transactions sent together are joined; see `joining`.
         """
@@ -221,7 +221,7 @@ class FeedDump:
         self._may_serve = may_serve
         self._heartbeat_seconds = heartbeat_seconds or HEARTBEAT_SECONDS
         self._non_blocking = non_blocking
-        self._files = files or FeedFiles()
+        self._files = files or BinlogServerFiles()
         self._select = select or reader.bodies
         self._joined_bytes = joined_bytes
         self._last_transactional: Gtid | None = None
@@ -432,7 +432,7 @@ class FeedDump:
         # Debezium has no other clock until the first transaction ends, and mariadb-binlog stops at an event
         # later than its --stop-datetime. So the file takes the timestamp of its first group.
         if following is None:
-            self._format = self._format or BinlogFormat(server_version=FEED_VERSION)
+            self._format = self._format or BinlogFormat(server_version=BINLOG_SERVER_VERSION)
             timestamp = int(time.time())
         else:
             self._format = following.format
@@ -440,10 +440,10 @@ class FeedDump:
         for rotate in self._files.begin(group, timestamp):
             self._queue_event(rotate)
         self._queue_event(
-            build_format_description(self._format, server_id=FEED_SERVER_ID, timestamp=timestamp)
+            build_format_description(self._format, server_id=BINLOG_SERVER_ID, timestamp=timestamp)
         )
         if first and self._position is not None:
-            self._queue_event(build_gtid_list(self._position, server_id=FEED_SERVER_ID))
+            self._queue_event(build_gtid_list(self._position, server_id=BINLOG_SERVER_ID))
 
     async def _with_heartbeats(self, wait: Callable[[], Awaitable[_T]]) -> _T:
         """Await a slow operation, and send the replica heartbeats meanwhile."""
@@ -486,7 +486,7 @@ class FeedDump:
         await self._send_admitted(groups)
         self._begin()
         position = (self._last_sent,) if self._last_sent is not None else ()
-        self._queue_event(build_gtid_list(position, server_id=FEED_SERVER_ID, until_reached=True))
+        self._queue_event(build_gtid_list(position, server_id=BINLOG_SERVER_ID, until_reached=True))
         await self._end()
 
     async def _end(self) -> None:

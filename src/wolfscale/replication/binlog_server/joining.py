@@ -1,4 +1,4 @@
-"""The feed joins small transactions that are sent together into one, under the GTID of the last.
+"""The binlog server joins small transactions that are sent together into one, under the GTID of the last.
 
 For each transaction a replica commits, writes a row of `mysql.gtid_slave_pos` and deletes that row later,
 which is more work than changing a few rows. A joined transaction changes the same rows in the same order. The

@@ -1,4 +1,4 @@
-"""The feed as a replica of our own making sees it, over loopback TCP."""
+"""The binlog server as a replica of our own making sees it, over loopback TCP."""
 
 import itertools
 from collections.abc import Awaitable, Callable
@@ -9,10 +9,10 @@ import pytest
 import trio
 import trio.testing
 
-from tests.support.replication.feed_client import CONTROL, feed_client
+from tests.support.replication.binlog_server_client import CONTROL, binlog_server_client
 from tests.support.replication.logged_groups import FORMAT, append_group, events, fragments
 from tests.support.replication.memory_log import MemoryEntry, MemoryLog
-from tests.support.replication.servers import LIMIT_SECONDS, feeding
+from tests.support.replication.servers import LIMIT_SECONDS, serving_binlog
 from tests.support.waiting import until
 from wolfscale.mysql.binlog.events import parse_gtid_list
 from wolfscale.mysql.binlog.format import BinlogFormat, parse_format_description
@@ -20,10 +20,10 @@ from wolfscale.mysql.binlog.gtid import Gtid
 from wolfscale.mysql.binlog.header import HEADER, EventType, check_checksum, parse_header
 from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.mysql.mariadb_versions import is_newer
-from wolfscale.replication.feed import batches
-from wolfscale.replication.feed import files as feed_files
-from wolfscale.replication.feed.feed import Feed
-from wolfscale.replication.feed.files import HEARTBEAT_POSITION
+from wolfscale.replication.binlog_server import batches
+from wolfscale.replication.binlog_server import files as binlog_server_files
+from wolfscale.replication.binlog_server.binlog_server import BinlogServer
+from wolfscale.replication.binlog_server.files import HEARTBEAT_POSITION
 from wolfscale.replication.log.fragments import Fragment, encode_fragment
 
 
@@ -36,7 +36,7 @@ def log_of(*sequences: int) -> MemoryLog:
 
 
 async def test_dump_begins_with_rotate_format_and_position() -> None:
-    async with feeding(log_of(1, 2)) as feed, feed_client(feed) as client:
+    async with serving_binlog(log_of(1, 2)) as binlog_server, binlog_server_client(binlog_server) as client:
         await client.start("0-7-1")
         first = [await client.event() for _ in range(6)]
     for event in first:
@@ -53,7 +53,7 @@ async def test_dump_begins_with_rotate_format_and_position() -> None:
 
 async def test_groups_committed_later_are_sent_when_they_are() -> None:
     log = log_of(1)
-    async with feeding(log) as feed, feed_client(feed) as client:
+    async with serving_binlog(log) as binlog_server, binlog_server_client(binlog_server) as client:
         await client.start("")
         assert await client.data_events(3) == events(1, 10)
         append_group(log, 2, 20)
@@ -61,18 +61,20 @@ async def test_groups_committed_later_are_sent_when_they_are() -> None:
         append_group(log, 3, 20)
         log.commit()
         assert await client.data_events(6) == events(2, 20) + events(3, 20)
-        assert feed.connected
-        await feed.changes.wait_until(lambda: feed.served == Gtid(domain=0, server_id=7, sequence=3))
-    assert feed.statistics.groups == 3
+        assert binlog_server.connected
+        await binlog_server.changes.wait_until(
+            lambda: binlog_server.served == Gtid(domain=0, server_id=7, sequence=3)
+        )
+    assert binlog_server.statistics.groups == 3
 
 
 async def test_many_groups_are_sent_together() -> None:
     log = log_of(*range(1, 501))
-    async with feeding(log) as feed, feed_client(feed) as client:
+    async with serving_binlog(log) as binlog_server, binlog_server_client(binlog_server) as client:
         await client.start("")
         await client.data_events(1500)
-    assert feed.statistics.groups == 500
-    assert feed.statistics.sends < 20
+    assert binlog_server.statistics.groups == 500
+    assert binlog_server.statistics.sends < 20
 
 
 async def test_format_that_changes_is_announced_before_the_first_group_of_it() -> None:
@@ -83,7 +85,7 @@ async def test_format_that_changes_is_announced_before_the_first_group_of_it() -
     for data in fragments(3, 10, binlog_format=newer):
         log.append(data, term=7)
     log.commit()
-    async with feeding(log) as feed, feed_client(feed) as client:
+    async with serving_binlog(log) as binlog_server, binlog_server_client(binlog_server) as client:
         await client.start("")
         received = [await client.event() for _ in range(3 + 3 + 2 + 3 + 3)]
     types = [parse_header(event).type for event in received]
@@ -93,8 +95,11 @@ async def test_format_that_changes_is_announced_before_the_first_group_of_it() -
 
 
 async def test_long_dump_begins_another_file_between_groups(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(feed_files, "FILE_BYTES", 1000)
-    async with feeding(log_of(*range(1, 31))) as feed, feed_client(feed) as client:
+    monkeypatch.setattr(binlog_server_files, "FILE_BYTES", 1000)
+    async with (
+        serving_binlog(log_of(*range(1, 31))) as binlog_server,
+        binlog_server_client(binlog_server) as client,
+    ):
         await client.start("")
         received = [await client.event() for _ in range(3 + 3 * 30)]
     kinds = [parse_header(event).type for event in received]
@@ -109,7 +114,7 @@ async def test_long_dump_begins_another_file_between_groups(monkeypatch: pytest.
 
 async def test_fact_03_idle_replica_gets_heartbeats_at_the_position_that_disturbs_nothing() -> None:
     log = log_of(1)
-    async with feeding(log) as feed, feed_client(feed) as client:
+    async with serving_binlog(log) as binlog_server, binlog_server_client(binlog_server) as client:
         await client.start("0-7-1", heartbeat_seconds=0.01)
         kinds = [await client.event() for _ in range(6)]
         for event in kinds[3:]:
@@ -123,7 +128,7 @@ async def test_fact_03_idle_replica_gets_heartbeats_at_the_position_that_disturb
 
 
 async def test_dump_that_must_not_block_ends_at_the_logs_end() -> None:
-    async with feeding(log_of(1, 2)) as feed, feed_client(feed) as client:
+    async with serving_binlog(log_of(1, 2)) as binlog_server, binlog_server_client(binlog_server) as client:
         await client.start("", flags=1)
         received = []
         while event := await client.event():
@@ -133,20 +138,20 @@ async def test_dump_that_must_not_block_ends_at_the_logs_end() -> None:
 
 @pytest.mark.parametrize("position", ["0-7-9", "0-8-1", "1-7-1", "0-7-1,3-1-1", "nonsense"])
 async def test_position_that_the_log_does_not_have_is_refused_with_1236(position: str) -> None:
-    async with feeding(log_of(1, 2)) as feed, feed_client(feed) as client:
+    async with serving_binlog(log_of(1, 2)) as binlog_server, binlog_server_client(binlog_server) as client:
         await client.start(position)
         with pytest.raises(ServerError) as raised:
             await client.event()
         assert raised.value.errno == 1236
-        # The feed lives on.
-        async with feed_client(feed) as another:
+        # The binlog server lives on.
+        async with binlog_server_client(binlog_server) as another:
             await another.start("0-7-1")
             assert await another.data_events(3) == events(2, 10)
-    assert feed.statistics.refused == 1
+    assert binlog_server.statistics.refused == 1
 
 
 async def test_reader_that_wants_no_checksums_is_refused() -> None:
-    async with feeding(log_of(1)) as feed, feed_client(feed) as client:
+    async with serving_binlog(log_of(1)) as binlog_server, binlog_server_client(binlog_server) as client:
         await client.connection.query("SET @master_binlog_checksum='NONE'")
         await client.start("")
         with pytest.raises(ServerError, match="have checksums"):
@@ -155,24 +160,24 @@ async def test_reader_that_wants_no_checksums_is_refused() -> None:
 
 @pytest.mark.parametrize(("user", "password"), [("feeder", "wrong"), ("feeder", ""), ("root", "s3cret")])
 async def test_login_without_the_account_is_refused(user: str, password: str) -> None:
-    async with feeding(log_of(1)) as feed:
+    async with serving_binlog(log_of(1)) as binlog_server:
         with pytest.raises(ServerError) as raised:
-            async with feed_client(feed, user=user, password=password):
+            async with binlog_server_client(binlog_server, user=user, password=password):
                 pass
         assert raised.value.errno == 1045
-        async with feed_client(feed) as client:
+        async with binlog_server_client(binlog_server) as client:
             await client.start("", flags=1)
 
 
-async def test_garbage_and_silence_do_the_feed_no_harm() -> None:
+async def test_garbage_and_silence_do_the_binlog_server_no_harm() -> None:
     log = log_of(1)
-    async with feeding(log) as feed:
-        assert feed.address is not None
+    async with serving_binlog(log) as binlog_server:
+        assert binlog_server.address is not None
         for data in (b"", b"GET / HTTP/1.1\r\n\r\n", b"\xff" * 200, b"\x01\0\0\x01\0"):
-            stream = await trio.open_tcp_stream(*feed.address)
+            stream = await trio.open_tcp_stream(*binlog_server.address)
             await stream.send_all(data)
             await stream.aclose()
-        async with feed_client(feed) as client:
+        async with binlog_server_client(binlog_server) as client:
             with pytest.raises(ServerError, match="runs no statements"):
                 await client.connection.query("SELECT * FROM mysql.user")
             await client.start("")
@@ -181,7 +186,11 @@ async def test_garbage_and_silence_do_the_feed_no_harm() -> None:
 
 async def test_new_connection_replaces_the_old_one() -> None:
     log = log_of(1)
-    async with feeding(log) as feed, feed_client(feed) as old, feed_client(feed) as new:
+    async with (
+        serving_binlog(log) as binlog_server,
+        binlog_server_client(binlog_server) as old,
+        binlog_server_client(binlog_server) as new,
+    ):
         await old.start("")
         await old.data_events(3)
         await new.start("0-7-1")
@@ -192,14 +201,14 @@ async def test_new_connection_replaces_the_old_one() -> None:
         assert await new.data_events(3) == events(2, 5)
 
 
-async def test_feed_notices_that_its_replica_left() -> None:
-    async with feeding(log_of(1)) as feed:
-        async with feed_client(feed) as client:
+async def test_binlog_server_notices_that_its_replica_left() -> None:
+    async with serving_binlog(log_of(1)) as binlog_server:
+        async with binlog_server_client(binlog_server) as client:
             await client.start("")
             await client.data_events(3)
-            assert feed.connected
+            assert binlog_server.connected
         with trio.fail_after(LIMIT_SECONDS):
-            await feed.changes.wait_until(lambda: not feed.connected)
+            await binlog_server.changes.wait_until(lambda: not binlog_server.connected)
 
 
 class Hooks:
@@ -245,22 +254,22 @@ async def test_fact_34_group_that_a_newer_server_wrote_waits_for_the_replicas_up
     ):
         log.append(data, term=7)
     log.commit()
-    async with feeding(
+    async with serving_binlog(
         log,
         before_non_transactional=hooks.before,
         after_non_transactional=hooks.after,
         applies=lambda wrote: not is_newer(wrote, version),
-    ) as feed:
-        async with feed_client(feed) as client:
+    ) as binlog_server:
+        async with binlog_server_client(binlog_server) as client:
             await client.start("", heartbeat_seconds=0.01)
             assert await client.data_events(3) == events(1, 10)
             for _ in range(3):
                 assert parse_header(await client.event()).type == EventType.HEARTBEAT
-            assert feed.held == newer.server_version
+            assert binlog_server.held == newer.server_version
             assert hooks.calls == []  # it is no group that may be half done
         version = "11.8.2-MariaDB-log"
-        assert feed.held == ""
-        async with feed_client(feed) as client:
+        assert binlog_server.held == ""
+        async with binlog_server_client(binlog_server) as client:
             await client.start("0-7-1")
             expected = events(2, 10) if transactional else events(2, transactional=False)
             assert await client.data_events(len(expected)) == expected
@@ -269,8 +278,10 @@ async def test_fact_34_group_that_a_newer_server_wrote_waits_for_the_replicas_up
 async def test_group_that_is_non_transactional_is_served_between_its_hooks() -> None:
     hooks, log = Hooks(), mixed_log()
     async with (
-        feeding(log, before_non_transactional=hooks.before, after_non_transactional=hooks.after) as feed,
-        feed_client(feed) as client,
+        serving_binlog(
+            log, before_non_transactional=hooks.before, after_non_transactional=hooks.after
+        ) as binlog_server,
+        binlog_server_client(binlog_server) as client,
     ):
         await client.start("", heartbeat_seconds=0.01)
         assert await client.data_events(3 + 2) == events(1, 5) + events(2, transactional=False)
@@ -280,7 +291,7 @@ async def test_group_that_is_non_transactional_is_served_between_its_hooks() -> 
         # Until it is checkpointed nothing but heartbeats comes, however long.
         for _ in range(3):
             assert parse_header(await client.event()).type == EventType.HEARTBEAT
-        assert feed.served == Gtid(domain=0, server_id=7, sequence=2)
+        assert binlog_server.served == Gtid(domain=0, server_id=7, sequence=2)
         hooks.checkpoint(2)
         assert await client.data_events(3) == events(3, 5)
         append_group(log, 4, transactional=False)
@@ -296,7 +307,7 @@ async def test_group_that_is_non_transactional_is_served_between_its_hooks() -> 
         "after 0-7-4 at 4",
         "settled 0-7-4",
     ]
-    assert feed.statistics.non_transactional == 2
+    assert binlog_server.statistics.non_transactional == 2
 
 
 async def test_rows_without_transactions_are_checkpointed_together_and_each_statement_alone() -> None:
@@ -310,8 +321,10 @@ async def test_rows_without_transactions_are_checkpointed_together_and_each_stat
     log.commit()
     hooks = Hooks()
     async with (
-        feeding(log, before_non_transactional=hooks.before, after_non_transactional=hooks.after) as feed,
-        feed_client(feed) as client,
+        serving_binlog(
+            log, before_non_transactional=hooks.before, after_non_transactional=hooks.after
+        ) as binlog_server,
+        binlog_server_client(binlog_server) as client,
     ):
         await client.start("")
         assert await client.data_events(3) == events(1, 5)
@@ -327,21 +340,21 @@ async def test_rows_without_transactions_are_checkpointed_together_and_each_stat
             following = events(7, 5) if sequence == 6 else events(sequence + 1, transactional=False)
             assert await client.data_events(len(following)) == following
     assert len(hooks.calls) == 9
-    assert feed.statistics.non_transactional == 4
+    assert binlog_server.statistics.non_transactional == 4
 
 
 async def test_replica_that_reconnects_gets_nothing_until_what_it_was_sent_is_checkpointed() -> None:
     hooks = Hooks()
-    async with feeding(
+    async with serving_binlog(
         mixed_log(), before_non_transactional=hooks.before, after_non_transactional=hooks.after
-    ) as feed:
-        async with feed_client(feed) as client:
+    ) as binlog_server:
+        async with binlog_server_client(binlog_server) as client:
             await client.start("")
             await client.data_events(5)
             with trio.fail_after(LIMIT_SECONDS):
                 await hooks.called.wait()
         hooks.called = trio.Event()
-        async with feed_client(feed) as client:
+        async with binlog_server_client(binlog_server) as client:
             await client.start("0-7-2", heartbeat_seconds=0.01)
             with trio.fail_after(LIMIT_SECONDS):
                 await hooks.called.wait()
@@ -357,15 +370,15 @@ async def test_replica_that_reconnects_gets_nothing_until_what_it_was_sent_is_ch
 
 async def test_replica_that_reconnects_before_the_group_is_served_it_again() -> None:
     hooks = Hooks()
-    async with feeding(
+    async with serving_binlog(
         mixed_log(), before_non_transactional=hooks.before, after_non_transactional=hooks.after
-    ) as feed:
-        async with feed_client(feed) as client:
+    ) as binlog_server:
+        async with binlog_server_client(binlog_server) as client:
             await client.start("")
             await client.data_events(5)
             with trio.fail_after(LIMIT_SECONDS):
                 await hooks.called.wait()
-        async with feed_client(feed) as client:
+        async with binlog_server_client(binlog_server) as client:
             await client.start("0-7-1")
             assert await client.data_events(2) == events(2, transactional=False)
             hooks.checkpoint(2)
@@ -378,13 +391,16 @@ class HookFailed(Exception):
 
 
 @pytest.mark.parametrize("which", ["before_non_transactional", "after_non_transactional"])
-async def test_error_of_a_hook_ends_the_feed(which: str) -> None:
+async def test_error_of_a_hook_ends_the_binlog_server(which: str) -> None:
     async def fail(gtid: Gtid, index: int) -> None:
         raise HookFailed
 
     hook: dict[str, Callable[[Gtid, int], Awaitable[None]]] = {which: fail}
     with pytest.RaisesGroup(HookFailed, flatten_subgroups=True):
-        async with feeding(mixed_log(), **hook) as feed, feed_client(feed) as client:
+        async with (
+            serving_binlog(mixed_log(), **hook) as binlog_server,
+            binlog_server_client(binlog_server) as client,
+        ):
             await client.start("")
             with suppress(ConnectionLost):
                 await client.data_events(3 + 2 + 3)
@@ -396,7 +412,7 @@ async def test_large_group_and_large_events_arrive_unchanged() -> None:
     append_group(log, 1, 300_000, 20_000_000, 16_777_215 - 24, 5)
     append_group(log, 2, 5)
     log.commit()
-    async with feeding(log) as feed, feed_client(feed) as client:
+    async with serving_binlog(log) as binlog_server, binlog_server_client(binlog_server) as client:
         await client.start("")
         received = await client.data_events(6 + 3)
     assert received == events(1, 300_000, 20_000_000, 16_777_215 - 24, 5) + events(2, 5)
@@ -438,7 +454,7 @@ async def test_group_of_200_mib_is_sent_in_bounded_memory() -> None:
     log = MadeUpLog(200)
     peak = 0
     received = 0
-    async with feeding(log) as feed, feed_client(feed) as client:
+    async with serving_binlog(log) as binlog_server, binlog_server_client(binlog_server) as client:
         await client.start("", flags=1)
         before = resident_bytes()
         with trio.fail_after(LIMIT_SECONDS):
@@ -455,32 +471,34 @@ def resident_bytes() -> int:
 
 
 async def test_address_is_known_only_while_it_listens() -> None:
-    feed = Feed(MemoryLog(), user="u", password="p")
-    assert feed.address is None
+    binlog_server = BinlogServer(MemoryLog(), user="u", password="p")
+    assert binlog_server.address is None
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(feed.run)
+        nursery.start_soon(binlog_server.run)
         with trio.fail_after(LIMIT_SECONDS):
-            address = await feed.wait_listening()
-        assert address == feed.address
+            address = await binlog_server.wait_listening()
+        assert address == binlog_server.address
         nursery.cancel_scope.cancel()
-    assert feed.address is None
+    assert binlog_server.address is None
 
 
 async def test_what_is_committed_while_ddl_is_checkpointed_has_the_next_turn(monkeypatch):
     monkeypatch.setattr(batches, "MIN_SECONDS", 10 * LIMIT_SECONDS)
     hooks, log = Hooks(), log_of(1)
     async with (
-        feeding(log, before_non_transactional=hooks.before, after_non_transactional=hooks.after) as feed,
-        feed_client(feed) as client,
+        serving_binlog(
+            log, before_non_transactional=hooks.before, after_non_transactional=hooks.after
+        ) as binlog_server,
+        binlog_server_client(binlog_server) as client,
     ):
         await client.start("")
         await client.data_events(3)
         await trio.testing.wait_all_tasks_blocked()
         append_group(log, 2, transactional=False)
         log.commit()
-        feed.demand.renew()
+        binlog_server.demand.renew()
         await client.data_events(2)
-        await until(lambda: not feed.demand.lasts)
+        await until(lambda: not binlog_server.demand.lasts)
         append_group(log, 3, 5, transactional=False)
         log.commit()
         hooks.checkpoint(2)
@@ -488,7 +506,7 @@ async def test_what_is_committed_while_ddl_is_checkpointed_has_the_next_turn(mon
         assert hooks.calls[-1] == "settled 0-7-2"
         append_group(log, 4, 5, transactional=False)
         log.commit()
-        feed.demand.renew()
+        binlog_server.demand.renew()
         assert await client.data_events(6) == events(3, 5, transactional=False) + events(
             4, 5, transactional=False
         )
@@ -497,31 +515,31 @@ async def test_what_is_committed_while_ddl_is_checkpointed_has_the_next_turn(mon
 
 async def test_replica_that_reads_late_gets_what_its_socket_could_not_take():
     log = log_of(1)
-    async with feeding(log) as feed, feed_client(feed) as client:
+    async with serving_binlog(log) as binlog_server, binlog_server_client(binlog_server) as client:
         await client.start("")
         await client.data_events(3)
-        feed.demand.renew(LIMIT_SECONDS)
+        binlog_server.demand.renew(LIMIT_SECONDS)
         for sequence in range(2, 200):
             append_group(log, sequence, 70_000)
             log.commit()
             await trio.testing.wait_all_tasks_blocked()
-        assert feed.served.sequence < 199
+        assert binlog_server.served.sequence < 199
         for sequence in range(2, 200):
             assert await client.data_events(3) == events(sequence, 70_000)
 
 
 async def test_hold_stops_a_small_transaction_for_an_idle_replica():
     log = log_of(1)
-    async with feeding(log) as feed, feed_client(feed) as client:
+    async with serving_binlog(log) as binlog_server, binlog_server_client(binlog_server) as client:
         await client.start("")
         await client.data_events(3)
-        feed.applied_demand.renew(LIMIT_SECONDS)
-        with feed.gate.holds.hold() as hold:
+        binlog_server.applied_demand.renew(LIMIT_SECONDS)
+        with binlog_server.gate.holds.hold() as hold:
             hold.move(2)
             append_group(log, 2, 10)
             append_group(log, 3, 10)
             log.commit()
             assert await client.data_events(3) == events(2, 10)
             await trio.testing.wait_all_tasks_blocked()
-            assert feed.served.sequence == 2
+            assert binlog_server.served.sequence == 2
         assert await client.data_events(3) == events(3, 10)

@@ -11,19 +11,19 @@ from wolfscale.mysql.binlog.dump import DumpEncoder
 from wolfscale.mysql.binlog.format import BinlogFormat, build_format_description
 from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.mysql.transport import PacketStream
-from wolfscale.replication.feed.dump import HEARTBEAT_SECONDS
-from wolfscale.replication.feed.feed import HOST, MAX_COMMAND_BYTES
-from wolfscale.replication.feed.files import FeedFiles
-from wolfscale.replication.feed.session import FEED_SERVER_ID, FeedSession, ReplicaGone
+from wolfscale.replication.binlog_server.binlog_server import HOST, MAX_COMMAND_BYTES
+from wolfscale.replication.binlog_server.dump import HEARTBEAT_SECONDS
+from wolfscale.replication.binlog_server.files import BinlogServerFiles
+from wolfscale.replication.binlog_server.session import BINLOG_SERVER_ID, BinlogServerSession, ReplicaGone
 from wolfscale.replication.log.start_position import POSITION_ERRNO
 from wolfscale.replication.mariadb.server.process import Account
 
 
-class AlterFeed:
-    """This feed sends the events that it is given, in one dump; it never sends any of them again.
+class AlterBinlogServer:
+    """This binlog server sends the events that it is given, in one dump, and never again.
 
     Attributes:
-        address: the host and port on which the feed listens.
+        address: the host and port on which the binlog server listens.
         is_broken: whether the dump's connection has ended.
     """
 
@@ -32,10 +32,10 @@ class AlterFeed:
         self.is_broken = False
         self._login = login
         self._has_dump = False
-        self._files = FeedFiles()
+        self._files = BinlogServerFiles()
         self._queue, self._queued = trio.open_memory_channel[bytes](math.inf)
         [rotate] = self._files.begin(None, 0)
-        self.send(rotate + build_format_description(binlog_format, server_id=FEED_SERVER_ID))
+        self.send(rotate + build_format_description(binlog_format, server_id=BINLOG_SERVER_ID))
 
     def send(self, events: bytes) -> None:
         """Queue whole events for the replica."""
@@ -43,7 +43,7 @@ class AlterFeed:
 
     async def serve(self, stream: trio.SocketStream) -> None:
         """Serve one connection."""
-        session = FeedSession(
+        session = BinlogServerSession(
             PacketStream(stream, max_payload_bytes=MAX_COMMAND_BYTES),
             connection_id=1,
             user=self._login.user,
@@ -70,15 +70,15 @@ class AlterFeed:
 
 
 @asynccontextmanager
-async def serving_alter(login: Account, binlog_format: BinlogFormat) -> AsyncIterator[AlterFeed]:
-    """Run a feed for one ALTER on a free port of the loopback interface.
+async def serving_alter(login: Account, binlog_format: BinlogFormat) -> AsyncIterator[AlterBinlogServer]:
+    """Run a binlog server for one ALTER on a free port of the loopback interface.
 
     Raises:
-        OSError: the feed cannot listen.
+        OSError: the binlog server cannot listen.
     """
     [listener] = await trio.open_tcp_listeners(0, host=HOST)
-    feed = AlterFeed(listener.socket.getsockname()[:2], login, binlog_format)
+    binlog_server = AlterBinlogServer(listener.socket.getsockname()[:2], login, binlog_format)
     async with listener, trio.open_nursery() as nursery:
-        nursery.start_soon(trio.serve_listeners, feed.serve, [listener])
-        yield feed
+        nursery.start_soon(trio.serve_listeners, binlog_server.serve, [listener])
+        yield binlog_server
         nursery.cancel_scope.cancel()

@@ -1,4 +1,4 @@
-"""Capture and feed between a real primary and real replicas: leader -> log -> replica."""
+"""Capture and binlog server between a real primary and real replicas: leader -> log -> replica."""
 
 from collections.abc import Iterator
 
@@ -15,18 +15,18 @@ from tests.support.replication.servers import (
     applied,
     capturing,
     contents_of,
-    feeding,
     follow,
     replica_arguments,
     run,
+    serving_binlog,
 )
 from tests.support.waiting import until
 from wolfscale.demo.plan import free_ports
 from wolfscale.mysql.binlog.format import BinlogFormat
 from wolfscale.mysql.binlog.gtid import Gtid, parse_gtid
-from wolfscale.replication.feed import dump as feed_dump
-from wolfscale.replication.feed.feed import Feed
-from wolfscale.replication.feed.files import FeedFiles
+from wolfscale.replication.binlog_server import dump as binlog_server_dump
+from wolfscale.replication.binlog_server.binlog_server import BinlogServer
+from wolfscale.replication.binlog_server.files import BinlogServerFiles
 from wolfscale.replication.log.fragments import decode_fragment, encode_fragment
 
 pytestmark = pytest.mark.mariadb
@@ -158,9 +158,9 @@ async def test_rows_of_every_kind_and_ddl_reach_the_replica(
 
     async with (
         capturing(primary, log) as capture,
-        feeding(log, before_non_transactional=before, after_non_transactional=after) as feed,
+        serving_binlog(log, before_non_transactional=before, after_non_transactional=after) as binlog_server,
     ):
-        await follow(replica, feed)
+        await follow(replica, binlog_server)
         await run(primary, *SCHEMA)
         await run(primary, *CHANGES, database="t")
         await run(primary, *COMPRESSED, database="t")
@@ -180,7 +180,7 @@ async def test_rows_of_every_kind_and_ddl_reach_the_replica(
     assert set(marked) <= set(non_transactional)
     assert marked[-1] == non_transactional[-1]
     assert len(non_transactional) > 20
-    assert feed.statistics.groups == capture.statistics.groups
+    assert binlog_server.statistics.groups == capture.statistics.groups
 
 
 async def checksums_of(server: ScratchMariaDB, table: str) -> tuple[tuple[str | None, ...], ...]:
@@ -199,8 +199,8 @@ async def test_nothing_reaches_the_replica_before_it_is_committed(
 ) -> None:
     start = newest(log)
     assert start is not None
-    async with capturing(primary, log, start=start) as capture, feeding(log) as feed:
-        await follow(replica, feed, position=str(start))
+    async with capturing(primary, log, start=start) as capture, serving_binlog(log) as binlog_server:
+        await follow(replica, binlog_server, position=str(start))
         log.hold = True
         async with trio.open_nursery() as nursery:
             nursery.start_soon(run, primary, "INSERT INTO t.no_key VALUES (500, 'held')")
@@ -220,24 +220,24 @@ async def test_replica_goes_on_after_each_kind_of_interruption(
     port = free_ports(1)[0]
     insert = "INSERT INTO t.no_key SELECT seq, 'more' FROM t.seq_1_to_300"
     async with capturing(primary, log, start=start) as capture:
-        async with feeding(log, port=port) as feed:
-            await follow(replica, feed, position=str(start))
+        async with serving_binlog(log, port=port) as binlog_server:
+            await follow(replica, binlog_server, position=str(start))
             await run(primary, insert)
             await assert_equal(primary, replica, log)
             await run(replica, "STOP SLAVE")
             await run(primary, "INSERT INTO t.no_key VALUES (1, 'stopped')")
             await run(replica, "START SLAVE")
             await assert_equal(primary, replica, log)
-        # The feed comes back on its port: the replica's own thread connects again.
+        # The binlog server comes back on its port: the replica's own thread connects again.
         await run(primary, "INSERT INTO t.no_key VALUES (2, 'no feed')")
-        async with feeding(log, port=port) as feed:
+        async with serving_binlog(log, port=port) as binlog_server:
             await assert_equal(primary, replica, log)
             await run(primary, "INSERT INTO t.no_key VALUES (3, 'killed')")
             await trio.to_thread.run_sync(lambda: replica.restart(kill=True))
             at = await position(replica)
             await run(replica, "RESET SLAVE ALL")
             await run(primary, "INSERT INTO t.no_key VALUES (4, 'back')")
-            await follow(replica, feed, position=at)
+            await follow(replica, binlog_server, position=at)
             await assert_equal(primary, replica, log)
             await stop(replica)
     assert capture.statistics.connections == 1
@@ -249,8 +249,8 @@ async def test_replica_of_another_history_is_refused_with_1236(
     last = newest(log)
     assert last is not None
     for unknown in (f"0-99-{last.sequence}", f"0-{TERM}-{last.sequence + 1000}"):
-        async with feeding(log) as feed, await replica.connect() as admin:
-            await follow(replica, feed, position=unknown)
+        async with serving_binlog(log) as binlog_server, await replica.connect() as admin:
+            await follow(replica, binlog_server, position=unknown)
             status: dict[str, str | None] = {}
             with trio.fail_after(60):
                 while status.get("Last_IO_Errno") in (None, "0"):
@@ -272,18 +272,21 @@ async def test_groups_of_several_server_versions_are_applied(log: MemoryLog) -> 
             mixed.append(encode_fragment(msgspec.structs.replace(fragment, format=older)), term=entry.term)
         else:
             mixed.append(entry.data, term=entry.term)
-    async with ScratchMariaDB(arguments=replica_arguments(2)) as fresh, feeding(mixed) as feed:
-        # The replica waits for some time first: the feed must begin with a format of its own.
-        await follow(fresh, feed)
+    async with (
+        ScratchMariaDB(arguments=replica_arguments(2)) as fresh,
+        serving_binlog(mixed) as binlog_server,
+    ):
+        # The replica waits for some time first: the binlog server must begin with a format of its own.
+        await follow(fresh, binlog_server)
         await run(fresh, "STOP SLAVE", "CHANGE MASTER TO MASTER_HEARTBEAT_PERIOD=0.05", "START SLAVE")
         with trio.fail_after(60):
-            await feed.changes.wait_until(lambda: feed.connected)
-            await until(lambda: feed.statistics.heartbeats >= 3)
+            await binlog_server.changes.wait_until(lambda: binlog_server.connected)
+            await until(lambda: binlog_server.statistics.heartbeats >= 3)
         mixed.commit()
         last = newest(mixed)
         assert last is not None
         await applied(fresh, last.sequence)
-        assert feed.statistics.groups >= 30
+        assert binlog_server.statistics.groups >= 30
         assert await run(fresh, "SELECT COUNT(*) FROM t.no_key WHERE b = 'compressed'") != "0"
 
 
@@ -294,22 +297,25 @@ async def test_fact_01_replica_silently_skips_groups_of_its_own_server_id(
     last = newest(log)
     assert last is not None
     for server_id, count in ((TERM, 0), (0x80000009, 1)):
-        async with ScratchMariaDB(arguments=replica_arguments(9)) as fresh, feeding(log) as feed:
+        async with (
+            ScratchMariaDB(arguments=replica_arguments(9)) as fresh,
+            serving_binlog(log) as binlog_server,
+        ):
             await run(fresh, f"SET GLOBAL server_id={server_id}")
-            await follow(fresh, feed)
+            await follow(fresh, binlog_server)
             await applied(fresh, last.sequence)
             found = await run(fresh, "SELECT COUNT(*) FROM information_schema.schemata WHERE schema_name='t'")
             assert found == str(count)
             await stop(fresh)
 
 
-async def test_fact_02_replica_with_semi_sync_on_follows_the_feed(
+async def test_fact_02_replica_with_semi_sync_on_follows_the_binlog_server(
     primary: ScratchMariaDB, replica: ScratchMariaDB, log: MemoryLog
 ) -> None:
     start = newest(log)
-    async with capturing(primary, log, start=start), feeding(log) as feed:
+    async with capturing(primary, log, start=start), serving_binlog(log) as binlog_server:
         await run(replica, "SET GLOBAL rpl_semi_sync_slave_enabled=1")
-        await follow(replica, feed, position=str(start))
+        await follow(replica, binlog_server, position=str(start))
         await run(primary, "INSERT INTO t.no_key VALUES (6, 'semi-sync')")
         await assert_equal(primary, replica, log)
         await stop(replica)
@@ -320,34 +326,36 @@ async def test_fact_03_heartbeats_do_not_disturb_the_replica(
     primary: ScratchMariaDB, replica: ScratchMariaDB, log: MemoryLog
 ) -> None:
     start = newest(log)
-    async with capturing(primary, log, start=start), feeding(log) as feed:
-        await follow(replica, feed, position=str(start))
+    async with capturing(primary, log, start=start), serving_binlog(log) as binlog_server:
+        await follow(replica, binlog_server, position=str(start))
         await run(replica, "STOP SLAVE", "CHANGE MASTER TO MASTER_HEARTBEAT_PERIOD=0.02", "START SLAVE")
         for number in range(4):
             await run(primary, f"INSERT INTO t.no_key VALUES ({number}, 'beat')")
             await assert_equal(primary, replica, log)
-            seen = feed.statistics.heartbeats
-            await until(lambda seen=seen: feed.statistics.heartbeats >= seen + 5)
+            seen = binlog_server.statistics.heartbeats
+            await until(lambda seen=seen: binlog_server.statistics.heartbeats >= seen + 5)
         async with await replica.connect() as admin:
             status = (await admin.query("SHOW SLAVE STATUS")).mappings()[0]
             assert (status["Slave_IO_Running"], status["Last_IO_Errno"]) == ("Yes", "0")
         await stop(replica)
-    assert feed.statistics.dumps <= 2
+    assert binlog_server.statistics.dumps <= 2
 
 
 async def test_fact_03_replica_counts_beyond_what_a_heartbeat_says_and_goes_on(
     primary: ScratchMariaDB, replica: ScratchMariaDB, log: MemoryLog, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The feed pretends to have sent nearly 4 GiB. A replica that is not told of another file may stop."""
-    monkeypatch.setattr(feed_dump, "FeedFiles", lambda: FeedFiles(start=(1 << 32) - 50))
+    """The binlog server pretends to have sent nearly 4 GiB. Without another file, a replica may stop."""
+    monkeypatch.setattr(
+        binlog_server_dump, "BinlogServerFiles", lambda: BinlogServerFiles(start=(1 << 32) - 50)
+    )
     start = newest(log)
-    async with capturing(primary, log, start=start), feeding(log) as feed:
-        await follow(replica, feed, position=str(start))
+    async with capturing(primary, log, start=start), serving_binlog(log) as binlog_server:
+        await follow(replica, binlog_server, position=str(start))
         await run(replica, "STOP SLAVE", "CHANGE MASTER TO MASTER_HEARTBEAT_PERIOD=0.05", "START SLAVE")
         await run(primary, "INSERT INTO t.no_key VALUES (1, 'beyond')")
         await assert_equal(primary, replica, log)
-        seen = feed.statistics.heartbeats
-        await until(lambda: feed.statistics.heartbeats >= seen + 10)
+        seen = binlog_server.statistics.heartbeats
+        await until(lambda: binlog_server.statistics.heartbeats >= seen + 10)
         await run(primary, "INSERT INTO t.no_key VALUES (2, 'beyond')")
         await assert_equal(primary, replica, log)
         async with await replica.connect() as admin:
@@ -362,8 +370,8 @@ async def test_fact_04_packets_around_16_mib_pass_unharmed(
     start = newest(log)
     mib = 1 << 20
     limit = 16 * mib - 1
-    async with capturing(primary, log, start=start), feeding(log) as feed:
-        await follow(replica, feed, position=str(start))
+    async with capturing(primary, log, start=start), serving_binlog(log) as binlog_server:
+        await follow(replica, binlog_server, position=str(start))
         await run(primary, "CREATE TABLE t.big (i INT PRIMARY KEY, b LONGBLOB)")
         # Such a row event is 39 bytes longer than its value, and gets three bytes in front on the way here
         # and one on the way there: packets of exactly the limit and around it, both times.
@@ -385,8 +393,8 @@ async def test_fact_32_load_data_of_many_events_is_one_group(
     assert start is not None
     path = primary.directory / "load.txt"
     path.write_text("".join(f"{number}\t{'v' * 200}\n" for number in range(100_000)))
-    async with capturing(primary, log, start=start) as capture, feeding(log) as feed:
-        await follow(replica, feed, position=str(start))
+    async with capturing(primary, log, start=start) as capture, serving_binlog(log) as binlog_server:
+        await follow(replica, binlog_server, position=str(start))
         await run(primary, "CREATE TABLE t.loaded (a INT PRIMARY KEY, b VARCHAR(250))")
         await run(primary, f"LOAD DATA INFILE '{path}' INTO TABLE t.loaded")
         assert capture.statistics.groups == 2
@@ -395,11 +403,11 @@ async def test_fact_32_load_data_of_many_events_is_one_group(
         await stop(replica)
 
 
-async def test_feed_that_nobody_configured_refuses_a_wrong_password(replica: ScratchMariaDB) -> None:
-    feed = Feed(MemoryLog(), user=USER, password="another")
+async def test_binlog_server_that_nobody_configured_refuses_a_wrong_password(replica: ScratchMariaDB) -> None:
+    binlog_server = BinlogServer(MemoryLog(), user=USER, password="another")
     async with trio.open_nursery() as nursery:
-        await nursery.start(feed.run)
-        await follow(replica, feed)
+        await nursery.start(binlog_server.run)
+        await follow(replica, binlog_server)
         async with await replica.connect() as admin:
             errno: str | None = "0"
             with trio.fail_after(60):

@@ -1,4 +1,4 @@
-"""The feed takes the time zone out of COMMIT, SAVEPOINT and their like, which do not need one (pure).
+"""The binlog server takes the time zone out of COMMIT, SAVEPOINT and their like, which need none (pure).
 
 A replica thread would keep that zone, and compute other sessions' generated columns in it (MARIADB.md, 40.4).
 """

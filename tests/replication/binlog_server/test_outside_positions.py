@@ -12,7 +12,7 @@ from tests.support.replication.written_binlog import WrittenBinlog, dump_of
 from wolfscale.mysql.binlog.events import parse_gtid_list, parse_rotate
 from wolfscale.mysql.binlog.header import HEADER_POSITIONS, EventType, parse_header
 from wolfscale.mysql.errors import ServerError
-from wolfscale.replication.feed.files import PrimaryFiles
+from wolfscale.replication.binlog_server.files import PrimaryFiles
 from wolfscale.replication.log.file_names import file_name, file_number, first_file
 from wolfscale.replication.log.file_positions import FilePosition
 

@@ -1,4 +1,4 @@
-"""A replica of our own making, to see what a feed sends."""
+"""A replica of our own making, to see what a binlog server sends."""
 
 import struct
 from collections.abc import AsyncIterator
@@ -10,12 +10,12 @@ from tests.support.replication.servers import LIMIT_SECONDS, PASSWORD, USER
 from wolfscale.mysql.binlog.dump import DumpDecoder
 from wolfscale.mysql.binlog.header import EventType, parse_header
 from wolfscale.mysql.client import Connection
-from wolfscale.replication.feed.feed import Feed
+from wolfscale.replication.binlog_server.binlog_server import BinlogServer
 
 CONTROL = (EventType.ROTATE, EventType.FORMAT_DESCRIPTION, EventType.GTID_LIST, EventType.HEARTBEAT)
 
 
-class FeedClient:
+class BinlogServerClient:
     """Reads the events of a dump."""
 
     def __init__(self, connection: Connection) -> None:
@@ -33,7 +33,7 @@ class FeedClient:
         await packets.command(b"\x12" + struct.pack("<IHI", 4, flags, 5))
 
     async def event(self) -> bytes:
-        """The next event; an empty one when the feed ends the dump."""
+        """The next event; an empty one when the binlog server ends the dump."""
         with trio.fail_after(LIMIT_SECONDS):
             while not self._events:
                 if self.decoder.ended:
@@ -57,11 +57,13 @@ class FeedClient:
 
 
 @asynccontextmanager
-async def feed_client(feed: Feed, *, user: str = USER, password: str = PASSWORD) -> AsyncIterator[FeedClient]:
-    assert feed.address is not None
-    host, port = feed.address
+async def binlog_server_client(
+    binlog_server: BinlogServer, *, user: str = USER, password: str = PASSWORD
+) -> AsyncIterator[BinlogServerClient]:
+    assert binlog_server.address is not None
+    host, port = binlog_server.address
     connection = await Connection.connect(user=user, password=password, host=host, port=port)
     try:
-        yield FeedClient(connection)
+        yield BinlogServerClient(connection)
     finally:
         await connection.packets.aclose_forcefully()

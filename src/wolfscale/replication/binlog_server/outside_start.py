@@ -14,7 +14,7 @@ from wolfscale.mysql.binlog.header import HEADER_POSITIONS, parse_header
 from wolfscale.mysql.binlog.log_request import LogRequest
 from wolfscale.mysql.binlog.selection import split_events
 from wolfscale.mysql.errors import ServerError
-from wolfscale.replication.feed.files import FIRST_POSITION
+from wolfscale.replication.binlog_server.files import FIRST_POSITION
 from wolfscale.replication.log.file_names import file_number, first_file
 from wolfscale.replication.log.file_positions import (
     FilePosition,

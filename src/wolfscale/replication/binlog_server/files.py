@@ -5,7 +5,7 @@ from typing import Protocol
 from wolfscale.mysql.binlog.events import build_checkpoint, build_heartbeat, build_rotate
 from wolfscale.mysql.binlog.format import build_format_description
 from wolfscale.mysql.binlog.header import HEADER_POSITIONS, EventHeader
-from wolfscale.replication.feed.session import FEED_SERVER_ID
+from wolfscale.replication.binlog_server.session import BINLOG_SERVER_ID
 from wolfscale.replication.log.file_names import file_name, number_for_readers
 from wolfscale.replication.log.file_positions import FilePosition
 from wolfscale.replication.log.group_reader import LoggedGroup
@@ -13,17 +13,17 @@ from wolfscale.replication.log.group_reader import LoggedGroup
 FIRST_POSITION = 4
 """The first event of a binlog file begins at this offset."""
 
-FEED_FILE = "wolfscale.000001"
-"""The feed reports this binlog file for every group; replicas that use GTIDs only display the name."""
+BINLOG_SERVER_FILE = "wolfscale.000001"
+"""The binlog server reports this file for every group; replicas that use GTIDs only display the name."""
 
 HEARTBEAT_POSITION = 0xFFFFFFFF
-"""The feed's heartbeats report the highest position that fits into the event.
+"""The binlog server's heartbeats report the highest position that fits into the event.
 
 A position below what the replica has received stops the replica (errors 1623 and 1595).
 """
 
 FILE_BYTES = 1 << 30
-"""The feed rotates after this many bytes, so that a replica's position never exceeds a heartbeat's."""
+"""A new file begins after this many bytes, so that a replica's position never exceeds a heartbeat's."""
 
 _MAX_GAP_BYTES = 1 << 16
 """A gap is filled up to this size, which is far more than the events between two groups take."""
@@ -45,7 +45,7 @@ class Files(Protocol):
         """Return a heartbeat event, or empty bytes if none can be sent now."""
 
 
-class FeedFiles:
+class BinlogServerFiles:
     """The node's own server is sent fictitious binlog files, since it uses GTIDs and joined transactions."""
 
     def __init__(self, start: int = FIRST_POSITION) -> None:
@@ -61,7 +61,7 @@ class FeedFiles:
         """Return the Rotate event that begins a new file; all files have the same name."""
         del group, timestamp
         self._size, self._start = self._start, FIRST_POSITION
-        return [build_rotate(FEED_FILE, server_id=FEED_SERVER_ID, position=self._size)]
+        return [build_rotate(BINLOG_SERVER_FILE, server_id=BINLOG_SERVER_ID, position=self._size)]
 
     def advance(self, group: LoggedGroup, size: int) -> None:
         """Add the size of a group that was sent to the current file's size."""
@@ -70,7 +70,9 @@ class FeedFiles:
 
     def heartbeat(self) -> bytes:
         """Return a heartbeat event whose position has no effect on the replica."""
-        return build_heartbeat(FEED_FILE, server_id=FEED_SERVER_ID, end_position=HEARTBEAT_POSITION)
+        return build_heartbeat(
+            BINLOG_SERVER_FILE, server_id=BINLOG_SERVER_ID, end_position=HEARTBEAT_POSITION
+        )
 
 
 class PrimaryFiles:
@@ -118,7 +120,7 @@ class PrimaryFiles:
         """Return a heartbeat with the current position, which readers store; none if it exceeds 32 bits."""
         if self._position.offset >= HEADER_POSITIONS:
             return b""
-        return build_heartbeat(self._name, server_id=FEED_SERVER_ID, end_position=self._position.offset)
+        return build_heartbeat(self._name, server_id=BINLOG_SERVER_ID, end_position=self._position.offset)
 
     def fill_gap(self, group: LoggedGroup, first: EventHeader) -> bytes:
         """Return a filler event as long as the events that the log omits before a group, or empty bytes.
@@ -128,10 +130,10 @@ class PrimaryFiles:
         begin = first.end_position - first.length
         gap = begin - self._position.offset
         if self._position.offset == FIRST_POSITION:
-            gap -= len(build_format_description(group.format, server_id=FEED_SERVER_ID))
+            gap -= len(build_format_description(group.format, server_id=BINLOG_SERVER_ID))
         if not 0 < gap <= _MAX_GAP_BYTES:
             return b""
-        event = build_checkpoint(self._name, server_id=FEED_SERVER_ID, length=gap, end_position=begin)
+        event = build_checkpoint(self._name, server_id=BINLOG_SERVER_ID, length=gap, end_position=begin)
         return event if len(event) == gap else b""
 
     @property
@@ -142,7 +144,7 @@ class PrimaryFiles:
         checksum, self._has_begun = self._checksum or self._has_begun, True
         return build_rotate(
             self._name,
-            server_id=FEED_SERVER_ID,
+            server_id=BINLOG_SERVER_ID,
             position=self._position.offset,
             checksum=checksum,
             timestamp=timestamp,

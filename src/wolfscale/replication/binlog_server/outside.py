@@ -1,8 +1,8 @@
 """This module serves the committed log to replicas outside the cluster and to programs that read binlogs.
 
-Unlike the feed for the node's own MariaDB, it serves any number of readers, never waits until a group is
-applied, and retains no log entries for them. A reader that is away for longer than the log is kept has to
-copy the data again.
+Unlike the binlog server for the node's own MariaDB, it serves any number of readers, never waits until a
+group is applied, and retains no log entries for them. A reader that is away for longer than the log is kept
+has to copy the data again.
 
 Tools that apply nothing, such as mariadb-binlog and programs built on go-mysql, get the same response as from
 MariaDB. Their first event has no checksum, and they get heartbeats only on request, since mariadb-binlog
@@ -26,12 +26,12 @@ from wolfscale.mysql.binlog.selection import Slices, select_events
 from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.mysql.results import build_error
 from wolfscale.mysql.transport import PacketStream
-from wolfscale.replication.feed.dummy_events import with_dummy_events
-from wolfscale.replication.feed.dump import FeedDump, FeedStatistics, Gate
-from wolfscale.replication.feed.files import PrimaryFiles
-from wolfscale.replication.feed.outside_start import ADVICE, Start, find_outside_start, refusal
-from wolfscale.replication.feed.session import ReplicaGone
-from wolfscale.replication.feed.until import UntilCondition
+from wolfscale.replication.binlog_server.dummy_events import with_dummy_events
+from wolfscale.replication.binlog_server.dump import BinlogServerDump, BinlogServerStatistics, Gate
+from wolfscale.replication.binlog_server.files import PrimaryFiles
+from wolfscale.replication.binlog_server.outside_start import ADVICE, Start, find_outside_start, refusal
+from wolfscale.replication.binlog_server.session import ReplicaGone
+from wolfscale.replication.binlog_server.until import UntilCondition
 from wolfscale.replication.log.file_names import file_number
 from wolfscale.replication.log.group_reader import GroupReader, LoggedGroup
 from wolfscale.replication.log.interface import ReplicatedLog
@@ -96,7 +96,7 @@ class OutsideReplicas:
 
     def _dump(
         self, packets: PacketStream, reader: GroupReader, request: LogRequest, start: Start
-    ) -> FeedDump:
+    ) -> BinlogServerDump:
         is_tool = request.tool_file is not None
         name = (request.tool_file or b"").decode(errors="surrogateescape")
         files = PrimaryFiles(start.position, alias="" if file_number(name) else name, checksum=not is_tool)
@@ -118,12 +118,12 @@ class OutsideReplicas:
         async def wait_more() -> None:
             await self._log.changes.wait_until(lambda: reader.has_more)
 
-        return FeedDump(
+        return BinlogServerDump(
             packets,
             reader,
             position=start.gtids,
             gate=Gate(None, None),
-            statistics=FeedStatistics(),
+            statistics=BinlogServerStatistics(),
             wait_more=wait_more,
             on_served=lambda _gtid: None,
             may_serve=lambda _version: True,

@@ -18,10 +18,10 @@ from tests.support.replication.servers import (
     applied,
     capturing,
     contents_of,
-    feeding,
     follow,
     replica_arguments,
     run,
+    serving_binlog,
 )
 from wolfscale.mysql.binlog.commit_marker import LOGGED_MARKERS
 from wolfscale.mysql.binlog.events import GroupFlag
@@ -29,7 +29,7 @@ from wolfscale.mysql.binlog.format import BinlogFormat
 from wolfscale.mysql.binlog.gtid import Gtid
 from wolfscale.mysql.binlog.header import EventType, build_event, check_checksum, parse_header
 from wolfscale.mysql.errors import ServerError
-from wolfscale.replication.feed.joining import JOINED_BYTES, joined, without_marker
+from wolfscale.replication.binlog_server.joining import JOINED_BYTES, joined, without_marker
 from wolfscale.replication.log.group_reader import LoggedGroup
 from wolfscale.replication.mariadb.replica import demand
 
@@ -193,11 +193,11 @@ async def test_replica_has_the_same_data_after_fewer_transactions_unless_told_ot
         last = capture.acknowledged.sequence
         for joins, awaited in ((True, False), (False, False), (False, True)):
             with ScratchMariaDB(arguments=replica_arguments()) as replica:
-                async with feeding(log) as feed:
+                async with serving_binlog(log) as binlog_server:
                     if awaited:
-                        feed.applied_demand.renew()
-                    with nullcontext() if joins or awaited else feed.one_by_one():
-                        await follow(replica, feed)
+                        binlog_server.applied_demand.renew()
+                    with nullcontext() if joins or awaited else binlog_server.one_by_one():
+                        await follow(replica, binlog_server)
                         await applied(replica, last)
                 assert await contents_of(replica, "t") == await contents_of(primary, "t")
                 for query in UNSEEN_BY_CHECKSUMS:

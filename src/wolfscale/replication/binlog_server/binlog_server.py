@@ -1,4 +1,4 @@
-"""The feed is a binlog server: it presents the log as a primary that MariaDB's replica threads can follow.
+"""The binlog server presents the log as a primary that MariaDB's replica threads can follow.
 
 It listens on loopback and serves one replica, the node's own MariaDB. It sends only complete, committed
 groups, from the position that the replica requests. A new connection replaces the old one, which the replica
@@ -25,11 +25,16 @@ from wolfscale.mysql.commands import BinlogDump
 from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.mysql.transport import PacketStream
 from wolfscale.net.streams import NonblockingStream
-from wolfscale.replication.feed.batches import unread_pause_seconds
-from wolfscale.replication.feed.dump import FeedDump, FeedStatistics, Gate, NonTransactionalHook
-from wolfscale.replication.feed.joining import JOINED_BYTES, PARALLEL_JOINED_BYTES, without_marker
-from wolfscale.replication.feed.session import FeedSession, ReplicaGone
-from wolfscale.replication.feed.stray_zones import without_stray_zones
+from wolfscale.replication.binlog_server.batches import unread_pause_seconds
+from wolfscale.replication.binlog_server.dump import (
+    BinlogServerDump,
+    BinlogServerStatistics,
+    Gate,
+    NonTransactionalHook,
+)
+from wolfscale.replication.binlog_server.joining import JOINED_BYTES, PARALLEL_JOINED_BYTES, without_marker
+from wolfscale.replication.binlog_server.session import BinlogServerSession, ReplicaGone
+from wolfscale.replication.binlog_server.stray_zones import without_stray_zones
 from wolfscale.replication.log.fragments import MAX_SLICE_BYTES
 from wolfscale.replication.log.group_reader import GroupReader
 from wolfscale.replication.log.interface import ReplicatedLog
@@ -44,19 +49,19 @@ HOST = "127.0.0.1"
 MAX_COMMAND_BYTES = 1 << 20
 
 
-class Feed:
-    """A feed serves the log to one replica. One task runs `run`; the rest may be read from any task.
+class BinlogServer:
+    """A binlog server serves the log to one replica. One task runs `run`; the rest may be read from any task.
 
     Attributes:
         changes: notified when `address`, `connected` or `served` has changed.
-        demand: renewed by callers that wait for the replica; without demand, the feed sends groups a little
-            later and in larger batches.
+        demand: renewed by callers that wait for the replica; without demand, the binlog server sends groups a
+            little later and in larger batches.
         applied_demand: renewed by callers that wait until the replica has applied a certain group. No
             transactions are joined then, so that a later group does not delay that one.
         pace: times the batches; a read that waits hurries it.
         may_be_read: returns whether clients may read from the replica, for whom batches are kept small.
         gate: the gate that non-transactional groups pass.
-        statistics: the feed's counters.
+        statistics: the binlog server's counters.
     """
 
     def __init__(
@@ -70,7 +75,7 @@ class Feed:
         after_non_transactional: NonTransactionalHook | None = None,
         applies: Callable[[str], bool] = lambda _version: True,
     ) -> None:
-        """Set up the feed without listening yet.
+        """Set up the binlog server without listening yet.
 
         Args:
             log: the log to serve.
@@ -88,7 +93,7 @@ class Feed:
         self.applied_demand = Demand(self.demand)
         self.pace = Pace(log, self._pause_seconds)
         self.may_be_read: Callable[[], bool] = lambda: False
-        self.statistics = FeedStatistics()
+        self.statistics = BinlogServerStatistics()
         self.gate = Gate(before_non_transactional, after_non_transactional)
         self._applies = applies
         self._held = ""
@@ -107,12 +112,12 @@ class Feed:
 
     @property
     def address(self) -> tuple[str, int] | None:
-        """Return the host and port on which the feed listens, or None while `run` has not started."""
+        """Return the binlog server's host and port, or None while `run` has not started."""
         return self._address
 
     @property
     def connected(self) -> bool:
-        """Return whether the feed is serving a replica."""
+        """Return whether the binlog server is serving a replica."""
         return self._connected
 
     @property
@@ -135,16 +140,16 @@ class Feed:
             self._joins = True
 
     async def wait_listening(self) -> tuple[str, int]:
-        """Wait until the feed listens, and return its host and port."""
+        """Wait until the binlog server listens, and return its host and port."""
         await self.changes.wait_until(lambda: self._address is not None)
         assert self._address is not None
         return self._address
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
-        """Serve the replica until cancelled; report the task as started once the feed listens.
+        """Serve the replica until cancelled; report the task as started once the binlog server listens.
 
         Raises:
-            OSError: the feed cannot listen on the port.
+            OSError: the binlog server cannot listen on the port.
             InvariantError, FragmentDamaged: the log holds invalid entries.
             WolfScaleError: a hook raised an error.
         """
@@ -166,7 +171,7 @@ class Feed:
         # Trio's own stream would cost one iteration of the event loop for each send.
         stream = NonblockingStream(socket.socket(fileno=accepted.socket.detach()))
         self.statistics.connections += 1
-        session = FeedSession(
+        session = BinlogServerSession(
             PacketStream(stream, max_payload_bytes=MAX_COMMAND_BYTES),
             connection_id=self.statistics.connections,
             user=self._user,
@@ -181,7 +186,7 @@ class Feed:
             with trio.CancelScope(shield=True):
                 await trio.aclose_forcefully(stream)
 
-    async def _replace(self, session: FeedSession, request: BinlogDump) -> None:
+    async def _replace(self, session: BinlogServerSession, request: BinlogDump) -> None:
         """Cancel the previous connection's dump, and serve this connection instead."""
         scope = trio.CancelScope()
         earlier, self._scope = self._scope, scope
@@ -197,7 +202,7 @@ class Feed:
                     self._connected = False
                     self.changes.notify()
 
-    async def _serve(self, session: FeedSession, request: BinlogDump) -> None:
+    async def _serve(self, session: BinlogServerSession, request: BinlogDump) -> None:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(_watch, session.packets, nursery.cancel_scope)
             queries = session.queries
@@ -218,7 +223,7 @@ class Feed:
                 with self.demand.began.calling(self.pace.reconsider):
                     await self.pace.run(dump.send_at_once)
 
-            dump = FeedDump(
+            dump = BinlogServerDump(
                 session.packets,
                 reader,
                 position=position,
@@ -241,7 +246,7 @@ class Feed:
                 log.info("the log no longer has what the replica needs next", index=reader.next_index)
             nursery.cancel_scope.cancel()
 
-    async def _refuse(self, session: FeedSession, error: ServerError | BinlogError) -> None:
+    async def _refuse(self, session: BinlogServerSession, error: ServerError | BinlogError) -> None:
         self.statistics.refused += 1
         log.warning("a dump was refused", error=str(error))
         if not isinstance(error, ServerError):

@@ -1,4 +1,4 @@
-"""The feed waits for a durable mark before a non-transactional group, and for a checkpoint after it."""
+"""The binlog server awaits a durable mark before a non-transactional group, and a checkpoint after it."""
 
 from collections.abc import Awaitable, Callable
 from pathlib import Path
@@ -9,8 +9,8 @@ import trio
 from wolfscale import logs
 from wolfscale.mysql.binlog.gtid import Gtid
 from wolfscale.mysql.errors import ConnectionLost, ServerError
+from wolfscale.replication.binlog_server.session import ReplicaGone
 from wolfscale.replication.errors import WritebackLost
-from wolfscale.replication.feed.session import ReplicaGone
 from wolfscale.replication.mariadb.filesystem import describe_fault
 from wolfscale.tasks.changes import Changes
 
@@ -29,8 +29,8 @@ class Checkpointer(Protocol):
         """Return when the group is applied, and later ones may be sent."""
 
 
-class FeedBarriers:
-    """Feed barriers pass the feed's non-transactional groups to the checkpointer of the server's current
+class BinlogServerBarriers:
+    """These barriers pass non-transactional groups to the checkpointer of the server's current
     role.
     """
 
@@ -58,7 +58,7 @@ class FeedBarriers:
         self._changes.notify()
 
     async def before_non_transactional(self, gtid: Gtid, index: int) -> None:
-        """Make the mark durable before the feed serves a non-transactional group.
+        """Make the mark durable before the binlog server serves a non-transactional group.
 
         The group is not served while a full disk keeps the mark from being written.
 
@@ -72,12 +72,12 @@ class FeedBarriers:
             raise ReplicaGone(str(error)) from error
 
     async def after_non_transactional(self, gtid: Gtid, index: int) -> None:
-        """Wait until a non-transactional group that the feed has served is applied and checkpointed."""
+        """Wait until a non-transactional group that was served is applied and checkpointed."""
         try:
             await self._until_written(lambda checkpointer: checkpointer.after_non_transactional(gtid, index))
         except (ServerError, ConnectionLost, WritebackLost):
-            # The server is gone or about to go, and so is its connection to the feed; nothing more may be
-            # sent on it. The checkpointer's next round also detects any writes that the disk lost.
+            # The server is gone or about to go, and so is its connection to the binlog server; nothing more
+            # may be sent on it. The checkpointer's next round also detects any writes that the disk lost.
             await trio.sleep_forever()
 
     async def _until_written(self, write: Callable[[Checkpointer], Awaitable[None]]) -> None:

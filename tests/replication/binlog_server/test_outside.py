@@ -16,8 +16,8 @@ from wolfscale.mysql.binlog.errors import ChecksumMismatch
 from wolfscale.mysql.binlog.events import parse_rotate
 from wolfscale.mysql.binlog.header import EventType, check_checksum, parse_header
 from wolfscale.mysql.binlog.log_request import LogRequest
-from wolfscale.replication.feed import dump as feed_dump
-from wolfscale.replication.feed.outside import OutsideReplicas
+from wolfscale.replication.binlog_server import dump as binlog_server_dump
+from wolfscale.replication.binlog_server.outside import OutsideReplicas
 from wolfscale.replication.log.file_names import file_number
 
 
@@ -96,7 +96,7 @@ async def test_file_is_as_old_as_what_it_begins_with() -> None:
 
 
 async def test_mariadb_binlog_gets_no_heartbeat_while_it_waits(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(feed_dump, "HEARTBEAT_SECONDS", 0.001)
+    monkeypatch.setattr(binlog_server_dump, "HEARTBEAT_SECONDS", 0.001)
     log = MemoryLog()
     append_group(log, 1, 10)
     log.commit()

@@ -3,7 +3,7 @@
 import pytest
 
 from tests.mysql.binlog.binlog_samples import gtid_event, query_event, recorded_events
-from wolfscale.replication.feed.dummy_events import with_dummy_events
+from wolfscale.replication.binlog_server.dummy_events import with_dummy_events
 
 ENABLE = b"ALTER DEFINER=`role` EVENT `a`.`b` /* on the new leader */ ENABLE"
 

@@ -5,7 +5,7 @@ from hypothesis import strategies as st
 from wolfscale.mysql.constants import Capability
 from wolfscale.mysql.errors import ServerError
 from wolfscale.mysql.results import parse_text_row
-from wolfscale.replication.feed.session import ReplicaQueries
+from wolfscale.replication.binlog_server.session import ReplicaQueries
 
 CAPABILITIES = int(Capability.MYSQL | Capability.PROTOCOL_41)
 ASKED = [

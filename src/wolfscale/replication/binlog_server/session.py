@@ -1,4 +1,4 @@
-"""A feed session handles a replica's login and queries until the replica requests its binlog dump.
+"""A session handles a replica's login and queries until the replica requests its binlog dump.
 
 MariaDB 10.11 was seen to send these queries first (sql/slave.cc, get_master_version_and_clock):
 UNIX_TIMESTAMP(), the server id, the checksum and heartbeat handshakes, its GTID capability and domain, and
@@ -28,11 +28,11 @@ from wolfscale.mysql.handshake import (
 from wolfscale.mysql.results import Eof, Ok, build_eof, build_error, build_ok
 from wolfscale.mysql.transport import PacketStream
 
-FEED_SERVER_ID = 0x7FFFFFFF
-"""The feed uses this server id, which no MariaDB of the cluster ever has."""
+BINLOG_SERVER_ID = 0x7FFFFFFF
+"""The binlog server uses this server id, which no MariaDB of the cluster ever has."""
 
-FEED_VERSION = "10.6.0-MariaDB"
-"""The feed reports this version, the oldest that every replica of a cluster can follow."""
+BINLOG_SERVER_VERSION = "10.6.0-MariaDB"
+"""The binlog server reports this version, the oldest that every replica of a cluster can follow."""
 
 LOGIN_SECONDS = 30.0
 ACCESS_DENIED_ERRNO = Errno.ACCESS_DENIED_ERROR
@@ -134,11 +134,11 @@ def _strings(*texts: str) -> bytes:
 
 
 class ReplicaGone(WolfScaleError):
-    """The replica disconnected or broke the protocol. The feed closes the connection and keeps running."""
+    """The replica disconnected or broke the protocol. The binlog server closes only that connection."""
 
 
-class FeedSession:
-    """A feed session is one replica's connection to the feed. Only one task may use it.
+class BinlogServerSession:
+    """A session is one replica's connection to the binlog server. Only one task may use it.
 
     Attributes:
         packets: the connection; its next sequence number is correct for the start of the dump.
@@ -155,7 +155,7 @@ class FeedSession:
             double_hash: the double SHA1 of that user's password.
         """
         self.packets = packets
-        self.queries = ReplicaQueries(server_id=FEED_SERVER_ID, version=FEED_VERSION)
+        self.queries = ReplicaQueries(server_id=BINLOG_SERVER_ID, version=BINLOG_SERVER_VERSION)
         self._connection_id = connection_id
         self._user = user
         self._double_hash = double_hash
@@ -193,7 +193,7 @@ class FeedSession:
         packets = self.packets
         salt = new_salt()
         greeting = Greeting(
-            server_version=f"5.5.5-{FEED_VERSION}",
+            server_version=f"5.5.5-{BINLOG_SERVER_VERSION}",
             connection_id=self._connection_id,
             salt=salt,
             capabilities=int(_CAPABILITIES),

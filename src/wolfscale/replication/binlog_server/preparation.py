@@ -1,4 +1,4 @@
-"""The feed lets the node prepare the replica's tables for each non-transactional group."""
+"""The binlog server lets the node prepare the replica's tables for each non-transactional group."""
 
 from typing import Protocol
 
@@ -36,7 +36,7 @@ class Preparation(Protocol):
 
 
 class BegunAlters(Protocol):
-    """The replica may have begun an ALTER while it ran on the leader; the feed reports each COMMIT ALTER."""
+    """The replica may have begun an ALTER while it ran on the leader, so it is told of each COMMIT ALTER."""
 
     def end(self, start: int) -> bool:
         """Note that the ALTER with this START ALTER must not begin any more; return whether it ever has."""

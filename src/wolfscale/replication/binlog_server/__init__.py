@@ -1,0 +1,1 @@
+"""The node's binlog server serves the log to the local MariaDB and to outside readers."""
