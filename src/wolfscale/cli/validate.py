@@ -181,9 +181,7 @@ def _show_server(settings: Config) -> bool:
     _show(always)
     at_first = [obstacle for obstacle in obstacles if obstacle.of_its_data]
     if at_first:
-        typer.echo(
-            "\nif the cluster is to begin with this server's data and accounts, run these commands too:"
-        )
+        typer.echo("\non the cluster's first machine, whose data the cluster begins with, run these too:")
     _show(at_first)
     return not always
 
