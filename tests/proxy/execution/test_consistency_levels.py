@@ -288,6 +288,7 @@ async def test_explain_tells_where_a_statement_runs_and_why(servers: Pair) -> No
                 where, why, *_ = explain(connection, "SET GLOBAL server_id = 7")
                 assert where == "nowhere"
                 assert "server_id" in why
+                assert why.endswith("the present value gets OK")
                 rows(connection, "BEGIN")
                 assert "before the transaction's first write" in explain(connection, "SELECT * FROM t")[1]
                 assert "taken the snapshot" in explain(connection, COUNT)[1]

@@ -135,7 +135,10 @@ class ProxyResponses:
 
     def _target(self, statement: Statement) -> tuple[str, str]:
         if statement.refusal is not None:
-            return "nowhere", str(statement.refusal.error())
+            why = str(statement.refusal.error())
+            if statement.refusal.is_of_setting:
+                why += ". A SET that only assigns the present value gets OK"
+            return "nowhere", why
         chosen, view = self._context.route(statement), self._backends.views.whole()
         if chosen.target is Target.NOWHERE:
             return "nowhere", chosen.reason
