@@ -24,11 +24,11 @@ pytestmark = pytest.mark.cluster
 ALLOWED = (
     # These are parts of the start of a process.
     r".* wolfscale\.api\.app:build_app ",
-    r".* wolfscale\.app\.proxies\.client_tls:client_tls ",
+    r".* wolfscale\.proxy\.login\.tls_options:client_tls ",
     # The program's own code is loaded on first use, and it starts itself again as a child.
     r"(open|stat) .*\.pyc?$",
     r"\S+ importlib\.",
-    r".* wolfscale\.app\.watchdog\.children:watched_child ",
+    r".* wolfscale\.host\.watchdog\.children:watched_child ",
     # The kernel keeps the path of a listening socket in memory.
     r"access \S+:watch_process ",
     # Entries that are older than the cache are read from their segment.

@@ -45,7 +45,7 @@ def test_node_of_another_user_names_the_command_for_root(data: Path) -> None:
     os.chown(data / "shop", uid, uid)
     os.seteuid(uid)
     try:
-        with pytest.raises(DataDirectoryUnusable, match=rf"ibdata1 belongs .* `chown -R {uid}:"):
+        with pytest.raises(DataDirectoryUnusable, match=rf"ibdata1 does not belong .* `chown -R {uid}:"):
             claim_data(data, None)
     finally:
         os.seteuid(0)
