@@ -1,5 +1,5 @@
 """The composition root builds a node's or a proxy's parts, opens the one nursery, and starts and stops them.
 
-Code belongs here if it joins packages that must not import each other, or starts their processes. What needs
-only one package, and those below it, belongs in that package.
+Code belongs here only if it builds or connects parts, or starts their processes. A rule or a task belongs in
+the package of its subject.
 """
