@@ -36,7 +36,7 @@ def offered(line: str) -> list[str]:
     ("line", "words"),
     [
         ("wolfscale st", ["start", "status"]),
-        ("wolfscale re", ["remove", "restore", "restore-tables"]),
+        ("wolfscale re", ["reload", "remove", "restore", "restore-tables"]),
         ("wolfscale x", []),
         ("wolfscale start --b", ["--bootstrap"]),
         ("wolfscale start --log-format j", ["json"]),

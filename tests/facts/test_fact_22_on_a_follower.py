@@ -74,8 +74,8 @@ REFUSED = (
     "SET gtid_seq_no = 1",
     "SET server_id = 99",
     "SET GLOBAL server_id = 99",
-    "SET GLOBAL gtid_slave_pos = ''",
-    "SET GLOBAL read_only = 0",
+    "SET GLOBAL gtid_slave_pos = '0-99-1'",
+    "SET GLOBAL read_only = 1",
     "SET GLOBAL rpl_semi_sync_master_enabled = 0",
     "SET GLOBAL rpl_semi_sync_master_timeout = 1",
     "SET GLOBAL rpl_semi_sync_master_wait_no_slave = 0",
@@ -106,6 +106,12 @@ def test_fact_23_statement_that_cuts_a_server_loose_is_refused_for_every_account
         assert "WolfScale" in message, statement
     assert _identities(cluster) == before
     assert cluster.same_everywhere("SELECT * FROM demo.t23") == ()
+
+
+def test_fact_23_value_that_the_leader_has_does_not_make_a_follower_writable(cluster: FactCluster) -> None:
+    before = _identities(cluster)
+    rows(cluster.client(cluster.follower(), user="mighty"), "SET GLOBAL read_only = 0")
+    assert _identities(cluster) == before
 
 
 def _identities(cluster: FactCluster) -> list[tuple[Any, ...]]:

@@ -26,7 +26,7 @@ class Switched(FlowControl):
 
 
 async def test_held_commits_stay_out_of_the_log_and_survive_the_watchdog_and_a_reconnect() -> None:
-    flow_control = Switched(5.0, lambda: None, now=trio.current_time(), sequence=0)
+    flow_control = Switched(lambda: 5.0, lambda: None, now=trio.current_time(), sequence=0)
     async with fresh_node() as node:
         await node.boot()
         async with node.primary(TERM, flow_control) as primary, trio.open_nursery() as watching:
