@@ -4,13 +4,11 @@ import time
 from collections.abc import Iterator
 from functools import partial
 
-import trio
 import typer
 from rich.console import Console, Group
 
 from wolfscale.api.client import fetch_status
 from wolfscale.api.dashboard_models import History, Severity
-from wolfscale.api.errors import ApiError
 from wolfscale.api.findings import backups
 from wolfscale.api.findings.checks import CHECKS
 from wolfscale.api.findings.seen import Seen
@@ -23,7 +21,7 @@ from wolfscale.cli.common.endpoint import (
     AuthorityOption,
     EndpointOption,
     TokenFileOption,
-    no_response,
+    ask_for_change,
     target,
 )
 from wolfscale.cli.common.exits import CommandError, Exit
@@ -42,10 +40,7 @@ def command(
     Exits with 1 when there are no automatic backups, or they have an error.
     """
     url, credentials = target(endpoint, config, token_file, ca_file)
-    try:
-        status = trio.run(partial(fetch_status, url, access=credentials))
-    except ApiError as error:
-        raise no_response(error) from error
+    status = ask_for_change(partial(fetch_status, url, access=credentials))
     if status.backup is None:
         raise CommandError(
             "no member that is up takes automatic backups",
