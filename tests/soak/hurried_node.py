@@ -6,7 +6,6 @@ It imports nothing of the tests, so that it also runs an earlier release.
 from contextlib import suppress
 from importlib import import_module
 
-from wolfscale.app import member
 from wolfscale.cli import main
 
 BACKUP_SECONDS = 30.0
@@ -15,8 +14,12 @@ SLOWNESS_MEMORY_SECONDS = 10.0
 """One slow leader follows another within minutes here, and not because of its load."""
 
 if __name__ == "__main__":
-    # Releases keep these classes in different modules.
-    duty, retention = (import_module(each.__module__) for each in (member.BackupDuty, member.Retention))
+    try:
+        from wolfscale.coordination import retention
+        from wolfscale.duties import backups as duty
+    except ModuleNotFoundError:  # 0.5.0 keeps them elsewhere
+        from wolfscale.app.backups import duty
+        from wolfscale.app.node import retention
     schedule = duty.Schedule
     duty.Schedule = lambda **fields: schedule(**fields | {"every": BACKUP_SECONDS})
     retention.CHECK_SECONDS = RETENTION_SECONDS

@@ -1,0 +1,289 @@
+"""This module builds the parts of a node and connects them; `wolfscale.app.member` starts them."""
+
+import os
+from pathlib import Path
+
+from prometheus_client import CollectorRegistry
+
+from wolfscale import logs
+from wolfscale.api.models import ProxyStatus
+from wolfscale.api.server import ServerOptions
+from wolfscale.api.services import Services
+from wolfscale.api.serving.requests import RequestCounts
+from wolfscale.app.database_parts import DatabaseParts, tuning_of
+from wolfscale.app.drain import Drain
+from wolfscale.app.http_access import http_options
+from wolfscale.app.proxies.call_handlers import call_handlers
+from wolfscale.app.proxies.workers import Workers, bind_clients
+from wolfscale.config import Config
+from wolfscale.config.reloader import Reloader
+from wolfscale.config.sizes import Sizes
+from wolfscale.coordination.announcement import Announcement
+from wolfscale.coordination.cluster import NodeCluster
+from wolfscale.coordination.ids import NodeIds, NodePlace
+from wolfscale.coordination.leadership.removal import Removals
+from wolfscale.coordination.leadership.switch_over import SwitchOvers
+from wolfscale.coordination.partitions import Partitions
+from wolfscale.coordination.peer_streams import PeerStreams
+from wolfscale.coordination.settings_watch import build_settings_watch
+from wolfscale.coordination.sites.calls import SiteCalls
+from wolfscale.coordination.sites.takeover_watch import TakeoverWatch
+from wolfscale.coordination.verification import Verifications
+from wolfscale.duties.backups import BackupDuty
+from wolfscale.duties.imports import ImportDuty
+from wolfscale.gateway.api_account import api_account
+from wolfscale.gateway.gateway import Gateway
+from wolfscale.links.descriptor_passing import DescriptorPassing
+from wolfscale.links.peer_sessions import PeerSessions
+from wolfscale.node.node import Node
+from wolfscale.node.storage.raft_storage import RaftStorage
+from wolfscale.observation.metrics.registry import build_registry
+from wolfscale.observation.recorder import Recorder
+from wolfscale.observation.status.node_status import NodeStatusSource
+from wolfscale.proxy.cluster.acknowledged import Acknowledged
+from wolfscale.proxy.cluster.control_stream import Caller
+from wolfscale.proxy.cluster.shared_numbers import SharedNumbers, shared_memory
+from wolfscale.proxy.cluster.staleness import Staleness
+from wolfscale.proxy_service.account_lookup import AccountLookup
+from wolfscale.proxy_service.ddl_marker_calls import DdlMarkerCalls
+from wolfscale.proxy_service.error_calls import ErrorCalls
+from wolfscale.proxy_service.global_settings import GlobalSettingCalls
+from wolfscale.proxy_service.name_lookup import NameLookup
+from wolfscale.proxy_service.node_queries import NodeQueries
+from wolfscale.proxy_service.procedure_calls import ProcedureCalls
+from wolfscale.proxy_service.session_calls import SessionCalls
+from wolfscale.proxy_service.snapshots import long_snapshots
+from wolfscale.proxy_service.split.lock_calls import LockCalls
+from wolfscale.proxy_service.split.table_watch import TableWatch
+from wolfscale.proxy_service.statement_calls import StatementCalls
+from wolfscale.proxy_service.views import ViewPublisher
+from wolfscale.proxy_service.write_locks import WriteLockCalls
+from wolfscale.proxy_service.zone_calls import ZoneCalls
+from wolfscale.replication.mariadb.waits import Waits
+from wolfscale.replication.members.notice import MemberNotice, encode_notice
+from wolfscale.replication.members.past_writes import PastWrites
+from wolfscale.replication.members.steps import DatabaseState
+
+
+class MemberParts:
+    """The parts of a node exist for one run of it. A witness has no database parts and no workers."""
+
+    def __init__(
+        self,
+        reloader: Reloader,
+        sizes: Sizes,
+        node: Node,
+        storage: RaftStorage,
+        parts: DatabaseParts | None,
+        announcement: Announcement,
+        secret: bytes,
+        note: Path,
+    ) -> None:
+        config = reloader.current
+        self.reloader = reloader
+        self.sizes = sizes
+        self.announcement = announcement
+        self.side_tasks = announcement.side_tasks
+        self.note = note
+        self.storage = storage
+        self.node = node
+        self.database_parts = parts
+        self.waits = parts.database.waits if parts is not None else Waits()
+        self.http_options = http_options(config, secret) if config.api.enabled else ServerOptions()
+        self.ids = NodeIds(NodePlace(node), config.data_dir)
+        self.workers: Workers | None = None
+        self.partitions = Partitions(node, announcement)
+        self.recorder = Recorder(
+            node=node,
+            storage=storage,
+            lifecycle=parts.lifecycle if parts is not None else None,
+            proxy=self._proxy_status,
+            worker_ids=lambda: self.workers.process_ids() if self.workers is not None else [],
+            announcement=announcement,
+        )
+        memory = shared_memory(1 + sizes.workers) if sizes.workers else None
+        numbers = SharedNumbers(memory)
+        self.publisher = publisher = ViewPublisher(
+            node,
+            parts.database if parts else None,
+            parts.lifecycle if parts else None,
+            numbers,
+            config,
+            announcement,
+        )
+        self.settings_watch = build_settings_watch(
+            node, lambda: self.config, parts.lifecycle if parts else None, announcement, secret
+        )
+        self._status = NodeStatusSource(
+            node,
+            self.notice,
+            self._proxy_status,
+            self.partitions,
+            self.settings_watch,
+            lambda: publisher.leases.is_cut_off,
+        )
+        callers: set[Caller] = set()
+        self.drain = Drain(lambda: reloader.current.proxy.drain_seconds, callers)
+        self.locks = LockCalls(
+            node,
+            publisher,
+            announcement,
+            callers,
+            lambda: parts.lifecycle.marked_sessions.count if parts else 0,
+        )
+        ddl_markers = DdlMarkerCalls(node, parts.lifecycle if parts else None, self.locks)
+        errors = ErrorCalls(node, parts.lifecycle if parts else None)
+        self.switch_overs = SwitchOvers(
+            node, parts.lifecycle if parts else None, publisher.views, long_snapshots
+        )
+        self._removals = Removals(node, self.switch_overs)
+        self.sites = SiteCalls(config, node, storage, self.notice, announcement, self.switch_overs)
+        self.takeovers = TakeoverWatch(node, config.data_dir, config.cluster.peers, self.sites.report)
+        self._verifications = Verifications(node, parts.lifecycle if parts else None)
+        server = (parts.database, parts.lifecycle) if parts else None
+        self.zones = ZoneCalls(node, publisher.views.progress, server)
+        self.write_locks = WriteLockCalls(
+            node, publisher.views.progress, callers, announcement, self.publish_notice, self.zones
+        )
+        self.backups = BackupDuty(config, secret, node, announcement, server)
+        self.imports: ImportDuty | None = None
+        self._statements = StatementCalls(node, callers)
+        self.api_account = api_account(secret)
+        logs.hide(self.api_account.password)
+        self.staleness = Staleness(config.proxy.max_staleness_seconds if parts is not None else 0)
+        self.gateway = Gateway(
+            node=node,
+            views=publisher.views,
+            acknowledged=Acknowledged(numbers),
+            ddl_markers=ddl_markers,
+            errors=errors,
+            zones=self.zones,
+            account=self.api_account,
+            default_database=config.database.database,
+            node_account=config.database.user,
+            write_wait_seconds=config.proxy.write_wait_ms / 1000,
+            read_wait_seconds=config.proxy.read_wait_ms / 1000,
+            staleness=self.staleness,
+        )
+        if parts is not None:
+            self.imports = ImportDuty(config, secret, node, announcement, parts.database, parts.lifecycle)
+            parts.lifecycle.before_writable = self.imports.read
+            accounts = AccountLookup(node, parts.database, parts.lifecycle.is_in_doubt)
+            procedures = ProcedureCalls(node, parts.lifecycle, parts.database)
+            if memory is not None:
+                tables = TableWatch(
+                    node.log,
+                    node.reads.log,
+                    publisher.leases.has_readers,
+                    parts.database.query,
+                    publisher.views,
+                    numbers,
+                )
+                handlers = call_handlers(
+                    views=publisher.views,
+                    accounts=accounts,
+                    ddl_markers=ddl_markers,
+                    procedures=procedures,
+                    zones=self.zones,
+                    errors=errors,
+                    settings=GlobalSettingCalls(node, parts.lifecycle),
+                    sessions=SessionCalls(node, parts.lifecycle, parts.database.sessions, callers),
+                    statements=self._statements,
+                    tables=tables,
+                    names=NameLookup(parts.database.query, publisher.rebindings, publisher.views),
+                    locks=self.locks,
+                    write_locks=self.write_locks,
+                    ids=self.ids,
+                    queries=NodeQueries(self._status.status, self.gateway.confirmed_sequence),
+                    past_writes=PastWrites(
+                        NodeCluster(node),
+                        lambda: node.leader.id if node.leader else None,
+                        lambda: reloader.current.proxy.write_wait_ms / 1000,
+                    ),
+                )
+                self.workers = Workers(
+                    config=config,
+                    count=sizes.workers,
+                    secret=secret,
+                    listener=bind_clients(config.proxy.bind_address),
+                    publisher=publisher,
+                    numbers_descriptor=memory,
+                    handlers=handlers,
+                    callers=callers,
+                    tables=tables,
+                    descriptor_passing=DescriptorPassing(node, sizes.workers),
+                )
+                self.takeovers.handle_stream("watch", self.workers.watch)
+            PeerStreams(
+                node,
+                parts.database,
+                parts.lifecycle,
+                lambda: tuning_of(reloader.current).clone_bytes_per_second,
+            ).register()
+            PeerSessions(node.loop, publisher.views).register(self.takeovers.handle_stream)
+
+    @property
+    def config(self) -> Config:
+        """Return the configuration as the last reload left it."""
+        return self.reloader.current
+
+    async def configure(self, config: Config) -> None:
+        """Give a reloaded configuration to the parts that keep its values."""
+        self.announcement.configure(config)
+        self.backups.configure(config)
+        self.gateway.write_wait_seconds = self.publisher.isolation.seconds = config.proxy.write_wait_ms / 1000
+        self.gateway.read_wait_seconds = config.proxy.read_wait_ms / 1000
+        if self.database_parts is not None:
+            self.staleness.set_limit(config.proxy.max_staleness_seconds)
+        if self.workers is not None:
+            await self.workers.configure(config)
+
+    def http_services(self) -> Services:
+        """Build what the routes of the HTTP API call."""
+        requests = RequestCounts()
+        return Services(
+            status=self._status,
+            ids=self.ids,
+            history=self.recorder,
+            metrics=self._metrics(requests),
+            requests=requests,
+            sql=self.gateway,
+            leader=self.switch_overs,
+            leader_changes=self.node.leader_history.changes,
+            members=self._removals,
+            verifier=self._verifications,
+            statements=self._statements,
+            side_tasks=self.side_tasks,
+            refusal=self.takeovers.refusal,
+        )
+
+    def publish_notice(self) -> None:
+        """Send the node's present notice to the other members."""
+        self.node.publish(encode_notice(self.notice()))
+
+    def notice(self) -> MemberNotice:
+        """Return what the node tells the other members about itself."""
+        if self.database_parts is None:
+            return self.announcement.complete(MemberNotice(state=DatabaseState.NONE, reason=self.waits.text))
+        return self.announcement.complete(self.database_parts.lifecycle.notice())
+
+    def process_ids(self) -> list[int]:
+        """Return the process ids of the node, its MariaDB and its proxy workers."""
+        workers = self.workers.process_ids() if self.workers is not None else []
+        server = self.database_parts.database.process_id if self.database_parts is not None else None
+        return [id for id in (os.getpid(), server, *workers) if id]
+
+    def _metrics(self, requests: RequestCounts) -> CollectorRegistry:
+        parts = self.database_parts
+        return build_registry(
+            node=self.node,
+            storage=self.storage,
+            database=(parts.lifecycle, parts.binlog_server) if parts is not None else None,
+            notice=self.notice,
+            status=self._status,
+            requests=requests,
+            ids_given=lambda: self.ids.given,
+        )
+
+    def _proxy_status(self) -> ProxyStatus | None:
+        return self.workers.status() if self.workers is not None else None

@@ -1,0 +1,83 @@
+"""This module lists a node's side tasks, which are the tasks whose failure does not end the node."""
+
+from functools import partial
+
+import trio
+
+from wolfscale.app.database_parts import DatabaseParts
+from wolfscale.app.member_parts import MemberParts
+from wolfscale.app.node.database_access import keep_database_access
+from wolfscale.coordination.bootstrap import keep_note
+from wolfscale.coordination.cluster import NodeCluster
+from wolfscale.coordination.leadership.preferred_leader import keep_preferred_leader
+from wolfscale.coordination.leadership.slow_member import SlowMember
+from wolfscale.coordination.retention import Retention
+from wolfscale.duties.helper_columns import HelperColumns
+from wolfscale.duties.stored_programs import watch_programs
+from wolfscale.gateway.api_account import keep_account
+from wolfscale.observation.delays import DelayMeter
+from wolfscale.replication.lifecycle.witness import run_witness
+from wolfscale.replication.mariadb.server.error_log import keep_error_log_short
+
+
+def start_side_tasks(nursery: trio.Nursery, member: MemberParts) -> None:
+    """Start the side tasks that need no running MariaDB."""
+    node, start = member.node, partial(member.side_tasks.start, nursery)
+    start("log of long waits", member.waits.watch)
+    start("history of leaders", node.leader_history.run)
+    start("lease on ids", member.ids.run)
+    start("search for partitions", member.partitions.run, after_failure=member.partitions.forget)
+    start("comparison of settings", member.settings_watch.run, after_failure=member.settings_watch.forget)
+    meter = DelayMeter(
+        member.storage.statistics.fsync_seconds, member.process_ids, member.sizes.resources.cores
+    )
+    slow_member = SlowMember(
+        node,
+        meter.measure,
+        member.announcement,
+        member.switch_overs,
+        is_enabled=lambda: member.config.cluster.avoid_slow_members,
+    )
+    start("comparison of delays", slow_member.run)
+    start("automatic backups", member.backups.run, after_failure=member.backups.resign)
+    start("note against a second bootstrap", partial(keep_note, node, member.note))
+    need = member.database_parts.lifecycle.log_need if member.database_parts is not None else None
+    retention = Retention(
+        node, member.storage, lambda: member.config.wal, member.announcement, member.notice, need
+    )
+    start("purge of the log", retention.run)
+    if member.config.api.enabled:
+        # Without recent polls, all data counts as stale.
+        start("staleness of HTTP reads", partial(member.staleness.run, member.gateway.confirmed_sequence))
+    if member.database_parts is None:
+        start(
+            "witness's status", partial(run_witness, NodeCluster(node), member.waits, member.publish_notice)
+        )
+
+
+def start_database_side_tasks(nursery: trio.Nursery, member: MemberParts, parts: DatabaseParts) -> None:
+    """Start the side tasks of a node that has a MariaDB."""
+    config, database, lifecycle = member.config, parts.database, parts.lifecycle
+    start = partial(member.side_tasks.start, nursery)
+    start(
+        "access file for tools",
+        partial(keep_database_access, config.data_dir, database, lifecycle.changes),
+    )
+    start("room for a clone", partial(member.announcement.watch_clone_room, database.data_directory))
+    start(
+        "preferred leader",
+        partial(
+            keep_preferred_leader,
+            member.node,
+            lifecycle,
+            member.switch_overs,
+            priority=lambda: member.config.node.priority,
+        ),
+    )
+    start("removal of helper columns", HelperColumns(database, lifecycle, member.gateway).run)
+    start("rotation of the error log", partial(keep_error_log_short, database))
+    start("account for HTTP", partial(keep_account, database, lifecycle, member.api_account))
+    start(
+        "scan of stored programs",
+        partial(watch_programs, database, lifecycle, member.zones, config.database.user),
+    )
