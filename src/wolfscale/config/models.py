@@ -106,7 +106,7 @@ def _network(text: str) -> str:
 
 def _user_name(text: str) -> str:
     if not text or _ACCOUNT.search(text):
-        raise ValueError("is no user name: write the name alone, without a host, quotes or wildcards")
+        raise ValueError("is not a user name: write the name alone, without a host, quotes or wildcards")
     return text
 
 
