@@ -8,7 +8,7 @@ from wolfscale.cli.common.endpoint import (
     AuthorityOption,
     EndpointOption,
     TokenFileOption,
-    ask_for_change,
+    run_request,
     target,
 )
 from wolfscale.cli.common.transfer import printable
@@ -26,6 +26,6 @@ def command(
     with `wolfscale verify --repair --from MEMBER`.
     """
     client = VerifyClient(*target(endpoint, config, token_file, ca_file, right="admin"))
-    accepted = ask_for_change(client.accept_skipped)
+    accepted = run_request(client.accept_skipped)
     for line in [f"accepted: {each}" for each in accepted] or ["there is nothing to accept"]:
         typer.echo(printable(line))

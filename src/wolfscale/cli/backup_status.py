@@ -9,8 +9,7 @@ from rich.console import Console, Group
 
 from wolfscale.api.client import fetch_status
 from wolfscale.api.dashboard_models import History, Severity
-from wolfscale.api.findings import backups
-from wolfscale.api.findings.checks import CHECKS
+from wolfscale.api.findings.checks import BACKUP_CHECKS
 from wolfscale.api.findings.seen import Seen
 from wolfscale.api.findings.wording import duration
 from wolfscale.api.health import cluster_summary
@@ -21,7 +20,7 @@ from wolfscale.cli.common.endpoint import (
     AuthorityOption,
     EndpointOption,
     TokenFileOption,
-    ask_for_change,
+    run_request,
     target,
 )
 from wolfscale.cli.common.exits import CommandError, Exit
@@ -40,7 +39,7 @@ def command(
     Exits with 1 when there are no automatic backups, or they have an error.
     """
     url, credentials = target(endpoint, config, token_file, ca_file)
-    status = ask_for_change(partial(fetch_status, url, access=credentials))
+    status = run_request(partial(fetch_status, url, access=credentials))
     if status.backup is None:
         raise CommandError(
             "no member that is up takes automatic backups",
@@ -48,7 +47,7 @@ def command(
         )
     now = time.time()
     seen = Seen(status=status, cluster=cluster_summary(status), history=History(end_time=now), events=())
-    found = tuple(each for check in CHECKS if check.__module__ == backups.__name__ for each in check(seen))
+    found = tuple(each for check in BACKUP_CHECKS for each in check(seen))
     lines = list(backup_lines(status.backup))
     if status.backup.backup_at is not None:
         lines.insert(0, f"the newest backup ended at {shown_time(status.backup.backup_at)}")

@@ -15,7 +15,7 @@ from wolfscale.cli.common.endpoint import (
     AuthorityOption,
     EndpointOption,
     TokenFileOption,
-    ask_for_change,
+    run_request,
     target,
 )
 from wolfscale.cli.common.paragraphs import Paragraph
@@ -34,7 +34,7 @@ def command(
     of that leader, whose own record is missing.
     """
     url, access = target(endpoint, config, token_file, ca_file)
-    found = ask_for_change(partial(fetch_leader_changes, url, access=access))
+    found = run_request(partial(fetch_leader_changes, url, access=access))
     if as_json:
         typer.echo(found.model_dump_json(indent=2))
     elif found.changes:

@@ -15,7 +15,7 @@ from wolfscale.cli.common.endpoint import (
     AuthorityOption,
     EndpointOption,
     TokenFileOption,
-    ask_for_change,
+    run_request,
     target,
 )
 
@@ -51,7 +51,7 @@ def node_status(url: str, credentials: Access) -> NodeStatus:
     Raises:
         CommandError: the node does not respond.
     """
-    return ask_for_change(partial(fetch_status, url, access=credentials))
+    return run_request(partial(fetch_status, url, access=credentials))
 
 
 def confirm_if_up(status: NodeStatus, wanted: str) -> None:
@@ -79,7 +79,7 @@ def ask_removal(url: str, member: str, credentials: Access) -> MemberRemoved:
     async def ask() -> MemberRemoved:
         return await remove_member(url, member, access=credentials, timeout_seconds=TIMEOUT_SECONDS)
 
-    return ask_for_change(ask)
+    return run_request(ask)
 
 
 def report(done: MemberRemoved) -> None:

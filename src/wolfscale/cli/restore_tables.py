@@ -28,7 +28,7 @@ from wolfscale.cli.common.endpoint import (
     AuthorityOption,
     EndpointOption,
     TokenFileOption,
-    ask_for_change,
+    run_request,
     target,
 )
 from wolfscale.cli.common.exits import CommandError, Exit
@@ -110,7 +110,7 @@ def command(
     url, access = target(endpoint, config, token_file, ca_file)
     fetch = partial(fetch_status, url, access=access)
     logs.configure(level=logging.WARNING)
-    status = ask_for_change(fetch)
+    status = run_request(fetch)
     request = trio.run(checked_request, settings, wanted, new.schema)
     size = sum(filter(None, request.sizes.values()))
     member_guard.require_room(status, size)

@@ -12,7 +12,7 @@ from wolfscale.cli.common.endpoint import (
     AuthorityOption,
     EndpointOption,
     TokenFileOption,
-    ask_for_change,
+    run_request,
     target,
 )
 
@@ -73,4 +73,4 @@ def _ask(url: str, to: str | None, credentials: Access, *, wait: bool) -> Switch
                     typer.echo(f"waiting: {told}", err=True)
             await trio.sleep(RETRY_SECONDS)
 
-    return ask_for_change(ask)
+    return run_request(ask)

@@ -16,7 +16,7 @@ from wolfscale.cli.common.endpoint import (
     AuthorityOption,
     EndpointOption,
     TokenFileOption,
-    ask_for_change,
+    run_request,
     target,
 )
 from wolfscale.cli.common.exits import CommandError, Exit
@@ -66,7 +66,7 @@ def command(
             return report
         return await _repair(client, report, source, percent, say)
 
-    report = ask_for_change(run)
+    report = run_request(run)
     if as_json:
         typer.echo(report.model_dump_json(indent=2))
     else:

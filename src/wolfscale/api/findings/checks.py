@@ -18,6 +18,17 @@ from wolfscale.api.health import cluster_summary
 from wolfscale.api.models import NodeStatus
 from wolfscale.reports.statements import Author
 
+_LESSER_BACKUP_CHECKS = (
+    backups.failing_uploads,
+    backups.mixed_targets,
+    backups.gaps,
+    backups.suspect_times,
+    backups.failed_drill,
+    backups.undeleted,
+)
+BACKUP_CHECKS = (backups.unrestorable, *_LESSER_BACKUP_CHECKS)
+"""These checks concern the automatic backups."""
+
 CHECKS: tuple[Callable[[Seen], Iterator[Finding]], ...] = (
     cluster.replaced,
     cluster.joining,
@@ -50,12 +61,7 @@ CHECKS: tuple[Callable[[Seen], Iterator[Finding]], ...] = (
     machines.unsynced_logs,
     machines.unsynced_renames,
     machines.failed_tasks,
-    backups.failing_uploads,
-    backups.mixed_targets,
-    backups.gaps,
-    backups.suspect_times,
-    backups.failed_drill,
-    backups.undeleted,
+    *_LESSER_BACKUP_CHECKS,
     machines.expiring_certificates,
     machines.mixed_versions,
     machines.older_servers,

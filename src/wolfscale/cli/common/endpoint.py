@@ -193,11 +193,11 @@ _TOKENS: Final = (
 )
 
 
-def ask_for_change(ask: Callable[[], Awaitable[_Response]]) -> _Response:
-    """Run an HTTP request that changes the cluster, and return its result.
+def run_request(ask: Callable[[], Awaitable[_Response]]) -> _Response:
+    """Run an HTTP request to a node, and return its result.
 
     Raises:
-        CommandError: the change failed, its outcome is unknown, or no node responded.
+        CommandError: no node responded, or a change of the cluster failed or has an unknown outcome.
     """
     try:
         return trio.run(ask)
