@@ -7,6 +7,7 @@ add up to that of the whole, and the median of ratios is not the ratio of median
 from collections.abc import Sequence
 from dataclasses import dataclass
 from enum import StrEnum
+from math import fsum
 from statistics import fmean
 from typing import TypedDict
 
@@ -60,7 +61,8 @@ def by_part(turns: Sequence[Turn]) -> dict[str, float]:
 
 def totals(turns: Sequence[Turn], without: str = "") -> list[float]:
     """Return the microseconds that a transaction costs a machine in each round, less one part's if named."""
-    return [sum(cost for part, cost in turn["parts"].items() if part != without) for turn in turns]
+    # The last digit of `sum` depends on the version of Python, and would change the pages' rounding.
+    return [fsum(cost for part, cost in turn["parts"].items() if part != without) for turn in turns]
 
 
 def with_share(machine: Machine, share: float, without: str = "") -> list[float]:
