@@ -26,6 +26,7 @@ _WRONG = {
 _LOGGED_WITHIN_SECONDS = 2.0
 _EMPTY = 'data must be cloned reason="no data'
 _CLONED = "replication.cloning: cloned "
+_REPAIRED = re.compile(r": repaired .*?\bseconds=(?P<seconds>[\d.]+)")
 _NO_ROOM = re.compile(rf'{side_tasks.FAILED} .* error="OSError: \[Errno 28\]')
 _REPLAY_BEGINS = "nobody's data is beyond doubt: replaying here"
 _REPLAY_ENDS = re.compile(r"the cluster goes on with this member's data|: (started|cloned|repaired) ")
@@ -65,8 +66,11 @@ def recoveries(lines: Iterable[Event], node: int, faults: Injections) -> Iterato
         if "data must be cloned" in line.text:
             is_outrun = "too far behind" in line.text and faults.during(then, Harm.LOG_FILLED)
             yield bool(is_outrun or faults.on_data_of(node, then)), "a clone", line
-        elif ": repaired " in line.text:
-            yield bool(faults.on_data_of(node, then)), "a repair", line
+        elif repaired := _REPAIRED.search(line.text):
+            # The line is written at the end, when the faults of other members may be long over.
+            began = line.at - float(repaired["seconds"])
+            start = Period(began=began - _LOGGED_WITHIN_SECONDS, ended=began)
+            yield bool(faults.on_data_of(node, start)), "a repair", line
         elif _NO_ROOM.search(line.text):
             yield bool(faults.on(node, then, Harm.FULL)), "a side task that met a full disk", line
         elif _REPLAY_BEGINS in line.text:

@@ -87,13 +87,20 @@ def test_failover_of_a_minute_is_a_finding_unless_the_machine_stood_still(limits
 def test_recovery_needs_a_fault_whatever_reason_the_log_gives(nodes, explained):
     texts = [
         'this MariaDB\'s data must be cloned reason="too far behind"',
-        "replication.repair: repaired compared=1",
+        "replication.repair: repaired compared=1 seconds=0.5",
         "nobody's data is beyond doubt: replaying here",
     ]
     faults = faults_of(*((Harm.ENDED, node) for node in nodes))
     found = list(node_logs.recoveries([Event(25, "", text) for text in texts], FOLLOWER, faults))
     assert len(found) == len(texts)
     assert [what for has_cause, what, _ in found if has_cause] == explained
+
+
+@pytest.mark.parametrize(("began", "is_explained"), [(5, False), (25, True), (40, False)])
+def test_repair_of_a_leader_that_lost_its_majority_is_judged_by_its_start(began, is_explained):
+    line = Event(200, "", f"replication.repair: repaired compared=1 seconds={200 - began}")
+    faults = faults_of((Harm.ENDED, FOLLOWER), (Harm.ENDED, OTHER))
+    assert list(node_logs.recoveries([line], LEADER, faults)) == [(is_explained, "a repair", line)]
 
 
 @pytest.mark.parametrize(
