@@ -8,8 +8,10 @@ import trio
 
 from wolfscale.errors import WolfScaleError
 from wolfscale.mysql.errors import ConnectionLost
+from wolfscale.node.errors import RpcFailed
 from wolfscale.node.node import Node
 from wolfscale.node.peers.leader_calls import AtTermEnd
+from wolfscale.node.peers.rpc import UNKNOWN_CALL
 from wolfscale.replication.errors import DatabaseUnavailable
 from wolfscale.replication.mariadb.database import Database
 
@@ -64,9 +66,14 @@ class AccountLookup:
             with suppress(ConnectionLost, DatabaseUnavailable):
                 return await self._read(user)
         call = msgspec.msgpack.encode(AccountsCall(user=user))
-        response = await self._node.call(
-            None, LEADERS, call, timeout=LOOK_UP_SECONDS, at_term_end=AtTermEnd.REPEAT
-        )
+        try:
+            response = await self._node.call(
+                None, LEADERS, call, timeout=LOOK_UP_SECONDS, at_term_end=AtTermEnd.REPEAT
+            )
+        except RpcFailed as error:
+            if on_leader and error.kind == UNKNOWN_CALL:  # a leader of 0.1.0 lacks the call
+                return await self._read(user)
+            raise
         return msgspec.msgpack.decode(response, type=list[dict[str, str]])
 
     async def _read(self, user: str) -> list[dict[str, str]]:
