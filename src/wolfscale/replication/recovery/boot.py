@@ -40,7 +40,6 @@ from wolfscale.replication.mariadb.database import Database
 from wolfscale.replication.mariadb.filesystem import sync_file_system
 from wolfscale.replication.mariadb.par_files import restore_par_files
 from wolfscale.replication.mariadb.schema import INSTALLED_SCHEMAS, SCHEMA
-from wolfscale.replication.mariadb.server.running_servers import remove_orphans
 from wolfscale.replication.mariadb.settings import RESERVED_SERVER_ID, Boot
 from wolfscale.replication.recovery.alter_leftovers import drop_alter_leftovers
 from wolfscale.replication.recovery.clone_files import CLONE_DIRECTORY, discard, empty, move_in
@@ -57,6 +56,7 @@ from wolfscale.replication.recovery.node_record import (
     TailEvidence,
 )
 from wolfscale.replication.recovery.old_binlog import scan_tail
+from wolfscale.replication.recovery.orphans import remove_orphans
 from wolfscale.replication.recovery.scope import Traces, find_traces
 from wolfscale.replication.recovery.unfinished_ddl import finish_ddl
 
@@ -154,7 +154,7 @@ async def _recover_unclean(database: Database, store: RecordStore, number: int) 
     if last is not None and store.current.last_binlog is None:
         await store.update(last_binlog=last)
     await _boot_again(database, number)
-    await remove_orphans(database)
+    await remove_orphans(database, store.current.tail.interrupted)
     if (boot_group := await database.binlog_position()) is not None:
         if not _was_upgrading(store.current):
             await _add_evidence(store, boot_group=str(boot_group))

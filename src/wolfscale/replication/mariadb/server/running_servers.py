@@ -1,11 +1,7 @@
-"""This module finds the MariaDB servers on this machine, and removes empty tablespaces left by a power cut.
+"""This module finds the MariaDB servers on this machine.
 
 Servers are found through /proc, without a login. Details that only the same user may read (proc(5)) are
 missing if the node is neither root nor the server's user.
-
-A table that was being created or dropped when the power failed may leave a file of zeros that InnoDB's
-dictionary does not know. InnoDB ignores the file, but mariadb-backup refuses to back up such a server for as
-long as the file exists.
 """
 
 import os
@@ -15,22 +11,11 @@ from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
-import trio
-
-from wolfscale import logs
-from wolfscale.replication.mariadb.database import Database
-
 _NAMES = frozenset({"mariadbd", "mysqld"})
 _LISTENS_UNIX, _LISTENS_TCP = "00010000", "0A"
 """/proc/net marks listening unix and TCP sockets with these values (`__SO_ACCEPTCON`, `TCP_LISTEN`)."""
 _UNIT = re.compile(r"^(?:0:|\d+:name=systemd):.*/([^/\n]+)\.service(?:/[^\n]*)?$", re.MULTILINE)
 _WHICH_FILES = ("--defaults-", "--no-defaults")
-log = logs.logger("wolfscale.replication.orphans")
-
-HEADER_BYTES = 4096
-"""InnoDB's smallest page has this size; a tablespace's first page has its id, size and checksum within it."""
-
-_KNOWN_TABLES = "SELECT name FROM information_schema.innodb_sys_tables"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -127,36 +112,3 @@ def _tcp_listeners(process: Path, inodes: set[str]) -> Iterator[int]:
             fields = line.split()
             if fields[3] == _LISTENS_TCP and fields[9] in inodes:
                 yield int(fields[1].rpartition(":")[2], 16)
-
-
-async def remove_orphans(database: Database) -> None:
-    """Delete the empty tablespace files that the running server's InnoDB dictionary does not know.
-
-    Raises:
-        ServerError, ConnectionLost: the server returned an error or is gone.
-        OSError: a file cannot be read or deleted.
-    """
-    directory = database.data_directory
-    blank = await trio.to_thread.run_sync(blank_tablespaces, directory)
-    if not blank:
-        return
-    known = {row[0] for row in (await database.query(_KNOWN_TABLES)).rows}
-    for path in blank:
-        # InnoDB's table names use the same encoding as the file names.
-        if f"{path.parent.name}/{path.stem}" not in known:
-            log.warning("removing what a power cut left of a table", path=path)
-            await trio.Path(path).unlink(missing_ok=True)
-
-
-def blank_tablespaces(directory: Path) -> list[Path]:
-    """Return the .ibd files whose first page was never written. Blocks, and reads a page of each file.
-
-    Raises:
-        OSError: a file cannot be read.
-    """
-    found = []
-    for path in directory.glob("*/*.ibd"):
-        with path.open("rb") as file:
-            if not any(file.read(HEADER_BYTES)):
-                found.append(path)
-    return found
