@@ -25,6 +25,10 @@ CASES = {
     "index": (SEARCHED, "DROP INDEX words ON `t-1`"),
     "drop of a searched table": (SEARCHED, "DROP TABLE `t-1`"),
     "partition": (PARTITIONED, "ALTER TABLE `t-1` DROP PARTITION a"),
+    "reorganize": (
+        PARTITIONED,
+        "ALTER TABLE `t-1` REORGANIZE PARTITION a, b INTO (PARTITION c VALUES LESS THAN (10))",
+    ),
     "drop of a partitioned table": (PARTITIONED, "DROP TABLE `t-1`"),
 }
 BACKLOG = (
@@ -108,7 +112,7 @@ async def test_fact_16_kill_before_innodb_deletes_a_file_leaves_none(case):
             await session.query(statement)
             unlinks = [each for each in dict.fromkeys(trace.calls()) if str(each).startswith("unlink")]
         assert unlinks
-        for number, call in enumerate(unlinks[:3]):
+        for number, call in enumerate(unlinks[:3] if definition is SEARCHED else unlinks):
             snapshot = await node.database.connect()
             await snapshot.query("START TRANSACTION WITH CONSISTENT SNAPSHOT")
             session = await prepare(f"d{number}", *BACKLOG)

@@ -87,7 +87,13 @@ def _statement(chain: Chain) -> InterruptedDdl:
         return InterruptedDdl(tables=(TableName(names.from_schema, names.from_name), *new), draft=draft)
     tables = {TableName(each.names.schema, each.names.name) for each in chain.actions}
     tables |= {TableName(each.names.from_schema, each.names.from_name) for each in chain.actions}
-    return InterruptedDdl(tables=tuple(sorted(each for each in tables if each.is_valid)), xid=chain.xid)
+    paths = (each.names.name for each in chain.actions if not each.names.schema)
+    stems = {path.removeprefix("./").partition("#P#")[0] for path in paths if "#P#" in path}
+    return InterruptedDdl(
+        tables=tuple(sorted(each for each in tables if each.is_valid)),
+        xid=chain.xid,
+        stems=tuple(sorted(stems)),
+    )
 
 
 def _is_undecided(alter: Action) -> bool:

@@ -120,12 +120,14 @@ class InterruptedDdl(msgspec.Struct, frozen=True, kw_only=True):
         xid: the statement's number in the binlog; 0 if it has none, or is an ALTER that the boot finishes.
         draft: the path of an ALTER's new .frm file, if only InnoDB's dictionary shows whether that is valid.
         may_drop: true if a DROP TABLE that the boot does not finish may have begun on these tables.
+        stems: the paths, without a suffix, of the tables of which the log names only partitions' files.
     """
 
     tables: tuple[TableName, ...]
     xid: int = 0
     draft: str = ""
     may_drop: bool = False
+    stems: tuple[str, ...] = ()
 
 
 class Resumption(msgspec.Struct, frozen=True, kw_only=True):

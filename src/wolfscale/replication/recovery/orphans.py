@@ -37,6 +37,7 @@ async def remove_orphans(database: Database, interrupted: Collection[Interrupted
         OSError: a file cannot be read or deleted.
     """
     stems = {await stem_of(database, table) for statement in interrupted for table in statement.tables}
+    stems.update(stem for statement in interrupted for stem in statement.stems)
     suspects = await trio.to_thread.run_sync(suspect_tablespaces, database.data_directory, stems)
     if not suspects:
         return
