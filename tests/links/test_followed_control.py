@@ -11,7 +11,7 @@ import trio.testing
 from wolfscale.links.followed_cluster import FollowedControl
 from wolfscale.proxy.cluster.control_stream import serve_control
 from wolfscale.proxy.cluster.view import View, Views
-from wolfscale.proxy.errors import ControlLost
+from wolfscale.proxy.errors import ControlLost, ControlMoved
 
 
 @asynccontextmanager
@@ -53,5 +53,13 @@ async def test_read_position_is_asked_of_another_node_if_the_stream_has_ended() 
 async def test_ddl_marker_fails_with_its_term_and_is_asked_of_nobody_else() -> None:
     async with replaced_when_asked() as (control, asked):
         with pytest.raises(ControlLost, match="the leader changed"):
+            await control.intent_begin(1, term=1)
+        assert asked == []
+
+
+async def test_ddl_marker_is_left_to_its_session_if_the_stream_ends_within_the_term() -> None:
+    async with replaced_when_asked() as (control, asked):
+        control._caller.close()
+        with pytest.raises(ControlMoved):
             await control.intent_begin(1, term=1)
         assert asked == []

@@ -42,7 +42,7 @@ from wolfscale.proxy.cluster.reader_choice import (
 )
 from wolfscale.proxy.cluster.shared_numbers import SharedNumbers
 from wolfscale.proxy.cluster.view import View, Views
-from wolfscale.proxy.errors import ControlLost
+from wolfscale.proxy.errors import ControlLost, ControlMoved
 
 log = logs.logger("wolfscale.app.followed_cluster")
 
@@ -78,7 +78,7 @@ class FollowedControl(ControlClient):
         on_new_term = DECLARATIONS[name].on_new_term
         if on_new_term is OnNewTerm.WAIT:
             return await super().request(name, **arguments)
-        with self._cluster_views.while_term_lasts():
+        with self._cluster_views.while_term_lasts() as term:
             try:
                 return await super().request(name, **arguments)
             except ControlLost:
@@ -86,9 +86,11 @@ class FollowedControl(ControlClient):
                 await trio.sleep(RETRY_SECONDS)
                 if self._asked() is self:
                     raise
-        if on_new_term is OnNewTerm.FAIL:
+        if on_new_term is OnNewTerm.REPEAT:
+            return await self._asked().request(name, **arguments)
+        if term.cancelled_caught:
             raise ControlLost(f"the leader changed before the node responded to the request {name}")
-        return await self._asked().request(name, **arguments)
+        raise ControlMoved(f"the node was lost before it responded to the request {name}")
 
 
 class Reading(Protocol):

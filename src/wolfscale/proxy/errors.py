@@ -307,3 +307,7 @@ class NotOnChosenNode(ProxyError):
 
 class ControlLost(WolfScaleError):
     """The node at the other end of the control stream is gone or did not respond."""
+
+
+class ControlMoved(ControlLost):
+    """A standalone proxy has lost the node that it asked, and another node can reach the same leader."""

@@ -6,7 +6,7 @@ import trio
 import trio.testing
 
 from tests.support.proxy.pair import Cluster, Pair, cluster, rows
-from wolfscale.proxy.errors import ControlLost
+from wolfscale.proxy.errors import ControlLost, ControlMoved
 
 pytestmark = pytest.mark.mariadb
 
@@ -55,3 +55,37 @@ async def test_next_leader_runs_it_or_it_says_what_is_lost(
         assert await proxy.run(run, client) == errno
         await proxy.run(client.close)
     assert bool(servers.primary.execute("SHOW TABLES FROM demo LIKE 'next_ones'")) is not bool(errno)
+
+
+@pytest.mark.parametrize(
+    ("before", "after", "keeps_connection"),
+    [
+        ([], "SELECT 1", False),
+        (["BEGIN", "INSERT INTO moved VALUES (1)"], "SELECT COUNT(*) FROM moved", True),
+        (["DO GET_LOCK('a', 1)"], "SELECT RELEASE_LOCK('a')", True),
+    ],
+    ids=["alone", "in a transaction", "with a lock"],
+)
+async def test_leader_that_stays_runs_it_when_the_proxy_turns_to_another_node(
+    servers, monkeypatch, before, after, keeps_connection
+):
+    """The first mark may have been written, and goes with its connection unless the session needs that."""
+    servers.primary.execute("DROP TABLE IF EXISTS demo.next_ones")
+    servers.primary.execute("CREATE OR REPLACE TABLE demo.moved (a INT KEY)")
+    marked = []
+
+    async def begin(self, connection_id, *, term, tables):
+        marked.append(connection_id)
+        if len(marked) == 1:
+            raise ControlMoved("the node was lost")
+
+    monkeypatch.setattr(Cluster, "intent_begin", begin)
+    async with cluster(servers) as proxy:
+        client = await proxy.run(proxy.connect)
+        for sql in (*before, CREATE):
+            await proxy.run(rows, client, sql)
+        assert await proxy.run(rows, client, after) == [(1,)]
+        await proxy.run(client.close)
+    first, second = marked
+    assert (first == second) is keeps_connection
+    assert servers.primary.execute("SHOW TABLES FROM demo LIKE 'next_ones'")

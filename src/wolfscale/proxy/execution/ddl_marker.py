@@ -17,7 +17,7 @@ from wolfscale.proxy.backend.requests import Request
 from wolfscale.proxy.cluster.backends import Backends
 from wolfscale.proxy.cluster.limits import SessionLimits
 from wolfscale.proxy.cluster.lock_demand import LockDemand
-from wolfscale.proxy.errors import ControlLost, ProxyError
+from wolfscale.proxy.errors import ControlLost, ControlMoved, ProxyError
 from wolfscale.proxy.execution.connections import Connections
 from wolfscale.proxy.state.tracking import SettingsTracker
 
@@ -27,7 +27,7 @@ GONE_SECONDS = 5.0
 
 
 class LeaderReplaced(WolfScaleError):
-    """The leader changed before the DDL marker was written, and the statement was not sent."""
+    """The leader, or the way to it, changed before the DDL marker was written; the statement was not sent."""
 
 
 class DdlMarker:
@@ -143,9 +143,16 @@ class DdlMarker:
                 await request()
         except ControlLost as error:
             pinned = self._settings.facts.transaction.state.is_pinned
-            if not (pinned or self._settings.journal.lost_with_leader()):
+            keeps_writer = pinned or self._settings.journal.lost_with_leader()
+            if not keeps_writer:
                 # If the mark was written after all, closing its connection removes it.
                 await self._connections.drop_writer()
+            if isinstance(error, ControlMoved):
+                # A slow leader may keep its term, so there is no successor to wait for.
+                if not keeps_writer:
+                    raise LeaderReplaced(str(error)) from error
+                await self.ask(request, term)
+                return
             if await self._is_gone(term):
                 if pinned:
                     # The transaction has had time to finish; the connection's next use reports it as lost.
