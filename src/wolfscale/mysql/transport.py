@@ -198,8 +198,14 @@ class PacketStream:
 
     async def write(self, payload: bytes, *, sequence: int | None = None) -> None:
         """Queue one packet and flush the queue."""
+        unused = self.next_sequence
         self.queue(payload, sequence=sequence)
-        await self.flush()
+        try:
+            await self.flush()
+        except trio.Cancelled:
+            # The error that reports a timeout takes the place of the packet that was not sent.
+            self.next_sequence = unused
+            raise
 
     async def command(self, payload: bytes) -> None:
         """Write a command packet, which restarts the sequence numbers at 0."""

@@ -10,6 +10,7 @@ import pytest
 import trio
 import trio.testing
 
+import wolfscale.proxy.login.login
 from tests.support.proxy.pair import Pair, cluster, rows
 from tests.support.waiting import until
 from wolfscale.mysql.client import Connection
@@ -129,6 +130,23 @@ async def test_client_that_sends_a_byte_at_a_time_is_ended_at_the_limit(servers:
             nursery.cancel_scope.cancel()
         assert b"login did not finish within 0.5 s" in response
         assert proxy.listener.statistics.log_ins_failed == 1
+
+
+@pytest.mark.mariadb
+@pytest.mark.parametrize("step", ["_shake_hands", "_admit"], ids=["the greeting", "the OK"])
+async def test_timeout_just_before_a_packet_is_read_in_its_place(servers, monkeypatch, step):
+    send = getattr(wolfscale.proxy.login.login, step)
+
+    async def late(*arguments, **named):
+        deadline = trio.current_effective_deadline()
+        with trio.CancelScope(shield=True):
+            await trio.sleep_until(deadline)
+        return await send(*arguments, **named)
+
+    monkeypatch.setattr(wolfscale.proxy.login.login, step, late)
+    async with cluster(servers, limits=SessionLimits(login_seconds=1)) as proxy:
+        with pytest.raises(pymysql.OperationalError, match="The login did not finish"):
+            await proxy.run(proxy.connect)
 
 
 async def test_timeout_during_an_auth_switch_is_numbered_after_the_clients_response():
