@@ -49,6 +49,7 @@ from tests.support.cluster.logs import assert_no_secret
 from tests.support.contents import contents
 from tests.support.mariadb import ScratchMariaDB
 from wolfscale.demo.conditions import writable_node
+from wolfscale.demo.errors import WaitedInVainError
 
 WORKLOADS = (
     Writers,
@@ -246,11 +247,24 @@ class Run:
             self._stage.availability.on_pause(f"with others: {fault.kind}", shortest)
 
     async def _wait_served(self, workloads: dict[type, Workload]) -> None:
-        await self._cluster.wait_whole()
+        await self._wait_whole()
         async with trio.open_nursery() as nursery:
             for workload in workloads.values():
                 nursery.start_soon(workload.wait_served)
         self._timeline.tell("soak", "all clients are served")
+
+    async def _wait_whole(self) -> None:
+        """Wait until the cluster is whole, and for as much longer as the machine has stalled meanwhile.
+
+        A repair asks the leader many times for each table, and each time waits for its processor.
+        """
+        cluster, waiting = self._cluster, Period(began=time.time())
+        try:
+            await cluster.wait_whole()
+        except WaitedInVainError:
+            stalled = self._stage.faults.stalled_seconds(waiting)
+            await cluster.wait_for(cluster.is_whole, "all members to serve, beyond the stalls", stalled or 1)
+            self._stage.availability.count("a late recovery", "a stall of the machine")
 
     async def _judge(
         self, workloads: dict[type, Workload], migration: CutMigration, mistake: Mistake
