@@ -12,6 +12,8 @@ IN_DOUBT = network_history.IN_DOUBT | {1317, 1927}
 """After these the client does not know."""
 DISK_FULL = {3, 1005, 1021, 1026, 1030, 1114}
 """MariaDB has these errors for a full disk, beside others that name the cause in their message."""
+UNCONFIRMED = 1105
+"""A read gets this error, among other causes, if no majority has confirmed it."""
 DISCONNECTED = {2003, 2006, 2013}
 TIMEOUTS = {1043, 1053, 1105, 1205, 1290}
 STALLED_SECONDS = 1.0
@@ -112,4 +114,4 @@ def _is_for_space(error: Sequence) -> bool:
 
 
 def _is_unconfirmed(error: Sequence) -> bool:
-    return error[0] == 1105 and " read needs" in str(error)
+    return error[0] == UNCONFIRMED and " read needs" in str(error)
