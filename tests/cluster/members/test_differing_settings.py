@@ -29,8 +29,8 @@ async def differing(cluster: ClusterUnderTest, number: int) -> Mapping[str, list
     }
 
 
-async def sessions(cluster: ClusterUnderTest) -> list[int | None]:
-    return [member.sessions for member in (await cluster.status_of(1)).members]
+async def sessions(cluster: ClusterUnderTest) -> dict[str, int | None]:
+    return {member.name: member.sessions for member in (await cluster.status_of(1)).members}
 
 
 async def test_differences_are_named_on_every_member_until_they_are_gone() -> None:
@@ -54,7 +54,7 @@ async def test_differences_are_named_on_every_member_until_they_are_gone() -> No
         await wait_differing({"wait_timeout": ["node-2"], **lasting})
 
         with cluster.clients.connect(2):
-            await until_equal(functools.partial(sessions, cluster), [0, 1, 0])
+            await until_equal(functools.partial(sessions, cluster), {"node-1": 0, "node-2": 1, "node-3": 0})
     finally:
         await cluster.stop()
         cluster.remove_files()
