@@ -18,7 +18,7 @@ from tests.support.waiting import TIMEOUT
 from wolfscale.api.client import fetch_diagnosis, switch_over
 from wolfscale.api.models import NodeStatus
 from wolfscale.api.switching import SwitchOverFailed
-from wolfscale.demo.conditions import serving
+from wolfscale.demo.conditions import level, serving
 from wolfscale.demo.plan import Settings
 from wolfscale.mysql.literals import identifier
 
@@ -189,6 +189,8 @@ async def test_objects_that_the_older_series_has_made_are_repaired_exactly():
             await run(cluster, leader, statements)
         readings = [f"SELECT *, CAST(rate AS DOUBLE) FROM {name} ORDER BY id" for name in names]
         readings.append("SELECT * FROM before_view ORDER BY c")
+        # A follower would compute the rows that it has yet to apply in its new zone.
+        await cluster.wait_for(level(*cluster.numbers), "all nodes to be level")
         for number in (*cluster.followers(leader), leader):
             await upgrade(cluster, number)
         leader = await cluster.wait_writable()
