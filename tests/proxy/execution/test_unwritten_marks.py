@@ -6,7 +6,9 @@ import trio
 import trio.testing
 
 from tests.support.proxy.pair import Cluster, Pair, cluster, rows
+from wolfscale.proxy.cluster.limits import SessionLimits
 from wolfscale.proxy.errors import ControlLost, ControlMoved
+from wolfscale.proxy.execution import ddl_marker
 
 pytestmark = pytest.mark.mariadb
 
@@ -89,3 +91,24 @@ async def test_leader_that_stays_runs_it_when_the_proxy_turns_to_another_node(
     first, second = marked
     assert (first == second) is keeps_connection
     assert servers.primary.execute("SHOW TABLES FROM demo LIKE 'next_ones'")
+
+
+@pytest.mark.parametrize(("is_killed", "errno"), [(False, 1290), (True, 1317)])
+async def test_statement_that_loses_node_after_node_ends_in_time_or_by_a_kill(
+    servers, monkeypatch, is_killed, errno
+):
+    servers.primary.execute("DROP TABLE IF EXISTS demo.next_ones")
+
+    async def begin(self, connection_id, *, term, tables):
+        await proxy.run(rows, other, f"KILL QUERY {client.thread_id()}" if is_killed else "DO 1")
+        raise ControlMoved("the node was lost")
+
+    monkeypatch.setattr(Cluster, "intent_begin", begin)
+    monkeypatch.setattr(ddl_marker, "GONE_SECONDS", 0)
+    async with cluster(servers, limits=SessionLimits(leader_seconds=600 if is_killed else 1)) as proxy:
+        with await proxy.run(proxy.connect) as client, await proxy.run(proxy.connect) as other:
+            await proxy.run(rows, client, "DO GET_LOCK('a', 1)")
+            with pytest.raises(pymysql.MySQLError, match=rf"^\({errno},"):
+                await proxy.run(rows, client, CREATE)
+            assert await proxy.run(rows, client, "SELECT RELEASE_LOCK('a')") == [(1,)]
+    assert not servers.primary.execute("SHOW TABLES FROM demo LIKE 'next_ones'")

@@ -138,21 +138,15 @@ class DdlMarker:
     async def ask(self, request: Callable[[], Awaitable[None]], term: int) -> None:
         """Make a call to the leader's node that must precede a statement. It raises as `around` does."""
         try:
-            # A KILL has to wait, because a half-written mark could not be removed.
-            with trio.CancelScope(shield=True):
-                await request()
+            await self._ask_any_node(request)
         except ControlLost as error:
             pinned = self._settings.facts.transaction.state.is_pinned
-            keeps_writer = pinned or self._settings.journal.lost_with_leader()
-            if not keeps_writer:
+            if not self._keeps_writer:
                 # If the mark was written after all, closing its connection removes it.
                 await self._connections.drop_writer()
-            if isinstance(error, ControlMoved):
-                # A slow leader may keep its term, so there is no successor to wait for.
-                if not keeps_writer:
+                if isinstance(error, ControlMoved):
+                    # A slow leader may keep its term, so there is no successor to wait for.
                     raise LeaderReplaced(str(error)) from error
-                await self.ask(request, term)
-                return
             if await self._is_gone(term):
                 if pinned:
                     # The transaction has had time to finish; the connection's next use reports it as lost.
@@ -163,6 +157,26 @@ class DdlMarker:
                 "HY000",
                 f"The cluster is not ready for this statement, which was not executed ({error}): try again",
             ) from error
+
+    @property
+    def _keeps_writer(self) -> bool:
+        """Return whether the session would lose a transaction or a lock with its connection to the leader."""
+        settings = self._settings
+        return settings.facts.transaction.state.is_pinned or bool(settings.journal.lost_with_leader())
+
+    async def _ask_any_node(self, request: Callable[[], Awaitable[None]]) -> None:
+        """Make a call, and repeat it through the next node for a session that cannot begin anew."""
+        deadline = trio.current_time() + self._limits.leader_seconds
+        while True:
+            try:
+                # A KILL has to wait, because a half-written mark could not be removed.
+                with trio.CancelScope(shield=True):
+                    return await request()
+            except ControlMoved:
+                if not self._keeps_writer or trio.current_time() >= deadline:
+                    raise
+            await trio.lowlevel.checkpoint()
+            self._connections.waits.check()
 
     async def _is_gone(self, term: int) -> bool:
         """Wait briefly, and return whether the leader of this term has stopped accepting writes."""
