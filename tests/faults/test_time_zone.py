@@ -1,9 +1,11 @@
 """A follower computes generated columns in the global time zone."""
 
 import pytest
+import trio
 
 from tests.faults.fault_comparing import compared, repair, unlogged
 from tests.faults.fault_rig import running_rig
+from tests.support.waiting import until
 from wolfscale.replication.mariadb.replica.local_changes import alter_locally
 
 pytestmark = pytest.mark.faults
@@ -171,3 +173,31 @@ async def test_conflict_on_a_key_that_depends_on_the_zone_overwrites_no_row():
         await rig.level()
         assert await unlogged(follower, "SELECT id FROM t") == [("1",)]
         assert "omission" in {each.cause for each in follower.lifecycle.concerns.current}
+
+
+async def test_repair_after_a_crash_applies_the_log_in_the_global_zone():
+    async with running_rig(3) as rig:
+        follower = rig.members[2]
+        await rig.set_time_zone("-07:00")
+        await rig.on_leader(
+            IN_GLOBAL_ZONE,
+            "CREATE TABLE demo.t (at TIMESTAMP NULL, hour INT AS (HOUR(at)) STORED, u BLOB UNIQUE)",
+            "CREATE TABLE demo.heap (n INT) ENGINE=MyISAM",
+        )
+        await rig.level()
+        await rig.settled(follower)
+
+        async def crash(*_):
+            follower.kill()
+            await trio.sleep_forever()
+
+        follower.hook(before_checkpoint=crash)
+        await rig.on_leader("INSERT demo.heap VALUES (1)")
+        await until(lambda: not follower.alive)
+        await follower.wait_dead()
+        await rig.on_leader(IN_GLOBAL_ZONE, "INSERT demo.t (at) VALUES ('2026-01-01 05:00')")
+        follower.hook()
+        follower.start()
+        await rig.level()
+        assert (follower.lifecycle.statistics.repairs, follower.lifecycle.statistics.clones) == (1, 0)
+        assert await unlogged(follower, "SELECT hour FROM t") == [("5",)]

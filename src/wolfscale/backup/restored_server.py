@@ -170,7 +170,6 @@ class RestoredServer:
         database = self.database
         await checkpoint_recovery(database, self._records, Position(gtid=position))
         await upgrade_tables(database)
-        await self._settings.apply()
         with closing(LogWindow(database.data_directory, position)) as log:
             context = self._context(log)
             follower = Follower(context)

@@ -26,6 +26,7 @@ from wolfscale.replication.binlog_server.holds import Holds
 from wolfscale.replication.binlog_server.joining import joined
 from wolfscale.replication.binlog_server.preparation import BegunAlters, Preparation
 from wolfscale.replication.binlog_server.session import BINLOG_SERVER_ID, BINLOG_SERVER_VERSION, ReplicaGone
+from wolfscale.replication.binlog_server.setting_changes import may_change_settings
 from wolfscale.replication.binlog_server.until import UntilCondition
 from wolfscale.replication.log.group_reader import GroupSource, LoggedGroup
 from wolfscale.replication.mariadb.replica.applier import Applier
@@ -306,7 +307,7 @@ class BinlogServerDump:
     def _may_wait_for(self, groups: list[LoggedGroup]) -> bool:
         """Return whether the replica or any of these groups needs more than a small transaction does."""
         tables = self._gate.preparation
-        if tables is not None and not tables.has_global_zone:
+        if tables is not None and (not tables.has_global_zone or any(map(may_change_settings, groups))):
             return True
         return not all(
             group.transactional and group.first_index == group.index and group.format == self._format
@@ -386,6 +387,8 @@ class BinlogServerDump:
         if not (group.transactional or tables.is_ready(group)):
             await self._flush()
             await self._with_heartbeats(partial(tables.prepare, self._reader.bodies(group), self._last_sent))
+        if may_change_settings(group):
+            tables.on_new_settings()
 
     async def _unless_begun(self, group: LoggedGroup) -> LoggedGroup:
         """Return the group to send, which is a dummy if the replica has committed the ALTER that it began."""

@@ -15,6 +15,7 @@ import msgspec
 from wolfscale.mysql.binlog.commit_marker import is_marker, may_end_marked
 from wolfscale.mysql.binlog.events import GroupFlag
 from wolfscale.mysql.binlog.header import CHECKSUM_BYTES, HEADER_BYTES, EventType
+from wolfscale.replication.binlog_server.setting_changes import may_change_settings
 from wolfscale.replication.log.group_reader import LoggedGroup
 
 JOINED_BYTES = 1 << 16
@@ -49,7 +50,7 @@ def joined(groups: Sequence[LoggedGroup], max_bytes: int = JOINED_BYTES) -> Iter
     run: list[_Part] = []
     size = 0
     for group in groups:
-        part = _part(group, max_bytes)
+        part = None if may_change_settings(group) else _part(group, max_bytes)
         if run and (part is None or size + len(part[1]) > max_bytes or not _is_alike(run[0][0], group)):
             yield _join(run)
             run, size = [], 0

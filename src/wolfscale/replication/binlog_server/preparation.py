@@ -13,6 +13,9 @@ class Preparation(Protocol):
     def forget(self) -> None:
         """Note that the replica has connected anew."""
 
+    def on_new_settings(self) -> None:
+        """Note that the group which is sent next may change the global settings."""
+
     @property
     def has_global_zone(self) -> bool:
         """Return whether the next group, of any kind, may be sent without a call of `restore_zone`."""

@@ -46,7 +46,7 @@ class Follower:
         """
         context = self._context
         host, port = await context.binlog_server.wait_listening()
-        self._preparation.on_attach()
+        await self._preparation.before_attach()
         await context.database.attach(host, port, context.binlog_server_login)
 
     @asynccontextmanager

@@ -3,9 +3,10 @@
 MariaDB does not replicate SET GLOBAL, but it does replicate the rows of `wolfscale.global_settings`. They are
 written on the primary like any row, so a majority holds them before the client gets its OK, every clone
 includes them, and a server that was down has them once it has caught up. Each node applies the rows to its
-server at startup, before its promotion is announced, when the primary's node reports a change, before DDL
-of the log and, in case that report is lost, within a second of having applied more groups. A separate type of
-log entry would need all of that again, and a position of its own in each server's data.
+server before that applies the log or is announced as primary, before the group after a change, before DDL,
+when the primary's node reports a change and, in case that report is lost, within a second of having applied
+more groups. A separate type of log entry would need all of that again, and a position of its own in each
+server's data.
 
 The node remembers the values that the server started with, so that a setting which is reset returns to the
 value that it will have at the next start.

@@ -9,7 +9,8 @@ Such a group cannot be rolled back and tried again, so what it needs must be the
 * DDL needs the global settings that clients have made before it, such as `innodb_default_row_format`.
 
 The replica's threads also keep the time zone of their start or of the last DDL, and compute the generated
-columns of all later rows in it (MARIADB.md, 40.4). They restart once that may not be the global zone.
+columns of all later rows in it (MARIADB.md, 40.4). They restart once that may not be the global zone. After a
+SET GLOBAL nothing is sent until the server has the new settings, so the zone changes at its place in the log.
 """
 
 import trio
@@ -47,6 +48,7 @@ class TablePreparation:
         """Each MEMORY table showed this limit after the node had rebuilt it."""
         self._zone: str | None = None
         """The replica's threads have this time zone once they have applied what was sent; None if unknown."""
+        self._has_new_settings = False
 
     def forget(self) -> None:
         """Check all tables again, since the server may have restarted or been a primary."""
@@ -56,14 +58,23 @@ class TablePreparation:
     @property
     def has_global_zone(self) -> bool:
         """Return whether the replica's threads are known to have the global time zone."""
-        return self._zone == self._database.time_zone_name
+        return self._zone == self._database.time_zone_name and not self._has_new_settings
 
-    def on_attach(self) -> None:
-        """Note that the replica's threads are about to start anew."""
+    def on_new_settings(self) -> None:
+        """Note that the group which is sent next may change the global settings."""
+        self._has_new_settings = True
+
+    async def before_attach(self) -> None:
+        """Give the server the settings in its data, since the replica's threads are about to start anew.
+
+        Raises:
+            ServerError, ConnectionLost: the server refused a statement, or is gone.
+        """
+        await self._settings.apply()
         self._zone = self._database.time_zone_name
 
     async def restore_zone(self, previous: Gtid | None) -> None:
-        """Wait until the replica has applied the previous group, and restart the threads that apply.
+        """Wait until the replica has applied the previous group, and give its threads the global zone.
 
         Raises:
             ReplicaGone: the server refused a statement, or is gone.
@@ -71,8 +82,12 @@ class TablePreparation:
         try:
             if previous is not None:
                 await self._database.replica.wait_applied(previous.sequence)
-            self._zone = self._database.time_zone_name  # the request outlasts a cancellation
-            await self._database.applier.renew_sessions()
+            if self._has_new_settings:
+                await self._settings.apply()
+                self._has_new_settings = False
+            if not self.has_global_zone:
+                self._zone = self._database.time_zone_name  # the request outlasts a cancellation
+                await self._database.applier.renew_sessions()
         except (ServerError, ConnectionLost) as error:
             raise ReplicaGone(str(error)) from error
 
