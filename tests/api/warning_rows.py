@@ -403,7 +403,7 @@ WARNING_ROWS: list[Row] = [
         ),
         WARNING,
         "time zones: UTC+00:00 on node-1, UTC+01:00 on node-2, UTC+01:00 on node-3",
-        "one time zone",
+        "SET GLOBAL time_zone",
     ),
     (
         "versions",

@@ -212,8 +212,8 @@ def mixed_time_zones(seen: Seen) -> Iterator[Finding]:
     if len(set(zones.values())) > 1:
         yield warning(
             f"the members' MariaDB servers are in different time zones: {listed(zones)}",
-            "NOW() depends on where a statement runs, and ALTER TABLE may convert times differently. Give "
-            "all machines one time zone and restart their nodes, or run SET GLOBAL time_zone = '+00:00'",
+            "NOW(), generated columns and ALTER TABLE may give other times on each. As a superuser, "
+            "SET GLOBAL time_zone to the leader's zone, and then run `wolfscale verify`",
         )
 
 
