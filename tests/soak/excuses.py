@@ -14,6 +14,8 @@ DISK_FULL = {3, 1005, 1021, 1026, 1030, 1114}
 """MariaDB has these errors for a full disk, beside others that name the cause in their message."""
 UNCONFIRMED = 1105
 """A read gets this error, among other causes, if no majority has confirmed it."""
+OF_FAULTS = frozenset({*NOT_RUN, *IN_DOUBT, *DISK_FULL, UNCONFIRMED})
+"""A workload's own checker leaves these errors to the judge."""
 DISCONNECTED = {2003, 2006, 2013}
 TIMEOUTS = {1043, 1053, 1105, 1205, 1290}
 STALLED_SECONDS = 1.0
@@ -48,7 +50,7 @@ class Risks:
 
 def is_of_faults(error: Sequence) -> bool:
     """Return whether any fault at all can cause an error, which is given as its number and message."""
-    return error[0] in NOT_RUN | IN_DOUBT or _is_for_space(error) or _is_unconfirmed(error)
+    return error[0] in OF_FAULTS - {UNCONFIRMED} or _is_for_space(error) or _is_unconfirmed(error)
 
 
 def is_conflict(error: Sequence) -> bool:

@@ -43,6 +43,7 @@ from tests.soak.workloads.refills import Refills
 from tests.soak.workloads.requests import Requests
 from tests.soak.workloads.scripted import Accounts, Exports, LongMigrations, Migrations, Orders
 from tests.soak.workloads.searches import Searches
+from tests.soak.workloads.settings import Settings
 from tests.soak.workloads.tenants import Tenants
 from tests.soak.workloads.zones import Zones
 from tests.support.cluster.logs import assert_no_secret
@@ -75,6 +76,7 @@ WORKLOADS = (
     Probes,
     OwnWrites,
     Requests,
+    Settings,
 )
 ROUND_SECONDS = 120.0
 """The faults of a round last so long. Rounds bound the histories, and the log that a restore applies."""
@@ -262,8 +264,9 @@ class Run:
         try:
             await cluster.wait_whole()
         except WaitedInVainError:
-            stalled = self._stage.faults.stalled_seconds(waiting)
-            await cluster.wait_for(cluster.is_whole, "all members to serve, beyond the stalls", stalled or 1)
+            if not (stalled := self._stage.faults.stalled_seconds(waiting)):
+                raise
+            await cluster.wait_for(cluster.is_whole, "all members to serve, beyond the stalls", stalled)
             self._stage.availability.count("a late recovery", "a stall of the machine")
 
     async def _judge(

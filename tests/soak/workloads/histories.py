@@ -10,7 +10,7 @@ import sqlalchemy
 
 from tests.network.network_history import History as WrittenHistory
 from tests.soak.attempts import last_attempt, trace
-from tests.soak.excuses import DISK_FULL, IN_DOUBT, NOT_RUN, UNCONFIRMED, Attempt, Risks, is_conflict
+from tests.soak.excuses import DISK_FULL, IN_DOUBT, OF_FAULTS, Attempt, Risks, is_conflict
 from tests.soak.workloads.base import Stage, Workload, in_thread
 from tests.support.cluster import orm_ledger, writing
 from tests.support.cluster.clients import Client
@@ -85,8 +85,7 @@ class Transfers(Workload):
         *_, [(isolated,)] = await self.stage.cluster.on_writable(
             [*self.SCHEMA, "SELECT @@innodb_snapshot_isolation"]
         )
-        judged_by_run = frozenset({*NOT_RUN, *IN_DOUBT, *DISK_FULL, UNCONFIRMED})
-        self._history = History(snapshot_isolation=bool(isolated), failover_errors=judged_by_run)
+        self._history = History(snapshot_isolation=bool(isolated), failover_errors=OF_FAULTS)
         self._tellers = Tellers(self._history, self._chance)
         self._transactions: list[tuple[Span, Attempt]] = []
 
