@@ -4,7 +4,7 @@ import itertools
 import random
 import re
 import time
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from pathlib import Path
 
@@ -32,7 +32,9 @@ ATTEMPTS = 20
 class Mistake:
     """In the end the table must be that of the plain MariaDB, which has not run the mistake."""
 
-    def __init__(self, stage: Stage, chance: random.Random, has_gap_after: Callable[[int], bool]) -> None:
+    def __init__(
+        self, stage: Stage, chance: random.Random, has_gap_after: Callable[[int], Awaitable[bool]]
+    ) -> None:
         self._stage = stage
         self._cluster = stage.cluster
         self._chance = chance
@@ -92,7 +94,10 @@ class Mistake:
                     return
                 assert "Traceback" not in errors, errors
                 assert "conflict" not in errors, output
-                if re.search("no member's log has|has a gap after", errors) and self._has_lost_its_log():
+                if (
+                    re.search("no member's log has|has a gap after", errors)
+                    and await self._has_lost_its_log()
+                ):
                     self._stage.availability.count(
                         "an undo across a gap that a bulk load has left in the log"
                     )
@@ -102,7 +107,7 @@ class Mistake:
                 await trio.sleep(5)
         raise AssertionError("the undo does not get to its end")
 
-    def _has_lost_its_log(self) -> bool:
+    async def _has_lost_its_log(self) -> bool:
         first = min(parse_gtid(each).sequence for each in self._gtids)
         is_outrun = self._stage.faults.during(Period(began=self._began), Harm.LOG_FILLED)
-        return bool(is_outrun) and self._has_gap_after(first)
+        return bool(is_outrun) and await self._has_gap_after(first)

@@ -75,19 +75,19 @@ class Restores:
             yield
             nursery.cancel_scope.cancel()
 
-    async def wait_new_backup(self) -> None:
-        """Wait until the store has a backup that has begun since this call."""
+    async def wait_new_backup(self) -> Catalog:
+        """Return the store's catalog once it has a backup that has begun since this call."""
         since = time.time()
-        await until(
-            lambda: any(each.began_at > since for each in self._catalog().backups),
-            "a backup beside odd writes",
-            seconds=4 * TIMEOUT,
-            every=1,
-        )
 
-    def has_gap_after(self, sequence: int) -> bool:
+        def with_new_backup() -> Catalog | None:
+            catalog = self._catalog()
+            return catalog if any(each.began_at > since for each in catalog.backups) else None
+
+        return await until(with_new_backup, "a new backup", seconds=4 * TIMEOUT, every=1)
+
+    async def has_gap_after(self, sequence: int) -> bool:
         """Return whether the store lacks a part of the log from some transaction on."""
-        spans = self._catalog().spans()
+        spans = (await self.wait_new_backup()).spans()  # only the backup after a gap shows it
         return len(spans) > 1 and spans[-1].backups[0].last.sequence >= sequence
 
     async def _watch(self, chance: random.Random) -> None:
@@ -168,7 +168,7 @@ class Restores:
                 )
 
     def _catalog(self) -> Catalog:
-        places = list(self._cluster.store.iterdir())
+        places = list(self._cluster.store.glob("*"))  # there are none while the store is down
         assert len(places) <= 1, f"the cluster has several directories in the store: {places}"
         for place in places:
             try:
