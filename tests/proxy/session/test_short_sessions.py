@@ -19,6 +19,7 @@ import pytest
 import wolfscale
 from tests.support.proxy.pair import Cluster, Pair, cluster, rows
 from tests.support.waiting import until
+from wolfscale.mysql.mariadb_versions import REPORTS_EACH_OPTION
 from wolfscale.proxy.backend import pool
 from wolfscale.proxy.listener import Listener
 from wolfscale.proxy.login import recent_accounts
@@ -31,6 +32,8 @@ pytestmark = [
 READ, WRITE = "SELECT v FROM t WHERE id = 1", "UPDATE t SET v = v WHERE id = 1"
 MAX_BYTECODES = 19_000
 """The session's task may run this many of WolfScale's bytecodes, about 15 % above its count."""
+MISREPORTED_BYTECODES = 3_600
+"""It may run this many more if a login must query the variables that the server misreports."""
 REQUESTS = 200
 SOURCE = str(Path(wolfscale.__file__).parent)
 
@@ -85,16 +88,17 @@ def counting() -> Iterator[Callable[[], int]]:
 
 
 async def test_request_stays_within_its_bytecodes(servers: Pair, leads: bool) -> None:
+    limit = MAX_BYTECODES + (0 if REPORTS_EACH_OPTION.is_in(servers.version) else MISREPORTED_BYTECODES)
     async with cluster(servers, leads=leads) as proxy:
         for _ in range(3):
             await request(proxy, READ)  # This fills the pool and the caches.
         for _ in range(REQUESTS):
             with counting() as count:
                 await request(proxy, READ)
-            print(count(), "of", MAX_BYTECODES)
-            if count() <= MAX_BYTECODES:
+            print(count(), "of", limit)
+            if count() <= limit:
                 break
-    assert 0 < count() <= MAX_BYTECODES
+    assert 0 < count() <= limit
 
 
 async def test_request_maps_no_memory(servers: Pair, leads: bool) -> None:
