@@ -19,10 +19,10 @@ from tests.support.mariadb import ScratchMariaDB
 ATTEMPTS = 12
 LATEST_START_SECONDS = 20
 _DATA = (
-    *(re.sub(r"\bshop\b", "dumped", each).replace("shopper", "dumper") for each in SHOP),
-    "INSERT INTO dumped.orders (id, price) SELECT seq, seq % 100 FROM dumped.seq_1_to_20000",
-    "INSERT INTO dumped.items SELECT seq FROM dumped.seq_1_to_2000",
-    "CREATE DEFINER=dumper VIEW dumped.dear AS SELECT id FROM dumped.orders WHERE price > 90",
+    *(re.sub(r"\bshop\b", "loaded", each).replace("shopper", "dumper") for each in SHOP),
+    "INSERT INTO loaded.orders (id, price) SELECT seq, seq % 100 FROM loaded.seq_1_to_20000",
+    "INSERT INTO loaded.items SELECT seq FROM loaded.seq_1_to_2000",
+    "CREATE DEFINER=dumper VIEW loaded.dear AS SELECT id FROM loaded.orders WHERE price > 90",
 )
 
 
@@ -36,7 +36,7 @@ class Dump:
 
     async def prepare(self) -> None:
         """Make the dump, and drop what an earlier one has brought; no fault is under way."""
-        await self._cluster.on_writable(["DROP DATABASE IF EXISTS dumped", "DROP USER IF EXISTS dumper"])
+        await self._cluster.on_writable(["DROP DATABASE IF EXISTS loaded", "DROP USER IF EXISTS dumper"])
         async with ScratchMariaDB() as old:
             await run_on_plain(old, _DATA)
             login = "--no-defaults", "-uroot", f"-S{old.socket_path}"
@@ -49,7 +49,7 @@ class Dump:
         async with trio.open_nursery() as operator:
             operator.start_soon(self._load)
             yield
-        await check_imported(self._stage, "dumped", self._wanted)
+        await check_imported(self._stage, "loaded", self._wanted)
 
     async def _load(self) -> None:
         await trio.sleep(self._chance.uniform(0, LATEST_START_SECONDS))
