@@ -6,7 +6,7 @@ import random
 import pytest
 
 from tests.support.cluster.backups import backing_up, planned, wait_uploaded
-from tests.support.cluster.commands import config_of, wolfscale
+from tests.support.cluster.commands import config_of, run, wolfscale
 from tests.support.mariadb import ScratchMariaDB
 from wolfscale.cli.common.exits import Exit
 from wolfscale.demo.accounts import ACCOUNT
@@ -56,8 +56,7 @@ async def test_late_follower_and_restore_compute_what_a_plain_server_does(
         late = cluster.followers(leader)[0]
         await cluster.terminate(late)
         for sql in writes:
-            with cluster.clients.connect(leader) as connection:
-                connection.query(sql)
+            await run(cluster, leader, [sql])
         await wait_uploaded(cluster, leader)
         monkeypatch.setenv("TZ", later_machine_zone)
         async with planned(1, {}) as restored:
