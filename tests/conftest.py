@@ -6,6 +6,7 @@ import inspect
 import json
 import logging
 import os
+import ssl
 import sys
 from collections.abc import Awaitable, Callable, Iterator
 from typing import Any
@@ -56,6 +57,18 @@ def _ssl_context(connection: object, settings: object) -> Any:
 
 # PyMySQL reads all of the machine's certificates for each connection, a tenth of a second, to check none.
 _connections._create_ssl_ctx = _ssl_context
+
+_force_close = _connections._force_close
+
+
+def _close_and_clear_errors(connection: object) -> None:
+    _force_close(connection)
+    # Creating any TLS object clears the thread's error queue.
+    _context_that_checks_nothing().wrap_bio(ssl.MemoryBIO(), ssl.MemoryBIO())
+
+
+# Python 3.13 leaves a broken socket's error in OpenSSL's queue, and the next read of any socket reports it.
+_connections._force_close = _close_and_clear_errors
 
 
 SLOWEST_FIRST = ("faults", "cluster", "browser", "mariadb")

@@ -98,10 +98,9 @@ def test_fact_26_and_27_leader_stopped_in_order_is_not_held_up_by_sessions(clust
     finally:
         writer.join(60)
     assert outcomes[0] == (0, "")
-    # One transaction is replayed on the new leader, and the other has ended with its node. That one comes
-    # last: on Debian 13, a failed write with TLS can fail the thread's next read of another connection.
-    assert error_of(mighty, "COMMIT") == (0, "")
+    # One transaction has ended with its node, and the other is replayed on the new leader.
     assert error_of(open_, "COMMIT")[0] != 0
+    assert error_of(mighty, "COMMIT") == (0, "")
     cluster.launch(old)
     cluster.settle()
     assert cluster.same_everywhere("SELECT id FROM demo.t26") == ((2,), (3,))
