@@ -82,29 +82,26 @@ class Mistake:
         network = Path(cluster.network_namespace(cluster.node(host)))
         for attempt in range(ATTEMPTS):
             since = Period(began=time.time())
-            with trio.move_on_after(3 * TIMEOUT if attempt else self._chance.uniform(1, 8)):
-                arguments = ("undo", *self._gtids, "--yes", *config_of(cluster, host))
+            arguments = ("undo", *self._gtids, "--yes", *config_of(cluster, host))
+            with trio.move_on_after(3 * TIMEOUT if attempt else self._chance.uniform(1, 8)) as kill:
                 code, output, errors = await run_command(*arguments, network=network)
-                timeline.tell(
-                    "undo", f"attempt {attempt + 1} exited with {code}: {' '.join(errors.split())[-300:]}"
-                )
-                if code == 0:
-                    self._gtids = output.decode().rpartition("wolfscale undo")[2].split()
-                    assert self._gtids, output
-                    return
-                assert "Traceback" not in errors, errors
-                assert "conflict" not in errors, output
-                if (
-                    re.search("no member's log has|has a gap after", errors)
-                    and await self._has_lost_its_log()
-                ):
-                    self._stage.availability.count(
-                        "an undo across a gap that a bulk load has left in the log"
-                    )
-                    self._gtids = []
-                    return
-                self._stage.availability.demand(self._stage.faults.during(since), "a failed undo", errors)
-                await trio.sleep(5)
+            if kill.cancelled_caught:
+                continue
+            timeline.tell(
+                "undo", f"attempt {attempt + 1} exited with {code}: {' '.join(errors.split())[-300:]}"
+            )
+            if code == 0:
+                self._gtids = output.decode().rpartition("wolfscale undo")[2].split()
+                assert self._gtids, output
+                return
+            assert "Traceback" not in errors, errors
+            assert "conflict" not in errors, output
+            if re.search("no member's log has|has a gap after", errors) and await self._has_lost_its_log():
+                self._stage.availability.count("an undo across a gap that a bulk load has left in the log")
+                self._gtids = []
+                return
+            self._stage.availability.demand(self._stage.faults.during(since), "a failed undo", errors)
+            await trio.sleep(5)
         raise AssertionError("the undo does not get to its end")
 
     async def _has_lost_its_log(self) -> bool:
