@@ -17,8 +17,9 @@ SECONDS = float(os.environ.get("WOLFSCALE_SOAK_SECONDS") or 120)
 ONLY = os.environ.get("WOLFSCALE_SOAK_FAULTS", "").replace(",", " ").split()
 
 
-# An async test would have a fixed time limit, however long the run.
-@pytest.mark.timeout(SECONDS + 1500)
+# An async test would have a fixed time limit, however long the run. The last round may begin just before the
+# end, and restores every backup since the round before, which can take longer in each round.
+@pytest.mark.timeout(2 * SECONDS + 1500)
 def test_every_copy_holds_the_acknowledged_writes_after_overlapping_faults():
     seed = int(os.environ.get("WOLFSCALE_SEED") or random.SystemRandom().randrange(1 << 32))
     restores = trio.run(soak, seed, SECONDS, ONLY)
