@@ -184,11 +184,9 @@ class SoakCluster(NetworkCluster):
         """Return the nodes' logs by name."""
         return {node.name: node.log_path for node in self.plan.nodes}
 
-    def last_resorts(self, number: int | None = None) -> list[float]:
-        """Return the times at which the cluster went on with data in doubt, of one member or of any."""
-        logs = self.logs()
-        names = logs if number is None else [self.node(number).name]
-        events = (event for name in names for event in log_events(name, logs[name]))
+    def last_resorts(self) -> list[float]:
+        """Return the times at which the cluster went on with data in doubt."""
+        events = (event for name, path in self.logs().items() for event in log_events(name, path))
         return [event.at for event in events if "the cluster goes on with this member's data" in event.text]
 
     def check_side_tasks(self) -> None:

@@ -95,9 +95,6 @@ def _by_faults(error: Sequence, attempt: Attempt, risks: Risks, faults: Injectio
         "not replayed or looked up, by the manual": on_leader
         and number in risks.failover
         and not is_looked_up,
-        "the proxy of 0.5.0 replays and looks up less": on_leader
-        and faults.shape.has_0_5_0
-        and node == faults.shape.released,
         "not replayed beside a write to Aria": number in {1180, 1213}
         and not is_looked_up
         and on_leader

@@ -3,10 +3,10 @@
 It imports nothing of the tests, so that it also runs an earlier release.
 """
 
-from contextlib import suppress
-from importlib import import_module
-
 from wolfscale.cli import main
+from wolfscale.coordination import retention
+from wolfscale.duties import backups as duty
+from wolfscale.replication.members import slowness
 
 BACKUP_SECONDS = 30.0
 RETENTION_SECONDS = 5.0
@@ -14,15 +14,8 @@ SLOWNESS_MEMORY_SECONDS = 10.0
 """One slow leader follows another within minutes here, and not because of its load."""
 
 if __name__ == "__main__":
-    try:
-        from wolfscale.coordination import retention
-        from wolfscale.duties import backups as duty
-    except ModuleNotFoundError:  # 0.5.0 keeps them elsewhere
-        from wolfscale.app.backups import duty
-        from wolfscale.app.node import retention
     schedule = duty.Schedule
     duty.Schedule = lambda **fields: schedule(**fields | {"every": BACKUP_SECONDS})
     retention.CHECK_SECONDS = RETENTION_SECONDS
-    with suppress(ModuleNotFoundError):
-        import_module("wolfscale.replication.members.slowness").MEMORY_SECONDS = SLOWNESS_MEMORY_SECONDS
+    slowness.MEMORY_SECONDS = SLOWNESS_MEMORY_SECONDS
     main()

@@ -13,8 +13,8 @@ _NEEDS = (
     "too far behind",
     ".*cannot be repaired: .*the log no longer",
     ".*no voter has good data",
-    # A repair needs a leader of the same release. Release 0.5.0 says so in the first words.
-    ".*no leader (has its|with the same) versions",
+    # A repair needs a leader of the same release.
+    ".*no leader with the same versions",
 )
 _WRONG = {
     "a traceback": r"Traceback \(most recent call last\)| traceback=",

@@ -13,7 +13,7 @@ from wolfscale.cli.common.exits import Exit
 async def reload_one(stage: Stage, chance: random.Random) -> None:
     """Change some keys of a node or the standalone proxy; no fault may be rewriting its file."""
     cluster = stage.cluster
-    node = cluster.node(chance.choice([each for each in cluster.numbers if each != cluster.shape.released]))
+    node = cluster.node(chance.choice(cluster.numbers))
     stage.timeline.tell("soak", f"reload {node.name}")
     changes = {
         "proxy": {"read_wait_ms": chance.choice((10, 20, 30)), "server_connections": chance.choice((0, 999))},

@@ -177,8 +177,7 @@ class Run:
                 await running.enter_async_context(move.running())
             self.watch.probes = workloads[Probes]
             await self._stay_calm(workloads)
-            # A backup by 0.5.0 may have a wrong position beside XA.
-            if has_extras and not self._cluster.shape.has_0_5_0:
+            if has_extras:
                 await self._back_up_beside(OddWrites(self._stage, random.Random(repr(chance.getstate()))))
             self._warm = self._warm or resources.measure(self._cluster)
             await running.enter_async_context(self.restores.watching(self._points))
@@ -209,7 +208,6 @@ class Run:
                 workload.stopping.set()
         self._timeline.tell("soak", ", ".join(workload.summary() for workload in workloads.values()))
         if not self._timeline.problems:
-            await skipped.renew_unreported(self._stage, since=waves.began)
             await self._judge(workloads, migration, mistake)
         self._judge_logs()
 

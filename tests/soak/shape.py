@@ -3,8 +3,6 @@
 import random
 from dataclasses import dataclass
 
-from tests.support.releases import RELEASED
-
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Shape:
@@ -60,11 +58,6 @@ class Shape:
     def entrances(self) -> list[int]:
         """Return the nodes that take clients."""
         return [*self.servers, *([self.proxy] if self.proxy else [])]
-
-    @property
-    def has_0_5_0(self) -> bool:
-        """Return whether a member runs 0.5.0."""
-        return self.released is not None and RELEASED[-1] == "62087bac"
 
     def __str__(self) -> str:
         parts = {

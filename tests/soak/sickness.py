@@ -104,7 +104,7 @@ def blocked_output(stage: Stage) -> Iterator[None]:
 async def join_wave(faults: Faults, chance: random.Random) -> None:
     """Perhaps make a member sick beside a wave."""
     stage = faults.stage
-    if chance.random() > SHARE_OF_WAVES or stage.cluster.shape.has_0_5_0:
+    if chance.random() > SHARE_OF_WAVES:
         return
     sickness = chance.choice((slow_disk, hung_disk, starved, hung_workers))
     async with faults.taking(chance, stage.cluster.shape.servers) as number, sickness(faults, number):

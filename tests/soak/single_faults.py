@@ -103,7 +103,9 @@ def _on_both(name: str, strike: Callable, leader_seconds: float, **more) -> dict
 
 
 SILENCES = {**_on_both("freeze", Faults.frozen, 4), **_on_both("isolate", Faults.isolated, 4)}
-AFTER_0_5_0 = {
+ROTATING = {
+    "switch-over": Single(strike=_switched, leads=True, promised_seconds=12),
+    **_on_both("kill", Faults.killed, 2, ends_node=True),
     **_on_both("slow-disk", partial(noticed, sickness.slow_disk), 12),
     "slow-lookups": Single(
         strike=sickness.killed_with_name_server, leads=True, promised_seconds=2, ends_node=True
@@ -115,12 +117,6 @@ AFTER_0_5_0 = {
     "hung-workers-follower": Single(strike=sickness.replaced_workers, leads=False, promised_seconds=3),
     "switch-over-beside-dump": Single(strike=planned.switched_beside_dump, leads=True, promised_seconds=12),
     **_on_both("hung-disk", partial(noticed, sickness.hung_disk), 20),
-}
-"""A cluster with a member of 0.5.0 promises nothing for these."""
-ROTATING = {
-    "switch-over": Single(strike=_switched, leads=True, promised_seconds=12),
-    **_on_both("kill", Faults.killed, 2, ends_node=True),
-    **AFTER_0_5_0,
     **_on_both("kill-mariadb", partial(Faults.killed, part=Part.MARIADB), 2, ends_node=True),
     **_on_both("restart", Faults.stopped, 12, ends_node=True),
 }
@@ -140,9 +136,6 @@ def singles_of(round_number: int) -> list[str]:
 async def strike_alone(name: str, faults: Faults, probes: Probes, chance: random.Random) -> None:
     """Inject a single fault, wait until it is overcome, and judge the pause of the other nodes' clients."""
     single, stage, shape = SINGLES[name], faults.stage, faults.stage.cluster.shape
-    if shape.has_0_5_0 and name in AFTER_0_5_0:
-        stage.availability.count("a fault that is left out beside 0.5.0", name)
-        return
     spared = shape.veteran if single.ends_node else None
     order = chance.sample(shape.servers, len(shape.servers))
 

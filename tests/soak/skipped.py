@@ -31,14 +31,6 @@ async def keep_clearing(stage: Stage) -> None:
                 break
 
 
-async def renew_unreported(stage: Stage, since: float) -> None:
-    """Renew the tables after a last resort of 0.5.0, which may repeat a row there without a report."""
-    cluster, shape = stage.cluster, stage.cluster.shape
-    if shape.has_0_5_0 and any(at >= since for at in cluster.last_resorts(shape.released)):
-        await cluster.on_writable([sql for statements in RENEWALS.values() for sql in statements])
-        stage.availability.count("a renewal of the tables without a key", "a last resort of 0.5.0")
-
-
 async def _clear(stage: Stage, number: int, reports: tuple[SkippedStatus, ...]) -> None:
     cluster = stage.cluster
     for report in reports:

@@ -66,10 +66,6 @@ class Bystanders(Workload):
         Such a read has not waited for the work. No other workload may run: their account statements
         rightly hold all reads, and their reads would be counted as the bystander's.
         """
-        if self._shape.has_0_5_0:
-            # That member would stop if the leader compressed these rows.
-            await self._cluster.on_writable(["USE site", *HEAVY_WORK["a commit of over 4 MiB"]])
-            return
         for name, statements in HEAVY_WORK.items():
             for _ in range(HOLDS):
                 leader = writable_node(await self._cluster.wait_at_rest())

@@ -48,11 +48,10 @@ class Pollers(Workload):
         self._is_batch_running = False
         self._next_batch_at = 0.0
         self._newest = {"jobs": 0, "outbox": 0}
-        self._handled: list[bool] = []
-        """This says of each transaction whether it has found all its rows."""
+        self._handled = 0
 
     def summary(self) -> str:
-        return f"pollers {len(self._handled)} ({self._handled.count(False)} missed a row)"
+        return f"pollers {self._handled}"
 
     def _use(self, client: Client, number: int, place: int, chance: random.Random) -> None:
         part, end = self._parts[place], time.monotonic() + LOGIN_SECONDS
@@ -99,7 +98,7 @@ class Pollers(Workload):
             cursor.execute("BEGIN")
             counts = [cursor.execute(f"{sql} WHERE id IN %s", (ids,)) for sql in statements]
             cursor.execute("COMMIT")
-        self._handled.append(has_all := set(counts) == {len(ids)})
-        assert has_all or self.stage.cluster.shape.has_0_5_0, (
+        self._handled += 1
+        assert set(counts) == {len(ids)}, (
             f"a poll has shown {ids}, and then {statements} found {counts} of these rows"
         )

@@ -57,7 +57,7 @@ class Tenants(Scripted):
             way = chance.choice(list(ways))
             rows(pooled, "SELECT 1")
             term = self.stage.term_of(pooled, began := time.time())
-            is_promised = status(pooled, "consistency") == "cluster" and not cluster.shape.has_0_5_0
+            is_promised = status(pooled, "consistency") == "cluster"
             super().step(client, chance)
             is_admitted = _is_admitted(ways[way])
             if is_promised and term and term == self.stage.term_of(pooled, began):

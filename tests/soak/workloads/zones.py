@@ -32,8 +32,6 @@ class Zones(Workload):
         rows(client, "SET time_zone = '+05:45'")
         rows(client, "REPLACE INTO clocked VALUES (1, NOW())")
         rows(client, f"SET STATEMENT time_zone = DEFAULT FOR {_MOVE}")
-        if self.stage.cluster.shape.released is not None:
-            return  # 0.5.0 refuses nothing
         try:
             rows(client, _MOVE)
         except pymysql.MySQLError as error:
