@@ -12,6 +12,7 @@ from pathlib import Path
 from wolfscale.mysql.catalog import Query
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.client import Row
+from wolfscale.mysql.filename_charset import to_filename
 from wolfscale.mysql.literals import literal
 from wolfscale.replication.mariadb.filesystem import replace_servers_file
 from wolfscale.replication.mariadb.frm import Frm, FrmUnreadable, parse_frm
@@ -82,11 +83,8 @@ def trigger_name_file(table: str) -> bytes:
 
 
 def file_name(name: str) -> str:
-    """Return a name as files have it, or nothing if it has a letter that only a server can encode."""
-    if _LETTER.search(name):
-        return ""
-    encoded = re.sub(r"\W", lambda found: f"@{ord(found[0]):04x}", name, flags=re.ASCII)
-    return encoded + "@@@" * bool(_DEVICE_NAME.fullmatch(name))
+    """Return the name of a database, table, trigger or partition as its files have it."""
+    return to_filename(name) + "@@@" * bool(_DEVICE_NAME.fullmatch(name))
 
 
 async def file_stems(query: Callable[[str], Awaitable[list[Row]]], names: Sequence[TableName]) -> list[str]:

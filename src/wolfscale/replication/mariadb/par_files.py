@@ -44,7 +44,7 @@ def par_file(frm: bytes) -> bytes:
         return b""
     partitions = _partitions(clauses[0].decode(errors="replace"))
     names = [[file_name(part) for part in (name, *sub)] for name, subs in partitions.items() for sub in subs]
-    if not names or not all(map(all, names)):
+    if not names:
         return b""
     text = "".join("#SP#".join(parts) + "\0" for parts in names).encode()
     body = (
