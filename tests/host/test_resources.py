@@ -4,7 +4,7 @@ import os
 
 import pytest
 
-from wolfscale.host.resources import Resources, own_resources, within_control_groups
+from wolfscale.host.resources import Resources, machine_memory_bytes, own_resources, within_control_groups
 
 MACHINE = Resources(cores=32, memory_mb=262_144)
 GIB = 1 << 30
@@ -81,6 +81,22 @@ def test_resources_are_the_tightest_limits_of_the_group_and_its_ancestors(
     (tmp_path / "cgroup").write_text(groups)
     found = within_control_groups(MACHINE, tmp_path)
     assert (found.cores, found.memory_mb) == expected
+
+
+@pytest.mark.parametrize(
+    ("text", "limit"),
+    [
+        ("MemTotal:         262144 kB\nMemFree:            1024 kB\n", GIB // 4),
+        (f"MemTotal: {1 << 50} kB\n", None),
+        ("MemTotal:              0 kB\n", None),
+        (None, None),
+    ],
+)
+def test_machine_has_the_memory_that_an_lxc_container_shows_if_that_is_less(tmp_path, text, limit):
+    if text is not None:
+        (tmp_path / "meminfo").write_text(text)
+    host = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
+    assert machine_memory_bytes(tmp_path / "meminfo") == (limit or host)
 
 
 def test_own_cores_follow_the_affinity():

@@ -12,6 +12,7 @@ from pathlib import Path, PurePosixPath
 
 _OWN_PROCESS = Path("/proc/self")
 _MEMORY_FILES = ("memory.max", "memory.high", "memory.limit_in_bytes")
+_MEMORY_TOTAL = re.compile(r"^MemTotal: *([1-9]\d*) kB$", re.MULTILINE)
 _ESCAPE = re.compile(r"\\([0-7]{3})")
 
 
@@ -28,9 +29,14 @@ class Resources:
     memory_mb: int
 
 
-def machine_memory_bytes() -> int:
-    """Return the machine's memory without swap, whatever the limits of this process."""
-    return os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
+def machine_memory_bytes(meminfo: Path = Path("/proc/meminfo")) -> int:
+    """Return the machine's memory without swap, whatever the limits of this process.
+
+    In an LXC container, sysconf() may give the host's memory, and the container's control group is hidden
+    above the visible ones. LXCFS shows its limit as `MemTotal`.
+    """
+    totals = [int(kib) << 10 for kib in _MEMORY_TOTAL.findall(_text(meminfo))]
+    return min([os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE"), *totals])
 
 
 def own_resources() -> Resources:
