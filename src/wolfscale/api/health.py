@@ -238,7 +238,7 @@ def cluster_summary(status: NodeStatus) -> ClusterStatus:
         seen_by=status.name,
         term=status.term,
         leader=status.leader,
-        writable=any(member.writable and member.alive for member in status.members),
+        writable=any(takes_writes(member, status) for member in status.members),
         voters=len(voters),
         alive_voters=sum(member.alive for member in voters),
         blocked_voters=len(blocked_voters(status)),
@@ -263,7 +263,7 @@ def _node(member: MemberStatus, seen_by: NodeStatus, past: RecentPast) -> Cluste
         alive=member.alive,
         healthy=not reason,
         reason=reason,
-        writable=member.writable and member.alive,
+        writable=takes_writes(member, seen_by),
         state=member.database.state,
         lag_groups=member.applied.lag_groups,
         lag_seconds=member.applied.lag_seconds,
@@ -283,6 +283,19 @@ def member_role(member: MemberStatus, seen_by: NodeStatus) -> RaftRole:
         # A member that is meant to have no vote is shown as a follower, since it awaits no promotion.
         return RaftRole.FOLLOWER
     return _ROLE_BY_SUFFRAGE.get(member.suffrage, RaftRole.FOLLOWER)
+
+
+def is_current(member: MemberStatus, seen_by: NodeStatus) -> bool:
+    """Return whether a member's last report of its MariaDB still holds, as far as a node knows."""
+    # A frozen leader counts as alive for some seconds after another has taken its place.
+    is_primary = member.database.state is DatabaseState.PRIMARY
+    is_former_primary = is_primary and member_role(member, seen_by) is not RaftRole.LEADER
+    return member.id == seen_by.id or (member.alive and not is_former_primary)
+
+
+def takes_writes(member: MemberStatus, seen_by: NodeStatus) -> bool:
+    """Return whether a member reports that it takes writes, and is neither lost nor replaced."""
+    return member.writable and member.alive and (seen_by.leader is None or seen_by.leader.id == member.id)
 
 
 _ROLE_BY_SUFFRAGE = {"learner": RaftRole.LEARNER, "witness": RaftRole.WITNESS}

@@ -619,7 +619,7 @@ class ClusterNode(Shown):
         healthy: true if the member can serve clients, according to its own reports and the responding node.
         reason: the reason why the member is not healthy; empty when it is.
         writable: true if the member takes writes.
-        state: the state of the member's MariaDB.
+        state: the state of the member's MariaDB when it was last heard from, like the lag.
         lag_groups: the number of committed transactions that the member has not applied yet.
         lag_seconds: the time since the oldest unapplied transaction was committed; 0 without any; None if
             unknown.

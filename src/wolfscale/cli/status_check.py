@@ -16,7 +16,7 @@ from wolfscale.api.client import Diagnosis
 from wolfscale.api.dashboard_models import Severity
 from wolfscale.api.errors import ApiError, NodeUnreachableError
 from wolfscale.api.findings.wording import printable
-from wolfscale.api.health import cluster_summary, health
+from wolfscale.api.health import cluster_summary, health, takes_writes
 from wolfscale.api.models import RaftRole
 from wolfscale.cli.common.endpoint import no_response
 from wolfscale.cli.common.exits import CommandError, expected_errors
@@ -61,15 +61,14 @@ def run_check(diagnose: Callable[[], Diagnosis]) -> NoReturn:
 def _result(diagnosis: Diagnosis) -> tuple[State, list[str]]:
     status, cluster = diagnosis.status, cluster_summary(diagnosis.status)
     problems = [(_STATES[finding.severity], finding.what) for finding in diagnosis.findings]
-    if not cluster.writable:
+    if not (writers := [member.name for member in status.members if takes_writes(member, status)]):
         problems.append((State.CRITICAL, f"{status.name} knows no member that takes writes"))
     # A witness never serves clients.
     if not (result := health(status)).healthy and status.role is not RaftRole.WITNESS:
         problems.append((State.WARNING, f"{status.name} cannot serve clients: {result.reason}"))
     state, first = max(problems, key=lambda problem: problem[0], default=(State.OK, ""))
     if state is State.OK:
-        leader = next(member.name for member in status.members if member.alive and member.writable)
-        first = f"{leader} takes writes; voters up: {cluster.alive_voters} of {cluster.voters}"
+        first = f"{writers[0]} takes writes; voters up: {cluster.alive_voters} of {cluster.voters}"
     return state, [first, *(f"{finding.severity.value}: {finding.what}" for finding in diagnosis.findings)]
 
 

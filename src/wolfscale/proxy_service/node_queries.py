@@ -2,8 +2,9 @@
 
 from collections.abc import Awaitable, Callable
 
-from wolfscale.api.health import cluster_summary
-from wolfscale.api.models import NodeStatus
+from wolfscale.api.health import is_current, takes_writes
+from wolfscale.api.member_words import by_name, member_state, shown_role
+from wolfscale.api.models import MemberStatus, NodeStatus
 
 
 class NodeQueries:
@@ -34,19 +35,23 @@ class NodeQueries:
         return {member.name: member.host.version for member in self._status().members}
 
     def members(self) -> list[dict[str, str]]:
-        """Return one row of strings for each member that this node knows."""
-        summary = cluster_summary(self._status())
-        leader = summary.leader.id if summary.leader else None
-        return [
-            {
-                "Name": member.name,
-                "Role": "leader" if member.id == leader else member.suffrage.replace("voter", "follower"),
-                "Address": member.address,
-                "Alive": "yes" if member.alive else "no",
-                "Writable": "yes" if member.writable and member.alive else "no",
-                "MariaDB": member.database.state.value,
-                "Applied": str(member.applied.sequence),
-                "Lag": str(member.applied.lag_groups),
-            }
-            for member in summary.members
-        ]
+        """Return one row of strings for each member that this node knows, sorted by name."""
+        status = self._status()
+        return [_member_row(member, status) for member in by_name(status)]
+
+
+def _member_row(member: MemberStatus, seen_by: NodeStatus) -> dict[str, str]:
+    database = {
+        "MariaDB": member.database.state.value,
+        "Applied": str(member.applied.sequence),
+        "Lag": str(member.applied.lag_groups),
+    }
+    return {
+        "Name": member.name,
+        "Role": shown_role(member, seen_by),
+        "Address": member.address,
+        "Alive": "yes" if member.alive else "no",
+        "Writable": "yes" if takes_writes(member, seen_by) else "no",
+        **(database if is_current(member, seen_by) else dict.fromkeys(database, "")),
+        "State": member_state(member, seen_by),
+    }

@@ -56,7 +56,9 @@ function updateRow(row, member, status) {
   setAttribute(row, "data-alive", member.alive);
   setText(cell.name, own ? `${member.name} (this node)` : member.name);
   showRole(cell.role, member, roleOf(member, leads, own, status));
-  setText(cell.database, member.alive ? databaseText(member.database) : `${member.database.state}, when last heard`);
+  // A frozen leader counts as alive for some seconds after another has taken its place.
+  const current = own || (member.alive && (leads || member.database.state !== "primary"));
+  setText(cell.database, current ? databaseText(member.database) : `${member.database.state}, when last heard`);
   setText(cell.lag, applies && member.alive ? whole(member.applied.lag_groups) : UNKNOWN);
   const seconds = member.applied.lag_seconds;
   setText(cell.behind, applies && member.alive && seconds !== null ? lag(seconds) : UNKNOWN);

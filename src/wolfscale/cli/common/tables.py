@@ -1,6 +1,5 @@
 """`wolfscale status` and `wolfscale demo` show the status of the nodes in these tables."""
 
-import re
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 
@@ -8,14 +7,23 @@ from rich.console import Console, ConsoleOptions, RenderableType
 from rich.text import Text
 
 from wolfscale.api.findings.wording import clone_amount, clone_time_left, duration
-from wolfscale.api.health import member_role
+from wolfscale.api.health import is_current
+from wolfscale.api.member_words import (
+    NOT_RESPONDING,
+    NOT_SERVING,
+    TAKES_WRITES,
+    UP,
+    by_name,
+    member_state,
+    own_state,
+    shown_role,
+)
 from wolfscale.api.models import (
     AppliedStatus,
     DatabaseState,
     DatabaseStatus,
     MemberStatus,
     NodeStatus,
-    RaftRole,
 )
 from wolfscale.cli.common.paragraphs import Paragraph
 
@@ -30,13 +38,11 @@ _STATE_STYLES = {
     DatabaseState.PROMOTING: "yellow",
     DatabaseState.DEMOTING: "yellow",
 }
-_SERVING = frozenset({DatabaseState.REPLICA, DatabaseState.NONE})
-"""A member in one of these states is healthy, although it does not accept writes."""
+_LABEL_STYLES = {TAKES_WRITES: "bold green", UP: "green", NOT_SERVING: "yellow"}
 _PIPE_WIDTH = 160
 _HEADINGS = ("node", "role", "state", "MariaDB", "lag", "applied", "clients")
 _NUMBERS = frozenset({"lag", "applied"})
 _GAP = "  "
-_NOT_RESPONDING = Text("not responding", style="red")
 
 
 def wide_console() -> Console:
@@ -94,7 +100,9 @@ def node_table(nodes: Iterable[tuple[str, NodeStatus | None]]) -> StatusTable:
     """Return a table with a row for each node from its own status, marking nodes that do not respond."""
     return StatusTable(
         [
-            _own_row(status) if status else _Row(cells={"node": Text(name), "state": _NOT_RESPONDING})
+            _own_row(status)
+            if status
+            else _Row(cells={"node": Text(name), "state": _state_cell(NOT_RESPONDING)})
             for name, status in nodes
         ]
     )
@@ -105,14 +113,9 @@ def member_table(status: NodeStatus) -> StatusTable:
     return StatusTable(
         [
             _own_row(status, style="bold") if member.id == status.id else _member_row(member, status)
-            for member in sorted(status.members, key=_name_order)
+            for member in by_name(status)
         ]
     )
-
-
-def _name_order(member: MemberStatus) -> str:
-    """Return a key that sorts db2 before db10."""
-    return re.sub(r"\d+", lambda digits: digits[0].zfill(20), member.name.casefold())
 
 
 def _own_row(status: NodeStatus, *, style: str = "") -> _Row:
@@ -120,7 +123,7 @@ def _own_row(status: NodeStatus, *, style: str = "") -> _Row:
     cells = {
         "node": Text(status.name, style=style),
         "role": Text(status.role.value),
-        "state": _node_state(status),
+        "state": _state_cell(own_state(status)),
         **_database_cells(status.database, status.applied),
         # A proxy for local clients publishes no address.
         **_clients_cell(published or (status.proxy.address if status.proxy else "")),
@@ -129,17 +132,14 @@ def _own_row(status: NodeStatus, *, style: str = "") -> _Row:
 
 
 def _member_row(member: MemberStatus, seen_by: NodeStatus) -> _Row:
-    role, database = member_role(member, seen_by), member.database
-    # A frozen leader counts as alive for some seconds after another has taken its place.
-    is_former_primary = database.state is DatabaseState.PRIMARY and role is not RaftRole.LEADER
-    is_current = member.alive and not is_former_primary
+    database = member.database
     cells = {
         "node": Text(member.name),
-        "role": Text(role.value if is_current else member.suffrage),
-        "state": _member_state(member),
+        "role": Text(shown_role(member, seen_by)),
+        "state": _state_cell(member_state(member, seen_by)),
         **_clients_cell(member.mysql_address),
     }
-    if is_current:
+    if is_current(member, seen_by):
         return _Row(cells=cells | _database_cells(database, member.applied), note=_database_note(database))
     if member.silent_seconds is None or database.state is DatabaseState.NONE:
         return _Row(cells=cells)
@@ -170,27 +170,8 @@ def _lag(applied: AppliedStatus) -> str:
     return f"{applied.lag_groups}{age}"
 
 
-def _member_state(member: MemberStatus) -> Text:
-    if not member.alive:
-        return _NOT_RESPONDING
-    if member.unreachable:
-        return Text("unreachable", style="red")
-    if member.writable:
-        return Text("takes writes", style="bold green")
-    if member.database.state in _SERVING:
-        return Text("up", style="green")
-    return Text("not serving", style="yellow")
-
-
-def _node_state(status: NodeStatus) -> Text:
-    """Return a short, colored label that says whether a node accepts writes, is up, or cannot serve."""
-    if status.writable:
-        return Text("takes writes", style="bold green")
-    if status.leader is None:
-        return Text("no leader", style="red")
-    if status.database.state in _SERVING:
-        return Text("up", style="green")
-    return Text("not serving", style="yellow")
+def _state_cell(label: str) -> Text:
+    return Text(label, style=_LABEL_STYLES.get(label, "red"))
 
 
 def _database_note(database: DatabaseStatus) -> str:
