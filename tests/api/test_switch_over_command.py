@@ -106,3 +106,19 @@ def test_command_that_waits_says_each_reason_once_and_ends_at_one_that_stays(
     assert run("--wait") == 1
     said = capsys.readouterr().err.splitlines()
     assert said[:3] == ["waiting: busy", "waiting: not_caught_up", "wolfscale: unreachable"]
+
+
+@pytest.mark.parametrize(("refusals", "exit_code"), [(["busy"] * 3, 0), (["busy", "busy_sessions"], 1)])
+def test_command_that_waits_gives_up_only_for_sessions(
+    responses: list[SwitchedOver | Exception],
+    capsys: pytest.CaptureFixture[str],
+    monkeypatch: pytest.MonkeyPatch,
+    refusals: list[str],
+    exit_code: int,
+) -> None:
+    monkeypatch.setattr(module, "RETRY_SECONDS", 0.001)
+    monkeypatch.setattr(module, "SESSIONS_SECONDS", 0)
+    responses += [SwitchOverFailed(word, 409, "(session 7)") for word in refusals]
+    responses.append(SwitchedOver(leader="b", term=7, changed=True, seconds=9))
+    assert run("--wait") == exit_code
+    assert ("not changed after a wait of 0 s: (session 7)" in capsys.readouterr().err) == bool(exit_code)

@@ -22,7 +22,7 @@ from tests.support.cluster.commands import run
 from tests.support.waiting import TIMEOUT, until
 from wolfscale.api.client import switch_over
 from wolfscale.api.errors import ApiError
-from wolfscale.api.switching import BUSY, NOT_CAUGHT_UP, SwitchOverFailed
+from wolfscale.api.switching import BUSY, BUSY_SESSIONS, NOT_CAUGHT_UP, SwitchOverFailed
 from wolfscale.demo.cluster import Part
 from wolfscale.demo.conditions import writable_node
 from wolfscale.demo.processes import send_signal
@@ -319,7 +319,8 @@ class Faults:
     async def switch_over(self, chance: random.Random) -> None:
         asked = chance.choice(self._shape.members)
         to = chance.choice([None, *(f"node-{n}" for n in self._shape.servers if n != self._shape.learner)])
-        await self.ask_for_switchover(asked, to, chance.choice([None, None, 3]), (BUSY, NOT_CAUGHT_UP))
+        refusals = (BUSY, BUSY_SESSIONS, NOT_CAUGHT_UP)
+        await self.ask_for_switchover(asked, to, chance.choice([None, None, 3]), refusals)
 
     async def ask_for_switchover(
         self, asked: int, to: str | None, wait: float | None, refusals: Collection[str]

@@ -9,7 +9,9 @@ from wolfscale.api.errors import ApiError
 NOT_SOUND = "not_sound"
 """A switchover fails with this word if the named member's data is worse than the leader's."""
 BUSY, NOT_CAUGHT_UP, UNDER_WAY = "busy", "not_caught_up", "under_way"
-TRANSIENT = frozenset({BUSY, NOT_CAUGHT_UP, UNDER_WAY})
+BUSY_SESSIONS = "busy_sessions"
+"""A switchover fails with this word if it waits only for sessions, which may keep their state for ever."""
+TRANSIENT = frozenset({BUSY, BUSY_SESSIONS, NOT_CAUGHT_UP, UNDER_WAY})
 """A switchover that waits tries again after a failure with one of these words."""
 RETRY_SECONDS = 1.0
 
@@ -40,7 +42,7 @@ class SwitchedOver(BaseModel):
         term: the term in which it leads.
         changed: false if the member was the leader already.
         seconds: the time from the request until the leader took writes.
-        running: the long work that was under way, and that the switchover has not waited for.
+        running: the long work, and the sessions with state on the leader, that were not waited for.
     """
 
     leader: str
@@ -61,7 +63,8 @@ class LeaderSwitch(Protocol):
         Args:
             to: the member's name or id; None for the best-placed member.
             accept_damage: whether that member may lead although its data is worse than the leader's.
-            wait_seconds: how long to wait for long work, which is then never ended; None ends it.
+            wait_seconds: how long to wait for long work and for sessions with state on the leader; None
+                ends them.
 
         Raises:
             SwitchOverFailed: the member does not lead, or not yet.

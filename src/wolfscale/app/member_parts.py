@@ -48,6 +48,7 @@ from wolfscale.proxy_service.account_lookup import AccountLookup
 from wolfscale.proxy_service.ddl_marker_calls import DdlMarkerCalls
 from wolfscale.proxy_service.error_calls import ErrorCalls
 from wolfscale.proxy_service.global_settings import GlobalSettingCalls
+from wolfscale.proxy_service.leader_state import sessions_with_state
 from wolfscale.proxy_service.name_lookup import NameLookup
 from wolfscale.proxy_service.node_queries import NodeQueries
 from wolfscale.proxy_service.procedure_calls import ProcedureCalls
@@ -134,7 +135,7 @@ class MemberParts:
         ddl_markers = DdlMarkerCalls(node, parts.lifecycle if parts else None, self.locks)
         errors = ErrorCalls(node, parts.lifecycle if parts else None)
         self.switch_overs = SwitchOvers(
-            node, parts.lifecycle if parts else None, publisher.views, long_snapshots
+            node, parts.lifecycle if parts else None, publisher.views, long_snapshots, sessions_with_state
         )
         self._removals = Removals(node, self.switch_overs)
         self.sites = SiteCalls(config, node, storage, self.notice, announcement, self.switch_overs)

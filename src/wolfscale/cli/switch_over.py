@@ -6,7 +6,7 @@ import trio
 import typer
 
 from wolfscale.api.client import Access, switch_over
-from wolfscale.api.switching import RETRY_SECONDS, TRANSIENT, SwitchedOver, SwitchOverFailed
+from wolfscale.api.switching import BUSY_SESSIONS, RETRY_SECONDS, TRANSIENT, SwitchedOver, SwitchOverFailed
 from wolfscale.cli.common.configuration import ConfigOption
 from wolfscale.cli.common.endpoint import (
     AuthorityOption,
@@ -15,9 +15,12 @@ from wolfscale.cli.common.endpoint import (
     run_request,
     target,
 )
+from wolfscale.cli.common.exits import CommandError
 
 TIMEOUT_SECONDS = 150.0
 """The switchover request times out after this long, which is more than any node takes to respond."""
+SESSIONS_SECONDS = 600.0
+"""With --wait, the command gives up once sessions alone have kept it waiting for this long in all."""
 
 
 def command(
@@ -28,7 +31,9 @@ def command(
     wait: Annotated[
         bool,
         typer.Option(
-            "--wait", help="Wait for schema changes, dumps and other long work, instead of ending them."
+            "--wait",
+            help="Wait for schema changes, dumps and other long work, instead of ending them. Wait up to ten "
+            "minutes for sessions with temporary tables or named locks.",
         ),
     ] = False,
     endpoint: EndpointOption = None,
@@ -40,7 +45,7 @@ def command(
 
     Most clients notice only a pause. Work that does not end within about five seconds is interrupted: a
     transaction is replayed or gets error 1213, and a procedure may get error 1317. A session that has a
-    temporary table or a named lock ends with error 1927.
+    temporary table or a named lock ends with error 1927. --wait waits for all of these.
 
     Any node can be asked. Exits with 1 if the member cannot lead; the old leader then continues.
     """
@@ -54,8 +59,9 @@ def command(
 
 def _ask(url: str, to: str | None, credentials: Access, *, wait: bool) -> SwitchedOver:
     async def ask() -> SwitchedOver:
-        told = ""
+        told, for_sessions_seconds = "", 0.0
         while True:
+            asked_at = trio.current_time()
             try:
                 # The waiting is done here, so that Ctrl-C ends it.
                 return await switch_over(
@@ -68,6 +74,13 @@ def _ask(url: str, to: str | None, credentials: Access, *, wait: bool) -> Switch
             except SwitchOverFailed as error:
                 if not wait or error.word not in TRANSIENT:
                     raise
+                if error.word == BUSY_SESSIONS:
+                    for_sessions_seconds += trio.current_time() - asked_at + RETRY_SECONDS
+                if for_sessions_seconds > SESSIONS_SECONDS:
+                    raise CommandError(
+                        f"the leader was not changed after a wait of {SESSIONS_SECONDS:g} s: {error}",
+                        next_step="run it again to wait longer, KILL those sessions, or leave --wait out",
+                    ) from error
                 if str(error) != told:
                     told = str(error)
                     typer.echo(f"waiting: {told}", err=True)

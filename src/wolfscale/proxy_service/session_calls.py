@@ -53,11 +53,16 @@ class InterruptCall(msgspec.Struct, frozen=True, kw_only=True):
 
 async def sessions_on_leader(node: Node) -> dict[str, dict[str, str]]:
     """Return the sessions that the members report in time, by their connection ids on this leader."""
+    return by_leader_connection(await reports_to_leader(node), node.id)
+
+
+async def reports_to_leader(node: Node) -> list[NodeProcesses]:
+    """Return the process lists that this leader and the other members report in time."""
     reports = await ask_others(node, PROCESSES, b"", NodeProcesses, timeout=PROCESSES_SECONDS)
     with contextlib.suppress(WolfScaleError):
         own = await node.call(None, PROCESSES, b"", timeout=PROCESSES_SECONDS)
         reports.append(msgspec.msgpack.decode(own, type=NodeProcesses))
-    return by_leader_connection(reports, node.id)
+    return reports
 
 
 class SessionCalls:

@@ -33,7 +33,8 @@ class LeaderRequest(BaseModel):
         to: the member's name or id; by default the best-placed member.
         accept_damage: whether that member may lead although its data is worse than the leader's.
         wait_seconds: how long to wait for schema changes and other long work, before the request fails with
-            `busy`; by default such work is interrupted.
+            `busy`, and for sessions with temporary tables or named locks, before it fails with
+            `busy_sessions`; by default such work is interrupted.
     """
 
     model_config = ConfigDict(extra="forbid")

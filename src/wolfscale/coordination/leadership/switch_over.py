@@ -1,8 +1,9 @@
 """Any node accepts a request for a switchover, and the leader's node checks and starts the switchover."""
 
-from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
-from contextlib import asynccontextmanager
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
+from contextlib import asynccontextmanager, contextmanager
 from functools import partial
+from typing import Protocol
 
 import msgspec
 import trio
@@ -11,6 +12,7 @@ from wolfscale import logs
 from wolfscale.api.findings.wording import names, printable
 from wolfscale.api.switching import (
     BUSY,
+    BUSY_SESSIONS,
     NOT_CAUGHT_UP,
     NOT_SOUND,
     RETRY_SECONDS,
@@ -46,7 +48,7 @@ AFTER_WORK_SECONDS = 20.0
 STOP_SECONDS = 15.0
 """A leader that is told to stop prepares its switchover for no longer than this."""
 NAMING_SECONDS = 3.0
-"""A switchover that ends long snapshots takes at most this long to find out whose they are."""
+"""A switchover that ends long snapshots or sessions takes at most this long to name them."""
 MAX_NAMED = 5
 LEADER_SECONDS = 110.0
 """The switchover RPC times out after this long, more than all steps of a switchover may take."""
@@ -77,6 +79,13 @@ class Outcome(msgspec.Struct, frozen=True, kw_only=True):
     running: list[str] = []
 
 
+class SessionSearch(Protocol):
+    """A session search names the sessions whose state lives on the leader, through any node."""
+
+    async def __call__(self, node: Node, *, waits: bool) -> list[str]:
+        """Return all such sessions in words, or with `waits` those that are worth waiting for."""
+
+
 class SwitchOvers:
     """This class is both client and server of the switchover RPC.
 
@@ -87,6 +96,7 @@ class SwitchOvers:
         lifecycle: the lifecycle of this node's MariaDB; None on a witness.
         views: the cluster views, which show when the new leader accepts writes.
         long_snapshots: names the snapshots that a switchover would end, or returns None if MariaDB fails.
+        sessions_with_state: names the sessions that a switchover would end.
     """
 
     def __init__(
@@ -95,11 +105,13 @@ class SwitchOvers:
         lifecycle: Lifecycle | None,
         views: Views,
         long_snapshots: Callable[[Node, LongWork], Awaitable[list[str] | None]],
+        sessions_with_state: SessionSearch,
     ) -> None:
         self._node = node
         self._lifecycle = lifecycle
         self._views = views
         self._long_snapshots = partial(long_snapshots, node)
+        self._sessions_with_state = sessions_with_state
         self._cluster = NodeCluster(node)
         self._under_way = False
         node.handle_rpc(SWITCH_OVER, self._on_call)
@@ -174,20 +186,27 @@ class SwitchOvers:
     ) -> Outcome:
         """Transfer this node's leadership to the member `to`, or to the best successor if `to` is None.
 
-        With `when_idle`, the outcome is `BUSY` if the switchover would end long work, a dump or a backup.
-        The history of leaders shows the reason.
+        With `when_idle`, the outcome is `BUSY` if the switchover would end long work, a dump or a backup,
+        and otherwise `BUSY_SESSIONS` if it would end a session. The history of leaders shows the reason.
         """
-        if self._under_way:
-            return Outcome(
-                word=UNDER_WAY, status=409, message="another switchover is under way: wait until it has ended"
-            )
-        self._under_way = True
         try:
+            self._check_none_under_way()
             return await self._transfer_leadership(
                 to, reason, accept_damage=accept_damage, when_idle=when_idle
             )
         except SwitchOverFailed as error:
             return Outcome(word=error.word, status=error.status, message=str(error))
+
+    def _check_none_under_way(self) -> None:
+        if self._under_way:
+            raise SwitchOverFailed(UNDER_WAY, 409, "another switchover is under way: wait until it has ended")
+
+    @contextmanager
+    def _exclusively(self) -> Iterator[None]:
+        self._check_none_under_way()
+        self._under_way = True
+        try:
+            yield
         finally:
             self._under_way = False
 
@@ -235,9 +254,12 @@ class SwitchOvers:
             return Outcome(term=node.term)  # this node could not become writable, and stepped down
         self._check_writable(lifecycle)
         if when_idle:
+            # While this only looks, it keeps neither an ALTER nor another switchover waiting.
             await self._check_idle(lifecycle, successor)
+            if node.term != term:
+                return Outcome(term=node.term)
         grade = Soundness.DAMAGED if accept_damage else lifecycle.concerns.soundness
-        with lifecycle.long_work.holding_alters():
+        with self._exclusively(), lifecycle.long_work.holding_alters():
             running = await self._prepare(lifecycle, successor, grade, when_idle=when_idle)
             if node.term != term:
                 return Outcome(term=node.term)
@@ -288,9 +310,12 @@ class SwitchOvers:
             await self._check_idle(lifecycle, successor)
             return []
         snapshots: list[str] = []
+        sessions: list[str] = []
         with trio.move_on_after(NAMING_SECONDS):
             snapshots += await self._long_snapshots(long_work) or ()
-        return self._in_words([*interrupted, *(await long_work.find() or ())], snapshots, successor)
+            sessions += await self._sessions_with_state(self._node, waits=False)
+        found = [*interrupted, *(await long_work.find() or ())]
+        return self._in_words(found, snapshots, successor) + _some_of(sessions)
 
     def _check_writable(self, lifecycle: Lifecycle) -> None:
         if not lifecycle.writable:
@@ -301,14 +326,18 @@ class SwitchOvers:
             )
 
     async def _check_idle(self, lifecycle: Lifecycle, successor: Member | None) -> None:
+        # This comes first, since it may take seconds, in which long work could begin.
+        sessions = _some_of(await self._sessions_with_state(self._node, waits=True))
         snapshots = await self._long_snapshots(lifecycle.long_work)
         found = await lifecycle.long_work.find()
         if found is None or snapshots is None:
             raise SwitchOverFailed(
                 BUSY, 409, f"the MariaDB of {self._node.name} does not report which statements are running"
             )
-        if running := self._in_words(found, snapshots, successor):
-            raise SwitchOverFailed(BUSY, 409, f"a switchover now would end {names(running)}")
+        running = self._in_words(found, snapshots, successor)
+        if running or sessions:
+            word = BUSY if running else BUSY_SESSIONS
+            raise SwitchOverFailed(word, 409, f"a switchover now would end {names(running + sessions)}")
 
     def _in_words(
         self, found: Sequence[Work], snapshots: Sequence[str], successor: Member | None
@@ -404,6 +433,12 @@ class SwitchOvers:
             "the packages there first. A leader that is stopped for its upgrade transfers its leadership by "
             "itself",
         )
+
+
+def _some_of(sessions: Sequence[str]) -> list[str]:
+    """Name the first sessions, and count the rest."""
+    named, rest = sorted(map(printable, sessions))[:MAX_NAMED], len(sessions) - MAX_NAMED
+    return [*named, counted(rest, "more session")] if rest > 0 else named
 
 
 def _is_harmful(lifecycle: Lifecycle) -> bool:

@@ -43,6 +43,8 @@ _ON_LEADER_NAMES = (
     (Effect.HANDLERS, "open handlers"),
 )
 _ON_LEADER = int(functools.reduce(operator.or_, (effect for effect, _ in _ON_LEADER_NAMES)))
+UNREAD_VARIABLES = "user variables"
+"""`lost_with_leader` has these words for variables that fit the cache, and that the proxy has yet to read."""
 _UNKNOWN = ""
 """This name stands for objects from SQL that the proxy could not fully parse; nothing ever removes it."""
 _Name = tuple[str, str]
@@ -333,7 +335,7 @@ class SettingsJournal:
         lost = [text for effect, text in _ON_LEADER_NAMES if self.effects & effect]
         if not self.user_variables.is_complete:
             limit = f" of more than {KEPT_BYTES >> 10} KiB" if self.user_variables.is_too_large else ""
-            lost.append(f"user variables{limit}")
+            lost.append(UNREAD_VARIABLES + limit)
         return ", ".join(lost)
 
 
