@@ -27,6 +27,7 @@ PROMISES = {
         "differential/test_transactions.py::test_generated_programs_run_as_on_one_mariadb[half",
         "cluster/reads/test_view_reads.py::test_views_show_the_state_of_the_session[False]",
         "cluster/test_clients_that_leave.py",
+        "proxy/session/test_stalls.py::test_client_that_stalls_loses_its_session_and_its_locks[follower]",
     ],
     "A client learns what became of its commit": [
         "cluster/failover/test_lost_commits.py::test_clients_learn_what_became_of_their_commits[transactions]",

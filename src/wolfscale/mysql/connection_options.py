@@ -135,11 +135,6 @@ UNHONOURED: dict[str, Unhonoured] = {
         effect="the proxy gives a client 20 seconds to log in",
         remedy="remove it; a load balancer in front of the proxy can set a shorter limit",
     ),
-    "net_read_timeout": Unhonoured(
-        default="30",
-        effect="it does not limit how long a client may pause while the proxy receives its command",
-        remedy="remove it; a load balancer in front of the proxy can set such a limit",
-    ),
     "max_allowed_packet": Unhonoured(
         default=None,
         effect="the node replaces it with 1 GiB, since a replica must accept the largest row",
@@ -191,13 +186,14 @@ HONOURED = frozenset(
         # The proxy enforces these itself, with the values that the servers have.
         *("require_secure_transport", "wait_timeout", "interactive_timeout", "idle_transaction_timeout"),
         *("idle_readonly_transaction_timeout", "idle_write_transaction_timeout"),
+        *("net_read_timeout", "net_write_timeout"),
         # A server decides each login, and is told the client's address.
         *("skip_name_resolve", "host_cache_size", "character_set_client_handshake"),
         *("default_password_lifetime", "disconnect_on_expired_password", "old_passwords"),
         *("strict_password_validation", "old_style_user_limits"),
         # These act on a session's connections to the servers, whose errors and results the client gets.
         *("local_infile", "max_prepared_stmt_count", "session_track_state_change"),
-        *("net_buffer_length", "net_retry_count", "net_write_timeout"),
+        *("net_buffer_length", "net_retry_count"),
         *("thread_handling", "thread_cache_size", "thread_pool_dedicated_listener"),
         *("thread_pool_exact_stats", "thread_pool_idle_timeout", "thread_pool_max_threads"),
         *("thread_pool_oversubscribe", "thread_pool_prio_kickup_timer", "thread_pool_priority"),

@@ -5,7 +5,6 @@ while sent bytes are unacknowledged. TCP then gives up only after a quarter of a
 act sooner, but would also end a connection whose reader is merely slow.
 """
 
-import contextlib
 import socket
 import struct
 
@@ -38,9 +37,7 @@ def end_if_unresponsive(stream: NonblockingStream, timeout_ms: int | None = None
     if is_unresponsive(stream.plain_socket, UNRESPONSIVE_MS if timeout_ms is None else timeout_ms):
         # Without a reset Linux keeps sending after the close: a statement could arrive after its client gave
         # up.
-        stream.reset_on_close()
-        with contextlib.suppress(OSError):
-            stream.plain_socket.shutdown(socket.SHUT_RDWR)
+        stream.break_off()
 
 
 def is_unresponsive(sock: socket.socket | trio.socket.SocketType, timeout_ms: int) -> bool:

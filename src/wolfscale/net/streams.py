@@ -10,6 +10,7 @@ import math
 import socket
 import ssl
 import struct
+import time
 from collections.abc import Callable
 from select import EPOLLIN, EPOLLOUT
 from typing import Any
@@ -50,9 +51,14 @@ class NonblockingStream(trio.abc.Stream):
             the socket.
         torn_if_cancelled: whether a cancelled `aclose` omits the TLS close_notify, so that the peer sees a
             lost connection rather than a deliberate close.
+        receiving_since: when a task began its current wait for bytes, by the monotonic clock; else infinity.
+        sending_since: when a task began its current wait for buffer space; else infinity.
     """
 
-    __slots__ = ("_first", "_turns", "on_closing", "socket", "torn_if_cancelled")
+    __slots__ = (
+        *("_first", "_turns", "on_closing", "receiving_since", "sending_since", "socket"),
+        "torn_if_cancelled",
+    )
 
     def __init__(self, sock: socket.socket | TlsSocket | Channel) -> None:
         """Take over a connected socket."""
@@ -60,6 +66,7 @@ class NonblockingStream(trio.abc.Stream):
         self.socket = sock
         self.on_closing: Callable[[], None] | None = None
         self.torn_if_cancelled = False
+        self.receiving_since = self.sending_since = math.inf
         self._first = b""
         self._turns = 0
 
@@ -222,6 +229,12 @@ class NonblockingStream(trio.abc.Stream):
         with contextlib.suppress(OSError):
             self.plain_socket.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, _RESET)
 
+    def break_off(self) -> None:
+        """Make the connection fail for the code that uses it, which then closes it with a reset."""
+        self.reset_on_close()
+        with contextlib.suppress(OSError):
+            self.plain_socket.shutdown(socket.SHUT_RDWR)
+
     def close(self, *, farewell: bool = True) -> None:
         """Close the stream at once.
 
@@ -256,9 +269,17 @@ class NonblockingStream(trio.abc.Stream):
         if isinstance(descriptor, Channel):
             await descriptor.wait(mask)
         elif mask == EPOLLIN:
-            await trio.lowlevel.wait_readable(descriptor)
+            self.receiving_since = time.monotonic()
+            try:
+                await trio.lowlevel.wait_readable(descriptor)
+            finally:
+                self.receiving_since = math.inf
         else:
-            await trio.lowlevel.wait_writable(descriptor)
+            self.sending_since = time.monotonic()
+            try:
+                await trio.lowlevel.wait_writable(descriptor)
+            finally:
+                self.sending_since = math.inf
 
     def _broken(self, error: OSError) -> trio.BrokenResourceError | trio.ClosedResourceError:
         if self.socket.fileno() == -1:

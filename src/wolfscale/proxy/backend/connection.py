@@ -73,7 +73,7 @@ class BackendConnection:
         closed: the connection broke or was closed.
         is_lent: a task other than the session's is using the connection.
         variables: the tracked session variables, as the server last reported them.
-        timeouts: the idle timeouts among those variables.
+        timeouts: the timeouts among those variables.
         last_gtid: the newest GTID that the server reported.
         last_insert_id: the newest insert id that the server reported.
         given_insert_id: the INSERT_ID that the session has set (0 if none), and `last_gtid` at that time.
@@ -427,7 +427,7 @@ class BackendConnection:
         return lasting
 
     def keep_variables(self, told: Mapping[bytes, bytes]) -> None:
-        """Store reported variables, and update the idle timeouts from them."""
+        """Store reported variables, and update the timeouts from them."""
         self.variables.update(by_usual_names(told))
         if not _TIMEOUT_NAMES.isdisjoint(told):
             self.timeouts = Timeouts.of(self.variables)

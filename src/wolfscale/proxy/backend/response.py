@@ -267,11 +267,8 @@ async def _relay_file(backend: BackendConnection, client: PacketStream) -> None:
             while left:
                 part = await client.read_part(min(left, FILE_PART_BYTES))
                 left -= len(part)
-                data += part
-                # A short packet goes in one piece with its header.
-                if left and len(data) < FILE_PART_BYTES:
-                    continue
-                lost = lost or await _send(backend, data)
+                # No part waits for the next, or the server would take a slow client for one that has stalled.
+                lost = lost or await _send(backend, data + part)
                 data = b""
         except (ConnectionLost, RemoteProtocolError) as error:
             raise ClientGone from error

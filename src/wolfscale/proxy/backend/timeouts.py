@@ -1,4 +1,4 @@
-"""This module computes when MariaDB closes an idle connection. It does no I/O."""
+"""This module computes when MariaDB closes a connection that is idle or has stalled. It does no I/O."""
 
 from collections.abc import Mapping
 
@@ -9,23 +9,28 @@ WAIT_TIMEOUT = 28800
 TIMEOUT_VARIABLES = (
     *("wait_timeout", "idle_transaction_timeout"),
     *("idle_readonly_transaction_timeout", "idle_write_transaction_timeout"),
+    *("net_read_timeout", "net_write_timeout"),
 )
 
 
 class Timeouts(msgspec.Struct, frozen=True):
-    """A session has these idle timeouts, in seconds. A transaction timeout of 0 is disabled.
+    """A session has these timeouts, in seconds. A transaction timeout of 0 is disabled.
 
     Attributes:
         session: wait_timeout, which starts as interactive_timeout for an interactive client.
         transaction: idle_transaction_timeout.
         reading: idle_readonly_transaction_timeout.
         writing: idle_write_transaction_timeout.
+        net_read: net_read_timeout; 0 on a connection whose leader is of a release that does not report it.
+        net_write: net_write_timeout; 0 on such a connection too.
     """
 
     session: int = WAIT_TIMEOUT
     transaction: int = 0
     reading: int = 0
     writing: int = 0
+    net_read: int = 0
+    net_write: int = 0
 
     @classmethod
     def of(cls, variables: Mapping[bytes, bytes]) -> "Timeouts":
@@ -48,6 +53,6 @@ class Timeouts(msgspec.Struct, frozen=True):
         return min(reading, writing), max(reading, writing)
 
     def next_after(self, idle_seconds: float) -> float:
-        """Return the shortest of the four timeouts that exceeds `idle_seconds`, or else the longest."""
+        """Return the shortest of the four idle timeouts that exceeds `idle_seconds`, or else the longest."""
         times = sorted({self.session, self.transaction, self.reading, self.writing} - {0})
         return next((time for time in times if time > idle_seconds), times[-1])

@@ -12,6 +12,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from enum import Enum, auto
 from select import EPOLLIN, EPOLLOUT
+from time import monotonic
 
 import trio
 
@@ -83,6 +84,7 @@ class RelayedSession:
         "_send",
         "_state",
         "_task",
+        "blocked_since",
     )
 
     def __init__(self, relay: Relay, client: PacketStream, fast_path: FastPath) -> None:
@@ -110,6 +112,8 @@ class RelayedSession:
         """The backend's socket could not take these bytes of the command yet."""
         self._outbound = b""
         """The client's socket could not take these bytes of the response yet."""
+        self.blocked_since = 0.0
+        """While `is_sending`, the client's socket last had buffer space at this time."""
         self._listening = False
         """This flag is true while the relay watches the client's socket for input."""
         self._state = _TASK
@@ -487,7 +491,7 @@ class RelayedSession:
 
     def _block(self, rest: bytes, *, done: bool) -> None:
         """Stop reading from the backend until the client has taken the unsent bytes."""
-        self._outbound = rest
+        self._outbound, self.blocked_since = rest, monotonic()
         end = self._end
         if end is not None and end.watched:
             self._relay.forget(end.descriptor)
@@ -498,6 +502,7 @@ class RelayedSession:
 
     def _on_writable(self) -> None:
         """Send the unsent bytes to a client whose socket is writable again, and then continue."""
+        self.blocked_since = monotonic()
         try:
             self._outbound = self._outbound[self._send(self._outbound) :]
         except NOT_NOW:

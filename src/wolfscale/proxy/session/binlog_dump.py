@@ -56,6 +56,8 @@ class BinlogDump:
         self._client = client
         self._context = context
         self._backends = backends
+        self.has_begun = False
+        """This flag is true once the client is sent the log, and so has nothing more to send."""
         self.is_endless = False
         """This flag is true once the client is sent the log for as long as it stays."""
 
@@ -91,7 +93,7 @@ class BinlogDump:
             for connection in (self._context.connections.writer, self._context.connections.reader):
                 if connection is not None:
                     await self._context.connections.drop(connection)
-            self.is_endless = not request.non_blocking
+            self.has_begun, self.is_endless = True, not request.non_blocking
             await self._pass_on(stream)
         raise ClientGone
 

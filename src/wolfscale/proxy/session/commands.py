@@ -85,6 +85,11 @@ class Commands:
         self._binlog_dump = BinlogDump(client, context, backends)
 
     @property
+    def sends_log(self) -> bool:
+        """Return whether the client reads the binary log."""
+        return self._binlog_dump.has_begun
+
+    @property
     def follows_log(self) -> bool:
         """Return whether the client reads the binary log in a command that has no end."""
         return self._binlog_dump.is_endless

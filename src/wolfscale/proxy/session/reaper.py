@@ -1,8 +1,9 @@
-"""The reaper closes connections to old leaders and unresponsive machines, and those that block
-replication.
+"""The reaper closes connections to old leaders, to unresponsive machines and to clients that have stalled,
+and those that block replication.
 """
 
 import contextlib
+import time
 from collections import defaultdict
 from collections.abc import Callable, Sequence
 
@@ -17,7 +18,7 @@ from wolfscale.tasks.timers import sleep_aligned
 
 
 class Reaper:
-    """A reaper closes the backend connections of one worker's sessions that must not be waited for.
+    """A reaper closes the connections of one worker's sessions that must not be waited for.
 
     Args:
         sessions: a function that returns the current sessions.
@@ -63,15 +64,17 @@ class Reaper:
             await session.connections.fence(term)
 
     async def _end_unresponsive(self) -> None:
-        """Close connections to unresponsive machines.
+        """Close connections to unresponsive machines, and to clients that have stalled.
 
-        If only this proxy has lost one, no new term ends the wait.
+        If only this proxy has lost a machine, no new term ends the wait.
         """
         while True:
             await sleep_aligned(POLL_SECONDS)
+            now = time.monotonic()
             for session in self._sessions():
-                if session.idle_since is None:
+                if is_busy := session.idle_since is None:
                     session.connections.end_unresponsive()
+                session.end_if_stalled(now, is_busy=is_busy)
 
     async def _let_apply(self) -> None:
         """Roll back local transactions whose locks keep the local MariaDB from applying the log."""

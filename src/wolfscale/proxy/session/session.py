@@ -38,6 +38,7 @@ from wolfscale.proxy.session.client import Client
 from wolfscale.proxy.session.departure import Departure
 from wolfscale.proxy.session.draining import is_pool_check
 from wolfscale.proxy.session.idle import Lifetime
+from wolfscale.proxy.session.stalls import Stalls
 from wolfscale.proxy.split.leader_locks import take_deferred_locks
 from wolfscale.proxy.state.transaction.states import Split
 
@@ -80,6 +81,7 @@ class Session:
         self._relayed = parts.relayed
         self._hangups = worker.hangups
         self._departure = Departure(client.packets, parts.relayed, self.connections, parts.interruption)
+        self._stalls = Stalls(self._departure.stream, parts.relayed, parts.context)
         # No part may refer to the session, or only the garbage collector could free them all.
         self._lifetime = Lifetime(
             context=self._context,
@@ -164,6 +166,14 @@ class Session:
         """Have the session take the proxy's new settings before its next command outside a transaction."""
         if self.connections.phase is Phase.OPEN:
             self.connections.phase = Phase.OUTDATED
+
+    def end_if_stalled(self, now: float, *, is_busy: bool) -> None:
+        """Disconnect a client that has stalled in the middle of a command, which ends the session."""
+        stalls = self._stalls
+        if stalls.has_stopped_reading(now) or (
+            is_busy and not self._commands.sends_log and stalls.has_stopped_sending(now)
+        ):
+            self._departure.stream.break_off()
 
     def leave(self, request_seconds: float) -> None:
         """End the session outside a transaction. Call this repeatedly until the session has ended.
