@@ -121,7 +121,8 @@ crash-points: fault-packages setup ## Crash at every rename, unlink and sync of 
 	@docker/install-packages xfsprogs
 	@WOLFSCALE_SEED=$(or $(SEED),$(WOLFSCALE_SEED)) WOLFSCALE_CRASH_POINTS=$(or $(POINTS),$(WOLFSCALE_CRASH_POINTS),all) \
 		$(BIN)/pytest -q -s --tb=short --no-skips \
-		tests/faults/test_crash_points.py::test_crash_at_any_point_leaves_what_a_plain_server_has $(ARGS)
+		tests/faults/test_crash_points.py::test_crash_at_any_point_leaves_what_a_plain_server_has \
+		tests/faults/test_crash_points.py::test_crash_at_any_point_of_a_generated_table_is_no_worse_than_on_a_plain_server $(ARGS)
 
 durations: setup test-packages build/compiled ## Run the tests of test and test-all, and merge their times into tests/durations.json (ARGS)
 	@$(PYTEST) --durations=10 -m "($(SLOW) or not (image or compat)) and not soak" --store-durations $(ARGS)

@@ -8,8 +8,11 @@ import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
-from tests.faults.crash_migrations import MIGRATIONS
+from tests.faults.crash_oracle import Migration, generated_migrations, written_migrations
 from tests.faults.crash_tracer import Call
+
+TABLES_OF_ALL = 20
+"""A run of all points generates so many tables; any other run generates one for each point."""
 
 
 class Place(enum.StrEnum):
@@ -32,16 +35,17 @@ class Fault(enum.StrEnum):
 class Step:
     """A step is one statement of a migration, counted from 0."""
 
-    migration: str
+    migration: Migration
     index: int
 
     @property
     def sql(self) -> str:
         """Return the statement."""
-        return MIGRATIONS[self.migration][self.index]
+        return self.migration.statements[self.index]
 
     def __str__(self) -> str:
-        return f"{self.migration} {self.index}: {self.sql}"
+        number = "" if self.migration.is_generated else f" {self.index}"
+        return f"{self.migration.name}{number}: {self.sql}"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -69,25 +73,35 @@ class Selection:
         count: So many points are tried, or all if it is None.
         statements: This pattern must be found in the text of a `Step`.
         moments: This pattern must be found in a point's `moment`.
+        tables: The statements are the changes of this seed's generated tables, unless it is None.
     """
 
     count: int | None
     statements: str = ""
     moments: str = ""
+    tables: int | None = None
 
     @classmethod
-    def from_environment(cls, count: int) -> "Selection":
+    def from_environment(cls, count: int, tables: int | None = None) -> "Selection":
         """Return what the variables select; `count` applies if they name no number."""
         wanted = os.environ.get("WOLFSCALE_CRASH_POINTS") or count
         return cls(
             count=None if wanted == "all" else int(wanted),
             statements=os.environ.get("WOLFSCALE_CRASH_STATEMENTS", ""),
             moments=os.environ.get("WOLFSCALE_CRASH_MOMENTS", ""),
+            tables=tables,
         )
 
     def steps(self, chance: random.Random) -> list[Step]:
-        """Return the selected statements in a random order."""
-        steps = [Step(migration=name, index=n) for name, each in MIGRATIONS.items() for n in range(len(each))]
+        """Return the selected statements in a random order. This call blocks."""
+        if self.tables is not None:
+            migrations = generated_migrations(self.tables, self.count or TABLES_OF_ALL, self.statements)
+            return [Step(migration=each, index=len(each.statements) - 1) for each in migrations]
+        steps = [
+            Step(migration=each, index=n)
+            for each in written_migrations()
+            for n in range(len(each.statements))
+        ]
         steps = [step for step in steps if re.search(self.statements, str(step))]
         chance.shuffle(steps)
         # Only a trace shows which statements have a wanted moment.

@@ -1,4 +1,4 @@
-"""strace lists a server's renames, unlinks and syncs, and stops the server just before one of them."""
+"""strace lists a server's renames, unlinks, syncs and writes of its DDL log, and stops it before one."""
 
 import re
 import subprocess
@@ -10,11 +10,12 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from tests.support.waiting import until
+from wolfscale.replication.mariadb.ddl_log import DDL_LOG
 
 POLL_SECONDS = 0.005
-_CALLS = "/^(rename|unlink|f(data)?sync)"
+_CALLS = "/^(rename|unlink|f(data)?sync|pwrite64)"
 _LINE = re.compile(r"^(?:\[pid +(\d+)\] )?(\w+)\((.*)", re.MULTILINE)
-_LOGS = ("ddl_recovery.log", "ib_logfile0")
+_LOGS = (DDL_LOG, "ib_logfile0")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -55,7 +56,7 @@ class Trace:
         for thread, name, rest in _LINE.findall(self.text()):
             log = next((log for log in _LOGS if f"/{log}>" in rest), None)
             counts.update({(thread, name, None), (thread, name, log)})
-            if "ENOENT" not in rest:
+            if "ENOENT" not in rest and (name != "pwrite64" or log == DDL_LOG):
                 calls.append(Call(name=name, number=counts[thread, name, log], log=log))
         return calls
 
@@ -76,11 +77,16 @@ async def tracing(pid: int, stop_at: Call | None = None) -> AsyncIterator[Trace]
             strace.terminate()
 
 
+def data_directory_of(pid: int) -> Path:
+    """Return the data directory of a running server."""
+    return Path(f"/proc/{pid}/cwd").readlink()
+
+
 def _start_strace(pid: int, stop_at: Call | None, output: int) -> subprocess.Popen[bytes]:
-    options = ["-e", f"trace={_CALLS}"]
+    options = ["-s", "0", "-e", f"trace={stop_at.name if stop_at else _CALLS}"]
     if stop_at is not None:
         # The error keeps the call from being made, and the signal keeps the server from seeing the error.
         options += ["-e", f"inject={stop_at.name}:error=EIO:signal=STOP:when={stop_at.number}"]
         if stop_at.log:
-            options += ["-P", str(Path(f"/proc/{pid}/cwd").readlink() / stop_at.log)]
+            options += ["-P", str(data_directory_of(pid) / stop_at.log)]
     return subprocess.Popen(["strace", "-f", "-y", "-p", str(pid), *options], stderr=output)

@@ -1,27 +1,41 @@
 """A trial runs a migration on a cluster, crashes all members at a point, and judges what comes back."""
 
 import itertools
+import shutil
 import signal
 from collections.abc import AsyncIterator, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import AsyncExitStack, asynccontextmanager
+from enum import StrEnum
+from pathlib import Path
 
 import pymysql
 import trio
 
-from tests.faults.crash_migrations import MIGRATIONS
-from tests.faults.crash_oracle import creation_of, describe_difference, plain_states, read_state
+from tests.faults.crash_oracle import (
+    Migration,
+    State,
+    creation_of,
+    describe_difference,
+    is_no_worse,
+    plain_goes_on,
+    read_state,
+    recovered_state,
+)
 from tests.faults.crash_points import Fault, Place, Point, Step
-from tests.faults.crash_tracer import POLL_SECONDS, Call, Trace, tracing
+from tests.faults.crash_tables import FILE_PER_TABLE, SETTING, quoted
+from tests.faults.crash_tracer import POLL_SECONDS, Call, Trace, data_directory_of, tracing
 from tests.faults.fault_cluster import DiskCluster
 from tests.support.cluster.clients import Client
 from tests.support.cluster.proxy import rows
+from tests.support.mariadb import scratch_directory
 from tests.support.waiting import TIMEOUT, until, until_equal
 from wolfscale.api.client import fetch_diagnosis
 from wolfscale.api.dashboard_models import Severity
 from wolfscale.demo.conditions import level, writable_node
 from wolfscale.demo.processes import kill_now, send_signal
 from wolfscale.demo.writers import connect
+from wolfscale.replication.recovery.node_record import RECORD_FILE, RecordStore
 
 SECOND_FOLLOWER_SECONDS = 1.0
 """One stopped follower waits at most so long for the other, since its node would soon replace the server."""
@@ -29,10 +43,19 @@ FINDINGS_SECONDS = 20.0
 SHOWN_WARNINGS = 15
 
 
+class Outcome(StrEnum):
+    """A trial that passes ends in one of these ways."""
+
+    KEPT = "kept"
+    UNDONE = "undone"
+    DAMAGED = "damaged as on a plain server"
+
+
 class Trials:
     """The trials on one cluster each have a database of their own.
 
     Attributes:
+        damage: This says how the members differ from both allowed states, if the last trial was `DAMAGED`.
         stops: The servers of the last trial were stopped before these calls, as strace shows them.
     """
 
@@ -40,55 +63,89 @@ class Trials:
         self._disks = disks
         self._cluster = disks.cluster
         self._place = place
-        self._names = (f"trial_{number}" for number in itertools.count())
+        self._numbers = itertools.count()
         self._log_sizes: dict[int, int] = {}
         self._leader = 0
+        self.damage = ""
         self.stops: list[str] = []
 
     async def survey(self, steps: Sequence[Step]) -> dict[Step, list[Call]]:
         """Run the migrations without a fault, and return the calls of these statements."""
         calls: dict[Step, list[Call]] = {step: [] for step in steps}
-        for name, statements in MIGRATIONS.items():
-            if not (own := sorted((s for s in steps if s.migration == name), key=lambda step: step.index)):
-                continue
-            database, done = next(self._names), 0
+        for migration in dict.fromkeys(step.migration for step in steps):
+            own = sorted((step for step in steps if step.migration == migration), key=lambda step: step.index)
+            database, done = self._database_for(migration), 0
             async with self._client() as client:
-                await _run(client, creation_of(database))
+                await self._run(client, [FILE_PER_TABLE, *creation_of(database)])
                 for step in own:
-                    await _run(client, statements[done : step.index])
+                    await self._run(client, migration.statements[done : step.index])
                     await self._wait_applied()
                     async with tracing(*self._cluster.mariadb_process_ids(self._traced()[0])) as trace:
-                        await _run(client, [step.sql])
+                        await self._run(client, [step.sql])
                         await self._wait_applied()
                         calls[step] = trace.calls()
                     done = step.index + 1
-                await _run(client, [f"DROP DATABASE {database}"])
+                await self._run(client, [f"DROP DATABASE {quoted(database)}"])
         return calls
 
-    async def attempt(self, point: Point) -> bool:
-        """Crash at a point, finish the migration, and return whether the statement outlived the crash.
+    async def attempt(self, point: Point) -> Outcome:
+        """Crash at a point, and finish the migration. After `DAMAGED` the cluster is of no further use.
 
         Raises:
-            AssertionError: a member differs from the plain server, or status has an error.
+            AssertionError: a member is worse than the plain server, or status has an error.
             WolfScaleError: the cluster has not come back.
             pymysql.MySQLError: a statement has failed before or after the crash.
         """
         self._log_sizes = {node.number: node.log_path.stat().st_size for node in self._cluster.plan.nodes}
-        self.stops = []
-        name, index, database = point.step.migration, point.step.index, next(self._names)
-        statements = MIGRATIONS[name]
-        is_acknowledged = await self._run_and_crash(point, [*creation_of(database), *statements[:index]])
-        async with self._client() as client:
-            allowed = {index + 1: "after the acknowledged statement"}
-            if not is_acknowledged:
-                allowed = {index: "without the statement", index + 1: "with the statement"}
-            done = await self._compare(name, database, allowed)
-            await _run(client, [f"USE {database}", *statements[done:]])
-            await self._compare(name, database, {len(statements): "at the end of the migration"})
-            await until_equal(self._errors_in_status, [], seconds=FINDINGS_SECONDS, every=0.5)
-            await _run(client, [f"DROP DATABASE {database}"])
+        self.stops, self.damage = [], ""
+        copies = scratch_directory("ws-crashed-")
+        try:
+            outcome = await self._attempt(point, copies)
+        finally:
+            shutil.rmtree(copies)
         self._cluster.check_side_tasks()
-        return done > index
+        return outcome
+
+    async def _attempt(self, point: Point, copies: Path) -> Outcome:
+        migration, index = point.step.migration, point.step.index
+        database, statements = self._database_for(migration), migration.statements
+        preceding = [FILE_PER_TABLE, *creation_of(database), *statements[:index]]
+        allowed = {"with the statement": migration.states[index + 1]}
+        if not await self._run_and_crash(point, preceding, copies):
+            allowed = {"without the statement": migration.states[index], **allowed}
+        crashed = list(map(Path, await trio.Path(copies).iterdir()))
+        async with self._client() as client:
+            found = await self._states(database)
+            if damage := _differences(found, allowed):
+                plain = [await trio.to_thread.run_sync(recovered_state, each, database) for each in crashed]
+                _check_no_worse(found, plain, allowed)
+                return await self._damaged(damage)
+            done = index + all(state != allowed.get("without the statement") for state in found.values())
+            await until_equal(self._errors_in_status, [], seconds=FINDINGS_SECONDS, every=0.5)
+            try:
+                await self._finish(client, migration, database, done)
+            except AssertionError as error:
+                if all(
+                    [
+                        await trio.to_thread.run_sync(plain_goes_on, each, database, migration)
+                        for each in crashed
+                    ]
+                ):
+                    raise
+                return await self._damaged(str(error))
+        await until_equal(self._errors_in_status, [], seconds=FINDINGS_SECONDS, every=0.5)
+        return Outcome.KEPT if done > index else Outcome.UNDONE
+
+    async def _finish(self, client: Client, migration: Migration, database: str, done: int) -> None:
+        await self._run(client, [f"USE {quoted(database)}", *migration.statements[done:]])
+        at_end = {"at the end of the migration": migration.states[len(migration.statements)]}
+        damage = _differences(await self._states(database), at_end)
+        assert not damage, damage
+        await self._run(client, [f"DROP DATABASE {quoted(database)}"])
+
+    async def _damaged(self, damage: str) -> Outcome:
+        self.damage = "\n".join([damage, *await self._errors_in_status()])
+        return Outcome.DAMAGED
 
     def warnings(self) -> list[str]:
         """Return the first warnings and errors that each node has logged during the last trial."""
@@ -109,6 +166,35 @@ class Trials:
         with await trio.to_thread.run_sync(lambda: connect(port, read_timeout=int(TIMEOUT))) as client:
             yield client
 
+    def _database_for(self, migration: Migration) -> str:
+        return f"{migration.word}_{next(self._numbers)}"
+
+    async def _run(self, client: Client, statements: Sequence[str]) -> None:
+        for statement in statements:
+            try:
+                if statement.startswith(SETTING):
+                    await self._wait_applied(self._cluster.numbers)
+                    for number in self._cluster.numbers:
+                        await self._cluster.query(number, statement)
+                else:
+                    await trio.to_thread.run_sync(rows, client, statement)
+            except pymysql.MySQLError as error:
+                raise AssertionError(f"{statement} has failed: {error}") from error
+
+    async def _wait_checkpointed(self) -> None:
+        """Wait until no crash can take anything of the set-up, whose engine may have no transactions."""
+        await self._wait_applied(self._cluster.numbers)
+        paths = [node.data_dir / RECORD_FILE for node in self._cluster.plan.nodes]
+        [(position,)] = await self._cluster.query(self._leader, "SELECT @@gtid_binlog_pos")
+
+        def is_checkpointed(path: Path) -> bool:
+            record = RecordStore.open(path).current
+            return not (
+                record.intent or record.unsettled or _sequence(record.settled.gtid) < _sequence(position)
+            )
+
+        await until(lambda: all(map(is_checkpointed, paths)), "the checkpoints")
+
     def _followers(self) -> list[int]:
         return [number for number in self._cluster.numbers if number != self._leader]
 
@@ -124,15 +210,21 @@ class Trials:
             )
             assert waited == ((0,),), f"node-{number} has not applied {position}"
 
-    async def _run_and_crash(self, point: Point, preceding: Sequence[str]) -> bool:
-        """Run a migration up to a point, crash and restart; return whether the client has got an OK."""
+    async def _run_and_crash(self, point: Point, preceding: Sequence[str], copies: Path) -> bool:
+        """Run a migration up to a point, crash and restart; return whether the client has got an OK.
+
+        For a generated table, `copies` gets the files of each traced server as the crash has left them.
+        """
         cluster = self._cluster
         async with self._client() as client, AsyncExitStack() as stack:
             sender = stack.enter_context(ThreadPoolExecutor(1))
             servers = {n: pid for n in cluster.numbers for pid in cluster.mariadb_process_ids(n)}
             everything = [pid for number in cluster.numbers for pid in cluster.process_ids(number)]
-            await _run(client, preceding)
-            traces = []
+            await self._run(client, preceding)
+            kept, traces = {}, []
+            if point.step.migration.is_generated:
+                await self._wait_checkpointed()
+                kept = {data_directory_of(servers[n]): copies / str(n) for n in self._traced()}
             if point.call:
                 await self._wait_applied()
                 for number in self._traced():
@@ -142,7 +234,7 @@ class Trials:
             victims = list(servers.values()) if point.fault is Fault.SERVER else everything
             send_signal(victims, signal.SIGSTOP)
             self.stops = [line for trace in traces if (line := trace.stopped_at())]
-            await self._crash(point.fault, list(servers.values()))
+            await self._crash(point.fault, list(servers.values()), kept)
             # A proxy that outlives its server may still acknowledge the statement.
             return await trio.to_thread.run_sync(response.exception) is None
 
@@ -161,11 +253,17 @@ class Trials:
             await self._wait_applied()
             nursery.cancel_scope.cancel()
 
-    async def _crash(self, fault: Fault, servers: Sequence[int]) -> None:
+    async def _crash(self, fault: Fault, servers: Sequence[int], kept: dict[Path, Path]) -> None:
         cluster = self._cluster
         if fault is Fault.POWER:
             await self._disks.cut_power(*cluster.numbers)
-            await self._disks.restore_power(*cluster.numbers)
+            for disk in self._disks.disks.values():
+                await trio.to_thread.run_sync(disk.remount)
+        for directory, copy in kept.items():
+            await trio.run_process(["cp", "-a", directory, copy])
+        if fault is Fault.POWER:
+            for number in cluster.numbers:
+                cluster.launch(number)
         elif fault is Fault.NODE:
             for action, number in itertools.product((cluster.kill, cluster.launch), cluster.numbers):
                 action(number)
@@ -178,24 +276,13 @@ class Trials:
             "all servers to start again",
         )
 
-    async def _compare(self, migration: str, database: str, allowed: dict[int, str]) -> int:
-        """Return after which of the allowed numbers of statements the plain server was as all members are."""
-        cluster, wanted = self._cluster, plain_states()[migration]
+    async def _states(self, database: str) -> dict[str, State]:
+        cluster = self._cluster
         await self._wait_applied(cluster.numbers)
-        found = {
+        return {
             node.name: await trio.to_thread.run_sync(read_state, cluster.access(node.data_dir), database)
             for node in cluster.plan.nodes
         }
-        for done in allowed:
-            if all(state == wanted[done] for state in found.values()):
-                return done
-        raise AssertionError(
-            "\n".join(
-                f"{name} against a plain server {when}:{describe_difference(state, wanted[done])}"
-                for done, when in allowed.items()
-                for name, state in found.items()
-            )
-        )
 
     async def _errors_in_status(self) -> list[str]:
         return [
@@ -206,12 +293,28 @@ class Trials:
         ]
 
 
-async def _run(client: Client, statements: Sequence[str]) -> None:
-    def run() -> None:
-        for statement in statements:
-            try:
-                rows(client, statement)
-            except pymysql.MySQLError as error:
-                raise AssertionError(f"{statement} has failed: {error}") from error
+def _differences(found: dict[str, State], allowed: dict[str, State]) -> str:
+    """Return how servers differ from each allowed state, or nothing if they all have the same of these."""
+    if any(all(state == wanted for state in found.values()) for wanted in allowed.values()):
+        return ""
+    return "\n".join(
+        f"{name} against a plain server {when}:{describe_difference(state, wanted)}"
+        for when, wanted in allowed.items()
+        for name, state in found.items()
+    )
 
-    await trio.to_thread.run_sync(run)
+
+def _check_no_worse(found: dict[str, State], plain: Sequence[State], allowed: dict[str, State]) -> None:
+    """Check that damage which a plain server has too explains why the members are not all right."""
+    report = [
+        _differences(found, allowed),
+        *(_differences({"plain recovery": each}, allowed) for each in plain),
+    ]
+    damaged = [state for state in found.values() if state not in allowed.values()]
+    is_explained = all(any(is_no_worse(state, each, allowed.values()) for each in plain) for state in damaged)
+    if not (damaged and is_explained):
+        raise AssertionError("\n".join(report))
+
+
+def _sequence(gtid: str) -> int:
+    return int(gtid.rpartition("-")[2] or 0)

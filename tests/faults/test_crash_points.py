@@ -12,9 +12,8 @@ import pymysql
 import pytest
 import trio
 
-from tests.faults.crash_oracle import plain_states
 from tests.faults.crash_points import Place, Point, Selection
-from tests.faults.crash_trials import Trials
+from tests.faults.crash_trials import Outcome, Trials
 from tests.faults.fault_cluster import disk_cluster
 from tests.support.seeds import chance_from
 from wolfscale.errors import WolfScaleError, leaves
@@ -27,6 +26,7 @@ FEW = {Place.ALONE: 5, Place.FOLLOWERS: 2}
 DELICATE = "django.*(ADD COLUMN|RENAME|MODIFY `points`)|swaps.*RENAME TABLE"
 """The few points lie in these statements, where a wrong recovery costs a table, a column or a foreign key."""
 MORE = {Place.ALONE: 16, Place.LEADER: 6, Place.FOLLOWERS: 6}
+GENERATED = {Place.ALONE: 12, Place.LEADER: 3, Place.FOLLOWERS: 3}
 
 
 @pytest.mark.parametrize("place", FEW)
@@ -46,16 +46,23 @@ def test_crash_at_any_point_leaves_what_a_plain_server_has(place: Place) -> None
     trio.run(_try_points, place, Selection.from_environment(MORE[place]))
 
 
+@pytest.mark.timeout(0 if os.environ.get("WOLFSCALE_CRASH_POINTS") else None, method="thread")
+@pytest.mark.parametrize("place", GENERATED)
+def test_crash_at_any_point_of_a_generated_table_is_no_worse_than_on_a_plain_server(place: Place) -> None:
+    tables = chance_from(SEED).getrandbits(32)
+    trio.run(_try_points, place, Selection.from_environment(GENERATED[place], tables))
+
+
 async def _try_points(place: Place, selection: Selection) -> None:
     chance = random.Random(f"{chance_from(SEED).random()} {place}")
-    await trio.to_thread.run_sync(plain_states)
+    steps = await trio.to_thread.run_sync(selection.steps, chance)
     due: deque[Point] | None = None
     failures, reached = [], []
     while due is None or due:
         async with disk_cluster(1 if place is Place.ALONE else 3, FILE_SYSTEM) as disks:
             trials = Trials(disks, place)
             if due is None:
-                due = deque(selection.points(await trials.survey(selection.steps(chance)), chance))
+                due = deque(selection.points(await trials.survey(steps), chance))
                 assert due, f"no point matches {selection}"
                 print(f"\n{place}: {len(due)} points on {FILE_SYSTEM}")
             while due:
@@ -64,6 +71,7 @@ async def _try_points(place: Place, selection: Selection) -> None:
                     reached.append(bool(trials.stops))
                 if failure:
                     failures.append(failure)
+                if failure or trials.damage:
                     break  # the next point must not inherit the damage
     if failures:
         pytest.fail("\n\n".join([f"{place}: {len(failures)} points have failed", *failures]), pytrace=False)
@@ -74,11 +82,14 @@ async def _try_points(place: Place, selection: Selection) -> None:
 async def _failure_at(trials: Trials, point: Point) -> str | None:
     """Try a point, print the outcome, and return the description of a failure."""
     started, failure = time.monotonic(), None
+    setup = point.step.migration.statements[:-1] if point.step.migration.is_generated else ()
     try:
-        outcome = "kept" if await trials.attempt(point) else "undone"
+        outcome = await trials.attempt(point)
     except* (AssertionError, WolfScaleError, pymysql.MySQLError) as errors:
         outcome = "FAILED"
-        failure = "\n".join(map(str, [point, *trials.stops, *leaves(errors), *trials.warnings()]))
+        failure = "\n".join(map(str, [point, *setup, *trials.stops, *leaves(errors), *trials.warnings()]))
     missed = " (call not made, crashed after the OK)" if point.call and not trials.stops else ""
     print(f"{outcome}{missed}, {time.monotonic() - started:.1f} s: {failure or point}", flush=True)
+    if outcome is Outcome.DAMAGED:
+        print(*setup, *trials.stops, trials.damage, sep="\n", flush=True)
     return failure

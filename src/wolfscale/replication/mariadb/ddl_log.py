@@ -7,13 +7,14 @@ points to a chain of actions. Source: MariaDB sql/ddl_log.cc, whose format is th
 import struct
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
-from enum import IntEnum
+from enum import IntEnum, IntFlag
 from itertools import islice
 from typing import NamedTuple
 
 DDL_LOG = "ddl_recovery.log"
 FRM_HANDLER = ".frm"
 """An action with this handler concerns a table's .frm and .par files, and no storage engine."""
+PARTITION_HANDLER = "partition"
 
 _MAGIC = b"\xfe\xfe\x0b\x02"
 _HEADER = struct.Struct("<4sHH")
@@ -36,6 +37,23 @@ class ActionCode(IntEnum):
     CREATE_VIEW = 13
     CREATE_TRIGGER = 15
     ALTER_TABLE = 16
+
+
+class AlterPhase(IntEnum):
+    """WolfScale interprets these phases of an ALTER TABLE."""
+
+    IN_PLACE_COMMITTED = 2
+    IN_PLACE = 3
+    CREATED = 5
+    COPIED = 6
+    OLD_RENAMED = 7
+
+
+class AlterFlag(IntFlag):
+    """An ALTER TABLE has these flags; it is `PARTITIONED` if the table is so both before and after it."""
+
+    RENAME = 0x01
+    PARTITIONED = 0x10
 
 
 class Names(NamedTuple):

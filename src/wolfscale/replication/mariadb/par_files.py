@@ -1,4 +1,4 @@
-"""This module writes the .par files again that a power cut has emptied (MARIADB.md, 16.14).
+"""This module reads .par files, and writes those again that a power cut has emptied (MARIADB.md, 16.14).
 
 Such a file lists a table's partitions, and has nothing that the .frm file lacks. Source: MariaDB
 sql/ha_partition.cc, `create_handler_file`.
@@ -20,6 +20,8 @@ log = logs.logger("wolfscale.replication.recovery")
 
 _CLAUSE = re.compile(rb"(....)( PARTITION BY [^\0]*)\0", re.DOTALL)
 _ENGINE_AT = 61
+_ENGINES = {6: "MEMORY", 9: "MyISAM", 12: "InnoDB", 42: "Aria"}
+"""The crash test covers partitions of these engines (`legacy_db_type` in sql/handler.h)."""
 _MAX_PARTITIONS = 8192
 _COUNT = re.compile(r"[0-9]{1,4}")
 
@@ -37,6 +39,21 @@ def restore_par_files(directory: Path) -> None:
             replace_servers_file(path, data)
 
 
+def listed_partitions(par: bytes) -> dict[str, str]:
+    """Return the engine of each partition by the suffix of its name, or nothing if a .par file is unclear."""
+    words, count = (int.from_bytes(par[at : at + 4], "little") for at in (0, 8))
+    body = par[: 4 * words]
+    if not 0 < count < len(body) == 4 * words or _checksum(body):
+        return {}
+    engines = body[12 : 12 + count]
+    names = body[16 + len(_padded(engines)) :].rstrip(b"\0").split(b"\0")
+    if len(names) != len(engines) or not set(engines) <= _ENGINES.keys():
+        return {}
+    if not all(re.fullmatch(rb"[\w@#]+", name) for name in names):
+        return {}
+    return {f"#P#{name.decode()}": _ENGINES[engine] for name, engine in zip(names, engines, strict=True)}
+
+
 def par_file(frm: bytes) -> bytes:
     """Return the .par file that belongs to a .frm file, or nothing if that is not certain."""
     clauses = [text for size, text in _CLAUSE.findall(frm) if int.from_bytes(size, "little") == len(text)]
@@ -51,9 +68,8 @@ def par_file(frm: bytes) -> bytes:
         _word(len(names)) + _padded(bytes([frm[_ENGINE_AT]]) * len(names)) + _word(len(text)) + _padded(text)
     )
     words = 2 + len(body) // 4
-    checksum = reduce(operator.xor, (word for (word,) in struct.iter_unpack("<I", body)), words)
     # Each partition has an empty connection string.
-    return _word(words) + _word(checksum) + body + _word(0) * len(partitions)
+    return _word(words) + _word(words ^ _checksum(body)) + body + _word(0) * len(partitions)
 
 
 def _partitions(clause: str) -> dict[str, list[tuple[str, ...]]]:
@@ -84,6 +100,10 @@ def _partitions(clause: str) -> dict[str, list[tuple[str, ...]]]:
         return {}
     numbers = range(counts["SUBPARTITIONS"])
     return {name: subs or [(f"{name}sp{n}",) for n in numbers] or [()] for name, subs in named.items()}
+
+
+def _checksum(data: bytes) -> int:
+    return reduce(operator.xor, (word for (word,) in struct.iter_unpack("<I", data)), 0)
 
 
 def _word(number: int) -> bytes:

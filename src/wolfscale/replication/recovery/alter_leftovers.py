@@ -21,20 +21,26 @@ _FILE_NAME = "#mysql50#"
 _IN_DICTIONARY = "SELECT name FROM information_schema.innodb_sys_tables WHERE name LIKE '%/#sql-alter-%'"
 
 
-async def drop_alter_leftovers(database: Database) -> None:
+async def drop_alter_leftovers(database: Database, *, deletes_files: bool) -> None:
     """Drop the copies on a server that has just booted, and so runs no ALTER.
+
+    Args:
+        database: the server.
+        deletes_files: whether the files that DROP TABLE leaves of a copy are deleted.
 
     Raises:
         ServerError, ConnectionLost: the server refused a query, or is gone.
         OSError: a file cannot be read or deleted.
     """
     copies = await trio.to_thread.run_sync(_copies, database.data_directory)
+    in_dictionary = set()
     for (found,) in (await database.query(_IN_DICTIONARY)).rows:
         directory, _, name = (found or "").partition("#P#")[0].partition("/")
         copies.setdefault((directory, name), [])
+        in_dictionary.add((directory, name))
     for (directory, name), paths in copies.items():
         shown = database.data_directory / directory / name
-        if await trio.to_thread.run_sync(_may_be_needed, shown, paths):
+        if await trio.to_thread.run_sync(_may_be_needed, shown, paths, (directory, name) in in_dictionary):
             log.warning("keeping the files of an ALTER that was interrupted at its end", path=shown)
             continue
         log.info("dropping the copy of an ALTER that did not finish", path=shown)
@@ -51,16 +57,19 @@ async def drop_alter_leftovers(database: Database) -> None:
                 log.warning("the copy stays until the next recovery", path=shown, reason=str(error))
         # InnoDB does not know a file whose creation it had not logged yet.
         known = f"SUBSTRING_INDEX(name, '#P#', 1) = {literal(f'{directory}/{name}')}"
-        if not await database.value(f"SELECT 1 FROM information_schema.innodb_sys_tables WHERE {known}"):
+        sql = f"SELECT 1 FROM information_schema.innodb_sys_tables WHERE {known}"
+        if deletes_files and not await database.value(sql):
             for path in paths:
                 await trio.Path(path).unlink(missing_ok=True)
 
 
-def _may_be_needed(copy: Path, paths: Sequence[Path]) -> bool:
+def _may_be_needed(copy: Path, paths: Sequence[Path], is_in_dictionary: bool) -> bool:
     """Return whether the old table has been set aside, or the copy has lost its definition or its rows."""
     backup = copy.name.replace("#sql-alter-", "#sql-backup-")
-    suffixes = {path.suffix for path in paths} - {".par"}
-    return any(copy.parent.glob(f"{backup}[.#]*")) or (".frm" in suffixes) != bool(suffixes - {".frm"})
+    suffixes = {path.suffix for path in paths}
+    # Partitions in the system tablespace have no file but the .par file, which a clone lacks too.
+    has_rows = bool(suffixes - {".frm", ".par"}) or (is_in_dictionary and ".par" in suffixes)
+    return any(copy.parent.glob(f"{backup}[.#]*")) or (".frm" in suffixes) != has_rows
 
 
 def _copies(directory: Path) -> dict[tuple[str, str], list[Path]]:

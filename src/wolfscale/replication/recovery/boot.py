@@ -4,7 +4,7 @@ A server's own binlog cannot be trusted: after a power cut InnoDB is usually ahe
 and a boot that trusts it comes up at a wrong position without any error. So the binlog is scanned for
 evidence and deleted. The server is then started once with `--tc-heuristic-recover=ROLLBACK`, which rolls back
 the transactions that waited for their ACK, logs where InnoDB's last committed group ended, and exits.
-The next boot executes the DDL log, once `interrupted_ddl` has corrected it.
+The next boot executes the DDL log, once `ddl_corrections` has corrected it.
 
 Recovery may be killed at any point and then starts over. InnoDB's position is logged by the first boot only,
 so it is written to the node record at once.
@@ -43,8 +43,9 @@ from wolfscale.replication.mariadb.schema import INSTALLED_SCHEMAS, SCHEMA
 from wolfscale.replication.mariadb.settings import RESERVED_SERVER_ID, Boot
 from wolfscale.replication.recovery.alter_leftovers import drop_alter_leftovers
 from wolfscale.replication.recovery.clone_files import CLONE_DIRECTORY, discard, empty, move_in
+from wolfscale.replication.recovery.ddl_corrections import correct_ddl_log, may_correct
 from wolfscale.replication.recovery.decision import Position, Recovery
-from wolfscale.replication.recovery.interrupted_ddl import correct_ddl_log, interrupted_statements
+from wolfscale.replication.recovery.interrupted_ddl import interrupted_statements
 from wolfscale.replication.recovery.node_record import (
     CheckpointedPosition,
     CleanStop,
@@ -140,8 +141,11 @@ async def _recover_unclean(database: Database, store: RecordStore, number: int) 
     if interrupted := await trio.to_thread.run_sync(interrupted_statements, directory):
         await _add_evidence(store, interrupted=store.current.tail.interrupted | interrupted)
     last = last_binlog(await _roll_back(database, number, keep_log=not first_try))
-    await trio.to_thread.run_sync(restore_par_files, directory)
-    await trio.to_thread.run_sync(correct_ddl_log, directory)
+    if not database.version:
+        await database.learn_version()
+    if corrects := await trio.to_thread.run_sync(may_correct, directory, database.version):
+        await trio.to_thread.run_sync(restore_par_files, directory)
+        await trio.to_thread.run_sync(correct_ddl_log, directory)
     if last is None and store.current.last_binlog is None and store.current.tenure is not None:
         # InnoDB logs the position only if it has something to recover. So it logs none after a clean
         # shutdown, or when a server from 11.0 on takes over an older version's data.
@@ -154,12 +158,14 @@ async def _recover_unclean(database: Database, store: RecordStore, number: int) 
     if last is not None and store.current.last_binlog is None:
         await store.update(last_binlog=last)
     await _boot_again(database, number)
-    await remove_orphans(database, store.current.tail.interrupted)
+    if corrects:
+        await remove_orphans(database, store.current.tail.interrupted)
     if (boot_group := await database.binlog_position()) is not None:
         if not _was_upgrading(store.current):
             await _add_evidence(store, boot_group=str(boot_group))
         await database.query("RESET MASTER")
-    await finish_ddl(database, store.current.tail.interrupted, partial(_boot_again, database, number))
+    if corrects:
+        await finish_ddl(database, store.current.tail.interrupted, partial(_boot_again, database, number))
     traces = Traces()
     if store.current.tenure is not None:
         # The boot has redone what a power cut took from the files.
@@ -167,7 +173,7 @@ async def _recover_unclean(database: Database, store: RecordStore, number: int) 
         traces = await trio.to_thread.run_sync(
             find_traces, directory, record.settled_at, record.running_seconds
         )
-    await drop_alter_leftovers(database)
+    await drop_alter_leftovers(database, deletes_files=corrects)
     recovery = Recovery(
         last_binlog=store.current.last_binlog,
         replicated=await database.position(),

@@ -273,9 +273,8 @@ def _doubt(recovery: Recovery, record: NodeRecord, groups: Sequence[LogGroup], *
         return "its replication position is gone: it ended while that was being set"
     if recovery.boot_group is not None:
         return f"it finished something by itself during its start ({recovery.boot_group})"
-    if record.tenure is not None and any(
-        each.xid or each.draft or each.may_drop for each in recovery.tail.interrupted
-    ):
+    is_primary = record.tenure is not None
+    if any(each.draft or (is_primary and (each.xid or each.may_drop)) for each in recovery.tail.interrupted):
         return "its crash recovery has undone or finished a statement"
     return None
 

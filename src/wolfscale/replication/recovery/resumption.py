@@ -9,6 +9,7 @@ from msgspec.structs import replace
 from wolfscale.mysql.binlog.gtid import Gtid
 from wolfscale.mysql.catalog import Catalog, is_table
 from wolfscale.mysql.changed_tables import TableName
+from wolfscale.replication.errors import BeyondRepair
 from wolfscale.replication.log.fragments import decode_fragment
 from wolfscale.replication.log.group_reader import GroupReader, LoggedGroup
 from wolfscale.replication.log.group_tables import GroupsDropped, walk_groups
@@ -24,6 +25,7 @@ from wolfscale.replication.recovery.fingerprint import fingerprint
 from wolfscale.replication.recovery.node_record import NodeRecord, Placed, RecordStore, Repairing, Resumption
 from wolfscale.replication.recovery.outcomes import Found, TableTraits, decide_outcomes
 from wolfscale.replication.recovery.uncheckpointed_groups import UncheckpointedGroup, describe, xa_name
+from wolfscale.replication.recovery.unfinished_ddl import rebuild_chosen
 
 
 async def resume(
@@ -39,6 +41,7 @@ async def resume(
         repair: the repair that follows, if one does.
 
     Raises:
+        BeyondRepair: a repair follows, and a table cannot be rebuilt; otherwise that table is `uncertain`.
         ServerError, ConnectionLost: the server refused a step, or is gone.
         OSError: the disk failed.
     """
@@ -50,6 +53,11 @@ async def resume(
     # The decisions must be on disk before their evidence is discarded.
     placed = Placed(gtid=str(start.gtid or ""))
     await store.update(taken=True, repair=repair, resumption=resumption, placed=placed)
+    if failed := await rebuild_chosen(database, store.current.tail.interrupted):
+        if repair is not None:
+            raise BeyondRepair(f"{min(failed)} cannot be rebuilt after a crash in ALTER TABLE")
+        resumption = replace(resumption, uncertain=resumption.uncertain | failed)
+        await store.update(resumption=resumption)
     await checkpoint_recovery(database, store, start)
     return resumption
 

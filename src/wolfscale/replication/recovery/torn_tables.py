@@ -1,11 +1,11 @@
 """A table is torn if a crash has left its .frm file and InnoDB's dictionary at different statements."""
 
 import re
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 
 import trio
 
-from wolfscale.mysql.catalog import Catalog
+from wolfscale.mysql.catalog import Catalog, TableColumn
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.client import Row
 from wolfscale.mysql.errors import ServerError
@@ -15,6 +15,32 @@ from wolfscale.replication.mariadb.definition_files import DefinitionFiles, file
 
 _NOT_NULL, _VIRTUAL = 0x100, 0x2000
 """These are bits of a column's `prtype` (MariaDB storage/innobase/include/data0type.h)."""
+_TYPE_MASK, _COLLATION_SHIFT, _COLLATION_MASK = 0xFF, 16, 0x7FFF
+"""A column's `prtype` also has the code of its type in the protocol, and the id of its collation."""
+_TYPES = {
+    name: code
+    for code, names in {
+        1: "tinyint",
+        2: "smallint",
+        3: "int",
+        4: "float",
+        5: "double",
+        8: "bigint",
+        9: "mediumint",
+        10: "date",
+        11: "time",
+        12: "datetime",
+        15: "varchar varbinary",
+        246: "decimal",
+        252: "tinytext text mediumtext longtext tinyblob blob mediumblob longblob",
+        254: "char binary",
+    }.items()
+    for name in names.split()
+}
+_COLLATION_IDS = (
+    "SELECT collation_name, id FROM information_schema.collations WHERE id IS NOT NULL /*M!101000 UNION "
+    "SELECT full_collation_name, id FROM information_schema.collation_character_set_applicability */"
+)
 _UNIQUE = 2
 """This is a bit of an index's type (dict0mem.h)."""
 _UNFINISHED = "?"
@@ -68,12 +94,24 @@ async def _has_columns(database: Database, table: TableName, table_id: int) -> b
     stored = [row for row in rows if not _HIDDEN.fullmatch(row[0] or "")]
     columns = (await Catalog(database.query).columns([table]))[table]
     defined = [each for each in columns if not ("VIRTUAL" in each.extra or _HIDDEN.fullmatch(each.name))]
+    collations = {name or "": int(number or 0) for name, number in await _rows(database, _COLLATION_IDS)}
     return len(stored) == len(defined) and all(
         (name or "").lower() == column.name.lower()
+        and _has_type(column, int(flags or 0), collations)
         and column.is_nullable != bool(int(flags or 0) & _NOT_NULL)
         # A compressed column has one more byte.
         and (not re.fullmatch(r"var\w+\(\d+\)", column.full_type) or int(size or 0) == column.max_bytes)
         for (name, flags, size), column in zip(stored, defined, strict=True)
+    )
+
+
+def _has_type(column: TableColumn, flags: int, collations: Mapping[str, int]) -> bool:
+    """Return whether InnoDB has a column's type and collation, as far as its dictionary records them."""
+    if column.type not in _TYPES:
+        return True
+    collation = flags >> _COLLATION_SHIFT & _COLLATION_MASK
+    return (
+        _TYPES[column.type] == flags & _TYPE_MASK and collations.get(column.collation, collation) == collation
     )
 
 
