@@ -1,6 +1,7 @@
 """Each chunk of a sound index has the checksum that a table scan gives, so equal rows raise no alarm."""
 
 from contextlib import asynccontextmanager
+from itertools import pairwise, product
 
 import pytest
 
@@ -9,9 +10,10 @@ from tests.support.seeds import chance_from
 from tests.support.single_server import fresh_node
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.replication.comparison import indexes
+from wolfscale.replication.comparison.key_order import sorts_too_early
 from wolfscale.replication.comparison.reader import rows_of
 from wolfscale.replication.comparison.rows import describe
-from wolfscale.replication.repair.wrong_indexes import has_wrong_index
+from wolfscale.replication.repair.wrong_indexes import has_misplaced_rows, has_wrong_index
 
 pytestmark = pytest.mark.mariadb
 
@@ -82,19 +84,47 @@ async def test_chunks_of_sound_indexes_equal_a_table_scan_while_rows_change(monk
             await writer.query(f"INSERT IGNORE INTO d.t (k, n, g) VALUES {listed}")
             table = await describe(reader, NAME, "")
             assert not await has_wrong_index(reader, table), definition
+            assert not await has_misplaced_rows(reader, table), definition
             await rows_of(reader, "START TRANSACTION WITH CONSISTENT SNAPSHOT")
             if engine == "InnoDB":
                 changed = "UPPER(k)" if "CHAR" in kind else some[1]
                 await writer.query("UPDATE IGNORE d.t SET at = at + INTERVAL n HOUR WHERE n % 4 = 0")
                 await writer.query(f"UPDATE IGNORE d.t SET k = {changed} WHERE n % 5 < 2")
                 await writer.query("DELETE FROM d.t WHERE n % 7 = 0")
-            for index in indexes.indexes_of(table):
+            for index in indexes.all_indexes(table):
                 assert not index.name.startswith(("unread", "wolfscale"))
+                fitted = await index.fitted(reader)
+                assert not await fitted.is_out_of_order(reader, "TRUE"), (definition, index.name)
                 for cut in await cuts_of(reader, index):
+                    assert not await fitted.is_out_of_order(reader, cut.chunk), (definition, cut)
                     sql = index.checksum(cut.chunk)
                     scan = sql.replace(f"FORCE INDEX (`{index.name}`)", "USE INDEX ()")
                     assert await rows_of(reader, sql) == await rows_of(reader, scan), (definition, sql)
             await rows_of(reader, "ROLLBACK")
+
+
+async def test_any_two_values_of_any_type_in_the_wrong_order_are_noticed():
+    async with server() as (reader, writer):
+        for kind, values in (await awkward_keys(writer, chance_from(105))).items():
+            await writer.query(f"CREATE OR REPLACE TABLE d.t (n SERIAL, k {kind} NULL, KEY (k))")
+            listed = ", ".join(f"({value})" for value in [*values, "NULL"])
+            await writer.query(f"INSERT IGNORE INTO d.t (k) VALUES {listed}")
+            table = await describe(reader, NAME, "")
+            [index] = [each for each in indexes.all_indexes(table) if each.name == "k"]
+            if not index.key:
+                continue
+            pairs = "SELECT a.n, b.n FROM d.t a USE INDEX (), d.t b USE INDEX () WHERE NOT a.k <=> b.k"
+            unequal = set(await rows_of(reader, pairs))
+            entries = await rows_of(reader, "SELECT n FROM d.t FORCE INDEX (k) ORDER BY k")
+            for ((first,), (second,)), descends in product(pairwise(entries), (False, True)):
+                is_early = sorts_too_early([(table.declared[1], descends)])
+                order = "k" if descends else "k DESC"
+                found = await rows_of(
+                    reader,
+                    f"SELECT {is_early} AS early FROM d.t FORCE INDEX (k) WHERE n + 0 IN ({first}, {second}) "
+                    f"HAVING early ORDER BY {order}",
+                )
+                assert bool(found) == ((first, second) in unequal), (kind, first, second)
 
 
 @pytest.mark.parametrize("option", ["", "PARTITION BY HASH (id) PARTITIONS 2", "WITH SYSTEM VERSIONING"])
@@ -118,10 +148,13 @@ async def test_chunk_of_an_index_with_few_values_reads_only_its_own_entries(monk
         )
         partly = {}
         for index in indexes.indexes_of(await describe(reader, NAME, "")):
-            cuts, entries = await cuts_of(reader, index), 0
+            fitted, cuts, entries = await index.fitted(reader), await cuts_of(reader, index), 0
             for cut in cuts:
                 before, sql = await reads(), index.checksum(cut.chunk)
                 count = int((await rows_of(reader, sql))[0][0])
+                assert await reads() - before < 250, sql
+                before = await reads()
+                assert not await fitted.is_out_of_order(reader, cut.chunk)
                 assert await reads() - before < 250, sql
                 [plan] = await rows_of(reader, sql.replace("SELECT", "EXPLAIN SELECT"))
                 assert not count or "Using index" in plan[-1].split("; "), plan

@@ -9,7 +9,7 @@ from collections.abc import Awaitable, Callable, Hashable, Iterator, Mapping, Se
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from functools import partial
-from typing import Generic, TypeVar
+from typing import Generic, NamedTuple, TypeVar
 
 import trio
 
@@ -26,7 +26,7 @@ from wolfscale.replication.comparison.definitions import (
     list_objects,
     read_definition,
 )
-from wolfscale.replication.comparison.indexes import Index, IndexChoice
+from wolfscale.replication.comparison.indexes import Index, IndexChoice, row_index
 from wolfscale.replication.comparison.reader import Reader, ReaderLost, on_each, rows_of
 from wolfscale.replication.comparison.report import Difference, Report
 from wolfscale.replication.comparison.rows import Column, Table, describe
@@ -54,6 +54,7 @@ Bookmarks = dict[tuple[TableName, tuple[Column, ...] | Index], str]
 """A comparison that was interrupted in this key or index of a table goes on with what meets a condition."""
 
 _Result = TypeVar("_Result", bound=Hashable)
+_Part = TypeVar("_Part", bound=Hashable)
 _Any = TypeVar("_Any")
 
 
@@ -91,6 +92,19 @@ class _Round(Generic[_Result]):
     @property
     def is_equal(self) -> bool:
         return len(set(self.results.values())) <= 1
+
+    def only(self, part: Callable[[_Result], _Part]) -> "_Round[_Part]":
+        """Return the round with a part of each result."""
+        return _Round(
+            {name: each if isinstance(each, int) else part(each) for name, each in self.results.items()}
+        )
+
+
+class _Read(NamedTuple):
+    """A member returns the rows of a query, and whether a chunk of an index is out of order."""
+
+    rows: tuple[Row, ...]
+    is_out_of_order: bool
 
 
 async def is_redefined(log: ReplicatedLog, after: int, until: int, names: Sequence[TableName] | None) -> bool:
@@ -293,12 +307,17 @@ class Comparison:
                 "MariaDB"
             )
             return False
-        bookmark, all_equal = (name, table.key), True
+        bookmark, all_equal, in_order, is_read = (name, table.key), True, True, True
+        clustered = await stored.fitted(guide) if indexes and (stored := row_index(table)) else None
         async for chunk, rest in table.chunks(guide, self.bookmarks.get(bookmark, "TRUE")):
-            all_equal &= await self._compare_chunk(table, f"{where} AND {chunk}")
-            if all_equal and not self._corrupt:
+            condition = f"{where} AND {chunk}"
+            found = await self._query(table, table.checksums(condition), clustered, condition)
+            all_equal &= await self._compare_chunk(table, condition, found.only(lambda each: each.rows))
+            order = found.only(lambda each: (each.is_out_of_order,))
+            if clustered and (True,) in order.results.values() and not order.is_equal:
+                in_order, is_read = False, self._report_index(table, clustered, order)
+            if all_equal and in_order and not self._corrupt:
                 self.bookmarks[bookmark] = rest
-        is_read = True
         if indexes is not None and all_equal:
             for index in indexes.of(table):
                 is_read &= await self._compare_index(
@@ -320,34 +339,43 @@ class Comparison:
             cut = await index.cut(guide, rest, gaps=gaps)
             if cut.has_gap:
                 self._report.pass_over(f"{table.name}.{index.name}")
-            found, rest = await self._query(table, index.checksum(cut.chunk)), cut.rest
+            found, rest = await self._query(table, index.checksum(cut.chunk), index, cut.chunk), cut.rest
             if not found.is_equal:
-                if not self._has_one_series:  # they may compute or sort a value in different ways
-                    self._report.leave_out(
-                        f"the index {index.name} of {table.name}: the members run different series of MariaDB"
-                    )
+                if not self._report_index(table, index, found):
                     return False
-                difference = self._difference(table.name, "index", found)
-                difference.index, all_equal = index.name, False
-                self._report.add(difference)
+                all_equal = False
             if all_equal and not self._corrupt:
                 self.bookmarks[bookmark] = rest
         return True
 
-    async def _query(self, table: Table, sql: str) -> _Round[tuple[Row, ...]]:
-        """Return each member's result of a query on a table, or raise the error that all of them return."""
+    def _report_index(self, table: Table, index: Index, found: _Round[_Result]) -> bool:
+        """Report an index that differs; return False if it is left out instead."""
+        if not self._has_one_series:  # they may compute or sort a value in different ways
+            self._report.leave_out(
+                f"the index {index.name} of {table.name}: the members run different series of MariaDB"
+            )
+            return False
+        difference = self._difference(table.name, "index", found)
+        difference.index = index.name
+        self._report.add(difference)
+        return True
 
-        async def read(reader: Reader) -> tuple[Row, ...]:
-            return tuple(await rows_of(reader, sql))
+    async def _query(
+        self, table: Table, sql: str, index: Index | None = None, chunk: str = ""
+    ) -> _Round[_Read]:
+        """Run a query on each member and check the order of a chunk, or raise the error that all return."""
+
+        async def read(reader: Reader) -> _Read:
+            rows = tuple(await rows_of(reader, sql))
+            return _Read(rows, index is not None and await index.is_out_of_order(reader, chunk))
 
         found = await self._confirmed([table.name], table.locked, read)
         if found.is_equal and isinstance(errno := next(iter(found.results.values()), None), int):
             raise ServerError(errno, "HY000", f"no member can read it (error {errno})")
         return found
 
-    async def _compare_chunk(self, table: Table, chunk: str) -> bool:
-        """Return whether a chunk is equal on all members, and report it otherwise."""
-        found = await self._query(table, table.checksums(chunk))
+    async def _compare_chunk(self, table: Table, chunk: str, found: _Round[tuple[Row, ...]]) -> bool:
+        """Return whether the checksums of a chunk are equal on all members, and report it otherwise."""
         if not found.results:
             return False
         own = next(iter(found.results.values()))
@@ -358,7 +386,7 @@ class Comparison:
         difference = self._difference(table.name, "rows", found)
         if table.key:
             listed = await self._query(table, table.keys(chunk))
-            lists = [each for each in listed.results.values() if not isinstance(each, int)]
+            lists = [each.rows for each in listed.results.values() if not isinstance(each, int)]
             common = set.intersection(*map(set, lists)) if lists else set()
             # Only a server knows the order of keys, so the range is taken from the longest list.
             differing = [[_shown(row[0]) for row in each if row not in common] for each in lists]

@@ -1,4 +1,4 @@
-"""This module builds the statements that cut a secondary index into chunks, and checksum its entries.
+"""This module builds the statements that cut an index into chunks, and check its entries and their order.
 
 They name only columns that the index holds whole, so the server looks up no rows and computes no virtual
 columns. A condition means the same entries by any plan, since each server chooses its own.
@@ -14,6 +14,7 @@ from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ServerError
 from wolfscale.mysql.generated_columns import IN_GLOBAL_ZONE
 from wolfscale.mysql.literals import identifier
+from wolfscale.replication.comparison.key_order import sorts_too_early
 from wolfscale.replication.comparison.reader import Scanner, rows_of
 from wolfscale.replication.comparison.rows import Column, Table, hash_of, tuple_of, unreliable
 from wolfscale.replication.recovery.scope import SYSTEM_SCHEMA
@@ -32,6 +33,7 @@ class _Part:
     """A part is a column by whose ranges an index is cut; `values` is the number of an ENUM's values."""
 
     column: Column
+    declared: TableColumn
     is_nullable: bool
     is_descending: bool
     values: int
@@ -68,7 +70,7 @@ class Cut:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Index:
-    """This record holds what is needed to compare the entries of a secondary index.
+    """This record holds what is needed to compare the entries of an index.
 
     Attributes:
         name: the index's name.
@@ -77,6 +79,7 @@ class Index:
         key: the columns by whose ranges the index is cut into chunks.
         is_virtual: whether the index has a virtual column.
         is_zoned: whether such a column may depend on the time zone.
+        is_clustered: whether the index is the one in which InnoDB stores the rows.
     """
 
     name: str
@@ -85,6 +88,7 @@ class Index:
     key: tuple[_Part, ...]
     is_virtual: bool
     is_zoned: bool
+    is_clustered: bool
 
     def checksum(self, condition: str) -> str:
         """Return the query for the count and checksum of the entries that meet a condition."""
@@ -98,13 +102,26 @@ class Index:
         hashes = f"SELECT {self.hash} AS hash {self.source} LIMIT {limit}"
         return f"SELECT {tag}, COUNT(*), SUM(hash) FROM ({hashes}) AS hashes"
 
+    def first_disorder(self, condition: str, *, tag: int = 0) -> str:
+        """Return the query for a tag, which has a row if the entries that meet a condition are out of order.
+
+        The index must be fitted and have a key. The query is good for one execution.
+        """
+        is_early = sorts_too_early([(part.declared, part.is_descending) for part in self.key])
+        having = "HAVING wolfscale_is_early"
+        return f"{self._in_order(f'{tag}, {is_early} AS wolfscale_is_early', condition, having)} LIMIT 1"
+
+    async def is_out_of_order(self, reader: Scanner, condition: str) -> bool:
+        """Return whether a server has the entries that meet a condition in another order than their key's."""
+        if not self.key or not await rows_of(reader, sql := self.first_disorder(condition)):
+            return False
+        # A sort shows nothing about the index, and compares only the beginning of a long value.
+        return not await _sorts(reader, sql)
+
     async def fitted(self, reader: Scanner) -> "Index":
         """Return the index with as much of its key as a server reads in order without sorting."""
         index = self
-        while index.key:
-            plan = await rows_of(reader, f"EXPLAIN {index._bounds('TRUE')} LIMIT 1")
-            if "filesort" not in (plan[0][-1] or ""):
-                break
+        while index.key and await _sorts(reader, f"{index._bounds('TRUE')} LIMIT 1"):
             index = replace(index, key=index.key[:-1])
         return index
 
@@ -136,14 +153,17 @@ class Index:
 
     def _bounds(self, rest: str) -> str:
         """Return the query for the keys at which a chunk may end, in the order of the index."""
-        values = ", ".join(part.column.text() for part in self.key)
+        return self._in_order(", ".join(part.column.text() for part in self.key), rest)
+
+    def _in_order(self, values: str, condition: str, having: str = "") -> str:
+        """Return a query in the order of the index, without the values that the server may misplace."""
         short = "".join(
             f" AND IFNULL(LENGTH({part.name}), 0) < {part.column.max_bytes}"
             for part in self.key
             if part.column.may_sort_early
         )
         order = ", ".join(part.name + " DESC" * part.is_descending for part in self.key)
-        return f"SELECT {values} {self.source} WHERE {rest}{short} ORDER BY {order}"
+        return f"SELECT {values} {self.source} WHERE {condition}{short} {having} ORDER BY {order}"
 
     def _beyond(self, bound: Row, *, forward: bool, inclusive: bool = False) -> str:
         """Return the condition for the entries after a key, or before it."""
@@ -152,6 +172,11 @@ class Index:
             equal = f"{part.name} IS NULL" if value == "NULL" else f"{part.name} = {value}"
             condition = f"({part.beyond(value or '', forward=forward)} OR {equal} AND {condition})"
         return condition
+
+
+async def _sorts(reader: Scanner, sql: str) -> bool:
+    plan = await rows_of(reader, f"EXPLAIN {sql}")
+    return "filesort" in (plan[0][-1] or "")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -176,7 +201,23 @@ class IndexChoice:
 
 
 def indexes_of(table: Table) -> list[Index]:
-    """Return the secondary indexes of a table whose entries a query can read."""
+    """Return the indexes that are compared in chunks of their own, which are all but `row_index`."""
+    return [
+        each for each in all_indexes(table) if not each.is_clustered or (each.key and not _cuts(each, table))
+    ]
+
+
+def row_index(table: Table) -> Index | None:
+    """Return InnoDB's clustered index if the chunks of rows are its ranges, so that one read serves both."""
+    return next((each for each in all_indexes(table) if each.is_clustered and _cuts(each, table)), None)
+
+
+def _cuts(index: Index, table: Table) -> bool:
+    return bool(table.key) and table.key == tuple(part.column for part in index.key[: len(table.key)])
+
+
+def all_indexes(table: Table) -> list[Index]:
+    """Return the indexes of a table whose entries a query can read."""
     if table.engine not in _ENGINES or table.name.schema == SYSTEM_SCHEMA:
         return []
     is_innodb = table.engine == "InnoDB"
@@ -185,7 +226,7 @@ def indexes_of(table: Table) -> list[Index]:
     for part in table.indexed:
         if part.type == "BTREE" and part.key not in avoided:
             found.setdefault(part.key, []).append(part)
-    primary = found.pop(_clustered(table, found), []) if is_innodb else []
+    primary = found.get(_clustered(table, found), []) if is_innodb else []
     return [_index(table, parts, primary) for parts in found.values()]
 
 
@@ -220,6 +261,7 @@ def _index(table: Table, own: Sequence[IndexPart], primary: Sequence[IndexPart])
         key=tuple(key),
         is_virtual=any(part.column in virtual for part in own),
         is_zoned=is_zoned,
+        is_clustered=own is primary,
     )
 
 
@@ -243,4 +285,10 @@ def _ranged(declared: TableColumn, part: IndexPart, engine: str) -> _Part | None
         return None
     if not column.is_ordered(descending=part.is_descending):
         return None
-    return _Part(column=column, is_nullable=part.is_nullable, is_descending=part.is_descending, values=values)
+    return _Part(
+        column=column,
+        declared=declared,
+        is_nullable=part.is_nullable,
+        is_descending=part.is_descending,
+        values=values,
+    )

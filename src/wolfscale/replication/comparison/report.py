@@ -13,7 +13,7 @@ class Difference(msgspec.Struct, kw_only=True):
         database: the object's schema.
         table: the object's name; empty for the schema itself.
         kind: "rows", "definition" or "index".
-        index: the name of the secondary index that differs although the rows are equal, or empty.
+        index: the name of the index that has other entries than equal rows give, or another order; or empty.
         groups: the names of the members that agree with each other, the largest group first.
         sound: the members that are shown to be right; none if nobody can tell, and None before the verdict.
         first_key: the key of the first row that differs; empty without a key.

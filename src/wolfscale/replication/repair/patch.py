@@ -40,7 +40,7 @@ from wolfscale.replication.mariadb.replica.local_changes import alter_locally
 from wolfscale.replication.recovery.scope import SYSTEM_SCHEMA
 from wolfscale.replication.repair.redefinition import Redefinition
 from wolfscale.replication.repair.saved_rows import SavedRows, append_with_room, as_inserts
-from wolfscale.replication.repair.wrong_indexes import REBUILD, has_wrong_index
+from wolfscale.replication.repair.wrong_indexes import REBUILD, has_misplaced_rows, has_wrong_index
 from wolfscale.replication.repair.zoned_indexes import wrong_in_utc
 from wolfscale.tasks.threads import in_thread
 
@@ -115,19 +115,27 @@ class Patch:
                 keeps=keeps,
             )
 
-    async def add(self, name: TableName, wanted: Definition | None, table: Table | None) -> None:
+    async def add(
+        self, name: TableName, wanted: Definition | None, table: Table | None, *, is_wrong: bool
+    ) -> None:
         """Compare one object with the leader's, and add the steps that make it equal.
 
         Args:
             name: the object's name.
             wanted: the leader's definition; None if it has no such object.
             table: the leader's table; None if the object stores no rows.
+            is_wrong: whether a comparison has found the object to differ, so that its order is checked too.
         """
         found = await self._own_definition(name)
         known = as_far_as(found, wanted)
         if not name.name:
             steps = await self._for_schema(name, found, wanted)
-        elif known and wanted and known.shape == wanted.shape and await self._is_sound(table):
+        elif (
+            known
+            and wanted
+            and known.shape == wanted.shape
+            and await self._is_usable(table, is_wrong=is_wrong)
+        ):
             steps = await self._for_differences(name, known, wanted, table)
         elif found and wanted and wanted.is_view and found.files == wanted.files:
             steps = []  # a view is shown in other words while its tables are missing
@@ -185,6 +193,15 @@ class Patch:
                 raise
             [files] = await read_files(self.local, [name]) if name.name else [None]
             return Definition(statement="", files=files)  # a table that does not open equals no other
+
+    async def _is_usable(self, table: Table | None, *, is_wrong: bool) -> bool:
+        """Return whether a table can be repaired row by row."""
+        if not await self._is_sound(table):
+            return False
+        if table is None or not is_wrong:
+            return True
+        with self._noting_corruption(table.name):
+            return not await has_misplaced_rows(self.local, table)
 
     async def _is_sound(self, table: Table | None) -> bool:
         """Return whether a table's files are whole; a crash can tear those of some engines."""

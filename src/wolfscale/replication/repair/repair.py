@@ -260,7 +260,9 @@ class Repair:
             leader, self._local, self._context.database, self._saved, self._corrupt, self._keeps
         ) as patch:
             for name, table in zip(unit, tables, strict=True):
-                await patch.add(name, await read_definition(leader, name), table)
+                await patch.add(
+                    name, await read_definition(leader, name), table, is_wrong=name in self._wrong
+                )
                 if table is not None and name in self._wrong:
                     await patch.add_indexes(table)
             if await self._is_redefined(unit, sequence):
