@@ -20,6 +20,7 @@ from wolfscale.importing.tables.new_database import NewDatabase
 from wolfscale.importing.target import on_leader
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.client import Connection
+from wolfscale.mysql.names import lower_case
 from wolfscale.replication.mariadb.server.managed import ManagedServer
 from wolfscale.replication.recovery.backup_programs import beside
 
@@ -49,7 +50,7 @@ async def checked_request(config: Config, wanted: Sequence[TableName], into: str
 
     async def read(leader: Connection) -> Request:
         [(folds, position)] = (await leader.query("SELECT @@lower_case_table_names, @@gtid_current_pos")).rows
-        stored: Callable[[str], str] = str if folds == "0" else str.lower
+        stored: Callable[[str], str] = str if folds == "0" else lower_case
         names = [TableName(*map(stored, each)) for each in wanted]
         return Request(
             into=stored(into),

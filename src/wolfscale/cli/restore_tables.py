@@ -54,6 +54,7 @@ from wolfscale.cli.restore import (
 from wolfscale.config import Config
 from wolfscale.importing.tables.contents import Contents
 from wolfscale.mysql.changed_tables import TableName
+from wolfscale.mysql.names import lower_case
 from wolfscale.mysql.privileges import SHIELDED
 from wolfscale.replication.mariadb.server.managed import ManagedServer
 from wolfscale.replication.mariadb.server.process import Account
@@ -172,7 +173,7 @@ def _parsed(text: str) -> TableName:
 
 def _check_usage(wanted: Sequence[TableName], new: TableName, *, has_backup: bool) -> None:
     # Applications would begin to write to a dropped database that came back without its triggers.
-    if new.name or new.schema.lower() in {each.schema.lower() for each in wanted}:
+    if new.name or lower_case(new.schema) in {lower_case(each.schema) for each in wanted}:
         raise CommandError(
             f"--into needs a name for a new database, and {new} cannot be one",
             exit_code=Exit.USAGE,

@@ -19,6 +19,7 @@ from wolfscale.mysql.constants import Capability
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ConnectionLost, RemoteProtocolError, ServerError
 from wolfscale.mysql.lexer import LexerMode, tokenize
+from wolfscale.mysql.names import lower_case
 from wolfscale.mysql.writes import WriteFinder
 from wolfscale.node.errors import NodeError, RpcError
 from wolfscale.node.node import Node
@@ -116,10 +117,10 @@ class GatewaySession:
 
     def check_open(self, database: str | None, ddl: str = "") -> None:
         """Check that no import closes a database to writes, nor any that DDL names."""
-        if not (closed := {name.lower() for name in self._views.current.closed}):
+        if not (closed := {lower_case(name) for name in self._views.current.closed}):
             return
         for name in (database or "", *named_databases(tokenize(ddl, LexerMode()).tokens, LexerMode())):
-            if name.lower() in closed:
+            if lower_case(name) in closed:
                 raise Problem(403, "read_only", str(ClosedDatabase(name)))
 
     async def check_zone(self, sql: str, database: str | None) -> None:

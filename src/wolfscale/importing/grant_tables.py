@@ -11,6 +11,7 @@ from wolfscale.importing.source import is_mysql
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.constants import NATIVE_PASSWORD
 from wolfscale.mysql.literals import identifier, literal
+from wolfscale.mysql.names import ascii_lower
 from wolfscale.mysql.privileges import ADMINISTRATOR_PRIVILEGES
 
 Name = tuple[str, str]
@@ -200,7 +201,7 @@ async def read_accounts(connection: Connection, databases: Collection[str]) -> d
     for query in _ON_OBJECTS:
         for user, host, database, kind, item, column, listed in await _rows(connection, query):
             if listed and (user, host) in accounts:
-                held = {Privilege(_spelled(each), column.lower()) for each in listed.split(",")}
+                held = {Privilege(_spelled(each), ascii_lower(column)) for each in listed.split(",")}
                 accounts[user, host].grants.setdefault(Level(database, kind, item), set()).update(held)
     if from_mysql:
         return await _with_mysql_roles(connection, accounts)

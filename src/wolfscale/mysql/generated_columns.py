@@ -5,6 +5,7 @@ from collections.abc import Sequence
 
 from wolfscale.mysql.catalog import TableColumn
 from wolfscale.mysql.literals import identifier
+from wolfscale.mysql.names import folded
 
 IN_GLOBAL_ZONE = "SET STATEMENT time_zone=DEFAULT FOR"
 """After this prefix, a statement computes generated columns as a follower does (MARIADB.md, 40.3)."""
@@ -16,7 +17,7 @@ def depending_on_zone(columns: Sequence[TableColumn]) -> list[TableColumn]:
     """Return those of a table's generated columns that may get other values in another time zone."""
     found: list[TableColumn] = []
     for column in (each for each in columns if each.expression):
-        text = column.expression.lower()
+        text = folded(column.expression)
         timestamps = [_name(each) for each in columns if each.type == "timestamp" and each not in found]
         for name in map(re.escape, timestamps):
             # A unique key for rows that are not marked as deleted has such an expression.
@@ -44,4 +45,4 @@ def staging(target: str, stage: str, names: str) -> tuple[str, str]:
 
 
 def _name(column: TableColumn) -> str:
-    return identifier(column.name).lower()
+    return folded(identifier(column.name))

@@ -17,6 +17,7 @@ from enum import Enum, auto
 import msgspec
 
 from wolfscale.mysql.mariadb_versions import REVERSED_COMMENTS, parse_version
+from wolfscale.mysql.names import ascii_upper
 
 
 class TokenKind(Enum):
@@ -44,8 +45,8 @@ class Token(msgspec.Struct, frozen=True, gc=False):
 
     Attributes:
         kind: the kind of token.
-        word: a word or symbol in upper case; "" for other tokens, so that nothing in quotes can be mistaken
-            for a keyword.
+        word: a word or symbol with its ASCII letters in upper case; "" for other tokens, so that nothing in
+            quotes can be mistaken for a keyword.
         value: the token's characters, without quotes and with escapes resolved.
         start: the offset in the SQL at which the token starts.
         end: the offset at which the token ends.
@@ -60,7 +61,7 @@ class Token(msgspec.Struct, frozen=True, gc=False):
     @property
     def name(self) -> str:
         """Return the token in upper case if it is a word, a symbol or a quoted identifier, otherwise ""."""
-        return self.value.upper() if self.kind is _QUOTED else self.word
+        return ascii_upper(self.value) if self.kind is _QUOTED else self.word
 
 
 @dataclass(frozen=True, slots=True)
@@ -294,7 +295,7 @@ def _skip_comment(text: str, position: int) -> int:
 
 def _token(kind: TokenKind, raw: str, start: int, end: int, mode: LexerMode) -> Token:
     if kind is _WORD or kind is _SYMBOL:
-        return Token(kind, raw.upper(), raw, start, end)
+        return Token(kind, raw.upper() if raw.isascii() else ascii_upper(raw), raw, start, end)
     value = raw
     if kind is _QUOTED:
         value = raw[1:-1].replace("``", "`")

@@ -11,6 +11,7 @@ import msgspec
 
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.lexer import LexerMode, Token, TokenKind, tokenize
+from wolfscale.mysql.names import caseless, folded, loose
 
 GLOBAL_ZONE = ""
 COMPUTED_ZONE = "?"
@@ -103,7 +104,7 @@ class WriteFinder:
                 yield from found
             elif word == "SET":
                 in_set |= not has_verb and before != "CHARACTER"
-            elif in_set and token.name == "TIME_ZONE" and after in ("=", ":="):
+            elif in_set and caseless(token.name) == "TIME_ZONE" and after in ("=", ":="):
                 scope = tokens[at - 2].word if before == "." else before
                 if scope in ("SET", "STATEMENT", "SESSION", "LOCAL", "@@", ","):
                     self._zone = self._zone_of(tokens[at + 2 :])
@@ -129,12 +130,12 @@ class WriteFinder:
             case "CREATE":
                 return self._creates(tokens[at:], words[at:])
             case "PREPARE" if words[at + 2] == "FROM" and words[at - 1] not in ("SELECT", ","):
-                self.named[tokens[at + 1].value.lower()] = self._schema, _literal(tokens[at + 3 :])
+                self.named[loose(tokens[at + 1].value)] = self._schema, _literal(tokens[at + 3 :])
             case "PREPARE" if words[at - 1] == "DEALLOCATE":
-                self.named.pop(tokens[at + 1].value.lower(), None)
+                self.named.pop(loose(tokens[at + 1].value), None)
             case "EXECUTE" if words[at + 1] == "IMMEDIATE":
                 return self._executes(self._schema, _literal(tokens[at + 2 :]))
-            case "EXECUTE" if prepared := self.named.get(tokens[at + 1].value.lower()):
+            case "EXECUTE" if prepared := self.named.get(loose(tokens[at + 1].value)):
                 return self._executes(*prepared)
         return None
 
@@ -168,7 +169,7 @@ class WriteFinder:
             targets = _split(tables, "USING")[0]
             tables = tables[len(targets) + 1 :]
         aliases = dict(_joined_tables(tables, self._schema))
-        names = [aliases.get(name.name.lower(), name) for _, name in _joined_tables(targets, self._schema)]
+        names = [aliases.get(folded(name.name), name) for _, name in _joined_tables(targets, self._schema)]
         return [Write(Verb.DELETE, name, self._zone) for name in names] + self._portions(targets)
 
     def _portions(self, tokens: Sequence[Token]) -> list[Write]:
@@ -229,7 +230,7 @@ def _joined_tables(tokens: Sequence[Token], schema: str) -> Iterator[tuple[str, 
             end += words[end] == "AS"
             # A keyword that is taken for an alias does no harm.
             for alias in (name.name, *(each.value for each in tokens[end : end + 1])):
-                yield alias.lower(), name
+                yield folded(alias), name
             is_table = False
         else:
             is_table = words[at] in (",", "JOIN", "STRAIGHT_JOIN") and words[at - 1] != "FOR"
@@ -250,7 +251,7 @@ def _assigned(tokens: Sequence[Token]) -> list[tuple[str, str]]:
     """Return the table, or "", and the column of each assignment, in lower case."""
     targets = (_split(_split(item[:6], "=")[0], ":=")[0] for item in list_items(_split(tokens, "ORDER")[0]))
     return [
-        (each[-3].value.lower() if len(each) > 2 else "", each[-1].value.lower()) for each in targets if each
+        (folded(each[-3].value) if len(each) > 2 else "", folded(each[-1].value)) for each in targets if each
     ]
 
 

@@ -11,6 +11,7 @@ from wolfscale.mysql.catalog import IndexPart, TableColumn
 from wolfscale.mysql.generated_columns import depending_on_zone
 from wolfscale.mysql.lexer import LexerMode, Token, tokenize
 from wolfscale.mysql.literals import identifier
+from wolfscale.mysql.names import folded
 from wolfscale.mysql.writes import Verb, list_items
 
 _KEYS = frozenset({"KEY", "INDEX", "UNIQUE", "PRIMARY", "CONSTRAINT", "FOREIGN", "FULLTEXT"})
@@ -62,10 +63,10 @@ def zoned_table(columns: Sequence[TableColumn], parts: Sequence[IndexPart], *, i
     # An expression can name only the generated columns before it.
     for column in reversed(columns):
         if column.name in indexed:
-            indexed |= {each.name for each in columns if _quoted(each) in column.expression.lower()}
+            indexed |= {each.name for each in columns if _quoted(each) in folded(column.expression)}
     return ZonedTable(
         has_stored=len(zoned) > len(virtual),
-        indexed=frozenset(name.lower() for name in indexed | primary if indexed),
+        indexed=frozenset(folded(name) for name in indexed | primary if indexed),
         has_hash=any(part.type == "HASH" for part in parts),
         has_key=bool(primary),
     )
@@ -76,7 +77,7 @@ def _reduced(column: TableColumn, columns: Sequence[TableColumn], *, is_shift: b
     names = [re.escape(_quoted(each)) for each in columns if each.type == "timestamp" and not each.expression]
     time = f"(?:{'|'.join(names) or '(?!)'})"
     time = rf"(?:{time}|(?:coalesce|ifnull)\({time}(?:,{time})*\))"
-    text = column.expression.lower().replace("convert_tz(", "(")
+    text = folded(column.expression).replace("convert_tz(", "(")
     if column.type == "timestamp" and re.fullmatch(time, text):
         return column._replace(expression="")
     free = [
@@ -95,26 +96,26 @@ def _reduced(column: TableColumn, columns: Sequence[TableColumn], *, is_shift: b
 def declared(definition: str) -> tuple[list[TableColumn], list[IndexPart]]:
     """Return what `zoned_table` needs of a table that does not exist yet, from `Write.definition`."""
     items = [item for item in list_items(tokenize(definition, LexerMode()).tokens) if len(item) > 1]
-    types = {item[0].name: item[1].word.lower() for item in items if item[0].word not in _KEYS}
+    types = {folded(item[0].name): item[1].word.lower() for item in items if item[0].word not in _KEYS}
     columns, parts = [], []
     for number, item in enumerate(items):
-        words, name = [token.word for token in item], item[0].name
+        words, name = [token.word for token in item], folded(item[0].name)
         if words[0] not in _KEYS:
             extra = "STORED" if {"STORED", "PERSISTENT"} & {*words} else "VIRTUAL"
             text = _printed(item[words.index("AS") + 1 :], types) if "AS" in words else ""
             columns.append(TableColumn(name, types[name], "", "", extra, text, 0, 0, False, True, True))
         for token in item if words[0] in _KEYS else item[: "UNIQUE" in words]:
-            is_long = "HASH" in words or types.get(token.name, "").endswith(("text", "blob"))
+            is_long = "HASH" in words or types.get(folded(token.name), "").endswith(("text", "blob"))
             kind = "HASH" if is_long and "UNIQUE" in words else "BTREE"
-            parts.append(IndexPart(str(number), token.name, kind, 0, False, True, False, False))
+            parts.append(IndexPart(str(number), folded(token.name), kind, 0, False, True, False, False))
     return columns, parts
 
 
 def _printed(tokens: Sequence[Token], columns: Collection[str]) -> str:
     """Return an expression nearly as information_schema shows it."""
-    text = " ".join(identifier(each.name) if each.name in columns else each.word for each in tokens)
+    text = " ".join(identifier(each.name) if folded(each.name) in columns else each.word for each in tokens)
     return re.sub(r" ?([(),]) ?", r"\1", text)
 
 
 def _quoted(column: TableColumn) -> str:
-    return identifier(column.name).lower()
+    return folded(identifier(column.name))

@@ -16,9 +16,10 @@ from wolfscale.mysql.catalog import Catalog, Query, is_table
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.client import Result, Row
 from wolfscale.mysql.literals import literal
+from wolfscale.mysql.names import loose
 from wolfscale.mysql.table_locks import TableLock
 from wolfscale.proxy_service.name_lookup import SHARES_ROWS
-from wolfscale.replication.mariadb.definition_files import file_stems, table_of_file
+from wolfscale.replication.mariadb.definition_files import file_stem, table_of_file
 
 _CHANGES_CHILD = 1 | 2 | 4 | 8
 """These bits of INNODB_SYS_FOREIGN.TYPE stand for CASCADE and SET NULL."""
@@ -71,7 +72,7 @@ class LockSearch:
                     await self._follow_cascades(table)
 
     async def _follow_cascades(self, table: TableName) -> None:
-        [parent] = await file_stems(self._rows, [table])
+        parent = file_stem(table)
         for (child,) in await self._rows(
             "SELECT for_name FROM information_schema.innodb_sys_foreign "
             f"WHERE ref_name = {literal(parent)} AND type & {_CHANGES_CHILD}"
@@ -117,4 +118,4 @@ class LockSearch:
 
 
 def _words(text: str) -> set[str]:
-    return set(re.findall(r"\w+", text.casefold()))
+    return set(re.findall(r"\w+", loose(text)))

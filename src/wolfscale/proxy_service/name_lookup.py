@@ -13,7 +13,7 @@ from wolfscale.mysql.catalog import Query, is_table
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.literals import literal
 from wolfscale.proxy.cluster.replica_safe_names import ReplicaSafety
-from wolfscale.proxy.cluster.table_changes import slot_of
+from wolfscale.proxy.cluster.table_changes import slots_of
 from wolfscale.proxy.cluster.view import Views
 from wolfscale.proxy.rules.query_tokens import tables_of_replica_safe_view
 from wolfscale.replication.log.recent_changes import Rebindings
@@ -80,7 +80,7 @@ class NameLookup:
                 f"WHERE {is_table(table)}"
             ):
                 return None
-        return tuple(map(slot_of, tables))
+        return slots_of(tables)
 
     def _are_stable(self, tables: list[TableName], sequence: int) -> bool:
         return all(self._rebindings.sequence_of(table) <= sequence for table in tables)

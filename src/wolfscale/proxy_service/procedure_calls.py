@@ -15,6 +15,7 @@ from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.lexer import LexerMode, Token, tokenize
 from wolfscale.mysql.literals import identifier, literal
+from wolfscale.mysql.names import lower_case
 from wolfscale.node.node import Node
 from wolfscale.proxy.rules.procedures import Mentions, body_mentions, query_mentions
 from wolfscale.replication.errors import DatabaseUnavailable
@@ -186,7 +187,7 @@ async def _rows(connection: Connection, query: str) -> list[list[str]]:
 
 def _spellings(names: Iterable[str]) -> set[str]:
     """Return the names as they are written, and as `lower_case_table_names` would store them."""
-    return {spelling for name in names for spelling in (name, name.lower())}
+    return {spelling for name in names for spelling in (name, lower_case(name))}
 
 
 def _list(names: Iterable[str]) -> str:

@@ -23,7 +23,7 @@ from wolfscale.node.peers.rpc import UNKNOWN_CALL
 from wolfscale.orders.locked_slots import ANY_TABLE, STILL_LOCKED, LockedSlots
 from wolfscale.proxy.cluster.control_stream import Caller
 from wolfscale.proxy.cluster.progress import Progress
-from wolfscale.proxy.cluster.table_changes import slot_of
+from wolfscale.proxy.cluster.table_changes import slots_of
 from wolfscale.proxy.cluster.write_locks import LAPSE_SECONDS, RENEW_SECONDS
 from wolfscale.proxy_service.lock_search import LockSearch
 from wolfscale.proxy_service.split.lock_calls import CALL_SECONDS, WORKER_SECONDS, RollCall
@@ -171,7 +171,7 @@ class WriteLockCalls:
             with trio.move_on_after(SEARCH_SECONDS), suppress(WolfScaleError, OSError):
                 async with self._zones.search() as definitions:
                     tables = await LockSearch(definitions.query).changeable(locks)
-                self._searches[key] = set(map(slot_of, tables))
+                self._searches[key] = set(slots_of(tables))
         return self._searches.get(key, {ANY_TABLE})
 
     def _held(self) -> set[int]:

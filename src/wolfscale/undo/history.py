@@ -9,6 +9,7 @@ from wolfscale.mysql.binlog.header import EventType, parse_header
 from wolfscale.mysql.binlog.rows import ROWS_EVENTS, TABLE_ID, Image, mapped_table, row_values, table_of
 from wolfscale.mysql.binlog.two_phase_alter import is_dummy
 from wolfscale.mysql.changed_tables import TableName
+from wolfscale.mysql.names import lower_case
 from wolfscale.replication.log.group_tables import XA_FLAGS, statement_of
 from wolfscale.replication.mariadb.schema import SCHEMA
 from wolfscale.undo import records
@@ -67,7 +68,7 @@ class History:
         elif kind == EventType.TABLE_MAP:
             self._maps[event[TABLE_ID]] = event
             if is_wanted:
-                self._involved.add(str(mapped_table(event)).lower())
+                self._involved.add(lower_case(str(mapped_table(event))))
         elif kind in ROWS_EVENTS:
             self._take_rows(self._maps[event[TABLE_ID]], event)
         elif kind in (EventType.QUERY, EventType.QUERY_COMPRESSED):
@@ -117,10 +118,10 @@ class History:
         if not self._involved or is_dummy(statement.sql.encode()):
             return
         named = statement.changed_tables
-        if named is None or any(str(table).lower() in self._involved for table in named):
+        if named is None or any(lower_case(str(table)) in self._involved for table in named):
             raise Inexact(f"later DDL may have changed its tables, in {self._gtid}: {_shown(statement)}")
         may_refer = bool(named) and "REFERENCES" in statement.sql.upper()
-        self.redefinitions += may_refer or any(str(table).lower() in self.relatives for table in named)
+        self.redefinitions += may_refer or any(lower_case(str(table)) in self.relatives for table in named)
 
 
 def _shown(statement: Statement) -> str:

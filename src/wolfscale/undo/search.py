@@ -14,6 +14,7 @@ from wolfscale.mysql.binlog.header import EventType, parse_header
 from wolfscale.mysql.binlog.rows import TABLE_ID, changed_rows, mapped_table
 from wolfscale.mysql.binlog.two_phase_alter import is_dummy
 from wolfscale.mysql.changed_tables import TableName, subject_of
+from wolfscale.mysql.names import folded
 from wolfscale.replication.log.group_tables import statement_of
 from wolfscale.replication.mariadb.schema import SCHEMA
 from wolfscale.reports.wording import counted
@@ -46,7 +47,7 @@ class Wanted:
 
     def has_table(self, table: TableName) -> bool:
         """Return whether a table has the wanted name, with or without its database and in any case."""
-        return self.table.replace("`", "").lower() in ("", table.name.lower(), str(table).lower())
+        return folded(self.table.replace("`", "")) in ("", folded(table.name), folded(str(table)))
 
     def has(self, found: Found) -> bool:
         """Return whether a line may be the wanted one; the log does not count the rows that DDL removes."""

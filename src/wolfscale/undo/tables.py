@@ -10,6 +10,7 @@ from wolfscale.mysql.binlog.values import Format, literal_format
 from wolfscale.mysql.catalog import Catalog, IndexPart, TableColumn, is_table
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.literals import identifier, literal
+from wolfscale.mysql.names import find_name, folded
 from wolfscale.undo.errors import Inexact
 
 Columns = frozenset[int]
@@ -88,18 +89,18 @@ class Table:
     @cached_property
     def keys(self) -> dict[Key, list[int]]:
         """Return the table's unique keys and its ends of foreign keys, each with its columns."""
-        numbers = {column.name.lower(): number for number, column in enumerate(self.columns)}
+        numbers = {column.name: number for number, column in enumerate(self.columns)}
         ends = (end for each in self.foreign_keys for end in (each.parent, each.child))
         own = (key for key in (*self.unique_keys.values(), *ends) if key.table == self.name)
-        return {key: [numbers[name.lower()] for name in key.columns] for key in own}
+        return {key: [numbers[find_name(name, numbers) or name] for name in key.columns] for key in own}
 
     @cached_property
     def _groups(self) -> list[Columns]:
         """Return the sets of columns that a key, a CHECK or a generated column ties together."""
-        names = [identifier(column.name).lower() for column in self.columns]
+        names = [folded(identifier(column.name)) for column in self.columns]
         generated = (identifier(each.name) + each.expression for each in self.columns if each.expression)
         used = (
-            [number for number, name in enumerate(names) if name in text.lower()]
+            [number for number, name in enumerate(names) if name in folded(text)]
             for text in (*self.expressions, *generated)
         )
         tied = (each for each in used if len(each) > 1)

@@ -17,6 +17,7 @@ from wolfscale.mysql.catalog import Catalog
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.errors import ConnectionLost, ServerError
+from wolfscale.mysql.names import lower_case
 from wolfscale.replication.comparison.reader import quoted
 from wolfscale.reports.wording import counted
 from wolfscale.undo import records
@@ -214,7 +215,7 @@ class Undo:
             ends = (
                 end for table in plan.tables for key in table.foreign_keys for end in (key.parent, key.child)
             )
-            history.relatives = {str(end.table).lower() for end in ends}
+            history.relatives = {lower_case(str(end.table)) for end in ends}
             await plan.fill(history, self._progress)
             await find_conflicts(session, plan, self._progress)
             self._basis, self._below = basis, plan.size

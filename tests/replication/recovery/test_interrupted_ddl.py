@@ -165,8 +165,9 @@ async def test_rebuild_that_is_killed_runs_again_and_keeps_the_decision_about_th
     [
         ("CREATE VIEW v AS SELECT 1", "ALTER VIEW v AS SELECT 2"),
         (TRIGGER.format("one"), TRIGGER.format("two")),
+        (TRIGGER.format("one"), TRIGGER.format("übel")),
     ],
-    ids=["view", "trigger"],
+    ids=["view", "trigger", "trigger beyond ASCII"],
 )
 async def test_fact_16_new_definition_stays_if_a_power_cut_has_emptied_the_copy_of_the_old(setup, statement):
     async with fresh_node() as node:

@@ -26,6 +26,7 @@ from wolfscale.mysql.binlog.errors import BinlogError
 from wolfscale.mysql.binlog.gtid import parse_gtid
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.errors import ConnectionLost, RemoteProtocolError, ServerError
+from wolfscale.mysql.names import folded
 from wolfscale.mysql.prepared_client import ParameterCountError, TypedResult, execute
 
 _RETRY_PAUSE_SECONDS = 0.02
@@ -101,7 +102,7 @@ class Reader:
 
     def _refuse_own_schema(self, request: QueryRequest, seen: StatementSummary) -> None:
         """Refuse a query on the cluster's own schema, which stores the responses to other clients' writes."""
-        for field, names in (("sql", seen.schemas), ("database", {(request.database or "").lower()})):
+        for field, names in (("sql", seen.schemas), ("database", {folded(request.database or "")})):
             if OWN_SCHEMA in names:
                 raise Problem(
                     403,

@@ -8,6 +8,7 @@ from wolfscale.api.data.tables import Table
 from wolfscale.api.problems import Problem
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ServerError
+from wolfscale.mysql.names import folded
 
 RETRY_SECONDS = 1
 """`Retry-After` has this value for errors after which the same request may well succeed."""
@@ -270,6 +271,6 @@ def field_of(error: ServerError, table: Table, places: Mapping[str, Mapping[str,
         return None
     for place, given in places.items():
         for name in given:
-            if name.lower() == column.lower():
+            if folded(name) == folded(column):
                 return f"{place}.{name}"
     return f"{next(iter(places))}.{column}"

@@ -8,6 +8,7 @@ from wolfscale.mysql import catalog
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.literals import identifier
+from wolfscale.mysql.names import find_name
 from wolfscale.mysql.prepared_client import execute
 from wolfscale.mysql.results import Column
 
@@ -105,7 +106,7 @@ class UniqueKey:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Table:
-    """A table or view has its columns by lower-case name, and its unique keys with the primary key first."""
+    """A table or view has its columns by name, and its unique keys with the primary key first."""
 
     database: str
     name: str
@@ -124,7 +125,7 @@ class Table:
 
     def column(self, name: str) -> TableColumn | None:
         """Return the column with a name, ignoring case as MariaDB does, or None."""
-        return self.columns.get(name.lower())
+        return self.columns.get(name) or self.columns.get(find_name(name, self.columns) or "")
 
     @property
     def primary(self) -> UniqueKey | None:
@@ -163,7 +164,7 @@ def build_table(
     return Table(
         database=database,
         name=name,
-        columns={column.name.lower(): _column(column, documents) for column in columns},
+        columns={column.name: _column(column, documents) for column in columns},
         keys=tuple(
             UniqueKey(name=key, columns=tuple(part.column for part in parts if part.key == key))
             for key in sorted(unique, key=lambda key: (key != PRIMARY, key))

@@ -10,6 +10,7 @@ from wolfscale.api.data.write_models import Delete, Insert, Update
 from wolfscale.api.problems import Problem
 from wolfscale.mysql.binary import Parameter
 from wolfscale.mysql.literals import identifier
+from wolfscale.mysql.names import folded
 
 OWN_SCHEMA = "wolfscale"
 SYSTEM_SCHEMAS = frozenset({"mysql", "sys", "performance_schema", "information_schema", OWN_SCHEMA})
@@ -33,7 +34,7 @@ class RowStatement:
 
 def refuse_system_schema(name: str, field: str) -> None:
     """Raise a 403 problem if a database belongs to the server or to the cluster."""
-    if name.lower() in SYSTEM_SCHEMAS:
+    if folded(name) in SYSTEM_SCHEMAS:
         raise Problem(
             403,
             "system_database",
@@ -48,8 +49,8 @@ def missing_key(table: Table, insert: Insert) -> TableColumn | None:
     if key is None or len(key.columns) != 1:
         return None
     column = table.column(key.columns[0])
-    given = {name.lower() for name in insert.values}
-    if column is None or not column.takes_snowflake or column.name.lower() in given:
+    given = [table.column(name) for name in insert.values]
+    if column is None or not column.takes_snowflake or column in given:
         return None
     return column
 

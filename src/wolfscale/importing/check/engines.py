@@ -8,6 +8,7 @@ from wolfscale.importing.check.finding import Finding
 from wolfscale.importing.records import Choices
 from wolfscale.mysql.catalog import ForeignKey, TableStatus
 from wolfscale.mysql.changed_tables import TableName
+from wolfscale.mysql.names import lower_case
 
 COPIED_ENGINES = frozenset({"Aria", "CSV", "InnoDB", "MEMORY", "MyISAM"})
 """A table of these engines can be truncated and filled, and that changes no other table."""
@@ -73,7 +74,7 @@ def engine_findings(
     def is_mistyped(name: TableName) -> bool:
         others = [each.name.lower() for each in engines if each not in named]
         similar = difflib.get_close_matches(name.name.lower(), others, cutoff=TYPO_SIMILARITY)
-        return name in tables or bool(similar) or (folds and name.name != name.name.lower())
+        return name in tables or bool(similar) or (folds and name.name != lower_case(name.name))
 
     if undecided := [name for name in engines if engines[name] != "InnoDB" and name not in named]:
         options = (

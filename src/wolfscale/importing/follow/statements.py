@@ -18,6 +18,7 @@ from wolfscale.mysql.changed_tables import (
 )
 from wolfscale.mysql.character_sets import codec_of_collation
 from wolfscale.mysql.lexer import LexerMode, Token, TokenKind, tokenize
+from wolfscale.mysql.names import lower_case
 
 _ANSI_QUOTES, _ORACLE, _NO_BACKSLASH_ESCAPES = 1 << 2, 1 << 9, 1 << 20
 _ANY_VERSION = 999_999
@@ -111,7 +112,7 @@ class Scope:
     choices: Choices = NO_CHOICES
 
     def __contains__(self, name: str) -> bool:
-        return name.lower() in map(str.lower, self.databases) if self.folds else name in self.databases
+        return lower_case(name) in map(lower_case, self.databases) if self.folds else name in self.databases
 
     def table(self, tokens: Sequence[Token], database: str) -> TableName:
         """Return the table whose name some tokens begin with, as the source stores that name."""
@@ -126,7 +127,7 @@ class Scope:
                 token.value for token in tokens[1 : 3 if tokens[1].value == "." or is_joined else 2]
             )[1:]
         parts = schema or database, name
-        return TableName(*(map(str.lower, parts) if self.folds else parts))
+        return TableName(*(map(lower_case, parts) if self.folds else parts))
 
 
 class Verdict(Enum):

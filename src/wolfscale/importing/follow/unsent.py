@@ -4,7 +4,6 @@ A server logs ROLLBACK TO only in rare transactions, but nothing announces those
 """
 
 import tempfile
-import unicodedata
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from typing import IO
@@ -13,6 +12,7 @@ import msgspec
 from cryptography.fernet import Fernet
 
 from wolfscale.importing.errors import ImportFailed
+from wolfscale.mysql.names import collated, upper_case
 
 _Item = bytes | str
 _ITEM_BYTES = 64
@@ -54,14 +54,12 @@ class Unsent:
 
     def roll_back(self, name: str) -> bool:
         """Drop all after the newest savepoint of a name, and return whether that is known for certain."""
-        letters = _letters(name)
         while self._items or self._chunks:
             if not self._items:
                 for item in self._read(self._chunks.pop()):
                     self.push(item)
-            if isinstance(top := self._items[-1], str) and _letters(top) == letters:
-                # Case never counts, but the source's collation decides whether an accent does.
-                return top.lower() == name.lower()
+            if isinstance(top := self._items[-1], str) and any(alike := _are_alike(top, name)):
+                return all(alike)
             self.memory_bytes -= len(self._items.pop()) + _ITEM_BYTES
         return False
 
@@ -101,5 +99,6 @@ def _events(items: list[_Item]) -> bytes:
     return b"".join([item for item in items if isinstance(item, bytes)])
 
 
-def _letters(name: str) -> list[str]:
-    return [unicodedata.normalize("NFD", letter.upper())[0] for letter in name]
+def _are_alike(one: str, other: str) -> list[bool]:
+    """Return whether two savepoints have the same name, by each collation that a source may use for them."""
+    return [key(one) == key(other) for key in (collated, upper_case)]

@@ -16,6 +16,7 @@ from collections.abc import Iterable
 from time import monotonic, monotonic_ns
 
 from wolfscale.mysql.changed_tables import TableName
+from wolfscale.mysql.names import lower_case
 from wolfscale.proxy.cluster.follow_requests import FollowRequests
 from wolfscale.proxy.cluster.node_calls import NodeCalls, Slots
 from wolfscale.proxy.cluster.shared_numbers import TABLE_SLOTS, SharedNumbers
@@ -27,14 +28,18 @@ MAX_TABLES = 65_536
 """The sources of this many tables are remembered until the next barrier."""
 
 
-def folded(table: TableName) -> TableName:
-    """Return a table's name in lower case, so that comparisons hold for any `lower_case_table_names`."""
-    return TableName(table.schema.lower(), table.name.lower())
-
-
 def slot_of(table: TableName) -> int:
     """Return the slot of a table's number. Tables that share a slot count as changed together."""
-    return zlib.crc32(".".join(folded(table)).encode(errors="replace")) % TABLE_SLOTS
+    # Other releases compute slots too, so this is Python's lower case; `slots_of` adds MariaDB's.
+    return zlib.crc32(f"{table.schema.lower()}.{table.name.lower()}".encode(errors="replace")) % TABLE_SLOTS
+
+
+def slots_of(tables: Iterable[TableName]) -> tuple[int, ...]:
+    """Return the slots of tables as SQL spells them, and as `lower_case_table_names` would store them."""
+    slots: list[int] = []
+    for table in tables:
+        slots += {slot_of(table), slot_of(TableName(*map(lower_case, table)))}
+    return tuple(slots)
 
 
 DATABASES_SLOT = slot_of(TableName("", ""))

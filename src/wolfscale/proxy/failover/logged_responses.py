@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from wolfscale.mysql.binlog.header import EventType
 from wolfscale.mysql.binlog.rows import ChangedRows
 from wolfscale.mysql.lexer import Token, TokenKind
+from wolfscale.mysql.names import caseless
 from wolfscale.mysql.results import Ok
 
 _CHANGES = {
@@ -60,9 +61,8 @@ def own_changes(tokens: Sequence[Token], changes: Sequence[ChangedRows]) -> list
     """Return the changes to the statement's own table, without those of triggers; [] if that is uncertain."""
     tables = {(change.table.schema, change.table.name) for change in changes}
     if len(tables) > 1:
-        # SQL is decoded as Latin-1, byte by byte.
-        names = {token.name.encode("latin-1", "replace") for token in tokens}
-        tables = {(schema, name) for schema, name in tables if name.upper().encode() in names}
+        names = {caseless(token.name) for token in tokens}
+        tables = {(schema, name) for schema, name in tables if caseless(name) in names}
     if len(tables) != 1:
         return []
     return [change for change in changes if (change.table.schema, change.table.name) in tables]
@@ -100,7 +100,8 @@ def logged_response(
     count = sum(change.count for change in changes)
     if not needs_definition(tokens, counts_matches=counts_matches):
         return Ok(affected_rows=count)
-    if definition is None or len(definition.columns) != len(changes[0].table.types):
+    # Two columns that only MariaDB 10.11 tells apart count as one.
+    if definition is None or len({each.name for each in definition.columns}) != len(changes[0].table.types):
         return None
     if verb == "UPDATE":
         return Ok(affected_rows=1) if count == 1 and _names_one_row(tokens, definition) else None
@@ -140,7 +141,9 @@ def _named_columns(tokens: Sequence[Token]) -> frozenset[str] | None:
             break
     if following is None or following.word != "(":
         return None
-    return frozenset(token.name for token in itertools.takewhile(lambda token: token.word != ")", rest))
+    return frozenset(
+        caseless(token.name) for token in itertools.takewhile(lambda token: token.word != ")", rest)
+    )
 
 
 def _names_one_row(tokens: Sequence[Token], definition: Definition) -> bool:
@@ -159,7 +162,7 @@ def _names_one_row(tokens: Sequence[Token], definition: Definition) -> bool:
     if any(token.word in ("OR", "||", "XOR", "BETWEEN", "NOT", "!") for item in conditions for token in item):
         return False
     types = {column.name: column.type for column in definition.columns}
-    equal = {item[-3].name for item in conditions if _is_equality(item, types)}
+    equal = {caseless(item[-3].name) for item in conditions if _is_equality(item, types)}
     return any(key <= equal for key in definition.keys)
 
 
@@ -171,5 +174,5 @@ def _is_equality(condition: Sequence[Token], types: dict[str, str]) -> bool:
         return False
     value = condition[-1].kind
     # Many different strings compare equal to one number: 'a' = 0.
-    is_integer = "int" in types.get(condition[-3].name, "").partition("(")[0]
+    is_integer = "int" in types.get(caseless(condition[-3].name), "").partition("(")[0]
     return value is TokenKind.STRING or (is_integer and value in (TokenKind.NUMBER, TokenKind.PARAMETER))

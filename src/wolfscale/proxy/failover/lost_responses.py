@@ -26,6 +26,7 @@ from wolfscale.mysql.constants import Capability, Command, Status
 from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.mysql.lexer import Token, decode_sql, tokenize
 from wolfscale.mysql.literals import literal
+from wolfscale.mysql.names import caseless
 from wolfscale.mysql.own_queries import select
 from wolfscale.mysql.results import Ok, build_ok
 from wolfscale.mysql.transport import PacketStream
@@ -250,4 +251,4 @@ class Undecidable(Exception):
 
 def _name(value: bytes | None) -> str:
     # Names are decoded in the same way as identifiers in SQL.
-    return (value or b"").decode("latin-1").upper()
+    return caseless((value or b"").decode("latin-1"))

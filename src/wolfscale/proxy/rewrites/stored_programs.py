@@ -15,6 +15,7 @@ import re
 from collections.abc import Callable, Iterator, Sequence
 
 from wolfscale.mysql.lexer import LexerMode, Token, TokenKind, quoted, tokenize, words_of
+from wolfscale.mysql.names import as_utf8, lower_case
 from wolfscale.proxy.rules.system_grants import end_of_accounts
 from wolfscale.proxy.sql.set_statement import split_list
 from wolfscale.proxy.sql.splitting import is_compound, split_statements
@@ -117,7 +118,7 @@ def _makes_procedure_in(tokens: tuple[Token, ...], schema: str) -> bool:
                 else number + 1
             )
             qualified = len(tokens) > name + 1 and tokens[name + 1].word == "."
-            return not qualified or tokens[name].value.lower() == schema.lower()
+            return not qualified or lower_case(as_utf8(tokens[name].value)) == lower_case(as_utf8(schema))
         if token.word in _PROGRAMS:
             break
     return False

@@ -10,6 +10,7 @@ from dataclasses import dataclass
 
 from wolfscale.errors import WolfScaleError
 from wolfscale.mysql.lexer import Token, TokenKind, sql_of, words_of
+from wolfscale.mysql.names import as_utf8, folded, lower_case, upper_case
 from wolfscale.proxy.rules.table_changes import depends_on_order, differs_between_servers, numbered_column
 from wolfscale.proxy.rules.table_definitions import altered_table, qualified
 from wolfscale.proxy.sql.set_statement import split_list
@@ -169,7 +170,6 @@ def with_helpers(alteration: Alteration, columns: Collection[str]) -> tuple[str,
     text, clauses = alteration.text, list(_clauses(alteration.clauses))
     about_columns = [clause for clause in clauses if clause.is_about_column]
     named = [_folded(name) for clause in about_columns for name in clause.names]
-    existing = set(map(_folded, columns))
     helpers: list[Helper] = []
     parts: list[str] = []
     # ADD puts a column after those that earlier clauses have appended, while CHANGE leaves it in its place.
@@ -183,7 +183,7 @@ def with_helpers(alteration: Alteration, columns: Collection[str]) -> tuple[str,
         if "EXISTS" in words_of(clause.prefix):
             if named.count(_folded(name)) > clause.names.count(name):
                 raise NotExact("a column with IF [NOT] EXISTS is named twice; split the statement")
-            if adds == (_folded(clause.names[0]) in existing):
+            if adds == _exists(clause.names[0], columns):
                 continue
         appends = adds and not attributes.keys() & {"FIRST", "AFTER"}
         if adds and differs_between_servers(clause.body) and "DEFAULT" in words_of(clause.body):
@@ -254,4 +254,15 @@ def _begins(tokens: Sequence[Token], words: tuple[str, ...]) -> bool:
 
 def _folded(name: str) -> str:
     """Return a column name in lower case; each of its characters is one byte of the client's SQL."""
-    return name.encode("latin-1").decode(errors="surrogateescape").lower()
+    return folded(as_utf8(name))
+
+
+def _exists(name: str, columns: Collection[str]) -> bool:
+    """Return whether a table has a column, unless that depends on the series of MariaDB."""
+    found = {
+        key(as_utf8(name)) in {key(as_utf8(each)) for each in columns}
+        for key in (lower_case, upper_case, folded)
+    }
+    if len(found) > 1:
+        raise NotExact("a name after IF [NOT] EXISTS is nearly that of a column; leave out the condition")
+    return found.pop()

@@ -9,6 +9,7 @@ from collections.abc import Collection, Sequence
 
 from wolfscale.mysql.changed_tables import without_settings
 from wolfscale.mysql.lexer import LexerMode, Token, tokenize
+from wolfscale.mysql.names import as_utf8, lower_case
 from wolfscale.proxy.rules.query_tokens import may_call_a_writer
 from wolfscale.proxy.rules.statement import Effect, Kind, Statement
 from wolfscale.proxy.sql.database_names import named_databases
@@ -39,12 +40,12 @@ def closed_database(
     """
     if not (statement.may_write or statement.needs_marker or statement.effects & Effect.NAMED_STATEMENTS):
         return None
-    names = {form.lower(): name for name in closed for form in (name, name.encode().decode("latin-1"))}
+    names = {lower_case(name): name for name in closed}
     is_long = len(sql) > MAX_CHARACTERS
     if statement.kind is Kind.WRITE or is_long:
-        text = sql.lower()
+        text = _searchable(sql)
         mentioned = (name for form, name in names.items() if form in text or form.replace("`", "``") in text)
-        suspect = names.get(schema.lower()) or next(mentioned, None)
+        suspect = names.get(lower_case(as_utf8(schema))) or next(mentioned, None)
         # The tables that one DML statement changes stand at its start.
         if (suspect is None) is (statement.kind is Kind.WRITE):
             return suspect
@@ -54,9 +55,16 @@ def closed_database(
         # A read-only query comes this far only after a replica has found that it writes.
         elif statement.kind is Kind.READ or not _only_reads(part):
             for name in (schema, *named_databases(part, mode)):
-                if name.lower() in names:
-                    return names[name.lower()]
+                if found := names.get(lower_case(as_utf8(name))):
+                    return found
     return None
+
+
+def _searchable(sql: str) -> str:
+    """Return SQL in lower case, as it was decoded and as UTF-8; a binary string does not hide a name."""
+    if sql.isascii():
+        return sql.lower()
+    return lower_case(f"{sql} {sql.encode('latin-1', 'replace').decode(errors='replace')}")
 
 
 def _only_reads(tokens: Sequence[Token]) -> bool:

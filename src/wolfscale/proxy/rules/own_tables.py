@@ -10,6 +10,7 @@ from collections.abc import Iterator, Sequence
 
 from wolfscale.mysql.changed_tables import TableName, tables_in_definition
 from wolfscale.mysql.lexer import Token, TokenKind, words_of
+from wolfscale.mysql.names import as_utf8, lower_case
 from wolfscale.proxy.rules.refusals import NODE_ACCOUNT, Refusal, statements_in
 from wolfscale.proxy.sql.table_references import keywords
 
@@ -60,7 +61,7 @@ def own_tables_refusal(tokens: Sequence[Token], schema: str, node_account: str) 
             continue
         defined = () if words[0] in ("OPTIMIZE", "REPAIR") else tables_in_definition(statement)
         for table in defined or _tables_of_rows(statement):
-            where, name = (table.schema or schema).lower(), table.name.lower()
+            where, name = (table.schema or schema).lower(), lower_case(as_utf8(table.name))
             if where == "wolfscale" or (where, name) == ("mysql", "gtid_slave_pos"):
                 return _OWN_SCHEMA
             if where != "mysql":

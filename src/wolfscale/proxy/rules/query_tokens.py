@@ -6,6 +6,7 @@ from itertools import pairwise, zip_longest
 
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.lexer import LexerMode, Token, TokenKind, tokenize
+from wolfscale.mysql.names import caseless
 from wolfscale.proxy.rules.replica_safe import (
     PREVIOUS_STATEMENT_FUNCTIONS,
     PREVIOUS_STATEMENT_VARIABLES,
@@ -158,7 +159,7 @@ def _is_qualified(tokens: Sequence[Token], number: int) -> bool:
 
 def _check_schema(tokens: Sequence[Token], number: int) -> None:
     """Check a name that precedes a dot."""
-    schema = tokens[number].name
+    schema = caseless(tokens[number].name)
     if schema not in SYSTEM_SCHEMAS:
         return
     table = tokens[number + 2].name if number + 2 < len(tokens) else ""

@@ -16,6 +16,7 @@ from dataclasses import dataclass
 from wolfscale.mysql.changed_tables import without_settings
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.lexer import LexerMode, Token, TokenKind, starts_with, tokenize, words_of
+from wolfscale.mysql.names import as_utf8, ascii_upper, caseless
 from wolfscale.proxy.errors import RefusedStatement
 from wolfscale.proxy.rules.global_variables import NESTED, starts_action, why_not_global
 from wolfscale.proxy.rules.system_grants import why_not_granted
@@ -242,7 +243,7 @@ def refusal_of(tokens: Sequence[Token], node_account: str = "", *, nested: bool 
     """
     if len(tokens) > 1 and tokens[1].word == ":=":
         # In Oracle mode this sets a program variable or, if there is none of that name, a session variable.
-        return _refused_variable(tokens[0].value.upper())
+        return _refused_variable(caseless(tokens[0].value))
     for words, refusal in REFUSED_STATEMENTS:
         if starts_with(tokens, words) and not _is_harmless(tokens, words):
             return refusal
@@ -390,7 +391,7 @@ def _assignments_refusal(tokens: Sequence[Token], node_account: str, *, nested: 
         # The server will probably reject this SET too. In case it does not, no refused name may occur in it.
         for item in split_list(tokens):
             for token in item:
-                refusal = NESTED_GLOBAL if token.name == "GLOBAL" else _refused_variable(token.name)
+                refusal = NESTED_GLOBAL if token.name == "GLOBAL" else _refused_variable(caseless(token.name))
                 if refusal is not None:
                     return refusal
         return None
@@ -437,8 +438,8 @@ def _names_account(tokens: Sequence[Token], account: str) -> bool:
         after = tokens[number + 1].word if number + 1 < len(tokens) else ""
         if before in ("@", ".") or after == "." or before in ("BY", "AS", "ON"):
             continue
-        if token.kind is TokenKind.WORD and token.word == account.upper():
+        if token.kind is TokenKind.WORD and as_utf8(token.word) == ascii_upper(account):
             return True
-        if token.kind in (TokenKind.STRING, TokenKind.QUOTED) and token.value == account:
+        if token.kind in (TokenKind.STRING, TokenKind.QUOTED) and as_utf8(token.value) == account:
             return True
     return False

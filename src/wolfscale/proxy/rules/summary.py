@@ -8,6 +8,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from wolfscale.mysql.lexer import LexerMode, Token, TokenKind, decode_sql, tokenize
+from wolfscale.mysql.names import as_utf8, folded
 from wolfscale.proxy.rules.refusals import compound_refusal
 from wolfscale.proxy.sql.splitting import split_statements
 
@@ -100,13 +101,13 @@ def _schemas(tokens: Sequence[Token]) -> list[str]:
     found = []
     for number, token in enumerate(tokens):
         if number + 1 < len(tokens) and tokens[number + 1].word == "." and token.name:
-            found.append(token.value.lower())
+            found.append(folded(as_utf8(token.value)))
         if token.word in _DATABASE_WORDS:
             follow = number + 1
             while follow < len(tokens) and tokens[follow].word in _BETWEEN_DATABASE_AND_NAME:
                 follow += 1
             if follow < len(tokens) and tokens[follow].name:
-                found.append(tokens[follow].value.lower())
+                found.append(folded(as_utf8(tokens[follow].value)))
     return found
 
 

@@ -6,6 +6,7 @@ from enum import Enum, auto
 
 from wolfscale.mysql.constants import Command
 from wolfscale.mysql.lexer import Token, TokenKind
+from wolfscale.mysql.names import caseless
 
 
 class Scope(Enum):
@@ -148,6 +149,7 @@ def _assignment(item: tuple[Token, ...], words: list[str], scope: Scope) -> Assi
     target, value = list(words[:operator]), item[operator + 1 :]
     if target[0] == "@":
         return Assignment(Scope.USER, "".join(target[1:]), _is_constant(value), value)
+    target = list(map(caseless, target))
     if target[0] == "@@":
         target = target[1:]
         if len(target) > 2 and target[0] in _SCOPES and target[1] == ".":

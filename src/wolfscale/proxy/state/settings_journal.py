@@ -18,6 +18,7 @@ import msgspec
 from wolfscale.mysql.constants import Command
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.lexer import Token, TokenKind, Tokens, starts_with, words_of
+from wolfscale.mysql.names import ascii_lower
 from wolfscale.proxy.backend.connection import BackendConnection
 from wolfscale.proxy.errors import ProxyError
 from wolfscale.proxy.rules.statement import Effect
@@ -171,7 +172,7 @@ class NamedObjects:
 
 
 def _name(token: Token) -> str:
-    return token.value.lower()
+    return ascii_lower(token.value)
 
 
 class Entry(msgspec.Struct, frozen=True):

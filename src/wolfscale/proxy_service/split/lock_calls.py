@@ -10,7 +10,7 @@ The transactions of a member without a vote always lock first. Once its notice s
 """
 
 import math
-from collections.abc import Awaitable, Callable, Hashable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Hashable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
 
@@ -20,12 +20,12 @@ import trio
 from wolfscale.coordination.announcement import Announcement
 from wolfscale.errors import WolfScaleError
 from wolfscale.mysql.changed_tables import TableName
+from wolfscale.mysql.names import lower_case
 from wolfscale.node.errors import RpcFailed
 from wolfscale.node.node import Node
 from wolfscale.node.peers.rpc import UNKNOWN_CALL
 from wolfscale.proxy.cluster.control_stream import Caller
 from wolfscale.proxy.cluster.lock_demand import HOLD_SECONDS, RENEW_SECONDS
-from wolfscale.proxy.cluster.table_changes import folded
 from wolfscale.proxy_service.views import ViewPublisher
 from wolfscale.raft.types import Member, Suffrage
 from wolfscale.replication.errors import DatabaseUnavailable
@@ -245,9 +245,14 @@ class LockCalls:
         term, tables, after = msgspec.msgpack.decode(payload, type=tuple[int, list[TableName], int])
         self._check_leads(term)
         named = self._publisher.locked_after(after)
-        is_untouched = named is not None and set(map(folded, named)).isdisjoint(map(folded, tables))
+        is_untouched = named is not None and _lowered(named).isdisjoint(_lowered(tables))
         return b"\x00" if is_untouched else b"\x01"
 
     def _check_leads(self, term: int) -> None:
         if term != self._node.term or not self._node.is_leader:
             raise DatabaseUnavailable("the leader has changed meanwhile")
+
+
+def _lowered(tables: Iterable[TableName]) -> set[tuple[str, ...]]:
+    """Return names in lower case, so that comparisons hold for any `lower_case_table_names`."""
+    return {tuple(map(lower_case, table)) for table in tables}

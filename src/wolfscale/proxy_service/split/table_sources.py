@@ -14,7 +14,7 @@ from wolfscale.proxy.cluster.progress import Progress
 from wolfscale.proxy.cluster.table_changes import (
     MAX_TABLES,
     PublishedChanges,
-    slot_of,
+    slots_of,
 )
 from wolfscale.proxy_service.name_lookup import session_columns
 from wolfscale.tasks.changes import Changes
@@ -83,7 +83,7 @@ class TableSources:
     def _newest_ddl(self, table: TableName) -> int:
         _, parents = self._parents.get(table, (0, None))
         names = [name for each in (table, *(parents or ())) for name in (each, TableName(each.schema, ""))]
-        return max(self._published.wholesale, *(self._defined.get(slot_of(name), 0) for name in names))
+        return max(self._published.wholesale, *(self._defined.get(slot, 0) for slot in slots_of(names)))
 
     def _is_known(self, table: TableName) -> bool:
         return table in self._parents and self._newest_ddl(table) <= self._parents[table][0]

@@ -17,6 +17,7 @@ from wolfscale.proxy.cluster.table_changes import (
     WATCH_SECONDS,
     PublishedChanges,
     slot_of,
+    slots_of,
 )
 from wolfscale.proxy.cluster.view import Views
 from wolfscale.proxy_service.split.table_sources import TableSources
@@ -118,7 +119,7 @@ class TableWatch:
                 # DDL may have arrived while the server was asked.
                 if found is not None and found.barrier == barrier:
                     return found
-                slots = [tuple(map(slot_of, await self.definitions.of(table))) for table in tables]
+                slots = [slots_of(await self.definitions.of(table)) for table in tables]
                 found = Sources(barrier=barrier, slots=slots)
 
     def _is_wanted(self) -> bool:
@@ -157,12 +158,14 @@ class TableWatch:
     def _publish(self, change: Change) -> None:
         sequence, tables = change.sequence, change.tables or ()
         slots = [slot_of(table) if table.name else DATABASES_SLOT for table in tables]
+        if change.defines:  # only a statement has names as a client spelled them
+            slots += set(slots_of(table for table in tables if table.name)).difference(slots)
         for slot in slots:
             self._published.note_change(slot, sequence)
         self._recent.append((sequence, slots))
         if change.defines or change.tables is None:
-            for table in tables:
-                self.definitions.note_ddl(slot_of(table), sequence)
+            for slot in slots_of(tables):
+                self.definitions.note_ddl(slot, sequence)
             self._published.note_barrier(sequence, is_wholesale=change.tables is None)
 
     def _examine(self) -> None:

@@ -6,7 +6,6 @@ Stored routines, events and accounts are rows of tables in the schema `mysql`, a
 import re
 from collections.abc import Collection, Hashable, Sequence
 from dataclasses import dataclass, replace
-from functools import partial
 
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.client import Row
@@ -14,7 +13,7 @@ from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ServerError
 from wolfscale.mysql.literals import literal
 from wolfscale.replication.comparison.reader import Reader, catalog_of, quoted, rows_of
-from wolfscale.replication.mariadb.definition_files import DefinitionFiles, file_stems
+from wolfscale.replication.mariadb.definition_files import DefinitionFiles, file_stem
 from wolfscale.replication.recovery.scope import GRANT_TABLES, SYSTEM_SCHEMA
 
 PROGRAM_TABLES = (TableName(SYSTEM_SCHEMA, "event"), TableName(SYSTEM_SCHEMA, "proc"))
@@ -126,7 +125,7 @@ async def list_objects(reader: Reader, only: TableName | None = None) -> set[Tab
 
 async def read_files(reader: Reader, names: Sequence[TableName]) -> Sequence[DefinitionFiles | None]:
     """Return the files of tables and views, or None for each if the member does not send them."""
-    stems = await file_stems(partial(rows_of, reader), names)
+    stems = map(file_stem, names)
     found = await reader.files([stem + suffix for stem in stems for suffix in (".frm", ".TRG")])
     if found is None:
         return [None] * len(names)

@@ -5,6 +5,7 @@ from contextlib import suppress
 
 from wolfscale.mysql.binlog.errors import BinlogError
 from wolfscale.mysql.changed_tables import TableName
+from wolfscale.mysql.names import lower_case
 from wolfscale.replication.log.fragments import decode_fragment, sequence_of_statement
 from wolfscale.replication.log.group_tables import group_statements, group_tables
 from wolfscale.replication.log.interface import EVENTS, ReplicatedLog
@@ -35,11 +36,11 @@ class Rebindings:
             self._sequences.clear()
             self.newest = self._known_after = sequence
         for name in names or ():
-            self.newest = self._sequences[str(name).lower()] = sequence
+            self.newest = self._sequences[lower_case(str(name))] = sequence
 
     def sequence_of(self, name: TableName) -> int:
         """Return a GTID sequence after which a name is not rebound."""
-        return self._sequences.get(str(name).lower(), self._known_after)
+        return self._sequences.get(lower_case(str(name)), self._known_after)
 
 
 class RecentStatements:

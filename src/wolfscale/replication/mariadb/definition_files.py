@@ -5,21 +5,18 @@ These files are exact, while SHOW CREATE and information_schema are not (MARIADB
 
 import os
 import re
-from collections.abc import Awaitable, Callable, Hashable, Sequence
+from collections.abc import Hashable
 from dataclasses import dataclass
 from pathlib import Path
 
 from wolfscale.mysql.catalog import Query
 from wolfscale.mysql.changed_tables import TableName
-from wolfscale.mysql.client import Row
 from wolfscale.mysql.filename_charset import to_filename
 from wolfscale.mysql.literals import literal
 from wolfscale.replication.mariadb.filesystem import replace_servers_file
 from wolfscale.replication.mariadb.frm import Frm, FrmUnreadable, parse_frm
 
 _PATH = re.compile(r"[\w@]+/[\w@]+\.(?:frm|TRG|TRN)", re.ASCII)
-_LETTER = re.compile(r"[\u00c0-\u05ff\u1e00-\u1fff\u2160-\u217f\u24b0-\u24ef\uff20-\uff5f]")
-"""MariaDB encodes these characters of a file name by tables, and others by number (`my_wc_mb_filename`)."""
 _DEVICE_NAME = re.compile(r"CON|PRN|AUX|NUL|(?:COM|LPT)[1-9]", re.IGNORECASE)
 """MariaDB appends @@@ to these file names on every system (`tablename_to_filename`)."""
 _QUOTED = re.compile(rb"'((?:[^'\\]|\\.)*+)'")
@@ -87,14 +84,9 @@ def file_name(name: str) -> str:
     return to_filename(name) + "@@@" * bool(_DEVICE_NAME.fullmatch(name))
 
 
-async def file_stems(query: Callable[[str], Awaitable[list[Row]]], names: Sequence[TableName]) -> list[str]:
-    """Return the paths, without a suffix, that tables, views or triggers have in the data directory."""
-    parts = {part: file_name(part) for name in names for part in name}
-    if unusual := [part for part in parts if _LETTER.search(part)]:
-        encoded = (f"BINARY CONVERT(_utf8mb4{literal(part)} USING filename)" for part in unusual)
-        [row] = await query(f"SELECT {', '.join(encoded)}")
-        parts.update(zip(unusual, (value or "" for value in row), strict=True))
-    return [f"{parts[name.schema]}/{parts[name.name]}" for name in names]
+def file_stem(name: TableName) -> str:
+    """Return the path, without a suffix, that a table, view or trigger has in the data directory."""
+    return f"{file_name(name.schema)}/{file_name(name.name)}"
 
 
 async def table_of_file(query: Query, path: Path) -> TableName:

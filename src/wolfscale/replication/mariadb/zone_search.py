@@ -14,11 +14,12 @@ from msgspec.structs import replace
 
 from wolfscale.mysql.catalog import Catalog, Query, is_table
 from wolfscale.mysql.changed_tables import TableName
-from wolfscale.mysql.lexer import LexerMode, tokenize
+from wolfscale.mysql.lexer import WORD_CHARACTER, LexerMode, tokenize
 from wolfscale.mysql.literals import identifier, literal
+from wolfscale.mysql.names import collated, folded
 from wolfscale.mysql.writes import COMPUTED_ZONE, GLOBAL_ZONE, Verb, Write, WriteFinder, tables_of_view
 from wolfscale.mysql.zoned_tables import declared, zoned_table
-from wolfscale.replication.mariadb.definition_files import file_stems, table_of_file
+from wolfscale.replication.mariadb.definition_files import file_stem, table_of_file
 
 # Many zones had other rules long ago, as Asia/Shanghai against +08:00 until 1991. The samples are some seven
 # hours apart, and uneven so that they meet each hour of a Sunday, when clocks are changed.
@@ -80,13 +81,13 @@ class ZoneSearch:
         else:
             columns = (await catalog.columns([name]))[name]
             # An UPDATE of several tables need not say to which a column belongs.
-            if not any(not changed or each.name.lower() in changed for each in columns):
+            if not any(not changed or folded(each.name) in changed for each in columns):
                 return []
             if tables := await self._behind_view(name):
                 return [(replace(write, name=table, columns=None), True) for table in tables]
             parts = (await catalog.indexes([name]))[name] if any(each.expression for each in columns) else []
             triggers = (await catalog.triggers([name]))[name] if is_logged else ()
-            automatic = [each.name.lower() for each in columns if "on update" in each.extra.lower()]
+            automatic = [folded(each.name) for each in columns if "on update" in each.extra.lower()]
             for trigger, timing, event, _, sql_mode, *_ in triggers:
                 if verb.name in (event or ""):
                     body = await self._trigger_body(name.schema, trigger or "")
@@ -115,7 +116,7 @@ class ZoneSearch:
     async def _of_routine(self, call: Write) -> list[Write]:
         routines = f"FROM mysql.proc WHERE db = {literal(call.name.schema)} AND type = '{call.verb.name}'"
         for (name,) in await self._rows(f"SELECT name {routines}"):
-            if name.lower() == call.name.name.lower():
+            if collated(name) == collated(call.name.name):
                 sql = f"SELECT body, sql_mode {routines} AND name = {literal(name)}"
                 for body, sql_mode in await self._rows(sql):
                     return await program_writes(body, sql_mode, call.name.schema, call.zone)
@@ -139,20 +140,20 @@ class ZoneSearch:
         """Return the writes of foreign keys. Only InnoDB's dictionary shows children without opening all."""
         if write.verb not in _ACTIONS:
             return []
-        [parent] = await file_stems(self._nullable_rows, [write.name])
+        parent = file_stem(write.name)
         found = []
         for child, rules, column, referenced in await self._rows(
-            "SELECT for_name, type, LOWER(for_col_name), LOWER(ref_col_name) "
+            "SELECT for_name, type, for_col_name, ref_col_name "
             "FROM information_schema.innodb_sys_foreign JOIN information_schema.innodb_sys_foreign_cols "
             f"USING (id) WHERE ref_name = {literal(parent)}"
         ):
             action = int(rules) & _ACTIONS[write.verb]
-            if action and (write.columns is None or referenced in write.columns):
+            if action and (write.columns is None or folded(referenced) in write.columns):
                 name = await table_of_file(self.query, Path(child))
                 if action == _DELETE_CASCADE:
                     found.append(Write(Verb.DELETE, name, write.zone))
                 else:
-                    found.append(Write(Verb.UPDATE, name, write.zone, (column,)))
+                    found.append(Write(Verb.UPDATE, name, write.zone, (folded(column),)))
         return found
 
     async def _distance(self, zone: str) -> int | None:
@@ -165,11 +166,8 @@ class ZoneSearch:
         [(least, most)] = (await self.query_zones(sql)).rows
         return int(least) if least and least == most else None
 
-    async def _nullable_rows(self, sql: str) -> list[tuple[str | None, ...]]:
-        return (await self.query(sql)).rows
-
     async def _rows(self, sql: str) -> list[list[str]]:
-        return [[value or "" for value in row] for row in await self._nullable_rows(sql)]
+        return [[value or "" for value in row] for row in (await self.query(sql)).rows]
 
 
 async def program_writes(body: str, sql_mode: str, schema: str, zone: str) -> list[Write]:
@@ -181,4 +179,7 @@ async def program_writes(body: str, sql_mode: str, schema: str, zone: str) -> li
 
 
 def _assigned_to_new(body: str) -> list[str]:
-    return re.findall(r"\bnew`?\s*\.\s*[`\"]?([\w$]+)[`\"]?\s*:?=", body.lower())
+    names = re.findall(
+        rf'\bnew`?\s*\.\s*(?:`((?:[^`]|``)++)`|"([^"]+)"|({WORD_CHARACTER}+))\s*:?=', folded(body)
+    )
+    return ["".join(forms).replace("``", "`") for forms in names]

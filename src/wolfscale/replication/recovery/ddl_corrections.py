@@ -162,7 +162,8 @@ class _Correction:
         self._discard_empty_copy(path)
         self._discard_empty_copy(name_file)
         if self._exists(name_file) and not self._exists(f"{path}-"):
-            head = rb"\b" + re.escape(names.temporary.encode()) + rb"""[`"]?(?:\s|\\n)*(?:BEFORE|AFTER)"""
+            name = rb"(?<![\w$\x80-\xff])" + re.escape(names.temporary.encode())
+            head = name + rb"""[`"]?(?:\s|\\n)*(?:BEFORE|AFTER)"""
             if re.search(head, self._read(path), re.IGNORECASE):
                 self._log.cancel(self._chain)
                 (self._directory / f"{path}~").unlink(missing_ok=True)

@@ -14,6 +14,7 @@ from pathlib import Path
 import msgspec
 
 from wolfscale.mysql.changed_tables import TableName
+from wolfscale.mysql.names import lower_case
 from wolfscale.replication.mariadb.filesystem import CLOCK_SECONDS
 
 SYSTEM_SCHEMA = "mysql"
@@ -56,7 +57,7 @@ class Scope(msgspec.Struct, frozen=True, kw_only=True):
         """Return the scope of these tables, or of everything if they are unknown."""
         if tables is None:
             return EVERYTHING
-        return cls(tables=frozenset(map(key_of, tables)), definitions=definitions)
+        return cls(tables=frozenset().union(*map(_keys_of, tables)), definitions=definitions)
 
     def __or__(self, other: "Scope") -> "Scope":
         return Scope(
@@ -67,7 +68,7 @@ class Scope(msgspec.Struct, frozen=True, kw_only=True):
 
     def covers(self, table: TableName) -> bool:
         """Return whether a table's rows are in doubt."""
-        return self.everything or key_of(table) in self.tables
+        return self.everything or not self.tables.isdisjoint(_keys_of(table))
 
 
 NOTHING = Scope()
@@ -77,6 +78,11 @@ EVERYTHING = Scope(definitions=True, everything=True)
 def key_of(table: TableName) -> str:
     """Return the key under which a scope holds a table."""
     return ".".join(_UNUSUAL.sub("?", part).lower() for part in table)
+
+
+def _keys_of(table: TableName) -> set[str]:
+    """Return the keys of a name as it is spelled and as it may be stored; the lower case of İ is ASCII."""
+    return {key_of(table), key_of(TableName(*map(lower_case, table)))}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

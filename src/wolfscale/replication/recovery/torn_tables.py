@@ -10,8 +10,9 @@ from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.client import Row
 from wolfscale.mysql.errors import ServerError
 from wolfscale.mysql.literals import identifier, literal
+from wolfscale.mysql.names import folded, lower_case
 from wolfscale.replication.mariadb.database import Database
-from wolfscale.replication.mariadb.definition_files import DefinitionFiles, file_stems, read_file
+from wolfscale.replication.mariadb.definition_files import DefinitionFiles, file_stem, read_file
 
 _NOT_NULL, _VIRTUAL = 0x100, 0x2000
 """These are bits of a column's `prtype` (MariaDB storage/innobase/include/data0type.h)."""
@@ -72,10 +73,9 @@ async def is_torn(database: Database, table: TableName) -> bool:
 
 async def stem_of(database: Database, table: TableName) -> str:
     """Return the path of a table's files without a suffix, which is also its name in InnoDB's dictionary."""
-    if str(table) != str(table).lower() and await database.value("SELECT @@lower_case_table_names") == "1":
-        table = TableName(table.schema.lower(), table.name.lower())
-    [stem] = await file_stems(lambda sql: _rows(database, sql), [table])
-    return stem
+    lowered = TableName(*map(lower_case, table))
+    is_folded = table != lowered and await database.value("SELECT @@lower_case_table_names") == "1"
+    return file_stem(lowered if is_folded else table)
 
 
 async def table_ids(database: Database, stem: str) -> Sequence[int]:
@@ -96,7 +96,7 @@ async def _has_columns(database: Database, table: TableName, table_id: int) -> b
     defined = [each for each in columns if not ("VIRTUAL" in each.extra or _HIDDEN.fullmatch(each.name))]
     collations = {name or "": int(number or 0) for name, number in await _rows(database, _COLLATION_IDS)}
     return len(stored) == len(defined) and all(
-        (name or "").lower() == column.name.lower()
+        folded(name or "") == folded(column.name)
         and _has_type(column, int(flags or 0), collations)
         and column.is_nullable != bool(int(flags or 0) & _NOT_NULL)
         # A compressed column has one more byte.
@@ -131,9 +131,9 @@ async def _has_indexes(database: Database, table: TableName, table_id: int) -> b
         indexes: dict[str, list[tuple[str, bool]]] = {}
         for key, column, is_unique in found:
             if key in hashed:  # InnoDB knows such an index only by a hidden column
-                indexes[key.lower()] = []
+                indexes[folded(key)] = []
             elif not (_HIDDEN.fullmatch(column) or key.startswith(_UNFINISHED)):
-                indexes.setdefault(key.lower(), []).append((column.lower(), is_unique))
+                indexes.setdefault(folded(key), []).append((folded(column), is_unique))
         return indexes
 
     return by_index(stored) == by_index(defined)

@@ -34,7 +34,7 @@ from wolfscale.replication.comparison.reader import ROW_SESSION, Reader, on_each
 from wolfscale.replication.comparison.rows import Table, describe
 from wolfscale.replication.errors import BeyondRepair
 from wolfscale.replication.mariadb.database import DAMAGE_ERRNOS, Database
-from wolfscale.replication.mariadb.definition_files import file_stems
+from wolfscale.replication.mariadb.definition_files import file_stem
 from wolfscale.replication.mariadb.replica.applier_limits import lift_limits
 from wolfscale.replication.mariadb.replica.local_changes import alter_locally
 from wolfscale.replication.recovery.scope import SYSTEM_SCHEMA
@@ -237,7 +237,7 @@ class Patch:
     ) -> list[_Step]:
         if found.actions != wanted.actions and await self._is_kept(name):
             return []
-        files = await self._redefinition(name)
+        files = self._redefinition(name)
         steps: list[_Step] = []
         if table is not None and table.is_sequence:
             # The comparison leaves out the next value, which may be too low. An INSERT replaces the one row.
@@ -303,7 +303,7 @@ class Patch:
     async def _anew(
         self, name: TableName, found: Definition | None, wanted: Definition | None, table: Table | None
     ) -> list[_Step]:
-        files = await self._redefinition(name)
+        files = self._redefinition(name)
         frm = wanted.files.frm if wanted and wanted.files and wanted.files.is_readable else b""
         if wanted and not frm and (wanted.is_view or wanted.needs_files):
             self.obstacle = f"the leader does not send the file that defines {name}"
@@ -335,14 +335,10 @@ class Patch:
             self.obstacle = f"the leader does not send the file with the triggers of {name}"
             return []
         names = [TableName(name.schema, row[0] or "") for row in wanted.triggers]
-        return [partial(files.create_triggers, wanted.files.triggers, await self._stems(names))]
+        return [partial(files.create_triggers, wanted.files.triggers, list(map(file_stem, names)))]
 
-    async def _stems(self, names: Sequence[TableName]) -> list[str]:
-        return await file_stems(partial(rows_of, self.local), names)
-
-    async def _redefinition(self, name: TableName) -> Redefinition:
-        [stem] = await self._stems([name])
-        return Redefinition(self.database, name, stem)
+    def _redefinition(self, name: TableName) -> Redefinition:
+        return Redefinition(self.database, name, file_stem(name))
 
     async def _fetch(self, table: Table, condition: str) -> None:
         self.fetched_rows += await as_inserts(self.leader, table, condition, self._write)
@@ -375,7 +371,7 @@ class Patch:
 
     async def _save_files(self, name: TableName, found: Definition) -> None:
         if found.files is not None:
-            [stem] = await self._stems([name])
+            stem = file_stem(name)
             for suffix, data in (("frm", found.files.frm), ("TRG", found.files.triggers)):
                 if data:
                     await self.saved.write(f"-- {stem}.{suffix} in base64: {b64encode(data).decode()} ")

@@ -6,11 +6,11 @@ from typing import Final
 import trio
 
 from wolfscale.mysql.changed_tables import TableName
-from wolfscale.mysql.client import Result, Row
+from wolfscale.mysql.client import Result
 from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.mysql.literals import identifier
 from wolfscale.replication.mariadb.database import Database
-from wolfscale.replication.mariadb.definition_files import file_stems, read_file
+from wolfscale.replication.mariadb.definition_files import file_stem, read_file
 from wolfscale.replication.mariadb.frm import FrmUnreadable, parse_frm
 from wolfscale.replication.mariadb.lock_waits import lock_holders
 from wolfscale.replication.mariadb.replica.applier_limits import lift_limits
@@ -39,11 +39,7 @@ async def alter_locally(database: Database, table: tuple[str, str], change: str)
 
 async def _kept_defaults(database: Database, table: TableName) -> list[str]:
     """Return the clauses without which any ALTER TABLE rounds the default of a FLOAT to six digits."""
-
-    async def query(sql: str) -> list[Row]:
-        return (await database.query(sql)).rows
-
-    [stem] = await file_stems(query, [table])
+    stem = file_stem(table)
     try:
         frm = parse_frm(await trio.to_thread.run_sync(read_file, database.data_directory, f"{stem}.frm"))
     except (OSError, FrmUnreadable):
