@@ -162,6 +162,26 @@ def test_build_is_deleted_once_it_is_neither_current_nor_running(tmp_path: Path)
     assert os.readlink(tmp_path / "current") == new
 
 
+def check_shutdown(machine: Machine) -> None:
+    """Stop the units in one transaction, as a reboot does, while a client delays the node's stop."""
+    order = "wolfscale-node-before-mariadb.service"
+    assert "shutdown.target" in machine.shell(f"systemctl show -P Conflicts {order}")
+    machine.shell(
+        "printf '[Unit]\\nDefaultDependencies=no\\n"
+        f"Conflicts=wolfscale-node.service mariadb.service {order}\\n' >/run/systemd/system/down.target\n"
+        "systemctl daemon-reload\n"
+        f"systemd-run {THROUGH_NODE} shop -e 'BEGIN; DELETE FROM t; DO SLEEP(600)'"
+    )
+    machine.until("the client waits", "mariadb -e 'SHOW PROCESSLIST' | grep -q SLEEP")
+    machine.shell("systemctl start --job-mode=replace-irreversibly down.target")
+    machine.until("the units have stopped", '[ -z "$(systemctl list-jobs --no-legend)" ]')
+    assert processes(machine) == []
+    assert machine.shell("systemctl show -P Result wolfscale-node mariadb").split() == ["success"] * 2
+    log = machine.shell("journalctl --sync; journalctl --output=cat -u wolfscale-node -u mariadb")
+    assert log.rindex("the time for clients to finish is over") < log.rindex("Normal shutdown")
+    assert "cannot stop MariaDB" not in log
+
+
 def test_node_takes_over_the_server_that_the_machine_has(machine: Machine, package: Path) -> None:
     machine.put(package, "/tmp/wolfscale.deb")
     machine.shell("dpkg --install /tmp/wolfscale.deb")
@@ -193,8 +213,9 @@ def test_node_takes_over_the_server_that_the_machine_has(machine: Machine, packa
     rows = f"{THROUGH_NODE} shop -e 'INSERT INTO t VALUES (2); SELECT COUNT(*) FROM t'"
     assert machine.until("the node takes writes", rows) == "2\n"
     machine.shell("wolfscale backup --leader /tmp/backup")
-    machine.shell("systemctl stop wolfscale-node")
-    assert processes(machine) == []
+    machine.shell("systemctl restart wolfscale-node")
+    add_row(machine, 3)
+    check_shutdown(machine)
 
     machine.shell("rm -r /var/lib/wolfscale/node")
     refused = machine.run("wolfscale", "restore", "/tmp/backup", check=False).stderr

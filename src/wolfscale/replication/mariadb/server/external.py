@@ -40,7 +40,13 @@ from wolfscale.replication.mariadb.server.process import (
 )
 from wolfscale.replication.mariadb.server.running_servers import socket_elsewhere
 from wolfscale.replication.mariadb.server.server_files import read_server_files
-from wolfscale.replication.mariadb.server.service import ServiceCommands, check_unit, journal, run_command
+from wolfscale.replication.mariadb.server.service import (
+    ServiceCommands,
+    check_unit,
+    journal,
+    order_shutdown,
+    run_command,
+)
 from wolfscale.replication.mariadb.server.start_failures import start_failure
 from wolfscale.replication.mariadb.settings import (
     Boot,
@@ -149,6 +155,7 @@ class ExternalServer:
         """
         if self.commands.unit is not None:
             await check_unit(self.commands.unit)
+            await order_shutdown(self.commands.unit)
         await trio.to_thread.run_sync(self._write_boot_file, boot)
         edit = partial(
             run_statements,

@@ -5,14 +5,18 @@ import subprocess
 import tempfile
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
+from pathlib import Path
 
 import trio
 
+from wolfscale import logs
 from wolfscale.host.children import in_own_thread, spawn
 from wolfscale.replication.mariadb.server.process import excerpt
 from wolfscale.replication.mariadb.waits import Waits
 from wolfscale.replication.server_errors import ServerCommandFailed, SettingsRefused
 from wolfscale.tasks.threads import in_thread
+
+log = logs.logger("wolfscale.replication.external")
 
 _PROPERTIES = "LoadState,Restart,UnitFileState,ExecStartPre,ExecStartPost"
 _JOURNAL_LINES = 40
@@ -40,7 +44,8 @@ def systemd_commands(unit: str) -> ServiceCommands:
     """Return the commands that start, stop and kill a systemd unit."""
     return ServiceCommands(
         start=("systemctl", "start", unit),
-        stop=("systemctl", "stop", unit),
+        # At a shutdown the unit's stop is queued behind that of the node, which waits for this command.
+        stop=("systemctl", "stop", "--job-mode=ignore-dependencies", unit),
         kill=("systemctl", "kill", "--kill-who=all", "--signal=SIGKILL", unit),
         unit=unit,
     )
@@ -95,6 +100,42 @@ async def check_unit(unit: str) -> None:
             where=f"[Service] in /etc/systemd/system/{unit.removesuffix('.service')}.service.d/"
             "wolfscale.conf, then `systemctl daemon-reload`",
         )
+
+
+async def order_shutdown(unit: str) -> None:
+    """Have systemd stop this process's service before a server's unit when the machine shuts down.
+
+    Otherwise both get SIGTERM at once, and MariaDB stops before the node has transferred its leadership. A
+    transient unit between the two orders them. `After=` in the node's own unit would also hold at a stop of
+    the node alone, and each `systemctl start` or `stop` of the server would then wait for the node's end.
+    """
+    own = await trio.to_thread.run_sync(_own_service)
+    if own is None:
+        return
+    server = unit if unit.endswith(".service") else f"{unit}.service"
+    name = f"{own.removesuffix('.service')}-before-{server}".replace("@", "-")
+    if (await _output(("systemctl", "is-active", name)))[0] == 0:
+        return
+    code, output = await _output(
+        (
+            *("systemd-run", "--no-block", "--collect", "--remain-after-exit", f"--unit={name}"),
+            f"--description=At a shutdown, stop {own} before {server}",
+            *(f"--property=Before={own}", f"--property=After={server}", "true"),
+        )
+    )
+    if code != 0:
+        log.warning(
+            "systemd may stop MariaDB together with the node: stop the node before each reboot",
+            reason=excerpt(output),
+        )
+
+
+def _own_service() -> str | None:
+    """Return the system service that runs this process, or None if there is none. Blocks."""
+    for line in Path("/proc/self/cgroup").read_text(encoding="utf-8").splitlines():
+        if "/system.slice/" in line and line.endswith(".service"):
+            return line.rpartition("/")[2]
+    return None
 
 
 async def run_command(command: Sequence[str], waits: Waits, look: Callable[[], str] | None = None) -> None:
