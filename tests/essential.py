@@ -32,6 +32,7 @@ PROMISES = {
     "A client learns what became of its commit": [
         "cluster/failover/test_lost_commits.py::test_clients_learn_what_became_of_their_commits[transactions]",
         "proxy/failover/test_failover.py",
+        "proxy/session/test_stop.py",
     ],
     "A failover takes seconds": [
         "cluster/failover/test_quick_failover.py::test_old_leader_that_returns",

@@ -13,6 +13,7 @@ from wolfscale.errors import WolfScaleError
 from wolfscale.proxy.cluster.control_stream import Caller
 from wolfscale.proxy.cluster.limits import DRAIN_SECONDS
 from wolfscale.proxy.errors import ControlLost
+from wolfscale.proxy.session.draining import END_SECONDS
 from wolfscale.replication.lifecycle.promotion import end_transactions
 from wolfscale.tasks.changes import Changes
 
@@ -53,7 +54,7 @@ class Drain:
         return BALANCED_SECONDS if seconds is None else seconds
 
     def cut_short(self) -> None:
-        """Wait for no load balancer and no client from now on."""
+        """Wait for no load balancer from now on, and for clients only until they have their responses."""
         self._is_cut_short = True
         self._changes.notify()
 
@@ -83,24 +84,29 @@ class Drain:
             deadline = min(deadline, trio.current_time() + DRAIN_SECONDS)
         seconds = max(0.0, deadline - trio.current_time())
         log.info("taking no new clients", load_balancer=has_balancer, seconds_left=round(seconds, 1))
-        with self._unless_cut_short(), trio.move_on_at(deadline) as timeout:
+        with self._unless_cut_short() as waiting, trio.move_on_at(deadline) as timeout:
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(self._wait_for_standalone_reads, parts)
                 if http is not None:
                     nursery.start_soon(http.data_requests.drain)
                 if workers is not None:
-                    await self._drain_workers(workers, seconds)
+                    await self._drain_workers(workers, "plan_drain", seconds=seconds)
         if timeout.cancelled_caught:
             log.info("the time for clients to finish is over; see [proxy] drain_seconds")
         self.ended.set()
+        if workers is not None and (timeout.cancelled_caught or waiting.cancelled_caught):
+            with trio.move_on_after(END_SECONDS):
+                await self._drain_workers(workers, "end_drain")
 
     def _unless_cut_short(self) -> AbstractContextManager[trio.CancelScope]:
         return self._changes.move_on_when(lambda: self._is_cut_short)
 
-    async def _drain_workers(self, workers: Workers, seconds: float) -> None:
+    async def _drain_workers(self, workers: Workers, request: str, **arguments: float) -> None:
+        """Send each worker a request, and wait until all their sessions have ended."""
+
         async def tell(caller: Caller) -> None:
             with suppress(ControlLost), trio.move_on_after(WORKER_SECONDS):
-                await caller.request("plan_drain", seconds=seconds)
+                await caller.request(request, **arguments)
 
         try:
             async with trio.open_nursery() as nursery:

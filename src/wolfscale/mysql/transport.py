@@ -28,9 +28,10 @@ class PacketStream:
         stream: the underlying stream, which `start_tls` replaces.
         next_sequence: the sequence number of the next packet written. A read sets it to one more than the
             number that was read, as a response requires.
+        has_responded: bytes may have been sent since the last packet was read.
     """
 
-    __slots__ = ("_out", "_reader", "_receive_bytes", "next_sequence", "stream")
+    __slots__ = ("_out", "_reader", "_receive_bytes", "has_responded", "next_sequence", "stream")
 
     def __init__(
         self,
@@ -41,6 +42,7 @@ class PacketStream:
     ) -> None:
         self.stream = stream
         self.next_sequence = 0
+        self.has_responded = False
         self._reader = PacketReader(max_payload_bytes)
         self._receive_bytes = receive_bytes
         self._out: list[bytes | memoryview] = []
@@ -63,7 +65,7 @@ class PacketStream:
         """Return the next payload if all of it has been received, else None."""
         payload = self._reader.next()
         if payload is not None:
-            self.next_sequence = self._reader.sequence + 1 & 0xFF
+            self.next_sequence, self.has_responded = self._reader.sequence + 1 & 0xFF, False
         return payload
 
     async def read(self) -> bytes:
@@ -104,7 +106,7 @@ class PacketStream:
         """
         while (length := self._reader.take_header()) is None:
             self._reader.feed(await self._receive())
-        self.next_sequence = self._reader.sequence + 1 & 0xFF
+        self.next_sequence, self.has_responded = self._reader.sequence + 1 & 0xFF, False
         return length
 
     async def read_part(self, most: int) -> bytes:
@@ -213,6 +215,7 @@ class PacketStream:
 
     async def send_raw(self, data: bytes | bytearray | memoryview) -> None:
         """Send bytes that are already framed as packets, at once and without copying them."""
+        self.has_responded = True
         try:
             await self.stream.send_all(data)
         except (trio.BrokenResourceError, trio.ClosedResourceError) as error:

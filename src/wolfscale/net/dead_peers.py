@@ -5,8 +5,10 @@ while sent bytes are unacknowledged. TCP then gives up only after a quarter of a
 act sooner, but would also end a connection whose reader is merely slow.
 """
 
+import fcntl
 import socket
 import struct
+import termios
 
 import trio
 
@@ -63,6 +65,14 @@ def is_idle(sock: socket.socket, idle_ms: int) -> bool:
     except OSError:
         return False
     return not info[_UNACKED] and info[_LAST_ACK_RECEIVED] >= idle_ms
+
+
+def has_undelivered(sock: socket.socket) -> bool:
+    """Return whether a connection holds sent bytes that the peer's machine has not acknowledged."""
+    try:
+        return any(fcntl.ioctl(sock, termios.TIOCOUTQ, bytes(4)))
+    except (OSError, ValueError):  # closed already
+        return False
 
 
 def unheard_ms(sock: socket.socket) -> int:

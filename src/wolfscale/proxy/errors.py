@@ -274,6 +274,33 @@ class ProxyStopping(ProxyError):
         )
 
 
+class InterruptedByStop(ProxyError):
+    """The proxy has interrupted the statement because it is shutting down (1317, HY000).
+
+    A part of it may have lasted, so this must not look like a lost connection, after which Laravel repeats a
+    statement. That rules out 1053 with its state 08S01, and words such as "server is shutting down".
+    """
+
+    def __init__(self) -> None:
+        super().__init__(
+            Errno.QUERY_INTERRUPTED,
+            "HY000",
+            "This proxy is being stopped, so the statement was interrupted and rolled back. Only what it had "
+            "already committed stays, as a procedure may have, and its changes of non-transactional tables. "
+            "Connect to another node or proxy",
+        )
+
+
+class UnfinishedAtStop(OutcomeUnknown):
+    """The proxy is shutting down, and could neither interrupt the statement nor wait for its end."""
+
+    def __init__(self) -> None:
+        super().__init__(
+            "This proxy is being stopped, and the statement could not be interrupted in time, so whether it "
+            "is committed is unknown: check the data through another node before you try again"
+        )
+
+
 class BackendUnavailable(ProxyError):
     """No MariaDB could be reached for the session."""
 

@@ -46,7 +46,7 @@ from wolfscale.proxy.relay.relay import Relay
 from wolfscale.proxy.rules.classifier import Classifier
 from wolfscale.proxy.session.assembly import Worker
 from wolfscale.proxy.session.client import Client
-from wolfscale.proxy.session.draining import request_seconds
+from wolfscale.proxy.session.draining import POLL_SECONDS, request_seconds
 from wolfscale.proxy.session.held_connections import HeldConnections
 from wolfscale.proxy.session.idle import IdleSessions
 from wolfscale.proxy.session.ids import SessionIds, first_id
@@ -57,8 +57,6 @@ from wolfscale.proxy.statistics import Statistics
 
 log = logs.logger("wolfscale.proxy.listener")
 
-DRAIN_POLL_SECONDS = 0.05
-"""A draining listener polls its remaining sessions this often."""
 MAX_LOGINS = 256
 """A worker runs this many logins at a time; further clients wait, up to the login timeout."""
 
@@ -69,7 +67,7 @@ class Listener:
     Attributes:
         statistics: the worker's counters.
         settings: the settings in force.
-        drain_seconds: how long after `drain` the remaining sessions will be closed by force.
+        drain_seconds: how long after `drain` the call of `end_drain` will come.
     """
 
     def __init__(
@@ -129,6 +127,7 @@ class Listener:
         self._ids = SessionIds()
         self._taken_ids: set[int] = set()
         self._draining = trio.Event()
+        self._is_drain_over = False
         self._start: Callable[..., None]
         """This callable starts a task while `serve` is running."""
 
@@ -163,12 +162,23 @@ class Listener:
             task_status.started()
             gives_way = worker.acknowledged.has_more_than_its_share
             await accept_clients(sockets, worker.relay, self._welcome, gives_way, until=self._draining.wait)
-            seconds = request_seconds(self.drain_seconds)
-            while self.statistics.sessions:
-                for session in self._all_sessions():
-                    session.leave(seconds)
-                await trio.sleep(DRAIN_POLL_SECONDS)
+            await self._end_sessions()
             nursery.cancel_scope.cancel()
+
+    async def _end_sessions(self) -> None:
+        """Let the sessions finish until the drain is over, and then stop those that are left."""
+        seconds = request_seconds(self.drain_seconds)
+        while self.statistics.sessions and not self._is_drain_over:
+            for session in self._all_sessions():
+                session.leave(seconds)
+            await trio.sleep(POLL_SECONDS)
+        # Logins have no statement, and are not waited for. But one may become a session meanwhile.
+        stopped: set[Session] = set()
+        while self._sessions:
+            for session in set(self._sessions.values()) - stopped:
+                stopped.add(session)
+                self._start(session.stop)
+            await trio.sleep(POLL_SECONDS)
 
     async def _confirmed_sequence(self) -> int:
         # A standalone proxy changes the node that it asks, so look the node up each time.
@@ -185,6 +195,11 @@ class Listener:
     def drain(self) -> None:
         """Stop accepting clients, and end each session between two requests of its application."""
         self._draining.set()
+
+    def end_drain(self) -> None:
+        """Interrupt the remaining statements, and end all sessions within `draining.END_SECONDS`."""
+        self._draining.set()
+        self._is_drain_over = True
 
     def _share_of_connections(self) -> float:
         """Return how many connections this worker's idle sessions may hold, by its share of the clients."""
@@ -222,6 +237,9 @@ class Listener:
                 return True
             case "plan_drain":
                 self.drain_seconds = float(arguments["seconds"])
+                return True
+            case "end_drain":
+                self.end_drain()
                 return True
             case "uploads":
                 return sum(session.connections.passing_on for session in self._sessions.values())

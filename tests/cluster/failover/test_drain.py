@@ -3,7 +3,7 @@
 import os
 import signal
 import socket
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from functools import partial
 
 import pymysql
@@ -17,12 +17,14 @@ from tests.support.cluster.proxy import reads_at, rows, standalone_proxy
 from tests.support.cluster.under_test import ClusterUnderTest
 from tests.support.waiting import until
 from wolfscale.demo.plan import LOOPBACK
+from wolfscale.mysql.constants import Command
 
 pytestmark = pytest.mark.cluster
 
 # No test can wait this long, so a stop that ends has not ended by its timeout.
 SETTINGS = {"proxy": {"drain_seconds": 3600}}
 INSERT = "INSERT INTO drained () VALUES ()"
+RUNNING = "SELECT 1 FROM information_schema.processlist WHERE info LIKE"
 run = trio.to_thread.run_sync
 
 
@@ -74,7 +76,7 @@ async def test_follower_finishes_an_http_request_and_sends_standalone_reads_away
         reply = await Http(cluster).post(number, "/write/insert", body)
         assert (reply.status, reply.headers.get("connection")) == (200, "close"), reply
 
-    waiting = "SELECT 1 FROM information_schema.processlist WHERE info LIKE 'INSERT%drained%'"
+    waiting = f"{RUNNING} 'INSERT%drained%'"
     async with standalone_proxy(cluster) as proxy:
         with proxy.connect() as reader, cluster.clients.connect(leader) as holder:
             await until(lambda: reads_at(reader) != "leader")
@@ -95,6 +97,48 @@ async def test_follower_finishes_an_http_request_and_sends_standalone_reads_away
                 assert await cluster.query(number, "SELECT 1")
                 rows(holder, "ROLLBACK")
     cluster.launch(number)
+    await cluster.wait_serving()
+
+
+async def interrupt_write_by(
+    stop: Callable[[], Awaitable[object]], client: Client, cluster: ClusterUnderTest, leader: int
+) -> None:
+    """Stop while a write waits for a row, and check that its client learns that it was rolled back."""
+
+    async def write() -> None:
+        with pytest.raises(pymysql.OperationalError, match=r"1317.*interrupted and rolled back"):
+            await run(rows, client, "UPDATE drained SET id = id + 100")
+
+    waiting = partial(cluster.query, leader, f"{RUNNING} 'UPDATE drained%'")
+    with client, cluster.clients.connect(leader) as holder:
+        for sql in ("BEGIN", INSERT):
+            rows(holder, sql)
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(write)
+            await until(waiting)
+            await stop()
+        assert not await waiting()
+
+
+async def test_statement_that_outlasts_the_drain_is_interrupted(cluster: ClusterUnderTest) -> None:
+    leader = await prepared(cluster)
+    async with standalone_proxy(cluster, drain_seconds=1) as proxy:
+        with proxy.connect() as stalled:
+            rows(stalled, "SET net_write_timeout = 1")
+            rows(stalled, "DO GET_LOCK('stalled', 0)")
+            stalled._execute_command(Command.QUERY, "SELECT REPEAT('x', 1000) FROM seq_1_to_100000")
+            assert (await cluster.query(leader, "SELECT GET_LOCK('stalled', 50)"))[0][0] in (1, "1")
+        await interrupt_write_by(partial(run, proxy.terminate), proxy.connect(), cluster, leader)
+    follower = next(number for number in cluster.numbers if number != leader)
+    process_id = (await get(cluster, follower, "/status"))[1]["process"]["process_id"]
+
+    async def signal_twice() -> None:
+        os.kill(process_id, signal.SIGTERM)
+        await wait_health(cluster, follower, 503)
+        assert await cluster.terminate(follower) == 0
+
+    await interrupt_write_by(signal_twice, cluster.clients.connect(follower), cluster, leader)
+    cluster.launch(follower)
     await cluster.wait_serving()
 
 

@@ -358,7 +358,7 @@ async def test_bug_in_a_lane_ends_its_session_only() -> None:
         def fail(_: bytes) -> None:
             raise KeyError("a bug")
 
-        relayed._fast_path = type("Broken", (), {"request": staticmethod(fail)})()
+        relayed._fast_path = type("Broken", (), {"request": staticmethod(fail), "sent": False})()
         relay.watched[10][1]()
     assert len(failures) == 1
     assert relay.watched == {}

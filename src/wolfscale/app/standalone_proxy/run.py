@@ -27,6 +27,7 @@ from wolfscale.proxy.cluster.reader_choice import DELAY_SECONDS, Limits
 from wolfscale.proxy.cluster.settings import ProxySettings
 from wolfscale.proxy.listener import Listener
 from wolfscale.proxy.login.tls_options import client_tls, prepare
+from wolfscale.proxy.session.draining import END_SECONDS
 from wolfscale.security.expiry import ExpiryWatch
 
 log = logs.logger("wolfscale.app.standalone")
@@ -104,5 +105,7 @@ async def _run(reloader: Reloader, listen: str, peers: tuple[str, ...]) -> int:
             proxy.drain()
             with trio.move_on_after(proxy.drain_seconds):
                 await anext(received)
+            proxy.end_drain()
+            await trio.sleep(END_SECONDS)  # `serve` cancels this wait when the last session has ended
             nursery.cancel_scope.cancel()
     return 0

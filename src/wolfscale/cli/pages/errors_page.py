@@ -10,6 +10,7 @@ from wolfscale.proxy.errors import (
     ClosedDatabase,
     CutInTwo,
     DataTooOld,
+    InterruptedByStop,
     LeaderFull,
     NoLeader,
     NoReplica,
@@ -67,8 +68,8 @@ PROXY: Final = (
     ),
     Row(
         OutcomeUnknown(""),
-        "The leader was lost during a commit. The proxy cannot tell whether the write has committed, or "
-        "what its response was.",
+        "The leader was lost, or the proxy was stopped, during a commit. The proxy cannot tell whether the "
+        "write has committed, or what its response was.",
         "Check the data before you repeat the write, or [make it safe to "
         "repeat](connecting.md#what-happens-when-the-leader-dies).",
     ),
@@ -201,6 +202,13 @@ PROXY: Final = (
         "Check how far they came. Use one transaction for work that must be done whole.",
     ),
     Row(
+        InterruptedByStop(),
+        "The node or proxy [is being stopped](connecting.md#when-a-node-is-stopped), and has interrupted the "
+        "statement. It is rolled back, as after `KILL QUERY`.",
+        "Run it again on another node. First check how far it came if it is a procedure, several statements, "
+        "or a change of a MyISAM or Aria table.",
+    ),
+    Row(
         Errno.NO_SUCH_THREAD,
         "`KILL` or `SHOW EXPLAIN FOR` names no session, or `SHOW EXPLAIN FOR` names one that runs on "
         "another node. Or the id of a `KILL` [means two clients](sessions.md#mariadbs-own-ids).",
@@ -304,7 +312,13 @@ OTHERS: Final = (
         "The driver cannot connect, because the node is down or unreachable.",
         "Connect to [another node](connecting.md#which-address).",
     ),
-    Row(2006, "The driver found the connection closed before it sent the statement.", "Connect again."),
+    Row(
+        2006,
+        "The driver found the connection closed. PHP also reports a lost response so, and the statement may "
+        "then have been executed.",
+        "Connect again, and check the data before you repeat a write. [Laravel](connecting.md#laravel) "
+        "repeats it by itself.",
+    ),
     Row(
         2013,
         "The driver lost the connection during the statement, which may have been executed.",

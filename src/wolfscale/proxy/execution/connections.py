@@ -59,6 +59,8 @@ class Phase(Enum):
     """The proxy is stopping: the session goes on, so that its application can finish a request."""
     DRAINING = auto()
     """The time for that is over: the session may finish its transaction, and begins nothing else."""
+    STOPPED = auto()
+    """The drain is over: the session's statement is interrupted, and it begins no other."""
     RELEASED = auto()
     """The session's last statement has ended it, as COMMIT RELEASE does."""
     KILLED = auto()

@@ -5,13 +5,21 @@ from dataclasses import replace
 
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ConnectionLost, ServerError
+from wolfscale.mysql.framing import packet
+from wolfscale.mysql.results import build_error
 from wolfscale.mysql.transport import PacketStream
 from wolfscale.proxy.backend.connection import BackendConnection
 from wolfscale.proxy.backend.requests import NotExecuted, Request
 from wolfscale.proxy.backend.response import ClientGone, without_error
 from wolfscale.proxy.cluster.error_reports import ErrorReport
 from wolfscale.proxy.consequences import Consequences, Decline
-from wolfscale.proxy.errors import ControlLost, PasswordExpired, TransactionLost
+from wolfscale.proxy.errors import (
+    ControlLost,
+    InterruptedByStop,
+    PasswordExpired,
+    TransactionLost,
+    is_interruption,
+)
 from wolfscale.proxy.execution.connections import Connections, Phase
 from wolfscale.proxy.execution.exchange import Exchange
 from wolfscale.proxy.execution.follower_waits import FollowerWaits
@@ -112,6 +120,8 @@ class Responses:
             return False
         if (response := exchange.accept(data)) is not None:
             await self._apply(response, due, sent=sent)
+        if error is not None and self._connections.phase is Phase.STOPPED and is_interruption(error):
+            data = _with_reason(data, error)
         await self._send(request.on_response(connection, data))
         if error is None and self._is_released(connection, statement):
             self._connections.phase = Phase.RELEASED
@@ -194,6 +204,14 @@ class Responses:
     def _lacks_settings(self, connection: BackendConnection) -> bool:
         """Return whether a connection lacks the default schema, as it does while the password is expired."""
         return connection.applied_settings != self._journal.last_number and bool(self._journal.schema)
+
+
+def _with_reason(data: bytes | bytearray, error: ServerError) -> bytes | bytearray:
+    """Replace the error at the end of an interrupted response by one that says why it was interrupted."""
+    if (rest := without_error(data, error)) is None:
+        return data
+    (before, sequence), reason = rest, InterruptedByStop()
+    return before + packet(build_error(reason.errno, reason.sqlstate, str(reason)), sequence)
 
 
 def is_sent_once(request: Request, connection: BackendConnection) -> bool:

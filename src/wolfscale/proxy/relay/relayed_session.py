@@ -147,13 +147,13 @@ class RelayedSession:
                 await trio.lowlevel.wait_task_rescheduled(self._on_cancelled)
         finally:
             self._leave()
+            # The task's own response follows a command, whose sequence number was 0.
+            self._client.next_sequence, self._client.has_responded = 1, self._fast_path.sent
         failure, self._failure = self._failure, None
         arrival, self._arrival = self._arrival, None
         if failure is not None:
             raise failure
         assert arrival is not None
-        # The task's own response follows a command, whose sequence number was 0.
-        self._client.next_sequence = 1
         return arrival
 
     def take_resumed(self) -> bytes:

@@ -10,6 +10,7 @@ from wolfscale.mysql.results import ERROR_HEADER
 from wolfscale.proxy.backend.connection import BackendConnection
 from wolfscale.proxy.consequences import NOTHING_DUE
 from wolfscale.proxy.errors import ProxyError, is_interruption
+from wolfscale.proxy.execution.connections import Phase
 from wolfscale.proxy.execution.prepared import PreparedStatements
 from wolfscale.proxy.execution.prepared_requests import PrepareRequest
 from wolfscale.proxy.execution.runner import Runner
@@ -225,6 +226,7 @@ class ResponsePath:
             or due.reports_corruption
             or due.awaits_followers
             or self.exchange.may_be_rebound
+            or (connection.tracker.error and self._context.connections.phase is Phase.STOPPED)
         ):
             return FALL_BACK
         return HOLD if due.awaits_commit else self._accept()

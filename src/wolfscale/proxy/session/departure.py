@@ -8,6 +8,7 @@ cannot force a commit. The response still arrives, for the DDL marker and for a 
 import time
 
 from wolfscale.mysql.transport import PacketStream
+from wolfscale.net.dead_peers import has_undelivered
 from wolfscale.net.streams import NonblockingStream
 from wolfscale.proxy.execution.connections import Connections, Phase
 from wolfscale.proxy.execution.waits import RECEIVING
@@ -69,8 +70,10 @@ class Departure:
         """End the session with a TCP reset and no error packet, as MariaDB does after `wait_timeout`.
 
         So the client fails to send its next command (2006), instead of losing the response to it (2013).
+        A reset would also discard the end of a response that a slow client has yet to receive.
         """
-        self.stream.reset_on_close()
+        if not has_undelivered(self.stream.plain_socket):
+            self.stream.reset_on_close()
         self._interruption.scope.cancel()
 
     def _has_input(self) -> bool:

@@ -10,6 +10,12 @@ from wolfscale.mysql.constants import Command
 from wolfscale.proxy.cluster.limits import DRAIN_SECONDS
 
 MIN_REQUEST_SECONDS = 0.5
+POLL_SECONDS = 0.05
+"""The remaining sessions are polled this often."""
+INTERRUPT_SECONDS = 6.0
+"""After the drain, a statement has this long to be interrupted or to commit."""
+END_SECONDS = INTERRUPT_SECONDS + 2
+"""This long after the drain, each client has had its last response."""
 _PING, _RESET = bytes((Command.PING,)), bytes((Command.RESET_CONNECTION,))
 _TEST_QUERY = re.compile(rb"\x03(?:/\* ping \*/ ?)?SELECT 1;?", re.IGNORECASE)
 

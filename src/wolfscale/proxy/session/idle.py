@@ -152,9 +152,9 @@ class Lifetime:
         return min(since + self._context.last.timeouts.next_after(now - since), keepalive.due(now))
 
     def end_if_quiet(self, seconds: float) -> None:
-        """End the session if its client has been idle for `seconds` and no transaction is open."""
+        """End the session if its client has been idle for `seconds`."""
         quiet = not (self._activity.is_busy or self._is_sending())
-        if quiet and not self.in_transaction and time.monotonic() - self._activity.since >= seconds:
+        if quiet and time.monotonic() - self._activity.since >= seconds:
             self._end()
 
     @property

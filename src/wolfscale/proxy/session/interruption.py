@@ -24,6 +24,8 @@ LAST_WORD_SECONDS = 2.0
 _AGAIN_SECONDS = (0.02, 0.05, 0.1, 0.2, 0.5, 1.0, 1.0)
 """A statement that keeps running is interrupted again after each of these pauses."""
 _POLL_SECONDS = 0.02
+_BRIEF_SECONDS = 0.2
+"""A stop lets a command run this long, so as to spare the proxy's own queries behind a statement."""
 _Command = tuple[BackendConnection, float]
 """A running command is identified by its connection and its start time."""
 
@@ -60,6 +62,18 @@ class Interruption:
             await self._until_past(RECEIVING, LOGGING_IN)
             return await self._interrupt_until_heard()
         return False
+
+    async def keep_interrupting(self) -> None:
+        """Interrupt whatever the session runs or waits for from now on, until cancelled."""
+        waits = self._connections.waits
+        while True:
+            waits.interrupt()
+            running = self.running_on
+            if running is not None and time.monotonic() - running.used >= _BRIEF_SECONDS:
+                is_in_steps = waits.outlasts_client
+                if await self.interrupt() and is_in_steps:
+                    await trio.sleep_forever()  # the remaining steps take back the earlier ones
+            await trio.sleep(_POLL_SECONDS)
 
     async def _until_past(self, *states: str) -> None:
         while self._connections.waits.state in states:

@@ -20,10 +20,13 @@ from wolfscale.proxy.cluster.kill_calls import KillCall
 from wolfscale.proxy.cluster.processes import REPLAYABLE
 from wolfscale.proxy.errors import (
     ConnectionKilled,
+    InterruptedByStop,
     OutcomeUnknown,
     ProxyError,
     ProxyStopping,
+    QueryInterrupted,
     TransactionLost,
+    UnfinishedAtStop,
 )
 from wolfscale.proxy.execution.connections import Phase
 from wolfscale.proxy.execution.release import ConnectionRelease
@@ -36,7 +39,12 @@ from wolfscale.proxy.session.admin.session_list import STANDALONE
 from wolfscale.proxy.session.assembly import Worker, assemble
 from wolfscale.proxy.session.client import Client
 from wolfscale.proxy.session.departure import Departure
-from wolfscale.proxy.session.draining import is_pool_check
+from wolfscale.proxy.session.draining import (
+    INTERRUPT_SECONDS,
+    MIN_REQUEST_SECONDS,
+    POLL_SECONDS,
+    is_pool_check,
+)
 from wolfscale.proxy.session.idle import Lifetime
 from wolfscale.proxy.session.stalls import Stalls
 from wolfscale.proxy.split.leader_locks import take_deferred_locks
@@ -62,6 +70,8 @@ class Session:
         self._began = time.monotonic()
         self._leaving: tuple[float, float] | None = None
         """The session was told to leave at this time, and given so many seconds for its request."""
+        self._is_given_up = False
+        """A stop has ended the session in the middle of a command."""
         self._client = client.packets
         self._backends = backends
         parts = assemble(client.packets, client.id, logged_in, backends, worker)
@@ -101,6 +111,11 @@ class Session:
         try:
             with self.interruption.scope, watching:
                 has_left = await self._serve()
+            if self._is_given_up and not self._client.has_responded:
+                self._statistics.outcomes_unknown += 1
+                unfinished = UnfinishedAtStop()
+                with trio.move_on_after(1):
+                    await self._try_error(unfinished.errno, unfinished.sqlstate, str(unfinished))
         except RemoteProtocolError as error:
             with trio.move_on_after(1):
                 await self._try_error(error.errno, error.sqlstate, str(error))
@@ -136,7 +151,9 @@ class Session:
                 elif self._leaving is not None and self._is_between_requests(command, *self._leaving):
                     return False  # every pool understands a lost connection, but not every error
                 else:
-                    if self.connections.phase is Phase.DRAINING and not self._lifetime.in_transaction:
+                    if self.connections.phase is Phase.STOPPED or (
+                        self.connections.phase is Phase.DRAINING and not self._lifetime.in_transaction
+                    ):
                         raise ProxyStopping
                     self._activity.begin(command)
                     await self._commands.run(command)
@@ -149,8 +166,10 @@ class Session:
                     return False  # killed by another session, which MariaDB does without an error packet
                 self._statistics.transactions_lost += isinstance(error, TransactionLost)
                 self._statistics.outcomes_unknown += isinstance(error, OutcomeUnknown)
-                await self._context.on_error(error)
-                await self._send_error(error.errno, error.sqlstate, str(error))
+                is_stopped = isinstance(error, QueryInterrupted) and self.connections.phase is Phase.STOPPED
+                told = InterruptedByStop() if is_stopped else error
+                await self._context.on_error(told)
+                await self._send_error(told.errno, told.sqlstate, str(told))
                 if error.fatal:
                     return False
             except ServerError as error:
@@ -187,7 +206,26 @@ class Session:
             connections.phase = Phase.FINISHING if now < since + request_seconds else Phase.DRAINING
         if connections.phase is Phase.DRAINING and self._commands.follows_log:
             self.interruption.scope.cancel()
-        self._lifetime.end_if_quiet(request_seconds)
+        if not self._lifetime.in_transaction:
+            self._lifetime.end_if_quiet(request_seconds)
+
+    async def stop(self) -> None:
+        """Interrupt the session's statement, and end the session once its client has had the response.
+
+        A closed connection would leave the statement running, and some clients would send it again. If it has
+        not ended after `INTERRUPT_SECONDS`, the client is told that its outcome is unknown.
+        """
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(self.interruption.keep_interrupting)
+            with trio.move_on_after(INTERRUPT_SECONDS) as timeout:
+                while not (self.interruption.ended.is_set() or self._commands.sends_log):
+                    if self.connections.phase not in (Phase.KILLED, Phase.RELEASED):
+                        self.connections.phase = Phase.STOPPED
+                    self._lifetime.end_if_quiet(MIN_REQUEST_SECONDS)
+                    await trio.sleep(POLL_SECONDS)
+            nursery.cancel_scope.cancel()
+        self._is_given_up = timeout.cancelled_caught and self._activity.is_busy
+        self.interruption.scope.cancel()
 
     def _is_between_requests(self, command: bytes, since: float, request_seconds: float) -> bool:
         now = time.monotonic()
