@@ -19,15 +19,21 @@ from wolfscale.backup.store.names import Manifest
 from wolfscale.demo.conditions import writable_node
 
 TABLE = "prices"
-"""Nobody writes to this table: what a damaged leader logs would damage the outside replica for good."""
 ROWS = tuple((number, 3 * number) for number in range(1, 1001))
+SPARED = range(10, 901, 10)
+"""Clients write only these rows, which no damage changes: a damaged leader would log the wrong values.
+
+They have no time, since the outside replica may index it in another zone (MARIADB.md, 40.4).
+"""
 _IN_GLOBAL_ZONE = "SET time_zone = DEFAULT"
 SCHEMA = (
     _IN_GLOBAL_ZONE,
     "USE demo",
     f"CREATE OR REPLACE TABLE {TABLE} (id INT PRIMARY KEY, cents INT NOT NULL, "
+    "views INT INVISIBLE DEFAULT 0, "
     "since TIMESTAMP INVISIBLE NULL DEFAULT NOW(), hour INT AS (HOUR(since)) INVISIBLE, KEY (hour))",
-    f"INSERT INTO {TABLE} SELECT seq, 3 * seq FROM seq_1_to_{len(ROWS)}",
+    f"INSERT INTO {TABLE} (id, cents, since) SELECT seq, 3 * seq, IF(seq % {SPARED.step}, NOW(), NULL) "
+    f"FROM seq_1_to_{len(ROWS)}",
 )
 DAMAGES = (
     [f"DELETE FROM {TABLE} WHERE id > 900"],

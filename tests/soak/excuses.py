@@ -17,12 +17,21 @@ UNCONFIRMED = 1105
 OF_FAULTS = frozenset({*NOT_RUN, *IN_DOUBT, *DISK_FULL, UNCONFIRMED})
 """A workload's own checker leaves these errors to the judge."""
 DISCONNECTED = {2003, 2006, 2013}
+LOST = {1180, 1213, 1927}
+"""A session gets these errors for what it had on a connection to the leader that is lost."""
 TIMEOUTS = {1043, 1053, 1105, 1205, 1290}
 STALLED_SECONDS = 1.0
+CUT_OFF_SECONDS = 2.0
+"""A node that has not heard the leader for so long gives its transactions up; see docs/sessions.md."""
 WRITE_WAIT_SECONDS = 15.0
 LOGIN_WAIT_SECONDS = 5.0
+LOOK_UP_SECONDS = 10.0
+"""A proxy waits so long for its node to find a commit in the log."""
 UNMARKED_COMMIT = "COMMIT /* of a stored program's changes alone */"
 """Before MariaDB 11.5 the log cannot show the outcome of such a commit; see docs/connecting.md."""
+LOST_TWICE = "was in flight on two servers that were lost"
+NOT_TOLD_APART = "the log does not tell the writer from another"
+"""A run may use this excuse for only a small share of the writes that meet a change of leader."""
 
 
 @dataclass(slots=True, kw_only=True)
@@ -41,11 +50,13 @@ class Risks:
         conflicts: Its clients would get deadlocks and the like from a plain MariaDB too.
         failover: A change of leader may give these errors, since not all is replayed or looked up.
         lost_reader: The loss of the server that runs its read-only transactions may give these.
+        unnamed_writer: The log does not name its connection, but its text and tables are its own.
     """
 
     conflicts: bool = False
     failover: Collection[int] = ()
     lost_reader: Collection[int] = ()
+    unnamed_writer: bool = False
 
 
 def is_of_faults(error: Sequence) -> bool:
@@ -64,11 +75,12 @@ def excuse_for(error: Sequence, attempt: Attempt, risks: Risks, faults: Injectio
         return excuse
     if error[0] in {1180, 1213} and faults.on_leader_of_last_resort(attempt):
         return "the log does not vouch for the term of a last resort"
-    is_timeout = error[0] in TIMEOUTS or "timed out" in str(error) or not attempt.sql
+    if _is_timeout(error, attempt) and faults.stalled_seconds(attempt, attempt.node) >= STALLED_SECONDS:
+        return "a stall of the machine"
     # A node that is late may be taken for cut off. That must not hide what a change of leader has cost.
-    is_cut_off = error[0] in {1180, 1213, 1927} and not faults.on_leader(attempt)
-    is_late = faults.stalled_seconds(attempt) >= STALLED_SECONDS
-    return "a stall of the machine" if is_late and (is_timeout or is_cut_off) else None
+    lately = Period(began=attempt.began - CUT_OFF_SECONDS, ended=attempt.ended)
+    is_cut_off = faults.stalled_seconds(lately, attempt.node) >= CUT_OFF_SECONDS
+    return "a long stall" if error[0] in LOST and is_cut_off and not faults.on_leader(attempt) else None
 
 
 def _by_faults(error: Sequence, attempt: Attempt, risks: Risks, faults: Injections) -> str | None:
@@ -87,11 +99,21 @@ def _by_faults(error: Sequence, attempt: Attempt, risks: Risks, faults: Injectio
         return "no leader within reach" if faults.cutting_off(node, attempt) or is_waited_out else None
     keeps_session = number not in DISCONNECTED or "timed out" in str(error)
     is_looked_up = number == 1180 and attempt.sql.endswith("COMMIT")
+    is_unnamed = number == 1180 and risks.unnamed_writer and not is_looked_up
+    is_timeout, terms = keeps_session and _is_timeout(error, attempt), faults.terms_begun(attempt)
+    is_old = faults.shape.released is not None and node in (faults.shape.released, faults.shape.proxy)
+    is_look_up_late = number == 1180 and attempt.seconds >= LOOK_UP_SECONDS
+    lacks_log = any(node in (*each.nodes, faults.shape.proxy) for each in faults.during(attempt, Harm.NO_LOG))
+    lost_servers = sum(len(each.nodes) for each in faults.during(attempt, Harm.NO_VOTE | Harm.NO_SERVER))
     on_reader = faults.during(attempt) if node == faults.shape.proxy else faults.on(node, attempt)
     excuses = {
         "as on a plain MariaDB": risks.conflicts and is_conflict(error),
         "the client's node was ended": faults.on(node, attempt, Harm.ENDED),
-        "the client's node was hit": keeps_session and faults.on(node, attempt),
+        "the client's node was frozen or cut off": keeps_session and faults.on(node, attempt, Harm.SILENT),
+        "the client's node could not write its log": lacks_log
+        and keeps_session
+        and (has_waited or is_look_up_late),
+        "a timeout on a node that was hit": is_timeout and faults.on(node, attempt),
         "not replayed or looked up, by the manual": on_leader
         and number in risks.failover
         and not is_looked_up,
@@ -102,10 +124,24 @@ def _by_faults(error: Sequence, attempt: Attempt, risks: Risks, faults: Injectio
         "the server of a read was lost": number in risks.lost_reader and (on_reader or on_leader),
         "the leader's workers hung": number in {1180, 1213}
         and any(each.harm & Harm.NO_WORKER for each in on_leader),
-        "several faults, or no majority": keeps_session and upheaval,
+        "the leader was out of reach, and stayed": number in LOST
+        and not terms
+        and any(each.harm & Harm.SILENT for each in on_leader),
+        "in flight on two lost servers": LOST_TWICE in str(error) and lost_servers > 1,
+        "no majority": keeps_session and faults.lacks_majority(attempt),
+        "a second change of leader": keeps_session and on_leader and terms > 1,
+        "a timeout beside several faults": (is_timeout or is_look_up_late) and upheaval,
         "no leader in time": keeps_session and on_leader and has_waited,
+        "a defect of the last release": is_old
+        and on_leader
+        and (is_unnamed or (number == 1053 and not attempt.sql)),
+        NOT_TOLD_APART: is_unnamed and on_leader,
     }
     return next((name for name, holds in excuses.items() if holds), None)
+
+
+def _is_timeout(error: Sequence, attempt: Attempt) -> bool:
+    return error[0] in TIMEOUTS or "timed out" in str(error) or not attempt.sql
 
 
 def _is_for_space(error: Sequence) -> bool:

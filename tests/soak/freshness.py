@@ -115,7 +115,7 @@ def judge(reads: Iterable[Read], events: Mapping[int, Sequence[Event]], faults: 
 
 def _may_lack_leader(read: Read, faults: Injections) -> bool:
     lately = Period(began=read.began - WORKERS_SECONDS, ended=read.ended)
-    return faults.stalled_seconds(lately) > 0 or any(
+    return faults.stalled_seconds(lately, read.node) > 0 or any(
         each.deposes or read.node in (*each.nodes, faults.shape.proxy) for each in faults.during(read)
     )
 

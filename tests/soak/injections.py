@@ -23,6 +23,7 @@ class Harm(Flag):
     CUT_OFF = auto()
     FULL = auto()
     SLOW_DISK = auto()
+    HUNG_DISK = auto()
     NO_WORKER = auto()
     """The proxy workers hang, which on the leader also serve the other nodes' sessions."""
     DEPOSED = auto()
@@ -30,6 +31,8 @@ class Harm(Flag):
     LOG_FILLED = auto()
     """More is written than the members keep of their log. This hits no node."""
     SILENT = FROZEN | CUT_OFF
+    NO_LOG = FULL | HUNG_DISK
+    NO_VOTE = ENDED | SILENT | NO_LOG
 
 
 @dataclass(slots=True, kw_only=True)
@@ -67,12 +70,27 @@ class Injection(Period):
     leaders: set[int] = field(default_factory=set)
 
 
+@dataclass(slots=True, kw_only=True)
+class Stall(Period):
+    """In a stall the machine has held these nodes up, or all if there are none."""
+
+    nodes: frozenset[int] = frozenset()
+
+
+@dataclass(slots=True, kw_only=True)
+class LeaderChange(Period):
+    """Between two polls that found a leader taking writes, so many terms have begun."""
+
+    terms: int = 1
+
+
 class Injections:
     """One task adds to the record, and any thread may ask it. A query returns the faults that it finds.
 
     Attributes:
         leader: This member was the last that was seen to take writes.
-        stalls: In these periods the machine has held some node up.
+        leader_changes: These are the changes of leader, whatever has caused them.
+        stalls: These are the stalls. That of a leader counts for all nodes, since they wait for it.
         aria_writes: In these periods a client has changed an Aria or MyISAM table.
         last_resorts: This function returns the times of the last resorts.
     """
@@ -80,7 +98,8 @@ class Injections:
     def __init__(self, shape: Shape) -> None:
         self.shape = shape
         self.leader = 1
-        self.stalls: list[Period] = []
+        self.leader_changes: list[LeaderChange] = []
+        self.stalls: list[Stall] = []
         self.aria_writes: list[Period] = []
         self.last_resorts: Callable[[], list[float]] = list
         self.all: list[Injection] = []
@@ -100,6 +119,12 @@ class Injections:
         for each in self.during(Period(began=at), ~Harm(0)):
             each.leaders.add(leader)
             each.deposes |= leader in each.nodes and at < each.lifted
+
+    def note_stall(self, node: int, period: Period) -> None:
+        """Record that one node has waited for a processor, unless a fault has kept it from running."""
+        if not any(period.began < each.lifted for each in self.on(node, period, Harm.FROZEN)):
+            nodes = frozenset() if node == self.leader else frozenset({node})
+            self.stalls.append(Stall(began=period.began, ended=period.ended, nodes=nodes))
 
     def during(self, period: Period, harm: Harm = ~Harm.LOG_FILLED) -> list[Injection]:
         """Return the faults of a period that do any of these harms."""
@@ -128,6 +153,18 @@ class Injections:
         is_several = len(found) > 1 or self._leave_no_majority(found)
         return found if is_several and self.on_leader(period) else []
 
+    def lacks_majority(self, period: Period) -> bool:
+        """Return whether faults have kept a majority of the voters from storing entries at the same time."""
+        found = self.during(period, Harm.NO_VOTE)
+        return any(
+            self._leave_no_majority([each for each in found if each.began <= last.began <= each.ended])
+            for last in found
+        )
+
+    def terms_begun(self, period: Period) -> int:
+        """Return how often the leader may have changed within a period."""
+        return sum(each.terms for each in self.leader_changes if each.overlaps(period))
+
     def on_unresponsive_leader(self, period: Period) -> list[Injection]:
         """Return the faults by which a leader may not have known of its successor."""
         silences = self._silences(period)
@@ -145,10 +182,12 @@ class Injections:
         """Return the faults that may have left a member's data behind or in doubt."""
         return self.on(node, period) or [each for each in self.upheaval(period) if node in each.leaders]
 
-    def stalled_seconds(self, period: Period) -> float:
-        """Return how long the machine held any node up within a period."""
+    def stalled_seconds(self, period: Period, node: int | None = None) -> float:
+        """Return how long the machine held a node's clients up within a period, or by default any node's."""
+        is_any = node in (None, self.shape.proxy)  # a standalone proxy may be asking any member
+        stalls = (each for each in self.stalls if is_any or not each.nodes or node in each.nodes)
         seconds, reached = 0.0, period.began
-        for began, ended in sorted((each.began, each.ended) for each in self.stalls if each.overlaps(period)):
+        for began, ended in sorted((each.began, each.ended) for each in stalls if each.overlaps(period)):
             seconds += max(0, min(ended, period.ended) - max(began, reached))
             reached = max(reached, ended)
         return seconds

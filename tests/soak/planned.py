@@ -1,4 +1,4 @@
-"""Planned operations must fail neither the requests behind a load balancer, nor a dump."""
+"""Planned operations must fail neither the requests behind a load balancer, nor a dump or a job."""
 
 import os
 import re
@@ -29,6 +29,8 @@ LONG_SECONDS = 3.0
 """A snapshot of this age is long work."""
 DUMP_SECONDS = 12.0
 """A switchover that does not wait has ended an open transaction by then."""
+JOB_SECONDS = 8.0
+"""The job goes on for so long after the dump, by when a switchover would have ended it."""
 _DUMPED = (
     "CREATE OR REPLACE DATABASE dumped",
     "CREATE TABLE dumped.orders (id INT KEY) SELECT seq id, REPEAT('x', 500) note FROM dumped.seq_1_to_1000",
@@ -90,7 +92,7 @@ async def _keep_requesting(stage: Stage, address: Path, over: trio.Event) -> Non
 
 @asynccontextmanager
 async def switched_beside_dump(faults: Faults, leader: int) -> AsyncIterator[None]:
-    """Ask for a switchover that waits, while the reader of a dump rests in place of much data."""
+    """Ask for a switchover that waits, beside a job and a dump whose reader rests in place of much data."""
     stage, cluster, began = faults.stage, faults.stage.cluster, time.time()
     followers = [n for n in cluster.shape.servers if n not in (leader, cluster.shape.learner)]
     await cluster.on_writable(_DUMPED)
@@ -104,6 +106,7 @@ async def switched_beside_dump(faults: Faults, leader: int) -> AsyncIterator[Non
         "env": os.environ | {"MYSQL_PWD": PASSWORD},
     }
     async with trio.open_nursery() as nursery:
+        nursery.start_soon(_run_job, stage, followers[0], job_is_due := trio.Event())
         dump = await nursery.start(partial(trio.run_process, command, check=False, **options))
         async with dump.stdout:
             text = b""
@@ -113,8 +116,36 @@ async def switched_beside_dump(faults: Faults, leader: int) -> AsyncIterator[Non
             nursery.start_soon(faults.ask_for_switchover, leader, f"node-{followers[0]}", 2 * TIMEOUT, ())
             await trio.sleep(DUMP_SECONDS)
             text += b"".join([more async for more in dump.stdout])
+        await trio.sleep(JOB_SECONDS)
+        job_is_due.set()
     if dump.returncode or b"INSERT INTO `users`" not in text:
         detail = f"exit code {dump.returncode}, {text[-200:]}"
         elections = stage.faults.during(Period(began=began), Harm.FROZEN)
         stage.availability.demand(elections, "a failed dump", detail)
     yield
+
+
+async def _run_job(stage: Stage, number: int, is_due: trio.Event) -> None:
+    """Collect rows in a temporary table and run DDL under a named lock, and store the rows when due."""
+    began = time.time()
+
+    def run_job() -> None:
+        with stage.cluster.clients.connect(number) as client:
+            rows(client, "SELECT GET_LOCK('job', 0)")
+            rows(client, "CREATE TEMPORARY TABLE batch (id INT)")
+            count = 0
+            while not is_due.is_set():
+                count += 1
+                rows(client, f"INSERT INTO batch VALUES ({count})")
+                rows(client, "CREATE OR REPLACE TABLE job (id INT KEY)")
+                time.sleep(1)
+            rows(client, "INSERT INTO job SELECT id FROM batch")
+            assert rows(client, "SELECT COUNT(*), RELEASE_LOCK('job') FROM job") == [(count, 1)]
+
+    try:
+        await in_thread(run_job)
+    except pymysql.MySQLError as error:
+        elections = stage.faults.during(Period(began=began), Harm.FROZEN)
+        stage.availability.demand(elections, "a failed job", error)
+    finally:
+        is_due.set()  # a cancelled task leaves its thread running

@@ -37,6 +37,7 @@ from tests.soak.workloads.multi_statements import MultiStatements
 from tests.soak.workloads.odd_writes import OddWrites
 from tests.soak.workloads.own_writes import OwnWrites
 from tests.soak.workloads.pollers import Pollers
+from tests.soak.workloads.prices import Prices
 from tests.soak.workloads.probes import Probes
 from tests.soak.workloads.programs import Batches, Calls, Reports, Visits
 from tests.soak.workloads.refills import Refills
@@ -77,6 +78,7 @@ WORKLOADS = (
     OwnWrites,
     Requests,
     Settings,
+    Prices,
 )
 ROUND_SECONDS = 120.0
 """The faults of a round last so long. Rounds bound the histories, and the log that a restore applies."""
@@ -244,7 +246,7 @@ class Run:
             period = Period(began=fault.began, ended=min(fault.ended, time.time()))
             pauses = (probes.longest_pause([number], period) for number in self._cluster.shape.entrances)
             shortest = min(pauses, key=lambda pause: pause.seconds)
-            self._stage.availability.on_pause(f"with others: {fault.kind}", shortest)
+            self._stage.availability.on_pause(f"with others: {fault.kind}", shortest, in_wave=True)
 
     async def _wait_served(self, workloads: dict[type, Workload]) -> None:
         await self._wait_whole()
@@ -321,8 +323,8 @@ async def soak(seed: int, seconds: float, only: Sequence[str] = (), *, replays: 
 
     Args:
         seed: this decides the shape, the statements and the faults.
-        seconds: no round begins after this time. A run of one round, as in the gate, limits no pause,
-            and restores only two of its backups.
+        seconds: no round begins after this time. A run of one round, as in the gate, limits only the
+            median pause, and restores only two of its backups.
         only: each round has these single faults, and no others.
         replays: this is the nodes' `transaction_replay`.
 

@@ -35,13 +35,15 @@ def _hooked(stage: Stage, delay: str, *numbers: int) -> Iterator[None]:
 
 
 @asynccontextmanager
-async def slow_disk(faults: Faults, number: int, delay: str = "slow disk") -> AsyncIterator[None]:
+async def slow_disk(
+    faults: Faults, number: int, delay: str = "slow disk", harm: Harm = Harm.SLOW_DISK
+) -> AsyncIterator[None]:
     """Delay the node's own syncs."""
-    with faults.stage.injecting(f"a {delay}", Harm.SLOW_DISK, number), _hooked(faults.stage, delay, number):
+    with faults.stage.injecting(f"a {delay}", harm, number), _hooked(faults.stage, delay, number):
         yield
 
 
-hung_disk = partial(slow_disk, delay="hung disk")
+hung_disk = partial(slow_disk, delay="hung disk", harm=Harm.SLOW_DISK | Harm.HUNG_DISK)
 
 
 @asynccontextmanager

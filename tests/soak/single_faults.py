@@ -3,14 +3,14 @@
 import itertools
 import random
 import time
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from dataclasses import dataclass
 from functools import partial
 
 import trio
 
-from tests.soak import planned, sickness
+from tests.soak import bad_clients, planned, sickness
 from tests.soak.cluster import RECOVERY_SECONDS
 from tests.soak.faults import Faults
 from tests.soak.injections import Period
@@ -27,7 +27,7 @@ CURRENT_SECONDS = 1.0
 LINGER_SECONDS = 1.5
 """A fault goes on for so long once the others are served, so that reads of their writes meet it."""
 SWITCH_ATTEMPTS = 3
-ROTATING_AT_FIRST, ROTATING_A_ROUND = 1, 4
+ROTATING_AT_FIRST, ROTATING_A_ROUND = 1, 5
 """The first round is all that the gate has time for."""
 
 
@@ -38,14 +38,16 @@ class Single:
     Attributes:
         strike: Given the faults and a node, this keeps the fault up during a block.
         leads: The fault hits the leader, and otherwise a voting follower.
-        promised_seconds: By the manual, the other nodes' writes pause for no longer.
+        promised_seconds: By the manual, the other nodes' writes pause for no longer, if it says.
         ends_node: The member that is never ended alone must be spared.
+        needs_this_release: The member of the last release must be spared, since it has the defect.
     """
 
     strike: Callable[[Faults, int], AbstractAsyncContextManager]
     leads: bool
-    promised_seconds: float
+    promised_seconds: float | None
     ends_node: bool = False
+    needs_this_release: bool = False
 
 
 async def wait_settled(stage: Stage) -> int:
@@ -102,10 +104,20 @@ def _on_both(name: str, strike: Callable, leader_seconds: float, **more) -> dict
     }
 
 
+def _deadly(statements: Sequence[str]) -> Single:
+    strike = partial(bad_clients.deadly_statement, statements)
+    return Single(strike=strike, leads=False, promised_seconds=None, needs_this_release=True)
+
+
 SILENCES = {**_on_both("freeze", Faults.frozen, 4), **_on_both("isolate", Faults.isolated, 4)}
 ROTATING = {
     "switch-over": Single(strike=_switched, leads=True, promised_seconds=12),
+    "stalled-reader": Single(
+        strike=bad_clients.stalled_readers, leads=False, promised_seconds=3, needs_this_release=True
+    ),
+    "deadly-transaction": _deadly(bad_clients.TRANSACTION),
     **_on_both("kill", Faults.killed, 2, ends_node=True),
+    "deadly-read": _deadly(bad_clients.READ),
     **_on_both("slow-disk", partial(noticed, sickness.slow_disk), 12),
     "slow-lookups": Single(
         strike=sickness.killed_with_name_server, leads=True, promised_seconds=2, ends_node=True
@@ -115,7 +127,10 @@ ROTATING = {
     "blocked-output": Single(strike=_switched_without_output, leads=True, promised_seconds=12),
     "hung-workers-leader": Single(strike=sickness.replaced_workers, leads=True, promised_seconds=20),
     "hung-workers-follower": Single(strike=sickness.replaced_workers, leads=False, promised_seconds=3),
-    "switch-over-beside-dump": Single(strike=planned.switched_beside_dump, leads=True, promised_seconds=12),
+    "switch-over-beside-dump": Single(
+        strike=planned.switched_beside_dump, leads=True, promised_seconds=12, needs_this_release=True
+    ),
+    "deadly-leaders-read": _deadly(bad_clients.LEADERS_READ),
     **_on_both("hung-disk", partial(noticed, sickness.hung_disk), 20),
     **_on_both("kill-mariadb", partial(Faults.killed, part=Part.MARIADB), 2, ends_node=True),
     **_on_both("restart", Faults.stopped, 12, ends_node=True),
@@ -136,11 +151,13 @@ def singles_of(round_number: int) -> list[str]:
 async def strike_alone(name: str, faults: Faults, probes: Probes, chance: random.Random) -> None:
     """Inject a single fault, wait until it is overcome, and judge the pause of the other nodes' clients."""
     single, stage, shape = SINGLES[name], faults.stage, faults.stage.cluster.shape
-    spared = shape.veteran if single.ends_node else None
+    spared = [shape.learner]
+    spared += [shape.veteran] if single.ends_node else []
+    spared += [shape.released] if single.needs_this_release else []
     order = chance.sample(shape.servers, len(shape.servers))
 
     def victims(leader: int) -> list[int]:
-        return [n for n in order if (n == leader) == single.leads and n not in (spared, shape.learner)]
+        return [n for n in order if (n == leader) == single.leads and n not in spared]
 
     if not victims(leader := await wait_settled(stage)):
         await strike_alone("switch-over", faults, probes, random.Random(name))

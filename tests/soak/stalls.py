@@ -9,7 +9,7 @@ from pathlib import Path
 import trio
 
 from tests.soak import stall_gauge
-from tests.soak.injections import Period
+from tests.soak.injections import Period, Stall
 from tests.soak.workloads.base import Stage
 
 WINDOW_SECONDS = 2.0
@@ -27,7 +27,7 @@ async def watch_machine(stage: Stage) -> None:
             while True:
                 await trio.lowlevel.wait_readable(gauge.stdout)
                 began, ended = map(float, gauge.stdout.readline().split())
-                stage.faults.stalls.append(Period(began=began, ended=ended))
+                stage.faults.stalls.append(Stall(began=began, ended=ended))
                 stage.timeline.tell("machine", f"a stall of {ended - began:.1f} s")
         finally:
             gauge.kill()
@@ -41,8 +41,9 @@ async def watch_run_queue(stage: Stage) -> None:
         ended, after = time.time(), _waited_seconds(stage)
         shares = {n: round((after[n] - before[n]) / (ended - began), 2) for n in before if n in after}
         stage.timeline.note("machine", f"the nodes have waited for a processor: {shares}")
-        if max(shares.values(), default=0) >= WAITING_SHARE:
-            stage.faults.stalls.append(Period(began=began, ended=ended))
+        for number, share in shares.items():
+            if share >= WAITING_SHARE:
+                stage.faults.note_stall(number, Period(began=began, ended=ended))
 
 
 def _waited_seconds(stage: Stage) -> dict[int, float]:

@@ -1,21 +1,35 @@
 """An excuse needs an injected fault of the right kind, on the right node, at the right time."""
 
+from dataclasses import replace
+
 import pytest
 
 from tests.soak import node_logs
 from tests.soak.availability import Availability
-from tests.soak.excuses import IN_DOUBT, NOT_RUN, UNMARKED_COMMIT, Attempt, Risks, excuse_for
-from tests.soak.injections import Harm, Period
+from tests.soak.excuses import (
+    IN_DOUBT,
+    LOST,
+    LOST_TWICE,
+    NOT_RUN,
+    NOT_TOLD_APART,
+    UNMARKED_COMMIT,
+    Attempt,
+    Risks,
+    excuse_for,
+)
+from tests.soak.injections import Harm, LeaderChange, Period, Stall
 from tests.soak.made_up import FOLLOWER, LEADER, OTHER, faults_of
 from tests.soak.slow_members import SlowMembers
 from tests.soak.timeline import Event, Timeline
 from wolfscale.tasks import side_tasks
 
 ERRORS = NOT_RUN | IN_DOUBT
+TIMEOUTS = {1043, 1053, 1205, 1290}
+IN_SESSION = ERRORS - {2003, 2006, 2013}
 
 
-def excused(faults, *, at=15, sql="", **risks):
-    attempt = Attempt(began=at, ended=at + 1, node=FOLLOWER, sql=sql)
+def excused(faults, *, at=15, seconds=1, sql="", **risks):
+    attempt = Attempt(began=at, ended=at + seconds, node=FOLLOWER, sql=sql)
     return {number for number in ERRORS if excuse_for((number, ""), attempt, Risks(**risks), faults)}
 
 
@@ -60,8 +74,129 @@ def test_loss_of_the_leader_excuses_only_the_workloads_risks_and_no_unknown_comm
 
 def test_stall_beside_a_failover_excuses_only_timeouts():
     faults = faults_of((Harm.ENDED, LEADER))
-    faults.stalls.append(Period(began=0, ended=60))
-    assert excused(faults, sql="COMMIT") == {1043, 1053, 1205, 1290}
+    faults.stalls.append(Stall(began=0, ended=60))
+    assert excused(faults, sql="COMMIT") == TIMEOUTS
+
+
+@pytest.mark.parametrize(
+    ("harm", "seconds", "errors"),
+    [
+        (Harm.SLOW_DISK, 1, TIMEOUTS),
+        (Harm.SLOW_DISK, 15, TIMEOUTS),
+        (Harm.NO_SERVER, 1, TIMEOUTS),
+        (Harm.HUNG_DISK, 1, TIMEOUTS),
+        (Harm.HUNG_DISK, 10, TIMEOUTS | {1180}),
+        (Harm.HUNG_DISK, 15, IN_SESSION),
+        (Harm.FULL, 1, TIMEOUTS),
+        (Harm.FULL, 15, IN_SESSION),
+        (Harm.FROZEN, 1, IN_SESSION),
+        (Harm.CUT_OFF, 1, IN_SESSION),
+    ],
+)
+def test_fault_of_the_clients_node_excuses_only_what_its_harm_explains(harm, seconds, errors):
+    assert excused(faults_of((harm, FOLLOWER)), seconds=seconds, sql="COMMIT") == errors
+
+
+@pytest.mark.parametrize(
+    ("hits", "terms", "errors"),
+    [
+        ([(Harm.DEPOSED, LEADER), (Harm.SLOW_DISK, OTHER)], 1, TIMEOUTS),
+        ([(Harm.DEPOSED, LEADER), (Harm.ENDED, OTHER)], 1, TIMEOUTS),
+        ([(Harm.ENDED, LEADER), (Harm.NO_SERVER, OTHER)], 1, TIMEOUTS),
+        ([(Harm.ENDED, LEADER), (Harm.NO_SERVER, OTHER)], 2, IN_SESSION),
+        ([(Harm.ENDED, LEADER), (Harm.HUNG_DISK, OTHER)], 1, IN_SESSION),
+        ([(Harm.CUT_OFF, LEADER)], 1, set()),
+        ([(Harm.CUT_OFF, LEADER)], 0, LOST),
+        ([], 2, set()),
+    ],
+)
+def test_commit_may_fail_only_without_a_majority_or_one_clean_change_of_leader(hits, terms, errors):
+    faults = faults_of(*hits)
+    faults.leader_changes += [LeaderChange(began=1, ended=2), LeaderChange(began=10, ended=16, terms=terms)]
+    assert excused(faults, sql="COMMIT") == errors
+
+
+@pytest.mark.parametrize(("harm", "is_excused"), [(Harm.NO_SERVER, True), (Harm.SLOW_DISK, False)])
+def test_statement_may_be_called_deadly_only_if_two_servers_were_lost(harm, is_excused):
+    faults = faults_of((harm, FOLLOWER), (Harm.NO_SERVER, LEADER))
+    attempt = Attempt(began=15, ended=16, node=FOLLOWER, sql="SELECT 1")
+    assert bool(excuse_for((1317, f"It {LOST_TWICE}"), attempt, Risks(), faults)) == is_excused
+
+
+def test_voters_that_fail_one_after_the_other_leave_a_majority():
+    faults = faults_of((Harm.ENDED, OTHER))
+    faults.add("a kill", Harm.ENDED, LEADER, at=31)
+    assert not faults.lacks_majority(Period(began=29, ended=32))
+
+
+@pytest.mark.parametrize(
+    ("node", "seconds", "errors"),
+    [
+        (FOLLOWER, 1.5, TIMEOUTS),
+        (FOLLOWER, 2, TIMEOUTS | LOST),
+        (LEADER, 2, TIMEOUTS | LOST),
+        (OTHER, 9, set()),
+    ],
+)
+def test_stall_excuses_only_the_clients_that_wait_for_its_node(node, seconds, errors):
+    faults = faults_of()
+    faults.note_stall(node, Period(began=16 - seconds, ended=16))
+    assert excused(faults, sql="COMMIT") == errors
+
+
+def test_node_that_is_starved_on_purpose_has_no_stall():
+    faults = faults_of((Harm.FROZEN, LEADER))
+    faults.note_stall(LEADER, Period(began=14, ended=16))
+    assert not faults.stalls
+
+
+@pytest.mark.parametrize(
+    ("released", "sql", "number", "excuse"),
+    [
+        (None, "INSERT", 1180, NOT_TOLD_APART),
+        (OTHER, "INSERT", 1180, NOT_TOLD_APART),
+        (FOLLOWER, "INSERT", 1180, "a defect of the last release"),
+        (FOLLOWER, "COMMIT", 1180, None),
+        (FOLLOWER, "", 1053, "a defect of the last release"),
+        (OTHER, "", 1053, None),
+    ],
+)
+def test_defects_of_the_last_release_are_excused_only_on_its_member(released, sql, number, excuse):
+    faults = faults_of((Harm.NO_SERVER, LEADER))
+    faults.shape = replace(faults.shape, released=released)
+    attempt = Attempt(began=15, ended=16, node=FOLLOWER, sql=sql)
+    assert excuse_for((number, ""), attempt, Risks(unnamed_writer=True), faults) == excuse
+
+
+@pytest.mark.parametrize(("unknown", "findings"), [(4, 0), (5, 1)])
+def test_few_writers_with_autocommit_may_get_an_unknown_outcome(unknown, findings):
+    faults, timeline = faults_of((Harm.ENDED, LEADER)), Timeline()
+    faults.leader_changes += [LeaderChange(began=at, ended=at + 1) for at in range(15, 115, 10)]
+    judge = Availability(faults, timeline, limits_pauses=True)
+    for _ in range(unknown):
+        attempt = Attempt(began=15, ended=16, node=FOLLOWER, sql="INSERT")
+        judge.on_error("probes", (1180, ""), attempt, Risks(unnamed_writer=True))
+    judge.conclude()
+    assert len(timeline.findings) == findings
+
+
+@pytest.mark.parametrize(
+    ("limits", "promise", "pauses", "findings"),
+    [
+        (True, 2, [2, 3, 11], 0),
+        (True, 2, [2, 11, 11], 1),
+        (True, None, [5, 20, 90], 0),
+        (True, None, [5, 40, 40], 1),
+        (False, 2, [11, 11, 50], 0),
+        (False, 2, [2, 13, 13], 1),
+    ],
+)
+def test_median_pause_of_a_run_is_limited(limits, promise, pauses, findings):
+    judge = Availability(faults_of(), timeline := Timeline(), limits_pauses=limits)
+    for seconds in pauses:
+        judge.on_pause("a kill", Period(began=0, ended=seconds), promise, in_wave=promise is None)
+    judge.conclude()
+    assert len(timeline.findings) == findings
 
 
 def test_loss_of_the_majority_excuses_no_dropped_session():
@@ -71,7 +206,7 @@ def test_loss_of_the_majority_excuses_no_dropped_session():
 @pytest.mark.parametrize(("limits", "stalled", "findings"), [(True, 0, 1), (False, 0, 0), (True, 55, 0)])
 def test_failover_of_a_minute_is_a_finding_unless_the_machine_stood_still(limits, stalled, findings):
     faults, timeline = faults_of(), Timeline()
-    faults.stalls.append(Period(began=0, ended=stalled))
+    faults.stalls.append(Stall(began=0, ended=stalled))
     Availability(faults, timeline, limits_pauses=limits).on_pause("a kill", Period(began=0, ended=60), 2)
     assert (len(timeline.findings), timeline.problems) == (findings, [])
 

@@ -6,7 +6,7 @@ import time
 import trio
 
 from tests.soak import stalls
-from tests.soak.injections import ELECTION, Harm, Injection, Period
+from tests.soak.injections import ELECTION, Harm, Injection, LeaderChange, Period
 from tests.soak.slow_members import SlowMembers, called_slow
 from tests.soak.workloads.base import Stage
 from tests.soak.workloads.probes import Probes
@@ -55,6 +55,8 @@ class Watch:
     def _on_leader(self, leader: int, found: Statuses, asked_at: float) -> None:
         term, since = found[leader].term, Period(began=self._term_seen_at)
         if 0 < self._term < term:
+            change = LeaderChange(began=since.began, ended=time.time(), terms=term - self._term)
+            self._faults.leader_changes.append(change)
             causes = self._faults.on_leader(since)
             if self._faults.leader in dict(called_slow(found)) and not causes:
                 # The verdict, which has its own judge, may come after the end of the fault.

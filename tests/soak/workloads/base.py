@@ -73,7 +73,7 @@ class Stage:
         is_writable, term = status(client, "writable") == "ON", status(client, "term")
         node, period = last_attempt().node, Period(began=since)
         causes = self.faults.on_leader(period) or self.faults.on(node, period)
-        is_leaderless = not is_writable and (causes or self.faults.stalled_seconds(period))
+        is_leaderless = not is_writable and (causes or self.faults.stalled_seconds(period, node))
         return "" if is_leaderless or self.faults.cutting_off(node, period) else term
 
 

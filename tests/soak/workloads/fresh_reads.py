@@ -13,6 +13,7 @@ from pymysql.constants import COMMAND
 from tests.soak import freshness
 from tests.soak.excuses import Risks
 from tests.soak.freshness import Form, Read, Verdict
+from tests.soak.injections import Period
 from tests.soak.timeline import Event, log_events
 from tests.soak.workloads.base import Stage, Workload
 from tests.support.cluster.clients import Client
@@ -83,6 +84,7 @@ class FreshReads(Workload):
     async def check(self, leader: int) -> None:
         stale = (verdict := self._verdict()).stale
         self.stage.availability.count("stale reads", times=sum(read.is_stale for read in verdict.excused))
+        self._count_fallbacks()
         shown = (
             Event(r.began, f"node-{r.node}", f"{r.form}: {r.seen} after {r.required}") for r in stale[:10]
         )
@@ -92,6 +94,19 @@ class FreshReads(Workload):
 
     def summary(self) -> str:
         return f"fresh reads {self._verdict()}"
+
+    def _count_fallbacks(self) -> None:
+        """Count how often a node has fallen back to old reads in this round, by the faults under way."""
+        began, faults = min(read.began for read in self._reads), self.stage.faults
+        for node in self._nodes:
+            for period in freshness.unconfirmed(self._events(node)):
+                if period.began >= began:
+                    kinds = {
+                        each.kind for each in faults.during(Period(began=period.began, ended=period.began))
+                    }
+                    self.stage.availability.count(
+                        "a fallback to old reads", " + ".join(sorted(kinds)) or "no fault"
+                    )
 
     def _verdict(self) -> Verdict:
         # The reads are copied first, so that the logs have all that excuses them.

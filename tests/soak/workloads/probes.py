@@ -35,8 +35,7 @@ class Probes(Workload):
     async def prepare(self) -> None:
         *_, [(version,)] = await self.stage.cluster.on_writable([*self.SCHEMA, "SELECT VERSION()"])
         if not LOGS_CONNECTION_ID.is_in(parse_version(version)):
-            # The log does not tell sessions with autocommit apart. No risk ever covers a COMMIT.
-            self.RISKS = Risks(failover={1180})
+            self.RISKS = Risks(unnamed_writer=True)
 
     def are_served(self, nodes: Collection[int], *, since: float) -> bool:
         """Return whether each probe of these nodes has begun and committed a write since a time."""
