@@ -1,11 +1,13 @@
 """Looking accounts up while MariaDB does not let them be read."""
 
+from contextlib import nullcontext
 from typing import cast
 
 import msgspec
 import pytest
 import trio
 
+from wolfscale.node.errors import RpcFailed
 from wolfscale.node.node import Node
 from wolfscale.proxy_service.account_lookup import (
     LOOK_UP_SECONDS,
@@ -67,3 +69,16 @@ async def test_accounts_in_doubt_are_looked_up_on_the_leader():
             return msgspec.msgpack.encode([{"user": "the leader's"}])
 
     assert await AccountLookup(Calling(), None, lambda: True).accounts("u") == [{"user": "the leader's"}]
+
+
+@pytest.mark.parametrize(
+    ("kind", "is_lost"),
+    [("ConnectionLost", True), ("DatabaseUnavailable", True), ("AccountsUnreadable", False)],
+)
+async def test_lost_server_of_the_leader_is_told_from_one_that_hangs(kind, is_lost):
+    class Failing(_Registry):
+        async def call(self, name, *_, **__):
+            raise RpcFailed(name, kind, "")
+
+    with nullcontext() if is_lost else pytest.raises(RpcFailed):
+        assert await AccountLookup(Failing(), None, lambda: False).accounts("u", on_leader=True) is None

@@ -308,6 +308,16 @@ class BackendUnavailable(ProxyError):
         super().__init__(Errno.SERVER_SHUTDOWN, "08S01", message, fatal=True)
 
 
+class AccountsLost(BackendUnavailable):
+    """The leader's MariaDB was lost while it was asked for accounts; the next leader's can be asked."""
+
+    def __init__(self) -> None:
+        super().__init__(
+            "The accounts cannot be read now, since the leader's MariaDB is lost. See `wolfscale status`, "
+            "then try again"
+        )
+
+
 class NodeUnavailable(ProxyError):
     """The node that `wolfscale_node` names cannot run the statement, and no other node may (1105)."""
 

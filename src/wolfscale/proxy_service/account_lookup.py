@@ -7,8 +7,9 @@ import msgspec
 import trio
 
 from wolfscale.errors import WolfScaleError
-from wolfscale.mysql.errors import ConnectionLost
-from wolfscale.node.errors import RpcFailed
+from wolfscale.mysql.error_numbers import Errno
+from wolfscale.mysql.errors import ConnectionLost, ServerError
+from wolfscale.node.errors import RpcFailed, RpcUnavailable
 from wolfscale.node.node import Node
 from wolfscale.node.peers.leader_calls import AtTermEnd
 from wolfscale.node.peers.rpc import UNKNOWN_CALL
@@ -54,8 +55,10 @@ class AccountLookup:
         self._limit = trio.CapacityLimiter(MAX_LOOK_UPS)
         node.handle_rpc(LEADERS, self._on_call)
 
-    async def accounts(self, user: str, *, on_leader: bool = False) -> list[dict[str, str]]:
+    async def accounts(self, user: str, *, on_leader: bool = False) -> list[dict[str, str]] | None:
         """Return the accounts that a login with this user name could match; see `Database.accounts`.
+
+        The result is None if the leader's MariaDB is needed and lost, so that the next leader's will do.
 
         Raises:
             AccountsUnreadable: the lookup timed out, and its hung session is abandoned.
@@ -73,6 +76,12 @@ class AccountLookup:
         except RpcFailed as error:
             if on_leader and error.kind == UNKNOWN_CALL:  # a leader of 0.1.0 lacks the call
                 return await self._read(user)
+            if error.kind in (ConnectionLost.__name__, DatabaseUnavailable.__name__):
+                return None
+            raise
+        except RpcUnavailable:
+            if on_leader:
+                return None
             raise
         return msgspec.msgpack.decode(response, type=list[dict[str, str]])
 
@@ -85,6 +94,10 @@ class AccountLookup:
                     return await self._database.accounts(user)
         except trio.TooSlowError as error:
             raise AccountsUnreadable from error
+        except ServerError as error:
+            if error.errno in (Errno.SERVER_SHUTDOWN, Errno.CONNECTION_KILLED):
+                raise ConnectionLost(error.message) from error
+            raise
 
     async def _on_call(self, payload: bytes) -> bytes:
         call = msgspec.msgpack.decode(payload, type=AccountsCall)

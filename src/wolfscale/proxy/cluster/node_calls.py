@@ -71,8 +71,11 @@ class NodeCalls:
         return await self._ask(name, **arguments)
 
     @call("accounts", on_new_term=OnNewTerm.REPEAT)
-    async def account_rows(self, user: str, *, on_leader: bool = False) -> list[dict[str, Any]]:
-        """Return the rows of mysql.global_priv that have this user name or none, here or on the leader."""
+    async def account_rows(self, user: str, *, on_leader: bool = False) -> list[dict[str, Any]] | None:
+        """Return the rows of mysql.global_priv that have this user name or none, here or on the leader.
+
+        The result is None if the leader's MariaDB is needed and lost.
+        """
 
     @call("ids", on_new_term=OnNewTerm.REPEAT)
     async def ids(self, count: int) -> list[int]:

@@ -18,7 +18,7 @@ from wolfscale.proxy.cluster.standing_marks import StandingMarks
 from wolfscale.proxy.cluster.stateless_procedures import StatelessProcedures
 from wolfscale.proxy.cluster.table_changes import TableChanges
 from wolfscale.proxy.cluster.zone_verdicts import ZoneVerdicts, unchecked
-from wolfscale.proxy.errors import ControlLost
+from wolfscale.proxy.errors import AccountsLost, ControlLost
 
 
 class NodeLink(NodeCalls):
@@ -40,8 +40,14 @@ class NodeLink(NodeCalls):
         self._id_requests = IdRequests(self.ids)
 
     async def accounts(self, user: str, *, on_leader: bool = False) -> Sequence[Account]:
-        """Return the accounts that a client may be logged in to: those with its name, and anonymous ones."""
-        return parse_accounts(await self.account_rows(user, on_leader=on_leader))
+        """Return the accounts that a client may be logged in to: those with its name, and anonymous ones.
+
+        Raises:
+            AccountsLost: the leader's MariaDB is needed and lost.
+        """
+        if (rows := await self.account_rows(user, on_leader=on_leader)) is None:
+            raise AccountsLost
+        return parse_accounts(rows)
 
     async def take_ids(self, count: int) -> list[int]:
         """Return new ids as `ids` does, with one call for all sessions that wait."""

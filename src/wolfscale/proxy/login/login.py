@@ -45,7 +45,7 @@ from wolfscale.proxy.backend.server_tls import begin_tls
 from wolfscale.proxy.cluster.accounts import Account, Authenticated, AuthResponse
 from wolfscale.proxy.cluster.backends import Backends, IsLocal
 from wolfscale.proxy.cluster.view import View
-from wolfscale.proxy.errors import BackendUnavailable, ProxyError
+from wolfscale.proxy.errors import AccountsLost, BackendUnavailable, ProxyError
 from wolfscale.proxy.login.authentication import (
     SERVER_SECONDS,
     KeptChallenge,
@@ -285,8 +285,10 @@ async def relay_login(
         while True:
             try:
                 logged_in = await log_in_at(server)
-            except ConnectionLost:
+            except (ConnectionLost, AccountsLost) as error:
                 if not retries or client.next_sequence != sequence:
+                    if isinstance(error, AccountsLost):
+                        raise
                     # If the client is the one that is gone, this fails in the same way or goes unread.
                     await client.write(build_error(Errno.SERVER_SHUTDOWN, "08S01", _SERVER_LOST))
                     raise

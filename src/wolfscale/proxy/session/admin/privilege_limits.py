@@ -6,9 +6,12 @@ MariaDB would allow both. Unlike the classifier's refusals, these depend on the 
 import re
 from collections.abc import Iterator, Sequence
 
+import trio
+
 from wolfscale.mysql.lexer import Token, TokenKind, decode_sql, tokenize
 from wolfscale.mysql.own_queries import select
-from wolfscale.proxy.cluster.accounts import matched
+from wolfscale.proxy.cluster.accounts import Account, matched
+from wolfscale.proxy.errors import AccountsLost, NoLeader
 from wolfscale.proxy.execution.context import SessionContext
 from wolfscale.proxy.login.authentication import find_accounts
 from wolfscale.proxy.rules.digest import MAX_WHOLE_BYTES
@@ -16,6 +19,7 @@ from wolfscale.proxy.rules.own_tables import mentions_own_tables, own_tables_ref
 from wolfscale.proxy.rules.refusals import Refusal, statements_in
 from wolfscale.proxy.rules.statement import Kind, Statement
 
+_RETRY_SECONDS = 0.1
 _mentions_credentials = re.compile(rb"IDENTIFIED\b", re.IGNORECASE).search
 _AFTER_NAME = frozenset({"@", "IDENTIFIED"})
 _OF_SUPERUSER = Refusal(
@@ -63,16 +67,28 @@ async def _credentials_refusal(context: SessionContext, users: set[str]) -> Refu
 
     MariaDB lets every account with CREATE USER set the password of every other.
     """
-    backends = context.connections.backends
-    on_leader = not await context.is_login_local()
     for user in users:
-        accounts = await find_accounts(backends, user, on_leader=on_leader)
+        accounts = await _accounts(context, user)
         if any(each.user == user and each.is_superuser for each in accounts):
             [[current]] = await context.connections.ask_leader(select("CURRENT_USER()"))
             name = (current or b"").decode()
-            own = matched(await find_accounts(backends, name.rpartition("@")[0], on_leader=on_leader), name)
+            own = matched(await _accounts(context, name.rpartition("@")[0]), name)
             return None if any(account.has_super for account in own) else _OF_SUPERUSER
     return None
+
+
+async def _accounts(context: SessionContext, user: str) -> Sequence[Account]:
+    """Return the accounts with a user name, and wait for the next leader if the one that has them is lost."""
+    connections, until = context.connections, trio.current_time() + context.limits.leader_seconds
+    while True:
+        try:
+            on_leader = not await context.is_login_local()
+            return await find_accounts(connections.backends, user, on_leader=on_leader)
+        except AccountsLost as error:
+            if trio.current_time() >= until:
+                raise NoLeader(context.limits.leader_seconds, "its MariaDB is lost") from error
+        with connections.waits.interruptible("Waiting for a leader"):
+            await trio.sleep(_RETRY_SECONDS)
 
 
 def _identified(tokens: Sequence[Token]) -> Iterator[str]:
