@@ -34,6 +34,9 @@ PROMISES = {
         "proxy/failover/test_failover.py",
         "proxy/session/test_stop.py",
     ],
+    "A statement ends at most two servers": [
+        "proxy/failover/test_deadly_statements.py::test_each_statement_has_its_own_two_servers",
+    ],
     "A failover takes seconds": [
         "cluster/failover/test_quick_failover.py::test_old_leader_that_returns",
     ],

@@ -48,6 +48,8 @@ class LossyConnection(Connection):
 class Session:
     """A leader's session; `committed` says whether the log vouches for what it writes."""
 
+    term = 1
+
     def __init__(self, connection: Connection, committed: bool) -> None:
         self.connection = connection
         self._committed = committed

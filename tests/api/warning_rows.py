@@ -21,6 +21,7 @@ from wolfscale.api.models import (
     AppliedStatus,
     DatabaseState,
     DatabaseStatus,
+    DeadlyStatementStatus,
     DrillStatus,
     FailedTaskStatus,
     FailoverStatus,
@@ -242,6 +243,19 @@ WARNING_ROWS: list[Row] = [
         WARNING,
         "a task of node-2 has failed 3 times: scan (KeyError)",
         "traceback",
+    ),
+    (
+        "deadly statement",
+        with_member(
+            2,
+            host=HostStatus(
+                deadly_statements=(DeadlyStatementStatus(digest="0123", text="DO ?", user="shop"),)
+            ),
+        ),
+        WARNING,
+        "a statement was in flight on two servers that were lost: digest 0123, of the user shop through "
+        "node-2: DO ?",
+        "takes all memory",
     ),
     (
         "slow member",

@@ -205,6 +205,20 @@ class FailedTaskStatus(Shown):
     times: int
 
 
+class DeadlyStatementStatus(Shown):
+    """Within the last 15 minutes, a statement was in flight on two servers that were lost.
+
+    Attributes:
+        digest: the id of its digest, as in `/cluster/statements`.
+        text: the beginning of its text, without literals.
+        user: the user who sent it; empty for an HTTP request.
+    """
+
+    digest: str
+    text: str
+    user: str
+
+
 class HostStatus(Shown):
     """A member reports these facts about its machine and its process.
 
@@ -227,6 +241,7 @@ class HostStatus(Shown):
         process_load: the load of the member's own process.
         worker_loads: the load of each of its proxy workers; empty when unknown.
         failed_tasks: its tasks that have failed lately.
+        deadly_statements: its clients' statements that were lately in flight on two servers that were lost.
     """
 
     version: str = ""
@@ -243,6 +258,7 @@ class HostStatus(Shown):
     process_load: LoadStatus = LoadStatus()
     worker_loads: tuple[LoadStatus, ...] = ()
     failed_tasks: tuple[FailedTaskStatus, ...] = ()
+    deadly_statements: tuple[DeadlyStatementStatus, ...] = ()
 
 
 class MemberStatus(Shown):

@@ -19,6 +19,7 @@ from wolfscale.replication.members.backups import BackupNotice
 from wolfscale.replication.members.notice import HostNotice, MemberNotice, OptionEffect
 from wolfscale.replication.members.slowness import SlownessNotice
 from wolfscale.replication.recovery.clone_space import measure_data, missing_bytes
+from wolfscale.reports.deadly_statements import DeadlyStatements
 from wolfscale.security.expiry import ExpiryWatch
 from wolfscale.tasks.side_tasks import SideTasks
 from wolfscale.tasks.threads import Refresh
@@ -51,10 +52,12 @@ class Announcement:
             `LockCalls`.
         wants_vote: whether the member asks for a vote if it has none; updated by `SiteCalls`.
         side_tasks: the node's side tasks, whose failures are announced.
+        deadly_statements: the statements that the node's proxies and its HTTP API have given up.
     """
 
     def __init__(self, config: Config, *, leader: Callable[[], str], address: Callable[[], str]) -> None:
         self.side_tasks = SideTasks()
+        self.deadly_statements = DeadlyStatements()
         self.log_problem = ""
         self.settings_digest = ""
         self.slowness = SlownessNotice()
@@ -131,6 +134,7 @@ class Announcement:
             clock=time.time(),
             log_problem=self.log_problem,
             failed_tasks=self.side_tasks.failed,
+            deadly_statements=self.deadly_statements.recent,
             **self._shown_of_host,
         )
         return msgspec.structs.replace(

@@ -34,12 +34,14 @@ from wolfscale.proxy.cluster.zone_verdicts import ZoneVerdicts
 from wolfscale.proxy.errors import ClosedDatabase
 from wolfscale.proxy.rules.summary import StatementSummary, summarize
 from wolfscale.proxy.sql.database_names import named_databases
+from wolfscale.proxy.sql.digest_text import digest_text
 from wolfscale.proxy_service.ddl_marker_calls import DdlMarkerCalls
 from wolfscale.proxy_service.error_calls import ErrorCalls
 from wolfscale.proxy_service.zone_calls import ZoneCalls
 from wolfscale.raft.errors import RaftError
 from wolfscale.replication.log.positions import CommittedSequence
 from wolfscale.replication.mariadb.server.process import PROXY_HEADER, Account
+from wolfscale.reports.deadly_statements import DEADLY, DeadlyStatement, DeadlyStatements
 
 log = logs.logger("wolfscale.app.gateway")
 
@@ -66,6 +68,7 @@ _SESSION = (
 # Only the lock wait timeouts limit a write; a commit waits for its majority without a timeout.
 _WRITING = "tx_read_only=0, max_statement_time=0"
 _NO_EPOCH = 0
+_DIGESTED_CHARACTERS = 4096
 _CUT_OFF = "this node is cut off: it has not reached a leader within [proxy] write_wait_ms"
 _NOT_READY = frozenset(
     {Errno.ACCESS_DENIED_ERROR, Errno.SERVER_SHUTDOWN, Errno.QUERY_INTERRUPTED, Errno.CONNECTION_KILLED}
@@ -92,7 +95,7 @@ class GatewaySession:
     ) -> None:
         self.connection = connection
         self._acknowledged = acknowledged
-        self._term = term
+        self.term = term
         self._views = views
         self._ddl_markers = ddl_markers
         self._zones = zones
@@ -100,7 +103,7 @@ class GatewaySession:
 
     async def wait_committed(self, gtid: str) -> bool:
         """Wait until a GTID from this session's term is committed; return False if that stays unknown."""
-        views, term = self._views, self._term
+        views, term = self._views, self.term
         sequence = max(part.sequence for part in parse_gtid_position(gtid))
         heads = heads_of(self.connection.packets.stream)
 
@@ -145,7 +148,7 @@ class GatewaySession:
         """Hold the leader's DDL-in-progress marker while the caller executes DDL."""
         number = self.connection.connection_id
         try:
-            await self._ddl_markers.begin(number, term=self._term, tables=tables)
+            await self._ddl_markers.begin(number, term=self.term, tables=tables)
         except NodeError as error:
             raise NoLeaderError(f"the leader could not prepare for the DDL statement: {error}") from error
         finished = False
@@ -159,7 +162,7 @@ class GatewaySession:
             # If this call fails, the leader detects by itself that the session has ended.
             with trio.CancelScope(shield=True), trio.move_on_after(self._wait), self._views.unless_cut_off():
                 try:
-                    await self._ddl_markers.end(number, term=self._term, finished=finished)
+                    await self._ddl_markers.end(number, term=self.term, finished=finished)
                 except NodeError as error:
                     log.debug("the end of a definition was not told", reason=str(error))
             if not finished:
@@ -194,6 +197,7 @@ class Gateway:
         acknowledged: Acknowledged,
         ddl_markers: DdlMarkerCalls,
         errors: ErrorCalls,
+        deadly: DeadlyStatements,
         zones: ZoneCalls,
         account: Account,
         default_database: str | None,
@@ -211,6 +215,7 @@ class Gateway:
         self._acknowledged = acknowledged
         self._ddl_markers = ddl_markers
         self._errors = errors
+        self._deadly = deadly
         self._zones = ZoneVerdicts(zones.check)
         self._account = account
         self._node_account = node_account
@@ -245,6 +250,15 @@ class Gateway:
     def summarize(self, sql: str) -> StatementSummary:
         """Classify an SQL statement and return its summary."""
         return summarize(sql, node_account=self._node_account)
+
+    def report_deadly(self, sql: str) -> DeadlyStatement:
+        """Name a statement that has lost too many servers in the log and in status, and return its record."""
+        lexed = tokenize(sql[:_DIGESTED_CHARACTERS], LexerMode())
+        digest = digest_text(lexed, is_whole=len(sql) <= _DIGESTED_CHARACTERS, is_decoded=True)
+        statement = DeadlyStatement(digest=digest.id, text=digest.text, user="")
+        log.warning(DEADLY, digest=digest.id, statement=digest.text)
+        self._deadly.note(statement)
+        return statement
 
     async def checked_ddl(self, connection: Connection, ddl: str) -> str:
         """Check DDL against the leader's tables, and return the SQL to send."""

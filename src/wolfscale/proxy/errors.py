@@ -122,6 +122,16 @@ class CutInTwo(ProxyError):
         )
 
 
+class NotRetried(ProxyError):
+    """Two servers were lost under the statement; an open transaction goes on without it (1317, HY000).
+
+    The state is that of `CutInTwo`, for the same reason.
+    """
+
+    def __init__(self) -> None:
+        super().__init__(Errno.QUERY_INTERRUPTED, "HY000", "Query execution was interrupted")
+
+
 class NoLeader(ProxyError):
     """No leader took the statement within the timeout, and nothing was executed.
 

@@ -123,12 +123,11 @@ async def test_read_that_loses_the_leader_goes_back_to_a_server_that_lacks_anoth
     connections: Any = SimpleNamespace(
         backends=SimpleNamespace(views=views),
         may_read=True,
-        failed_replicas=0,
         reselect_reader=reselect_reader,
     )
     consistency = beside_a_writer(13)
     routed = partial(route, READ_ONLY_QUERY, RoutingFacts(), consistency, views, SessionLimits())
-    read = ReadAwaitingLeader(connections, consistency, routed, SessionLimits().leader_seconds, 0)
+    read = ReadAwaitingLeader(connections, consistency, routed, SessionLimits().leader_seconds)
     with trio.fail_at(read.until), pytest.raises(ReplicaAvailable):
         await read.until_writable()
 

@@ -192,7 +192,7 @@ async def test_read_is_tried_again_at_the_only_server_while_nobody_leads(servers
         assert several.failures == []
 
 
-async def test_read_that_servers_do_not_survive_is_the_leaders_in_the_end(servers: Pair) -> None:
+async def test_read_that_servers_do_not_survive_reaches_two(servers: Pair) -> None:
     async with reading_elsewhere(servers, SessionLimits(leader_seconds=8)) as (proxy, several, client):
         several.others = 0
         proxy.change(writable=False)
@@ -201,8 +201,8 @@ async def test_read_that_servers_do_not_survive_is_the_leaders_in_the_end(server
             with pytest.raises(pymysql.err.MySQLError) as refused:
                 await proxy.run(rows, client, "SELECT SLEEP(50), COUNT(*) FROM t")
             nursery.cancel_scope.cancel()
-        assert refused.value.args[0] == 1290
-        assert len(several.streams) == 3
+        assert refused.value.args[0] == 1317
+        assert len(several.streams) == 2
 
 
 async def _break_what_sleeps(servers: Pair, several: Servers) -> None:

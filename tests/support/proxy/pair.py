@@ -53,6 +53,7 @@ from wolfscale.proxy.login.client_tls import ClientTls
 from wolfscale.proxy_service.name_lookup import NameLookup
 from wolfscale.replication.log.recent_changes import Rebindings
 from wolfscale.replication.mariadb.client_sessions import ClientSessions
+from wolfscale.reports.deadly_statements import DeadlyStatement
 from wolfscale.reports.statements import StatementReport
 
 PASSWORD = "secret"
@@ -252,6 +253,7 @@ class Cluster:
         """The next leader has not got what the primary wrote."""
         self.silent: list[str] = []
         """Nodes that do not tell their sessions."""
+        self.deadly: list[DeadlyStatement] = []
         self.hold_commits = False
         self.hold_applied = False
         self.leader_streams: list[NonblockingStream] = []
@@ -390,6 +392,9 @@ class Cluster:
             events, start = content[start : group.end_position], group.end_position
             written = WrittenGroup(sequence=group.gtid.sequence, plain=group.transactional, events=events)
             yield written, thread_of_group(events)
+
+    async def report_deadly(self, statement: DeadlyStatement) -> None:
+        self.deadly.append(statement)
 
     async def write_locks(self, *, term: int, holder: int, holds: bool, locks: object) -> None:
         pass

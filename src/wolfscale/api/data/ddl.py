@@ -5,13 +5,12 @@ import contextlib
 import msgspec
 
 from wolfscale.api.data import idempotency
-from wolfscale.api.data.gateway import LeaderSession, SqlGateway
+from wolfscale.api.data.gateway import LeaderSession, OutcomeUnknown, SqlGateway
 from wolfscale.api.data.idempotency import RetryKey
 from wolfscale.api.data.sql_problems import SERVER_GOES, problem_of
 from wolfscale.api.data.write_models import DdlRequest, RowResult
 from wolfscale.api.data.write_statements import SYSTEM_SCHEMAS, refuse_system_schema
 from wolfscale.api.data.writing import (
-    OutcomeUnknown,
     Written,
     commit,
     is_retryable,
@@ -84,7 +83,7 @@ async def define(gateway: SqlGateway, request: DdlRequest, key: RetryKey | None)
         await session.check_zone(request.ddl, database)
         return await _attempt(session, await gateway.checked_ddl(session.connection, request.ddl), key)
 
-    return await run_on_leader(gateway, attempt, retries_unknown=False, database=database)
+    return await run_on_leader(gateway, attempt, sql=request.ddl, retries_unknown=False, database=database)
 
 
 async def _attempt(session: LeaderSession, ddl: str, key: RetryKey | None) -> Written:

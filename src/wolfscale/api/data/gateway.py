@@ -6,6 +6,7 @@ from typing import Protocol
 
 from wolfscale.api.errors import ApiError
 from wolfscale.mysql.client import Connection
+from wolfscale.reports.deadly_statements import DeadlyStatement
 
 
 class NoLeaderError(ApiError):
@@ -16,12 +17,21 @@ class NoReplicaError(ApiError):
     """This node's MariaDB cannot take queries now; the leader's MariaDB can."""
 
 
+class OutcomeUnknown(ApiError):
+    """A commit may or may not have been executed; the message gives the reason."""
+
+
 class LeaderSession(Protocol):
     """A leader session is one logged-in connection to the leader's MariaDB, used for one request."""
 
     @property
     def connection(self) -> Connection:
         """Return the connection to the leader's MariaDB, which breaks as soon as another term begins."""
+        ...
+
+    @property
+    def term(self) -> int:
+        """Return the leader's term."""
         ...
 
     async def wait_committed(self, gtid: str) -> bool:
@@ -145,6 +155,10 @@ class SqlGateway(Protocol):
 
     def summarize(self, sql: str) -> StatementSummary:
         """Analyse SQL without running it, and return its summary."""
+        ...
+
+    def report_deadly(self, sql: str) -> DeadlyStatement:
+        """Name a statement that has lost too many servers in the log and in status, and return its record."""
         ...
 
     async def checked_ddl(self, connection: Connection, ddl: str) -> str:

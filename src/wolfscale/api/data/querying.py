@@ -7,6 +7,7 @@ import msgspec
 import trio
 
 from wolfscale.api.data.gateway import NoLeaderError, NoReplicaError, SqlGateway, StatementSummary
+from wolfscale.api.data.lost_servers import REPLICA, LostServers
 from wolfscale.api.data.query_models import (
     MAX_RESULT_BYTES,
     MAX_RESULT_VALUES,
@@ -118,12 +119,13 @@ class Reader:
         if consistency is None:
             consistency = ReadConsistency.SESSION if request.after else ReadConsistency.STRONG
         until = trio.current_time() + self._gateway.write_wait_seconds
+        lost = LostServers(self._gateway, sql)
         if consistency is not ReadConsistency.LEADER and await self._is_seen(request, consistency):
             try:
-                return await self._on_replica(request, sql, parameters, until), "replica"
+                return await self._on_replica(request, sql, parameters, until, lost), "replica"
             except (NoReplicaError, ConnectionLost, RemoteProtocolError):
                 pass  # this node's server is being cloned or restarted, so use the leader's
-        return await self._on_leader(request, sql, parameters, until), "leader"
+        return await self._on_leader(request, sql, parameters, until, lost), "leader"
 
     async def _is_seen(self, request: QueryRequest, consistency: ReadConsistency) -> bool:
         """Return whether this node's MariaDB applies, in time, every write that the query must see."""
@@ -146,7 +148,12 @@ class Reader:
         return await gateway.wait_applied(sequence, gateway.read_wait_seconds)
 
     async def _on_replica(
-        self, request: QueryRequest, sql: str, parameters: Sequence[Parameter], until: float
+        self,
+        request: QueryRequest,
+        sql: str,
+        parameters: Sequence[Parameter],
+        until: float,
+        lost: LostServers,
     ) -> TypedResult:
         try:
             async with self._gateway.replica(
@@ -155,14 +162,20 @@ class Reader:
                 read_only_seconds=request.timeout_ms / 1000,
                 heeds_locks=request.consistency is not ReadConsistency.EVENTUAL,
             ) as connection:
-                return await _run(connection, request, sql, parameters)
+                with lost.in_flight(REPLICA):
+                    return await _run(connection, request, sql, parameters)
         except ServerError as error:
             if error.errno in SERVER_GOES:
                 raise ConnectionLost(error.message) from error
             raise _read_problem(error) from error
 
     async def _on_leader(
-        self, request: QueryRequest, sql: str, parameters: Sequence[Parameter], until: float
+        self,
+        request: QueryRequest,
+        sql: str,
+        parameters: Sequence[Parameter],
+        until: float,
+        lost: LostServers,
     ) -> TypedResult:
         while True:
             try:
@@ -171,7 +184,8 @@ class Reader:
                     database=request.database or self._gateway.default_database,
                     read_only_seconds=request.timeout_ms / 1000,
                 ) as session:
-                    return await _run(session.connection, request, sql, parameters)
+                    with lost.in_flight(session.term):
+                        return await _run(session.connection, request, sql, parameters)
             except NoLeaderError as error:
                 raise no_leader_problem(error) from error
             except (ConnectionLost, RemoteProtocolError) as error:

@@ -16,8 +16,9 @@ import msgspec
 import trio
 
 from wolfscale.api.data import idempotency
-from wolfscale.api.data.gateway import LeaderSession, NoLeaderError, SqlGateway
+from wolfscale.api.data.gateway import LeaderSession, NoLeaderError, OutcomeUnknown, SqlGateway
 from wolfscale.api.data.idempotency import RetryKey
+from wolfscale.api.data.lost_servers import LostServers
 from wolfscale.api.data.sql_problems import (
     CONFLICTS,
     READ_ONLY_SERVER,
@@ -36,12 +37,12 @@ from wolfscale.api.data.write_statements import (
     refuse_system_schema,
     update_statement,
 )
-from wolfscale.api.errors import ApiError
 from wolfscale.api.problems import Problem
 from wolfscale.api.services import IdSource
 from wolfscale.errors import WolfScaleError
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.errors import ConnectionLost, RemoteProtocolError, ServerError
+from wolfscale.mysql.literals import identifier
 from wolfscale.mysql.prepared_client import execute
 
 CONFLICT_RETRIES = 5
@@ -49,10 +50,6 @@ _RETRY_PAUSE_SECONDS = 0.02
 _MATCHED = re.compile(r"Rows matched: (\d+)")
 
 _Result = TypeVar("_Result")
-
-
-class OutcomeUnknown(ApiError):
-    """A commit may or may not have been executed; the message gives the reason."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -104,7 +101,9 @@ class Writer:
                 session.check_open(database)
             return await self._attempt(session, writes, key)
 
-        return await run_on_leader(self._gateway, attempt, retries_unknown=key is not None)
+        heads = (f"{type(each.write).__name__.upper()} {identifier(each.write.table)}" for each in writes)
+        sql = "; ".join(dict.fromkeys(heads))
+        return await run_on_leader(self._gateway, attempt, sql=sql, retries_unknown=key is not None)
 
     def _database(self, placed: Placed) -> str:
         name = placed.write.database or self._gateway.default_database
@@ -225,6 +224,7 @@ async def run_on_leader(
     gateway: SqlGateway,
     attempt: Callable[[LeaderSession], Awaitable[_Result]],
     *,
+    sql: str,
     retries_unknown: bool,
     database: str | None = None,
 ) -> _Result:
@@ -233,6 +233,7 @@ async def run_on_leader(
     Args:
         gateway: the gateway to the leader's MariaDB.
         attempt: the operation; it must leave nothing behind when it raises `ConnectionLost` or `ServerError`.
+        sql: the SQL that names the operation, should it end servers.
         retries_unknown: true to retry after `OutcomeUnknown` as well.
         database: the default database.
 
@@ -240,12 +241,13 @@ async def run_on_leader(
         Problem: the error response for the client.
     """
     until = trio.current_time() + gateway.write_wait_seconds
-    conflicts = 0
+    conflicts, lost = 0, LostServers(gateway, sql)
     unknown: OutcomeUnknown | None = None
     while True:
         try:
             async with gateway.leader(until=until, database=database) as session:
-                return await attempt(session)
+                with lost.in_flight(session.term):
+                    return await attempt(session)
         except NoLeaderError as error:
             if unknown is not None:
                 raise unknown_problem(unknown, retry_is_safe=retries_unknown) from error

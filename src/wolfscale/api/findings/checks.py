@@ -48,6 +48,7 @@ CHECKS: tuple[Callable[[Seen], Iterator[Finding]], ...] = (
     cluster.members_unreachable,
     cluster.members_without_leader,
     cluster.no_margin,
+    failover.deadly_statement,
     machines.slow_members,
     databases.waiting_for_locks,
     failover.slow_failover,

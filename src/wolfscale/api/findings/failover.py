@@ -6,6 +6,7 @@ from wolfscale.api.dashboard_models import Finding
 from wolfscale.api.findings.seen import Seen
 from wolfscale.api.findings.wording import duration, error, warning
 from wolfscale.api.models import NodeStatus
+from wolfscale.reports.deadly_statements import DEADLY
 from wolfscale.reports.statements import Author
 
 SLOW_FAILOVER_SECONDS = 10.0
@@ -64,3 +65,16 @@ def slowed_commits(seen: Seen) -> Iterator[Finding]:
             "the followers apply more slowly than clients write. Check their disks and load, or write "
             "less. flow_control_lag_ms in [cluster] sets the limit",
         )
+
+
+def deadly_statement(seen: Seen) -> Iterator[Finding]:
+    """Report each statement that may have ended two servers lately."""
+    for member in seen.alive:
+        for statement in member.host.deadly_statements:
+            client = f"the user {statement.user}" if statement.user else "an HTTP request"
+            yield warning(
+                f"{DEADLY}: digest {statement.digest}, of {client} through {member.name}: {statement.text}",
+                "it was not sent to a third server, but its client may send it again. Look for the cause in "
+                "MariaDB's error logs and the kernel's messages, and correct a statement that crashes "
+                "MariaDB or takes all memory",
+            )

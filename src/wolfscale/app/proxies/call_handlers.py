@@ -17,6 +17,7 @@ from wolfscale.proxy_service.split.table_watch import TableWatch
 from wolfscale.proxy_service.write_locks import WriteLockCalls
 from wolfscale.proxy_service.zone_calls import ZoneCalls
 from wolfscale.replication.members.past_writes import PastWrites
+from wolfscale.reports.deadly_statements import DeadlyStatements
 from wolfscale.reports.statements import StatementSource
 
 
@@ -28,6 +29,7 @@ def call_handlers(
     procedures: ProcedureCalls,
     zones: ZoneCalls,
     errors: ErrorCalls,
+    deadly: DeadlyStatements,
     settings: GlobalSettingCalls,
     sessions: SessionCalls,
     statements: StatementSource,
@@ -67,6 +69,7 @@ def call_handlers(
     handlers.add(NodeCalls.interrupt, sessions.interrupt)
     handlers.add(NodeCalls.interrupt_at, sessions.interrupt_at)
     handlers.add(NodeCalls.report_error, errors.report)
+    handlers.add(NodeCalls.report_deadly, deadly.note)
     handlers.add(NodeCalls.is_applying_blocked, sessions.is_applying_blocked)
     handlers.add(NodeCalls.sessions, sessions.listed)
     handlers.add(NodeCalls.process_list, sessions.processes)

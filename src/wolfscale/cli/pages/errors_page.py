@@ -14,6 +14,7 @@ from wolfscale.proxy.errors import (
     LeaderFull,
     NoLeader,
     NoReplica,
+    NotRetried,
     OutcomeUnknown,
     ProxyError,
     ProxyStopping,
@@ -207,6 +208,12 @@ PROXY: Final = (
         "statement. It is rolled back, as after `KILL QUERY`.",
         "Run it again on another node. First check how far it came if it is a procedure, several statements, "
         "or a change of a MyISAM or Aria table.",
+    ),
+    Row(
+        NotRetried(),
+        "The statement was in flight on [two servers that were lost]"
+        "(failover.md#a-statement-that-ends-servers). An open transaction goes on without it.",
+        "Check whether it takes all memory or crashes MariaDB, before you run it again.",
     ),
     Row(
         Errno.NO_SUCH_THREAD,

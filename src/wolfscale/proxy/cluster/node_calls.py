@@ -15,6 +15,7 @@ from wolfscale.proxy.cluster.error_reports import ErrorReport
 from wolfscale.proxy.cluster.kill_calls import KillCall, Killed
 from wolfscale.proxy.cluster.processes import Processes
 from wolfscale.proxy.cluster.replica_safe_names import ReplicaSafety
+from wolfscale.reports.deadly_statements import DeadlyStatement
 from wolfscale.reports.statements import StatementOrder, StatementReport
 
 Ask = Callable[..., Awaitable[Any]]
@@ -237,6 +238,10 @@ class NodeCalls:
     @call("report_error")
     async def report_error(self, report: ErrorReport) -> None:
         """Report an error that may show damage to a server's data."""
+
+    @call("report_deadly")
+    async def report_deadly(self, statement: DeadlyStatement) -> None:
+        """Have status name a statement that was in flight on two servers that were lost."""
 
     @call("is_applying_blocked")
     async def is_applying_blocked(self) -> bool:

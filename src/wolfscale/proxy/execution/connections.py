@@ -97,7 +97,6 @@ class Connections:
         waits: the session's current wait, which a KILL can interrupt.
         backends: the session's access to the servers and the node.
         on_moved: called when the session's reads move to another server.
-        failed_replicas: the number of times that a replica was lost during one of the session's reads.
     """
 
     def __init__(
@@ -119,7 +118,6 @@ class Connections:
         self.phase = Phase.OPEN
         self.reusable = True
         self.passing_on = False
-        self.failed_replicas = 0
         self.waits = Waits()
         self.backends = backends
         self.on_moved: Callable[[], None] = lambda: None

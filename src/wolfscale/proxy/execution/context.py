@@ -166,6 +166,7 @@ class SessionContext:
     async def on_error(self, error: ProxyError | ServerError) -> None:
         """Bring the transaction into the state that the client expects after this error."""
         self.exchange.abandon()
+        await self.exchange.lost_servers.on_error(error, self.meter.digest)
         is_lost = isinstance(self.facts.transaction.state, Lost)
         # Drivers send no ROLLBACK after a deadlock, and the BEGIN of their retry would commit.
         if error.errno == Errno.LOCK_DEADLOCK or (is_lost and isinstance(error, OutcomeUnknown)):

@@ -19,6 +19,7 @@ from wolfscale.proxy.cluster.consistency import SessionConsistency, sequence_of
 from wolfscale.proxy.consequences import Consequences, consequences
 from wolfscale.proxy.execution.connections import Connections
 from wolfscale.proxy.execution.diagnostics import Diagnostics
+from wolfscale.proxy.execution.lost_servers import LostServers
 from wolfscale.proxy.execution.services import WriteDelay
 from wolfscale.proxy.execution.stateless_calls import StatelessCalls
 from wolfscale.proxy.execution.statement_meter import StatementMeter
@@ -56,6 +57,7 @@ class Exchange:
         command: the command's first byte.
         sql: the command's SQL, until it is finished.
         runs_again: the command may already have run on a leader that was lost; see `second_runs`.
+        lost_servers: the servers that were lost under the command.
         safe_at: the value of `Progress.rebound` at which the names of a local read were replica-safe.
         may_be_rebound: that number had grown when the response began, so `NameChecks.confirm` is due.
         calls: the follower of CALL statements, which may replace `statement` at the end of the response.
@@ -66,7 +68,7 @@ class Exchange:
         *("_facts", "_head_start", "_meter", "_records", "_rewriter", "_rewrites", "_settings"),
         *("_statistics", "_transaction", "_unlocked", "calls", "command", "connection", "runs_again", "sql"),
         *("_flags", "_opens", "may_be_rebound", "safe_at", "statement"),
-        *("_applied", "_views"),
+        *("_applied", "_views", "lost_servers"),
     )
 
     def __init__(
@@ -85,6 +87,7 @@ class Exchange:
     ) -> None:
         self.connection, self.statement, self.command, self.sql = first, UNKNOWN, 0, b""
         self.runs_again = self.may_be_rebound = False
+        self.lost_servers = LostServers(connections)
         self.safe_at = 0
         self._opens = False
         """The current command is a local read whose names were admitted, and it has no response yet."""
@@ -294,6 +297,8 @@ class Exchange:
         connection, statement, state = self.connection, self.statement, self._transaction.state
         prepares = self.command == _STMT_PREPARE
         sql, self.sql, self.runs_again = self.sql, b"", False
+        if self.lost_servers.count:
+            self._end_losses()
         self._meter.note_response(connection)
         if connection is not self._diagnostics.only:
             self._diagnostics.note(connection, statement, prepares=prepares)
@@ -313,6 +318,12 @@ class Exchange:
         elif not connection.leader and type(state) is Split and statement.kind is _READ:
             self._statistics.local_transaction_reads += 1
         return response
+
+    def _end_losses(self) -> None:
+        """Leave the count of lost servers to the transaction's record, whose replay sends the command too."""
+        count, record = self.lost_servers.end(), self._transaction.record
+        if record is not None and record.running is not None:
+            record.running.lost_servers = count
 
     def accept_read(self) -> bool:
         """Accept and finish a read-only query outside a transaction, whose response tells nothing new.

@@ -33,8 +33,6 @@ POLL_SECONDS = 0.2
 """A waiting read reselects its replica this often without a new view, so a failed one may be retried."""
 RETRY_SECONDS = 1.0
 """A replica that seemed able to run a read, but did not, is retried after this delay."""
-MAX_SERVERS = 3
-"""After losing this many replicas a read runs only on the leader, since the read may be crashing them."""
 
 
 class ReplicaAvailable(Exception):
@@ -54,7 +52,6 @@ class ReadAwaitingLeader:
         consistency: SessionConsistency,
         route: Callable[[], Route],
         timeout: float,
-        failed_before: int,
     ) -> None:
         """Start the wait.
 
@@ -63,13 +60,11 @@ class ReadAwaitingLeader:
             consistency: the writes that the session's reads must see.
             route: a function that decides where the read would run now.
             timeout: the total time to wait, in seconds.
-            failed_before: the value of `connections.failed_replicas` when the read began.
         """
         self.until = trio.current_time() + timeout
         self._connections = connections
         self._consistency = consistency
         self._route = route
-        self._failed_before = failed_before
 
     async def until_writable(self) -> None:
         """Wait until the cluster has a writable leader; this is a trio checkpoint.
@@ -100,7 +95,6 @@ class ReadAwaitingLeader:
             chosen.target is Target.LOCAL
             and chosen.wait not in (Wait.APPLY, Wait.RECEIVED)
             and connections.may_read
-            and connections.failed_replicas - self._failed_before < MAX_SERVERS
         )
 
 
@@ -138,6 +132,7 @@ class Executor:
         await self._context.follower_waits.before_statement(statement)
         self._context.statistics.unparsed_reads += statement.unparsed
         while True:
+            self._context.exchange.lost_servers.check(statement)
             try:
                 return await self._dispatch(statement, request, sql)
             except (TransactionLost, OutcomeUnknown) as error:
@@ -198,14 +193,13 @@ class Executor:
     async def _read(self, statement: Statement, request: Request, sql: bytes) -> None:
         """Run a read or START TRANSACTION READ ONLY locally, falling back to the leader if necessary."""
         run_here = self._local_transactions.begin if statement.read_only_start else self._runner.run_locally
-        failed_before, waiting = self._connections.failed_replicas, None
+        waiting = None
         while not await run_here(statement, request, sql):
             waiting = waiting or ReadAwaitingLeader(
                 self._connections,
                 self._consistency,
                 partial(self._context.route, statement),
                 self._context.limits.leader_seconds,
-                failed_before,
             )
             await self._context.freshness.before_leader(statement)
             try:

@@ -8,8 +8,6 @@ from wolfscale.proxy.routing import LOCAL
 from wolfscale.proxy.rules.statement import Statement
 
 POLL_SECONDS = 0.05
-MAX_LOSSES = 3
-"""A read fails after it has lost its replica this often, since it may be what crashes the server."""
 
 
 class ReplicaWait:
@@ -20,19 +18,18 @@ class ReplicaWait:
         read: the read's classification.
     """
 
-    __slots__ = ("_context", "_failed_before", "_read", "_until")
+    __slots__ = ("_context", "_read", "_until")
 
     def __init__(self, context: SessionContext, read: Statement) -> None:
         self._context = context
         self._read = read
-        self._failed_before = context.connections.failed_replicas
         self._until: float | None = None
 
     async def tries_again(self) -> bool:
         """Pause after an attempt that found no replica; return False at once if the leader is to run it.
 
         Raises:
-            NoReplica: the read has waited for `write_wait_ms`, or has lost too many replicas.
+            NoReplica: the read has waited for `write_wait_ms`.
         """
         context, connections = self._context, self._context.connections
         if context.consistency.may_fall_back or not connections.may_read:
@@ -42,7 +39,7 @@ class ReplicaWait:
             return False
         now = trio.current_time()
         self._until = self._until or now + context.limits.leader_seconds
-        if now >= self._until or connections.failed_replicas - self._failed_before >= MAX_LOSSES:
+        if now >= self._until:
             raise NoReplica
         with connections.waits.interruptible("Waiting for a replica that can run the read"):
             await trio.sleep(POLL_SECONDS)

@@ -128,14 +128,13 @@ class Runner:
                     await self._connections.bring_up_to_date(connection)
                 return await self.run_on(connection, statement, request, sql, may_decline=True)
             except (ConnectionLost, RemoteProtocolError):
-                self._connections.failed_replicas += 1
                 await self._connections.drop(connection)
+                self.context.exchange.lost_servers.check(statement)
             except ServerError:
                 # The replica cannot prepare the statement or rejects a setting, so the leader decides.
                 self._statistics.local_failures += 1
                 return False
             self._statistics.local_failures += 1
-            # A leader takes over if there is one, so that a query that crashes servers is not tried on all.
             if self._views.current.writable or not self._connections.reject_reader():
                 return None
         return None
@@ -168,6 +167,7 @@ class Runner:
         pipelined = pipelined and zones.admits(statement, self.context.last, self.context.journal.schema)
         alters = Trait.ALTERS in statement.traits
         while True:
+            exchange.lost_servers.check(statement)
             temporary_on = await self._holder_of_temporary(request, sql) if alters else None
             if alters and temporary_on is None:
                 await self.context.follower_waits.before_alter()
@@ -214,8 +214,9 @@ class Runner:
                 self._statistics.refused_statements += is_final
                 raise
             except (ConnectionLost, RemoteProtocolError):
-                # Nothing was sent yet. The retry finds the connection closed and reports what was lost.
+                # Nothing has run yet. The retry finds the connection closed and reports what was lost.
                 writer.closed = True
+                exchange.lost_servers.note(writer, statement)  # Preparing it may have ended the server.
                 continue
             try:
                 locking = (
@@ -260,6 +261,7 @@ class Runner:
                 continue
             except (ConnectionLost, RemoteProtocolError) as error:
                 writer.closed = True
+                exchange.lost_servers.note(writer, statement)
                 if self.recovery.can_run_again(statement):
                     exchange.runs_again = True
                     continue
@@ -343,8 +345,12 @@ class Runner:
             connection.deferred, connection.may_be_writable = (*connection.deferred, READ_ONLY), False
         if connection.deferred:
             await connection.run(())
-        payload = await request.payload_for(connection)
-        done = await self._send(connection, statement, request, payload, sql, may_decline=may_decline)
+        try:
+            payload = await request.payload_for(connection)
+            done = await self._send(connection, statement, request, payload, sql, may_decline=may_decline)
+        except ConnectionLost:
+            self.context.exchange.lost_servers.note(connection, statement)
+            raise
         if done and statement.effects & Effect.USER_VARIABLES and not connection.leader:
             await self.context.user_variable_reads.take_over(connection, statement)
         return done
@@ -412,5 +418,6 @@ class Runner:
             connection.closed = True
             if (sent and not connection.tracker.asked_for_file) or not connection.leader:
                 raise PartlySent from error
+            exchange.lost_servers.note(connection, statement)
             if not await self.recovery.on_lost(connection, statement, sql, error):
                 raise NotExecuted("The cluster's leader was lost") from error

@@ -62,6 +62,16 @@ class StatementMeter:
         self._leader = False
         self._rows = self._errno = 0
 
+    @property
+    def digest(self) -> DigestText | None:
+        """Return the digest of the current statement, or None if it is not counted."""
+        return self._digest
+
+    @property
+    def schema(self) -> bytes:
+        """Return the default schema of the current statement, which a prepared one keeps."""
+        return self._schema
+
     def begin(self, digest: DigestText | None, schema: bytes, now: float) -> None:
         """Begin to time a statement, unless the relay has begun it; without a digest nothing is counted."""
         if self._digest is None:

@@ -66,7 +66,9 @@ class StatementRecovery:
         loss = self._loss(statement, error)
         if remedy_for(loss, at_best=Remedy.ASK_LOG) is Remedy.ASK_LOG:
             with suppress(Undecidable):
-                return await self._lost_responses.respond(writer, loss, sql, error)
+                if has_responded := await self._lost_responses.respond(writer, loss, sql, error):
+                    self._exchange.lost_servers.end()
+                return has_responded
         return await self.give_up(statement, error)
 
     async def give_up(self, statement: Statement, error: Exception) -> NoReturn:

@@ -29,6 +29,7 @@ from wolfscale.proxy.state.settings_journal import SettingsJournal
 from wolfscale.proxy.state.transaction.record import Record, Step
 from wolfscale.proxy.state.transaction.response import MAY_ROLL_BACK
 from wolfscale.proxy.state.user_variables import UserVariables
+from wolfscale.reports.deadly_statements import DEADLY, MAX_LOST_SERVERS
 
 MAX_RUNS = 5
 """The steps of a transaction run this often at most on one leader."""
@@ -221,6 +222,16 @@ class ReplayedSteps:
         return text.tokens if text.complete and not text.executable_comment else None
 
     async def _run_step(self, step: Step) -> Summary:
+        try:
+            return await self._send_step(step)
+        except ConnectionLost as error:
+            step.lost_servers += 1
+            if step.lost_servers < MAX_LOST_SERVERS:
+                raise
+            await self._context.exchange.lost_servers.report(step.statement.digest)
+            raise ReplayFailed(DEADLY) from error
+
+    async def _send_step(self, step: Step) -> Summary:
         writer, tracker, payload = self._writer, self._writer.tracker, step.payload
         if step.prepared is not None:
             payload = await ExecuteRequest(await self._to_prepare(step), payload).payload_for(writer)

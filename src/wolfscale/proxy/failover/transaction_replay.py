@@ -22,7 +22,7 @@ from wolfscale.proxy.state.transaction.states import Lost, Replaying
 log = logs.logger("wolfscale.proxy.replay")
 
 MAX_REPLAYS = 3
-"""A transaction is replayed on this many leaders at most, since it may be what crashes them."""
+"""A transaction is replayed on this many leaders at most."""
 REPLAYING = "Replaying the transaction"
 
 

@@ -78,6 +78,7 @@ class FastPath(ResponsePath):
         """Take the session over from its task, and look up what only the task can change."""
         context, settings = self._context, self._context.settings
         self.connection = self._cached_route = None
+        self.exchange.lost_servers.end()  # The task may have responded without a server.
         self._schema, self._views = context.journal.schema, context.views
         # No digests are cached for a character set that needs special lexing.
         self._digests: Digests | None = (

@@ -140,7 +140,7 @@ class ResponsePath:
         try:
             self.data = exchange.feed(data)
         except RemoteProtocolError:
-            return self.lost()
+            return self._give_up()
         if exchange.command == _STMT_PREPARE:
             return self._continue_preparing(connection)
         if not tracker.done:
@@ -164,6 +164,11 @@ class ResponsePath:
 
     def lost(self) -> Verdict:
         """Decide what happens to a command whose connection broke: RETRY, UNKNOWN or BROKEN."""
+        self.exchange.lost_servers.note(self.exchange.connection, self.exchange.statement)
+        return self._give_up()
+
+    def _give_up(self) -> Verdict:
+        """Close the command's connection, and decide as `lost` does."""
         connection = self.connection
         assert connection is not None
         connection.closed = True

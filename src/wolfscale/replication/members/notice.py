@@ -12,6 +12,7 @@ from wolfscale.replication.members.last_resorts import LastResorts
 from wolfscale.replication.members.orders import Orders
 from wolfscale.replication.members.slowness import SlownessNotice
 from wolfscale.replication.members.steps import DatabaseState
+from wolfscale.reports.deadly_statements import DeadlyStatement
 from wolfscale.tasks.side_tasks import FailedTask
 
 
@@ -90,6 +91,7 @@ class HostNotice(msgspec.Struct, frozen=True, kw_only=True):
         process_load: the load of the node's process.
         worker_loads: the load of each proxy worker.
         failed_tasks: the side tasks that have failed lately.
+        deadly_statements: its clients' statements that were lately in flight on two servers that were lost.
     """
 
     version: str = ""
@@ -106,6 +108,7 @@ class HostNotice(msgspec.Struct, frozen=True, kw_only=True):
     process_load: Load = Load()
     worker_loads: tuple[Load, ...] = ()
     failed_tasks: tuple[FailedTask, ...] = ()
+    deadly_statements: tuple[DeadlyStatement, ...] = ()
 
     def clock_offset(self, own_clock: float) -> float:
         """Return the seconds by which the member's clock is ahead, or 0 when it is unknown.

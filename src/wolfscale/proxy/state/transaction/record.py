@@ -38,6 +38,7 @@ class Step(msgspec.Struct, gc=False):
         prepared_sql: the SQL of that statement at this execution.
         types: the parameter types of that statement at this execution.
         response: the response, or its summary.
+        lost_servers: the number of servers that were lost while they ran the command.
     """
 
     statement: Statement
@@ -46,6 +47,7 @@ class Step(msgspec.Struct, gc=False):
     prepared_sql: bytes = b""
     types: bytes = b""
     response: bytes | Summary = b""
+    lost_servers: int = 0
 
     @property
     def sql(self) -> bytes:
