@@ -30,7 +30,7 @@ PROMISES = {
         "proxy/session/test_stalls.py::test_client_that_stalls_loses_its_session_and_its_locks[follower]",
     ],
     "A client learns what became of its commit": [
-        "cluster/failover/test_lost_commits.py::test_clients_learn_what_became_of_their_commits[transactions]",
+        "cluster/failover/test_lost_commits.py::test_clients_learn_what_became_of_their_commits[autocommit]",
         "proxy/failover/test_failover.py",
         "proxy/session/test_stop.py",
     ],

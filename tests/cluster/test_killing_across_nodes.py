@@ -10,6 +10,7 @@ import trio
 
 from tests.support.cluster.clients import Client
 from tests.support.cluster.under_test import ClusterUnderTest
+from tests.support.process_list import AS_SENT
 from tests.support.waiting import TIMEOUT
 
 pytestmark = pytest.mark.cluster
@@ -56,7 +57,7 @@ async def _killed(
         async with trio.open_nursery() as nursery:
             nursery.start_soon(run)
             await cluster.wait_row_count(
-                node, f"SELECT 1 FROM information_schema.processlist WHERE info LIKE '{sql[:16]}%'", 1
+                node, f"SELECT 1 FROM information_schema.processlist WHERE {AS_SENT} LIKE '{sql[:16]}%'", 1
             )
             heard[1] = await kill()
     return heard

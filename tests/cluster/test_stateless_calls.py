@@ -6,6 +6,7 @@ import pytest
 import trio
 
 from tests.support.cluster.comparing import assert_identical
+from tests.support.process_list import AS_SENT
 from tests.support.waiting import TIMEOUT
 from wolfscale.demo.accounts import ACCOUNT, DATABASE, PASSWORD
 from wolfscale.demo.plan import LOOPBACK
@@ -26,7 +27,7 @@ SETUP = (
     "CREATE OR REPLACE FUNCTION demo.keep(k INT) RETURNS INT RETURN @kept := k",
 )
 QUERIES = "SELECT VARIABLE_VALUE FROM information_schema.SESSION_STATUS WHERE VARIABLE_NAME = 'Questions'"
-WAITING = "SELECT 1 FROM information_schema.PROCESSLIST WHERE INFO LIKE 'UPDATE called%'"
+WAITING = f"SELECT 1 FROM information_schema.PROCESSLIST WHERE {AS_SENT} LIKE 'UPDATE called%'"
 
 
 async def connect(cluster, number, stack):

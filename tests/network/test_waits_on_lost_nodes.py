@@ -11,6 +11,7 @@ from tests.network.network_cluster import MARKS, NetworkCluster, network_cluster
 from tests.support.cluster.clients import Client
 from tests.support.cluster.http import Http
 from tests.support.cluster.proxy import rows
+from tests.support.process_list import AS_SENT
 from tests.support.waiting import TIMEOUT, until_equal
 from wolfscale.demo.plan import Settings
 from wolfscale.mysql.literals import literal
@@ -59,7 +60,7 @@ async def _expect(client: Client, sql: str, outcome: object) -> None:
 
 
 async def _wait_running(cluster: NetworkCluster, leader: int, text: str) -> None:
-    running = f"SELECT 1 FROM information_schema.PROCESSLIST WHERE INFO = {literal(text)}"
+    running = f"SELECT 1 FROM information_schema.PROCESSLIST WHERE {AS_SENT} = {literal(text)}"
     await cluster.wait_row_count(leader, running, 1)
 
 

@@ -15,6 +15,7 @@ from tests.support.cluster.health import get, wait_health, wait_left_out
 from tests.support.cluster.http import Http
 from tests.support.cluster.proxy import reads_at, rows, standalone_proxy
 from tests.support.cluster.under_test import ClusterUnderTest
+from tests.support.process_list import AS_SENT
 from tests.support.waiting import until
 from wolfscale.demo.plan import LOOPBACK
 from wolfscale.mysql.constants import Command
@@ -24,7 +25,7 @@ pytestmark = pytest.mark.cluster
 # No test can wait this long, so a stop that ends has not ended by its timeout.
 SETTINGS = {"proxy": {"drain_seconds": 3600}}
 INSERT = "INSERT INTO drained () VALUES ()"
-RUNNING = "SELECT 1 FROM information_schema.processlist WHERE info LIKE"
+RUNNING = f"SELECT 1 FROM information_schema.processlist WHERE {AS_SENT} LIKE"
 run = trio.to_thread.run_sync
 
 

@@ -12,6 +12,7 @@ from tests.support.cluster.comparing import assert_identical
 from tests.support.cluster.logs import CANARY, logged
 from tests.support.cluster.under_test import ClusterUnderTest
 from tests.support.cluster.writing import assert_nothing_lost, writers_running
+from tests.support.process_list import AS_SENT
 from tests.support.waiting import POLL_SECONDS
 from wolfscale.api.models import RaftRole
 from wolfscale.app.admin import admin_connection_info
@@ -22,7 +23,7 @@ pytestmark = pytest.mark.cluster
 
 # Only the first of all waiting commits is said to wait for its acknowledgement; the rest queue behind it.
 WAITING_COMMITS = (
-    "SELECT id FROM information_schema.processlist WHERE info LIKE 'INSERT INTO demo.forbidden%' "
+    f"SELECT id FROM information_schema.processlist WHERE {AS_SENT} LIKE 'INSERT INTO demo.forbidden%' "
     "AND (state = 'Commit' OR state LIKE 'Waiting for semi-sync ACK%')"
 )
 FORBIDDEN_TABLE = "CREATE TABLE IF NOT EXISTS demo.forbidden (number INT PRIMARY KEY)"

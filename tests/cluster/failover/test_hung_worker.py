@@ -7,6 +7,7 @@ import pymysql
 import pytest
 
 from tests.support.cluster.proxy import rows
+from tests.support.process_list import AS_SENT
 from tests.support.waiting import until_blocking
 from wolfscale.demo import Part
 from wolfscale.demo.processes import send_signal
@@ -31,7 +32,7 @@ async def test_leaders_worker_that_hangs_is_replaced_and_no_write_runs_twice(clu
         rows(holder, "BEGIN")
         rows(holder, "UPDATE hung SET n = 100")
         write = threads.submit(rows, writer, "UPDATE hung SET n = n + 1 WHERE id = 1")
-        running = "SELECT 1 FROM information_schema.processlist WHERE info LIKE 'UPDATE hung%'"
+        running = f"SELECT 1 FROM information_schema.processlist WHERE {AS_SENT} LIKE 'UPDATE hung%'"
         until_blocking(lambda: rows(idle, running), "the write waits for the lock")
 
         send_signal(cluster.process_ids(leader, Part.NODE)[1:], signal.SIGSTOP)

@@ -1,6 +1,6 @@
 """Leaders that die in the middle of commits: clients of other nodes are told what became of theirs.
 
-MariaDB logs who has written a transaction from 11.5 on. Before that only a COMMIT's marker tells.
+MariaDB logs who has written a transaction from 11.5 on. Before that a marker or a tag tells.
 """
 
 import itertools
@@ -16,7 +16,6 @@ from tests.support.cluster.clients import Client
 from tests.support.cluster.under_test import ClusterUnderTest
 from tests.support.waiting import until
 from wolfscale.demo.cluster import Part
-from wolfscale.mysql.mariadb_versions import parse_version
 
 pytestmark = pytest.mark.cluster
 
@@ -82,7 +81,7 @@ class Commits:
         self._stop.set()
 
 
-@pytest.mark.parametrize("transaction_every", [3, 1], ids=["mostly autocommit", "transactions"])
+@pytest.mark.parametrize("transaction_every", [3, 1], ids=["autocommit", "transactions"])
 async def test_clients_learn_what_became_of_their_commits(
     cluster: ClusterUnderTest, transaction_every: int
 ) -> None:
@@ -105,11 +104,7 @@ async def test_clients_learn_what_became_of_their_commits(
         finally:
             commits.stop()
     await cluster.wait_level()
-    [version], found = await cluster.run_on(1, ["SELECT VERSION()", "SELECT name, id FROM demo.commits"])
-    rows: dict[str, int] = dict(found)
+    rows = dict(await cluster.query(1, "SELECT name, id FROM demo.commits"))
     assert {name: rows.get(name) for name, id in commits.told.items()} == commits.told
     assert not commits.refused & rows.keys()
-    if transaction_every == 1 or (parse_version(version[0]) or (0, 0)) >= (11, 5):
-        assert not commits.errors
-    else:
-        assert all("1180" in error for error in commits.errors), commits.errors
+    assert not commits.errors

@@ -14,6 +14,7 @@ from tests.support.cluster.comparing import assert_identical
 from tests.support.cluster.http import Http, Reply
 from tests.support.cluster.logs import logged
 from tests.support.cluster.under_test import ClusterUnderTest
+from tests.support.process_list import AS_SENT
 from tests.support.waiting import until
 from wolfscale.administration.as_owner import run_on_leader
 from wolfscale.config import load
@@ -259,7 +260,9 @@ async def test_command_that_a_switch_over_interrupts_begins_again_on_the_next_le
     await cluster.wait_serving()
     old = await cluster.wait_writable()
     successor = cluster.followers(old)[0]
-    sleeping = "SELECT 1 FROM information_schema.processlist WHERE info LIKE 'INSERT INTO demo.commanded%'"
+    sleeping = (
+        f"SELECT 1 FROM information_schema.processlist WHERE {AS_SENT} LIKE 'INSERT INTO demo.commanded%'"
+    )
 
     async def work(connection: Connection) -> list[str]:
         term = await connection.value("SELECT @@server_id")

@@ -8,13 +8,14 @@ import trio
 
 from tests.support.cluster.under_test import ClusterUnderTest
 from tests.support.leftovers import HELPER_COLUMNS
+from tests.support.process_list import AS_SENT
 from tests.support.waiting import TIMEOUT, until, until_equal
 from wolfscale.demo import Part
 
 pytestmark = pytest.mark.cluster
 
 COLUMNS = "SELECT column_name FROM information_schema.columns WHERE table_name = 'halted'"
-WAITING = "SELECT id FROM information_schema.processlist WHERE info LIKE 'UPDATE `halted`%'"
+WAITING = f"SELECT id FROM information_schema.processlist WHERE {AS_SENT} LIKE 'UPDATE `halted`%'"
 # Computing this default for every row takes minutes.
 ALTER = "ALTER TABLE halted ADD u TEXT DEFAULT SHA2(REPEAT(UUID(), 400000), 512)"
 

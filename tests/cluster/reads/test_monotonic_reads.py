@@ -8,6 +8,7 @@ import trio
 
 from tests.support.cluster.commands import run
 from tests.support.cluster.proxy import rows
+from tests.support.process_list import AS_SENT
 from tests.support.waiting import until
 from wolfscale.demo import Part
 
@@ -18,7 +19,7 @@ TABLE = "CREATE OR REPLACE TABLE counter (id INT PRIMARY KEY, n INT) SELECT 1 id
 INCREMENT, READ = "UPDATE counter SET n = n + 1", "SELECT n FROM counter"
 WAITING = (
     "SELECT 1 FROM information_schema.processlist "
-    f"WHERE info = '{INCREMENT}' AND state RLIKE 'semi-sync|commit'"
+    f"WHERE {AS_SENT} = '{INCREMENT}' AND state RLIKE 'semi-sync|commit'"
 )
 
 

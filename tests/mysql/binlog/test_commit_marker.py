@@ -5,7 +5,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from tests.support.replication.logged_groups import FORMAT, events, marker
-from wolfscale.mysql.binlog.commit_marker import is_marker, thread_of_marker
+from wolfscale.mysql.binlog.commit_marker import is_marker
+from wolfscale.mysql.binlog.events import thread_of_query
 from wolfscale.mysql.binlog.primary_dump import PrimaryDump
 from wolfscale.mysql.framing import packet
 
@@ -13,7 +14,7 @@ from wolfscale.mysql.framing import packet
 @given(st.integers(0, 2**32 - 1))
 def test_marker_of_any_connection_names_it(thread: int) -> None:
     assert is_marker(marker(thread))
-    assert thread_of_marker(marker(thread)) == thread
+    assert thread_of_query(marker(thread)) == thread
 
 
 @pytest.mark.parametrize("sql", [b"SAVEPOINT `a`", b"DROP TABLE t -- SAVEPOINT wolfscale_commit", b""])

@@ -80,3 +80,12 @@ def test_node_sees_clients_and_waiting_tasks_of_any_process() -> None:
     numbers.clients[1] = 0
     worker.begin_waiting()
     assert node.is_awaited()
+
+
+def test_received_groups_count_only_for_the_term_of_the_last_entry():
+    progress = Progress()
+    progress.note(term=7, committed=10, applied=10)
+    progress.note_logged(12, 7)
+    assert (progress.logged_in(7), progress.logged_in(8)) == (12, 10)
+    progress.note(term=7, committed=13, applied=10)
+    assert progress.logged_in(7) == 13

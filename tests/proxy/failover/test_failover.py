@@ -11,6 +11,7 @@ import trio
 from pymysql.constants import CLIENT, SERVER_STATUS
 
 from tests.support.lost_packets import lose_packets
+from tests.support.process_list import AS_SENT
 from tests.support.proxy.pair import NO_REPLAY, PASSWORD, Cluster, Pair, cluster, rows
 from tests.support.proxy.raw_client import MODERN_CLIENT, OLD_CLIENT, raw_client
 from tests.support.waiting import until
@@ -441,7 +442,7 @@ async def test_insert_that_waits_for_its_number_when_it_is_interrupted_runs_on_t
     """MariaDB has an error of its own for that (1467)."""
     waiting = (
         "SELECT trx_mysql_thread_id FROM information_schema.INNODB_TRX "
-        "WHERE trx_state = 'LOCK WAIT' AND trx_query LIKE 'INSERT INTO numbered%'"
+        "WHERE trx_state = 'LOCK WAIT' AND trx_query LIKE '%INSERT INTO numbered%'"
     )
     # Its second row waits, and no other statement gets a number before it ends.
     taking = (
@@ -834,7 +835,7 @@ def _sleeping(pair: Pair) -> list[int]:
     return [
         row[0]
         for row in pair.primary.execute(
-            "SELECT id FROM information_schema.processlist WHERE info LIKE 'UPDATE%SLEEP(60)%'"
+            f"SELECT id FROM information_schema.processlist WHERE {AS_SENT} LIKE 'UPDATE%SLEEP(60)%'"
         )
     ]
 

@@ -1,23 +1,17 @@
 """A lost COMMIT is decided in any version, while other clients commit the same changes."""
 
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
-from typing import Any
 
 import pytest
 
-from tests.support.proxy.dying_leader import Dying, dying, fill, told
+from tests.support.proxy.dying_leader import Dying, by_the_node, dying, fill, told
 from tests.support.proxy.pair import Cluster, Pair, cluster
 from tests.support.proxy.raw_client import MODERN_CLIENT, RawClient, execution, raw_client
-from tests.support.replication.logged_groups import append_events
-from tests.support.replication.memory_log import MemoryLog
 from wolfscale.mysql.binlog.commit_marker import SET_MARKER
-from wolfscale.mysql.binlog.rows import WrittenGroup
-from wolfscale.mysql.binlog.selection import split_events
 from wolfscale.mysql.constants import Capability, Status
 from wolfscale.mysql.mariadb_versions import LOGS_CONNECTION_ID, parse_version
 from wolfscale.mysql.results import parse_error
-from wolfscale.replication.log.written_groups import groups_written
 
 pytestmark = pytest.mark.mariadb
 
@@ -40,17 +34,6 @@ async def run(client: RawClient, *statements: str) -> None:
     for sql in statements:
         [first, *_] = await client.query(sql)
         assert first[0] != 0xFF, parse_error(first)
-
-
-async def by_the_node(proxy: Cluster, **arguments: Any) -> Sequence[WrittenGroup] | None:
-    """Respond with a node's own code, from a log that holds the primary's binary log."""
-    log = MemoryLog()
-    for group, _ in proxy._logged():
-        if group.sequence >= arguments["after"]:
-            append_events(log, [event for _, event in next(split_events([group.events]))], term=1)
-    log.append(b"", term=2, kind=0)
-    log.commit()
-    return await groups_written(log, **arguments)
 
 
 @asynccontextmanager
@@ -160,10 +143,7 @@ async def test_autocommit_beside_marked_commits_runs_once(
     async with ledger(servers, monkeypatch) as (leader, client):
         leader.meanwhile = lambda: servers.primary.execute("BEGIN", INSERT, SET_MARKER.decode(), "COMMIT")
         response = await leader.die(client, b"\x03" + INSERT.encode(), committed=committed)
-        if committed and needs_markers(servers):
-            assert parse_error(response[0]).errno == 1180
-        else:
-            assert told(response, client) == (1, 0, 2)
+        assert told(response, client) == (1, 0, 2)
         assert entries(servers) == 2
 
 
@@ -203,6 +183,24 @@ async def test_first_write_without_autocommit_runs_again_whatever_others_have_co
         assert entries(servers) == 1
         await run(client, "COMMIT")
         assert entries(servers) == 2
+
+
+@pytest.mark.parametrize(
+    ("definition", "change"),
+    [
+        ("TABLE notes (i INT) ENGINE = Aria", "INSERT INTO demo.notes VALUES (1)"),
+        ("TABLE notes (i INT) ENGINE = MyISAM", "INSERT INTO demo.notes VALUES (1)"),
+        ("SEQUENCE counting NOCACHE", "DO NEXTVAL(demo.counting)"),
+    ],
+)
+async def test_first_write_without_autocommit_runs_again_beside_a_non_transactional_change(
+    servers, monkeypatch, definition, change
+):
+    async with ledger(servers, monkeypatch, f"CREATE OR REPLACE {definition}") as (leader, client):
+        leader.meanwhile = lambda: servers.primary.execute(change)
+        await run(client, "SET autocommit = 0")
+        response = await leader.die(client, b"\x03" + INSERT.encode(), at=INSERT.encode())
+        assert told(response, client) == (1, 0, Status.IN_TRANS)
 
 
 @pytest.mark.parametrize("engine", ["Aria", "MyISAM"])

@@ -6,6 +6,7 @@ from contextlib import asynccontextmanager
 
 import pytest
 
+from tests.support.process_list import AS_SENT
 from tests.support.proxy.dying_leader import content, dying, fill, told
 from tests.support.proxy.pair import LIMITS, NO_REPLAY, Cluster, Pair, cluster
 from tests.support.proxy.raw_client import MODERN_CLIENT, OLD_CLIENT, RawClient, execution, raw_client
@@ -317,7 +318,7 @@ async def test_unknown_commit_succeeds_only_after_true_reads(
 
 @pytest.mark.parametrize("fault", ["failover", "KILL QUERY", "KILL"])
 async def test_replay_that_waits_for_a_lock_meets_a_fault(servers: Pair, fault: str) -> None:
-    running = "SELECT 1 FROM information_schema.PROCESSLIST WHERE INFO LIKE 'UPDATE n%'"
+    running = f"SELECT 1 FROM information_schema.PROCESSLIST WHERE {AS_SENT} LIKE 'UPDATE n%'"
     async with session(servers) as (proxy, client), await servers.primary.connect() as holder:
         await run(client, "BEGIN", APPEND)
         [victim] = proxy.listener._all_sessions()

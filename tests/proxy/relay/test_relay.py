@@ -8,6 +8,7 @@ import pymysql
 import pytest
 import trio
 
+from tests.support.process_list import AS_SENT
 from tests.support.proxy.pair import PASSWORD, Cluster, Pair, cluster, rows
 from tests.support.proxy.raw_client import MODERN_CLIENT, OLD_CLIENT, RawClient, execution, raw_client
 from tests.support.waiting import until
@@ -320,7 +321,7 @@ async def test_write_in_flight_when_the_leader_dies_has_an_unknown_outcome(serve
         text = "UPDATE t SET v = 'one' WHERE id = 1 AND SLEEP({}) = 0"
         await known(client, text.format(0))
         await client.send(query(text.format(60))[4:])
-        running = "SELECT id FROM information_schema.processlist WHERE info LIKE 'UPDATE%SLEEP(60)%'"
+        running = f"SELECT id FROM information_schema.processlist WHERE {AS_SENT} LIKE 'UPDATE%SLEEP(60)%'"
         await until(lambda: servers.primary.execute(running))
         for stream in proxy.leader_streams:
             await trio.aclose_forcefully(stream)
@@ -336,7 +337,7 @@ async def test_transaction_in_flight_when_its_leader_is_cut_off_is_to_be_tried_a
         await known(client, "BEGIN", text.format(0), "ROLLBACK")
         await client.query("BEGIN")
         await client.send(query(text.format(60))[4:])
-        running = "SELECT id FROM information_schema.processlist WHERE info LIKE 'UPDATE%SLEEP(60)%'"
+        running = f"SELECT id FROM information_schema.processlist WHERE {AS_SENT} LIKE 'UPDATE%SLEEP(60)%'"
         await until(lambda: servers.primary.execute(running))
         proxy.change(term=2)
         (response,) = await client.read_response(Command.QUERY)
@@ -400,7 +401,7 @@ async def test_proxy_that_is_stopped_closes_everything(servers: Pair) -> None:
     for sql in ("SELECT SLEEP(60)", "UPDATE t SET v = 'x' WHERE SLEEP(60)"):
         for server in (servers.replica, servers.primary):
             for row in server.execute(
-                f"SELECT id FROM information_schema.processlist WHERE info = \"{sql}\" AND user = 'app'"
+                f"SELECT id FROM information_schema.processlist WHERE {AS_SENT} = \"{sql}\" AND user = 'app'"
             ):
                 server.execute(f"KILL {row[0]}")
 

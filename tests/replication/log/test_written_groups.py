@@ -118,11 +118,12 @@ async def test_ddl_is_found_in_the_log_of_any_server() -> None:
     assert await ask(log, thread=1) is None
 
 
-async def test_change_in_a_table_without_transactions_may_be_anything() -> None:
+async def test_change_in_a_table_without_transactions_is_known_by_its_commit() -> None:
     log = MemoryLog()
     append_group(log, 1, 10, transactional=False)
     begin_term(log, 8)
-    assert await ask(log, thread=30, definition=True) is None
+    assert await ask(log, thread=30, definition=True) == []
+    assert await ask(log, thread=1, definition=True) == [1]
 
 
 async def test_log_whose_beginning_was_dropped_does_not_tell() -> None:
@@ -133,3 +134,14 @@ async def test_log_whose_beginning_was_dropped_does_not_tell() -> None:
     log.purge(2)
     assert await ask(log, thread=30, after=1) is None
     assert await ask(log, thread=30, after=2) == [3]
+
+
+async def test_nothing_follows_a_group_that_was_received_but_never_committed() -> None:
+    log = MemoryLog()
+    append_group(log, 1)
+    begin_term(log, 8)
+    assert await ask(log, thread=30, after=2) == []
+    append_group(log, 2, term=8)
+    log.commit()
+    assert await ask(log, thread=30, after=2) == []
+    assert await ask(log, thread=30, after=0) is None

@@ -159,7 +159,7 @@ class _Generator:
     def _around_loss(self) -> tuple[list[Step], list[Step]]:
         """Return the steps that leave transactions open for the loss, and all steps after it."""
         before, openings, endings = [], [], []
-        # Before MariaDB 11.5 one such write prevents replays of all programs that lose this leader.
+        # One such write prevents the replay of its transaction.
         if self._happens(0.8):
             self._kinds = [kind for kind in self._kinds if sql.NON_TRANSACTIONAL not in kind]
         for session in self._actors:

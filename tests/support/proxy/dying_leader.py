@@ -13,12 +13,17 @@ import trio
 
 from tests.support.proxy.pair import Cluster, Pair, cluster
 from tests.support.proxy.raw_client import RawClient
+from tests.support.replication.logged_groups import append_events
+from tests.support.replication.memory_log import MemoryLog
 from tests.support.waiting import until
+from wolfscale.mysql.binlog.rows import WrittenGroup
+from wolfscale.mysql.binlog.selection import split_events
 from wolfscale.mysql.framing import packet
 from wolfscale.mysql.results import parse_error, parse_ok
 from wolfscale.net.streams import NonblockingStream
 from wolfscale.proxy.cluster.limits import SessionLimits
 from wolfscale.proxy.failover.commit_markers import MARKER_COMMAND
+from wolfscale.replication.log.written_groups import groups_written
 
 _MARKER = packet(MARKER_COMMAND, 0)
 
@@ -131,6 +136,17 @@ async def dying(
         monkeypatch.setattr(proxy, "open_leader", leader.open_leader)
         async with leader.running():
             yield proxy, leader
+
+
+async def by_the_node(proxy: Cluster, **arguments: Any) -> Sequence[WrittenGroup] | None:
+    """Respond with a node's own code, from a log that holds the primary's binary log."""
+    log = MemoryLog()
+    for group, _ in proxy._logged():
+        if group.sequence >= arguments["after"]:
+            append_events(log, [event for _, event in next(split_events([group.events]))], term=1)
+    log.append(b"", term=2, kind=0)
+    log.commit()
+    return await groups_written(log, **arguments)
 
 
 async def fill(proxy: Cluster) -> None:

@@ -140,7 +140,7 @@ def following(
 def _connection(capabilities: int, *, leader: bool) -> BackendConnection:
     stream = NonblockingStream(socket.socket())
     stream.socket.close()
-    return BackendConnection(
+    connection = BackendConnection(
         PacketStream(stream),
         capabilities=capabilities,
         status=2,
@@ -149,6 +149,8 @@ def _connection(capabilities: int, *, leader: bool) -> BackendConnection:
         leader=leader,
         server_version="10.11.2-MariaDB",
     )
+    connection.tag = b"/* wolfscale 0123456789abcdef */ "  # Sessions that are compared need the same.
+    return connection
 
 
 @dataclasses.dataclass

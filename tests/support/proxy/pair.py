@@ -368,7 +368,7 @@ class Cluster:
         return not self.forgets and any(group.sequence == sequence for group, _ in self._logged())
 
     async def groups_written(
-        self, *, term: int, thread_id: int, after: int, definition: bool, marked: bool
+        self, *, term: int, thread_id: int, after: int, definition: bool, marked: bool, **_clues: Any
     ) -> Sequence[WrittenGroup] | None:
         """As a node tells it, by the primary's own binlog; before 11.5 any connection's groups are meant."""
         if not self.log_tells:

@@ -29,8 +29,3 @@ def is_marker(event: bytes | memoryview) -> bool:
 def may_end_marked(events: bytes | memoryview) -> bool:
     """Return whether a group's last bytes name the marker, which is quick, but which a row can do too."""
     return b"wolfscale_commit" in bytes(events[-_TAIL_BYTES:])
-
-
-def thread_of_marker(event: bytes) -> int:
-    """Return the id of the connection that set a commit marker."""
-    return int.from_bytes(event[HEADER_BYTES : HEADER_BYTES + 4], "little")

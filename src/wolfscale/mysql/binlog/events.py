@@ -159,6 +159,12 @@ def thread_of_group(event: bytes | bytearray | memoryview) -> int | None:
     return query[0] if query is not None else None
 
 
+def thread_of_query(event: bytes) -> int | None:
+    """Return the connection id in a Query event or its beginning, or None if it is truncated."""
+    query = _query_header(event, 0)
+    return query[0] if query is not None else None
+
+
 def seconds_of_ddl(events: bytes | bytearray | memoryview) -> int:
     """Return how long a group's DDL ran on the primary, in whole seconds; 0 for other groups.
 

@@ -3,9 +3,11 @@
 import contextlib
 import time
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from functools import cached_property
 
 import trio
 
+from wolfscale.mysql.binlog.statement_tag import new_tag
 from wolfscale.mysql.constants import Command, Status
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ConnectionLost, RemoteProtocolError, ServerError
@@ -77,7 +79,7 @@ class BackendConnection:
         last_gtid: the newest GTID that the server reported.
         last_insert_id: the newest insert id that the server reported.
         given_insert_id: the INSERT_ID that the session has set (0 if none), and `last_gtid` at that time.
-        committed_before: the newest GTID sequence known to be committed when the current command was sent.
+        committed_before: the newest GTID sequence known to be in the log when the current command was sent.
         may_have_logged: a statement has failed since the last reported GTID. It may have committed something,
             since an error reports no GTID.
         may_have_run_programs: the connection has run more than read-only statements, SETs and transaction
@@ -152,6 +154,11 @@ class BackendConnection:
     def needs_markers(self) -> bool:
         """Return whether the server logs this connection's transactions without its id."""
         return self.leader and self.version < LOGS_CONNECTION_ID.since
+
+    @cached_property
+    def tag(self) -> bytes:
+        """Return the comment by which the log names this connection, if it `needs_markers`."""
+        return new_tag()
 
     @property
     def is_pending(self) -> bool:

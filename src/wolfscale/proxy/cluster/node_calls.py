@@ -168,16 +168,26 @@ class NodeCalls:
 
     @call("groups_written", needs_leader=True, on_new_term=OnNewTerm.REPEAT)
     async def groups_written_by(
-        self, *, term: int, thread_id: int, after: int, definition: bool = False, marked: bool = False
+        self,
+        *,
+        term: int,
+        thread_id: int,
+        after: int,
+        definition: bool = False,
+        marked: bool = False,
+        tag: bytes = b"",
+        table: TableName | None = None,
     ) -> Sequence[WrittenGroup] | None:
         """Return the event groups that one connection to a former leader's MariaDB has committed.
 
         Args:
             term: that leader's term.
             thread_id: MariaDB's id of the connection.
-            after: a committed GTID sequence; only later groups count.
+            after: a GTID sequence of that leader; only later groups count.
             definition: the connection can only have written DDL.
             marked: the group in question has a commit marker, so groups that name no connection do not count.
+            tag: the tag of the statement in question, if it has one.
+            table: the InnoDB table that it names as its target, if that is certain.
 
         Returns:
             The groups in log order, or None if the log cannot show which are the connection's.
@@ -185,9 +195,17 @@ class NodeCalls:
 
     @call("groups_written_by_unknown", needs_leader=True, on_new_term=OnNewTerm.REPEAT)
     async def groups_written_by_unknown(
-        self, *, term: int, thread_id: int, after: int, definition: bool = False, marked: bool = False
+        self,
+        *,
+        term: int,
+        thread_id: int,
+        after: int,
+        definition: bool = False,
+        marked: bool = False,
+        tag: bytes = b"",
+        table: TableName | None = None,
     ) -> Sequence[WrittenGroup] | None:
-        """Return what `groups_written_by` does for the `thread_id` 0, which any group may match."""
+        """Return what `groups_written_by` does for the `thread_id` 0, which is not known."""
 
     @call("settings")
     async def settings(self) -> list[dict[str, str]]:

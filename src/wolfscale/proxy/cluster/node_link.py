@@ -91,14 +91,28 @@ class NodeLink(NodeCalls):
         return processes
 
     async def groups_written(
-        self, *, term: int, thread_id: int, after: int, definition: bool, marked: bool
+        self,
+        *,
+        term: int,
+        thread_id: int,
+        after: int,
+        definition: bool,
+        marked: bool,
+        tag: bytes = b"",
+        table: TableName | None = None,
     ) -> Sequence[WrittenGroup] | None:
         """Return the `groups_written_by` a connection, whose `thread_id` is 0 if it is unknown."""
         # An older node would report that connection 0 wrote nothing; it refuses the second call instead.
         written = self.groups_written_by if thread_id else self.groups_written_by_unknown
-        # A node that knows no markers ignores `marked`, and reports that the log cannot show the groups.
+        # A node that knows no markers or tags ignores them, and reports that the log cannot show the groups.
         return await written(
-            term=term, thread_id=thread_id, after=after, definition=definition, marked=marked
+            term=term,
+            thread_id=thread_id,
+            after=after,
+            definition=definition,
+            marked=marked,
+            tag=tag,
+            table=table,
         )
 
 

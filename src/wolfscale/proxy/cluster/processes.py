@@ -9,6 +9,7 @@ from collections.abc import Mapping, Sequence
 
 import msgspec
 
+from wolfscale.mysql.binlog.statement_tag import without_tag
 from wolfscale.proxy.cluster.node_names import node_name
 
 COLUMNS = (
@@ -162,6 +163,6 @@ def _shortened(rows: list[Row]) -> list[Row]:
     for row in rows:
         text = row[_INFO]
         if text is not None:
-            row[_INFO] = text = text[: MAX_TEXT if left > 0 else SHORT_TEXT]
+            row[_INFO] = text = without_tag(text)[: MAX_TEXT if left > 0 else SHORT_TEXT]
             left -= len(text)
     return rows

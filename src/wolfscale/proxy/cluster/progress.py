@@ -27,6 +27,7 @@ class Progress:
         "_locked_slots",
         "_locked_until",
         "_locks",
+        "_logged",
         "_newest_term",
         "_place",
         "_rebound",
@@ -44,6 +45,7 @@ class Progress:
         numbers = numbers or SharedNumbers()
         self._applied, self._committed = numbers.applied, numbers.committed
         self._committed_by_term = numbers.committed_by_term
+        self._logged = numbers.logged
         self._rebound = numbers.rebound
         self._redefined = numbers.redefined
         self._definitions = numbers.definitions
@@ -64,6 +66,20 @@ class Progress:
     def committed_sequence(self) -> int:
         """Return the newest GTID sequence that the node knows to be committed."""
         return self._committed[0]
+
+    def logged_in(self, term: int) -> int:
+        """Return a GTID sequence that a term's leader has in its log, committed or not.
+
+        Whatever that leader is sent from now on gets a later one.
+        """
+        sequence, place = divmod(self._logged[0], TERMS)
+        committed = self._committed[0]
+        return sequence if place == term % TERMS and sequence > committed else committed
+
+    def note_logged(self, sequence: int, term: int) -> None:
+        """Publish the newest GTID sequence of the node's log, with the term of the log's last entry."""
+        # The two are one number, since the next leader may replace the entries between two reads.
+        self._logged[0] = sequence * TERMS + term % TERMS
 
     @property
     def redefined(self) -> int:

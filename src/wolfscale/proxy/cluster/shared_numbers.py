@@ -17,7 +17,7 @@ TERMS = 1 << 16
 """Commit positions are kept for this many terms. Pages that were never written use no memory."""
 TABLE_SLOTS = 1 << 16
 _FOR_PROCESS = 3
-_SINGLES = 14
+_SINGLES = 15
 _FOR_LOCKS = TABLE_SLOTS + 2
 _OTHERS = _SINGLES + _FOR_LOCKS + 2 * TABLE_SLOTS + TERMS
 
@@ -48,6 +48,7 @@ class SharedNumbers:
         waiting: for each process, how many tasks wait for the node's positions to advance.
         applied: one number, the newest GTID sequence that the node's MariaDB has applied.
         committed: one number, the newest GTID sequence that the node knows to be committed.
+        logged: one number, see `Progress.logged_in`.
         rebound: one number, see `Progress.rebound`.
         redefined: one number, see `Progress.redefined`.
         locked_until: one number, see `Progress.locked_until`.
@@ -63,7 +64,7 @@ class SharedNumbers:
         *("lease_term", "lease_until", "lease_wanted", "received", "scanned"),
         *("acknowledged", "applied", "barrier", "clients", "committed", "committed_by_term", "definitions"),
         *("examined", "rebound", "redefined", "table_times", "tables", "wholesale", "waiting"),
-        *("locked_slots", "locked_until"),
+        *("locked_slots", "locked_until", "logged"),
     )
 
     def __init__(self, descriptor: int | None = None) -> None:
@@ -88,7 +89,7 @@ class SharedNumbers:
         self.definitions = rest[6:7]
         self.received, self.scanned = rest[7:8], rest[8:9]
         self.lease_until, self.lease_term, self.lease_wanted = rest[9:10], rest[10:11], rest[11:12]
-        self.rebound, self.locked_until = rest[12:13], rest[13:14]
+        self.rebound, self.locked_until, self.logged = rest[12:13], rest[13:14], rest[14:15]
         rest = rest[_SINGLES:]
         self.locked_slots, rest = rest[:_FOR_LOCKS], rest[_FOR_LOCKS:]
         self.tables, self.table_times = rest[:TABLE_SLOTS], rest[TABLE_SLOTS : 2 * TABLE_SLOTS]

@@ -15,6 +15,7 @@ from wolfscale.proxy.backend.connection import BackendConnection
 from wolfscale.proxy.backend.requests import Request
 from wolfscale.proxy.backend.upload import LongRequest, Upload
 from wolfscale.proxy.errors import ProxyError
+from wolfscale.proxy.execution.statement_tags import tag_to_prepare
 from wolfscale.proxy.state.prepared_statement import Prepared, context_of
 
 EXECUTE_HEAD_BYTES = 10
@@ -59,8 +60,8 @@ class PrepareRequest:
         self.succeeded = False
 
     async def payload_for(self, connection: BackendConnection) -> bytes:
-        """Return the COM_STMT_PREPARE payload, which is the same for every connection."""
-        return bytes((self.command,)) + self.prepared.sql
+        """Return the COM_STMT_PREPARE payload for a connection."""
+        return _prepare_command(connection, self.prepared)
 
     async def send(self, connection: BackendConnection, payload: bytes) -> bool:
         """Send the command on the connection."""
@@ -196,10 +197,15 @@ async def prepared_id(connection: BackendConnection, prepared: Prepared) -> int:
     if own is None:
         status = connection.tracker.status
         async with _prepared_context(connection, prepared):
-            await connection.run((bytes((Command.STMT_PREPARE,)) + prepared.sql,))
+            await connection.run((_prepare_command(connection, prepared),))
             own = connection.statement_ids[number] = connection.tracker.statement_id
         connection.tracker.status = status
     return own
+
+
+def _prepare_command(connection: BackendConnection, prepared: Prepared) -> bytes:
+    tag = tag_to_prepare(prepared.statement, prepared.sql, connection)
+    return bytes((Command.STMT_PREPARE,)) + tag + prepared.sql
 
 
 @asynccontextmanager

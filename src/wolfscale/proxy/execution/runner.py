@@ -34,6 +34,7 @@ from wolfscale.proxy.execution.prepared_requests import ExecuteRequest
 from wolfscale.proxy.execution.replica_wait import ReplicaWait
 from wolfscale.proxy.execution.responses import Responses, is_sent_once
 from wolfscale.proxy.execution.services import Recovery
+from wolfscale.proxy.execution.statement_tags import tag_to_run
 from wolfscale.proxy.execution.table_checks import NotAlone
 from wolfscale.proxy.execution.waits import LeaderWait
 from wolfscale.proxy.routing import Target, Wait, wait_for_leader
@@ -372,6 +373,8 @@ class Runner:
         exchange.note_sent(connection, statement, payload, prepared)
         if request.once or with_cursor or (command in _EXECUTIONS and prepared is None):
             self._facts.transaction.on_unrecorded()
+        if command == Command.QUERY and (tag := tag_to_run(statement, sql, connection, self._facts)):
+            payload = b"".join((payload[:1], tag, memoryview(payload)[1:]))
         applied = self._views.progress.applied_sequence
         if connection.is_pending:
             with self._connections.waits.named(LOGGING_IN):

@@ -1,20 +1,21 @@
 """The proxy responds on behalf of a leader that was lost before it could respond to a commit.
 
 The log shows whether the commit happened. Once the next leader has committed its first entry, the old term
-gets no more groups. GTID events carry the connection id from MariaDB 11.5 on, and the Query event of table or
-index DDL carries it in every version, as does the marker before a COMMIT (`commit_markers`). Only groups
-after `BackendConnection.committed_before` count.
+gets no more groups. GTID events carry the connection id from MariaDB 11.5 on, and Query events carry it in
+every version, as does the marker before a COMMIT (`commit_markers`). DML that commits by itself has a tag
+instead (`execution.statement_tags`). Only groups after `BackendConnection.committed_before` count.
 
 * If the connection has no group, DML outside a transaction runs again, and an open transaction is lost.
 * DML without autocommit has committed no transaction, so only non-transactional groups can be its own.
 * If the connection has one group, `logged_responses` reconstructs the response from the row events.
 * The outcome is unknown if it has several groups, or if an earlier failed statement may have logged one.
-* A group without a connection id may be the connection's own, and leaves the outcome unknown, unless the
-  server has confirmed the marker or the log holds it. If the login got no response, any group may be.
+* A group that names no connection may be the connection's own, and leaves the outcome unknown, unless the
+  server has confirmed the marker, or the group's tables and text rule the statement out (`target_table`).
 * If the term does not end, only this connection was lost, and its statement may still commit at any time.
   That outcome is unknown too, as is one that a last resort may have kept (`members/past_writes.py`).
 """
 
+from collections.abc import Awaitable, Callable
 from functools import partial
 
 import trio
@@ -22,6 +23,7 @@ from msgspec.structs import replace
 
 from wolfscale.mysql.binlog.errors import BinlogError
 from wolfscale.mysql.binlog.rows import ChangedRows, WrittenGroup, changed_rows
+from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.constants import Capability, Command, Status
 from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.mysql.lexer import Token, decode_sql, tokenize
@@ -39,6 +41,7 @@ from wolfscale.proxy.cluster.limits import SessionLimits
 from wolfscale.proxy.errors import ControlLost, ProxyError, ResponseLost, TransactionLost
 from wolfscale.proxy.execution.connections import Connections
 from wolfscale.proxy.execution.outcomes import Outcomes
+from wolfscale.proxy.execution.statement_tags import tag_to_run
 from wolfscale.proxy.failover.logged_responses import (
     Column,
     Definition,
@@ -48,7 +51,9 @@ from wolfscale.proxy.failover.logged_responses import (
     own_changes,
 )
 from wolfscale.proxy.failover.remedies import Loss
-from wolfscale.proxy.rules.statement import Kind, Statement
+from wolfscale.proxy.failover.target_table import target_table
+from wolfscale.proxy.rules.digest import MAX_WHOLE_BYTES
+from wolfscale.proxy.rules.statement import WRITE_WORDS, Kind, Statement
 from wolfscale.proxy.state.tracking import SettingsTracker
 from wolfscale.proxy.state.transaction.states import Committing
 
@@ -77,8 +82,17 @@ class LostResponses:
         self._outcomes = outcomes
         self._limits = limits
 
-    async def respond(self, writer: BackendConnection, loss: Loss, sql: bytes, error: Exception) -> bool:
+    async def respond(
+        self, writer: BackendConnection, loss: Loss, sql: bytes, schema: bytes, error: Exception
+    ) -> bool:
         """Report a statement's outcome to the client after the leader connection broke without a response.
+
+        Args:
+            writer: that connection.
+            loss: the statement and the state of its transaction.
+            sql: the statement's SQL.
+            schema: its default schema.
+            error: the connection's error.
 
         Returns:
             Whether the client got a response. If not, nothing was executed and the statement can run again.
@@ -95,7 +109,10 @@ class LostResponses:
             return False
         transaction = self._settings.facts.transaction
         marker = state if statement.commit and isinstance(state, Committing) else None
-        group = await self._find(writer, is_ddl=statement.defines, marker=marker)
+        if alone and not statement.defines:
+            group = await self._find_dml(writer, statement, sql, schema)
+        else:
+            group = await self._find(writer, is_ddl=statement.defines, marker=marker)
         if group is None and loss.commits_implicitly and await self._find(writer, is_ddl=False) is not None:
             # The transaction's rows were committed, but the DDL was not.
             transaction.reset()
@@ -130,10 +147,38 @@ class LostResponses:
         autocommit = self._settings.facts.autocommit or writer.tracker.status & Status.AUTOCOMMIT
         return statement.kind is Kind.WRITE and statement.one_result and not autocommit
 
+    async def _find_dml(
+        self, writer: BackendConnection, statement: Statement, sql: bytes, schema: bytes
+    ) -> WrittenGroup | None:
+        """Return the group of DML outside a transaction, as `_find` does."""
+        tokens = self._tokens(sql[:MAX_WHOLE_BYTES])
+        if not tokens or tokens[0].word not in WRITE_WORDS or not statement.one_result:
+            return await self._find(writer, is_ddl=False)  # The log has other SQL, as after EXECUTE.
+        tag = tag_to_run(statement, sql, writer, self._settings.facts)
+        # A long INSERT has named its table before its first parenthesis.
+        is_named = len(sql) <= MAX_WHOLE_BYTES or (
+            tokens[0].word in ("INSERT", "REPLACE") and any(token.word == "(" for token in tokens)
+        )
+        target = partial(target_table, tokens, schema, self._connections, self._settings)
+        return await self._find(writer, is_ddl=False, tag=tag, target=target if is_named else None)
+
     async def _find(
-        self, writer: BackendConnection, *, is_ddl: bool, marker: Committing | None = None
+        self,
+        writer: BackendConnection,
+        *,
+        is_ddl: bool,
+        marker: Committing | None = None,
+        tag: bytes = b"",
+        target: Callable[[int], Awaitable[TableName | None]] | None = None,
     ) -> WrittenGroup | None:
         """Return the group that the connection has committed since its last response, or None.
+
+        Args:
+            writer: the connection.
+            is_ddl: whether the group in question is not transactional.
+            marker: the state of a transaction whose COMMIT was sent after a marker.
+            tag: the tag of the statement, if it has one.
+            target: returns the table that the statement's target has been since a GTID sequence.
 
         Raises:
             Undecidable: the log cannot show what the connection has committed.
@@ -148,12 +193,15 @@ class LostResponses:
             thread_id=writer.connection_id,
             after=after,
             definition=is_ddl,
+            tag=tag,
         )
         try:
             groups = await written(marked=marker is not None)
             if not groups and marker is not None and not marker.is_marked:
                 # The COMMIT runs even if its marker has failed.
                 groups = await written(marked=False)
+            if groups is None and target is not None and (table := await target(after)) is not None:
+                groups = await written(marked=False, table=table)
         except ControlLost as error:
             raise Undecidable from error
         if groups is None:
@@ -184,8 +232,7 @@ class LostResponses:
 
     async def _response_of(self, sql: bytes, group: WrittenGroup) -> Ok | None:
         """Reconstruct the leader's OK packet for logged DML or DDL, or return None if it is uncertain."""
-        text = decode_sql(sql, self._settings.character_set)
-        tokens = tokenize(text, self._settings.mode).tokens
+        tokens = self._tokens(sql)
         if not group.plain:
             # A DROP of several tables is logged even if it failed for one. The number of rows that an ALTER
             # TABLE copied is not logged, and clients do not need it.
@@ -206,6 +253,9 @@ class LostResponses:
         if response is not None and response.last_insert_id and definition is not None:
             await self._keep_insert_id(response.last_insert_id, tokens, definition)
         return response
+
+    def _tokens(self, sql: bytes) -> tuple[Token, ...]:
+        return tokenize(decode_sql(sql, self._settings.character_set), self._settings.mode).tokens
 
     async def _definition_of(self, change: ChangedRows) -> Definition | None:
         """Query the new leader for the definition of the changed table, or return None if that fails."""

@@ -3,6 +3,7 @@
 from contextlib import AbstractAsyncContextManager, suppress
 from typing import NoReturn
 
+from wolfscale.mysql.constants import Command
 from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.mysql.own_queries import select
 from wolfscale.mysql.transport import PacketStream
@@ -28,6 +29,7 @@ class StatementRecovery:
         self._consistency = context.consistency
         self._statistics = context.statistics
         self._exchange = context.exchange
+        self._journal, self._meter = context.journal, context.meter
         self._lost_responses = LostResponses(
             client=client,
             client_capabilities=client_capabilities,
@@ -65,8 +67,9 @@ class StatementRecovery:
         self._connections.check_alive()
         loss = self._loss(statement, error)
         if remedy_for(loss, at_best=Remedy.ASK_LOG) is Remedy.ASK_LOG:
+            schema = self._journal.schema if self._exchange.command == Command.QUERY else self._meter.schema
             with suppress(Undecidable):
-                if has_responded := await self._lost_responses.respond(writer, loss, sql, error):
+                if has_responded := await self._lost_responses.respond(writer, loss, sql, schema, error):
                     self._exchange.lost_servers.end()
                 return has_responded
         return await self.give_up(statement, error)

@@ -12,12 +12,14 @@ from functools import partial
 from time import monotonic
 
 from wolfscale.mysql.constants import Command
+from wolfscale.mysql.framing import packet
 from wolfscale.proxy.backend.connection import BackendConnection
 from wolfscale.proxy.delays import waits_for_followers
 from wolfscale.proxy.execution.connections import Phase
 from wolfscale.proxy.execution.prepared import PreparedStatements, preparing
 from wolfscale.proxy.execution.prepared_requests import executed_in_place
 from wolfscale.proxy.execution.runner import Runner
+from wolfscale.proxy.execution.statement_tags import tag_to_prepare, tag_to_run
 from wolfscale.proxy.execution.steps import Await, Confirm, Run, Steps, Until
 from wolfscale.proxy.failover.commit_markers import begin_commit, marking
 from wolfscale.proxy.failover.divided_queries import may_divide
@@ -40,7 +42,7 @@ _STMT_PREPARE = int(Command.STMT_PREPARE)
 _STMT_CLOSE = int(Command.STMT_CLOSE)
 _PING = int(Command.PING)
 _OPEN = Phase.OPEN
-_READ, _SETTINGS, _TRANSACTION = Kind.READ, Kind.SETTINGS, Kind.TRANSACTION
+_READ, _WRITE, _SETTINGS, _TRANSACTION = Kind.READ, Kind.WRITE, Kind.SETTINGS, Kind.TRANSACTION
 _A_SETTING = Statement(kind=Kind.SETTINGS, reason="")
 _WITH_ID = struct.Struct("<5xI")
 """This layout covers a prepared-statement command from its packet header to the statement id."""
@@ -153,7 +155,13 @@ class FastPath(ResponsePath):
         if code == _STMT_PREPARE:
             if not self._begin_preparing(statement, sql):
                 return FALL_BACK
+            if tag := tag_to_prepare(statement, sql, connection):
+                data = packet(data[4:5] + tag + sql, 0)
             statement = preparing(statement)
+        elif statement.kind is _WRITE and (
+            tag := tag_to_run(statement, sql, connection, self._context.facts)
+        ):
+            data = packet(data[4:5] + tag + sql, 0)
         return self._send(code, statement, connection, sql, data, self._schema)
 
     def _execute(self, data: bytes) -> Verdict:

@@ -130,6 +130,9 @@ class TableWatch:
             self._scan()
         else:
             self._published.note_received(self._newest_received(), is_scanned=False)
+        log = self._received
+        if last := log.commit_index:
+            self._views.progress.note_logged(self._published.received, log.term_at(last))
 
     def _on_commit(self) -> None:
         if monotonic() < self._until:

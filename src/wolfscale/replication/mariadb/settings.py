@@ -123,13 +123,6 @@ SETTINGS: tuple[Setting, ...] = (
         reason="the collation that Debian's package gives that character set",
         applies=Applies.MANAGED,
     ),
-    Setting(
-        name="binlog_annotate_row_events",
-        value="OFF",
-        shown=("OFF", "0"),
-        reason="every node's log would hold each statement beside its rows, which few readers want",
-        applies=Applies.MANAGED,
-    ),
     Setting(name="binlog_format", value="ROW", reason="statements would not give the same rows elsewhere"),
     Setting(
         name="binlog_row_image", value="FULL", reason="a row without a key is found by all of its columns"

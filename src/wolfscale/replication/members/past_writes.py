@@ -10,6 +10,7 @@ import trio
 
 from wolfscale.errors import WolfScaleError
 from wolfscale.mysql.binlog.rows import WrittenGroup
+from wolfscale.mysql.changed_tables import TableName
 from wolfscale.replication.log.written_groups import groups_written, is_written
 from wolfscale.replication.members.candidates import newest_lineage
 from wolfscale.replication.members.cluster import Cluster, Peer
@@ -46,7 +47,15 @@ class PastWrites:
         raise WolfScaleError(f"the data may have changes of term {term} that the log lacks")
 
     async def groups_written(
-        self, *, term: int, thread_id: int, after: int, definition: bool = False, marked: bool = False
+        self,
+        *,
+        term: int,
+        thread_id: int,
+        after: int,
+        definition: bool = False,
+        marked: bool = False,
+        tag: bytes = b"",
+        table: TableName | None = None,
     ) -> Sequence[WrittenGroup] | None:
         """Return a connection's groups as `written_groups` finds them, or None if some may be missing."""
         groups = await groups_written(
@@ -56,6 +65,8 @@ class PastWrites:
             after=after,
             definition=definition,
             marked=marked,
+            tag=tag,
+            table=table,
         )
         # DDL commits the rows of an open transaction first, which show nothing of the DDL itself.
         if groups is None or any(group.plain is not definition for group in groups):

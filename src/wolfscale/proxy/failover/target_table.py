@@ -1,0 +1,50 @@
+"""The table that lost DML names as its target rules out most of the groups that name no connection."""
+
+from collections.abc import Sequence
+
+from wolfscale.mysql.changed_tables import TableName
+from wolfscale.mysql.errors import ServerError
+from wolfscale.mysql.lexer import Token
+from wolfscale.mysql.literals import literal
+from wolfscale.mysql.own_queries import select
+from wolfscale.mysql.writes import GLOBAL_ZONE, Verb, WriteFinder
+from wolfscale.proxy.errors import ProxyError
+from wolfscale.proxy.execution.connections import Connections
+from wolfscale.proxy.state.tracking import SettingsTracker
+
+
+async def target_table(
+    tokens: Sequence[Token], schema: bytes, connections: Connections, settings: SettingsTracker, since: int
+) -> TableName | None:
+    """Return the one InnoDB table that DML changes, as the log names it, or None if that is not certain.
+
+    Args:
+        tokens: the statement's tokens.
+        schema: its default schema.
+        connections: the session's connections, of which the one to the next leader is asked.
+        settings: the session's settings.
+        since: a GTID sequence from before the statement, after which the name must have meant that table.
+    """
+    writes = WriteFinder(schema.decode("latin-1"), GLOBAL_ZONE, settings.mode).writes_of_client(tokens)
+    names = {each.name for each in writes if each.verb is not Verb.FUNCTION}
+    journal = settings.journal
+    if len(names) != 1 or journal.lives_on_leader or journal.temporary_tables.may_exist:
+        return None
+    [name] = names
+    # The SQL is decoded byte by byte, so only a client of UTF-8 has spelled other letters as the server does.
+    spelled = [literal(part.encode("latin-1", "replace")) for part in name]
+    in_utf8 = "" if str(name).isascii() else "AND @@character_set_client LIKE 'utf8%'"
+    query = select(
+        *("TABLE_SCHEMA", "TABLE_NAME"),
+        rest=f"FROM information_schema.TABLES WHERE TABLE_SCHEMA={spelled[0]} AND TABLE_NAME={spelled[1]} "
+        f"AND ENGINE='InnoDB' {in_utf8}",
+        reads_tables=True,
+    )
+    try:
+        rows = await connections.ask_leader(query)
+    except (ProxyError, ServerError):
+        return None
+    told = connections.writer.redefined_sequence if connections.writer is not None else None
+    if not rows or max(told or 0, connections.backends.views.progress.redefined) > since:
+        return None
+    return TableName(*((part or b"").decode() for part in rows[0]))
