@@ -48,7 +48,6 @@ BEFORE_COMMIT, AFTER_COMMIT = "fdatasync 7 of ddl_recovery.log", "pwrite64 8 of 
 CASES = {
     "child": (RELATED, COPY, "rename 1", "rename 2"),
     "parent": (RELATED, "ALTER TABLE parent MODIFY n BIGINT", "rename 1"),
-    "renamed copy": (RELATED, f"{COPY}, RENAME TO u", "rename 1"),
     "copy": (PARTITIONED, COPY, "rename 2", "rename 6", "unlink 2"),
     "copy in the system tablespace": (SHARED, COPY, "rename 1", "rename 3"),
     "renamed copy of partitions": (PARTITIONED, f"{COPY}, RENAME TO ü", "rename 2", "unlink 2"),

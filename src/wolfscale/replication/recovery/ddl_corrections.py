@@ -113,8 +113,6 @@ class _Correction:
                 self._log.prepend(self._chain, [*installs, *self._moves(old, new)])
         elif alter.phase == AlterPhase.COPIED and not is_renamed:
             self._undo_copy(alter, old, backup)
-        elif alter.phase == AlterPhase.COPIED and self._has_tablespace(old) and self._has_tablespace(copy):
-            self._log.set_phase(alter, AlterPhase.CREATED)
         elif alter.phase in {AlterPhase.COPIED, AlterPhase.OLD_RENAMED}:
             if self._exists(f"{copy}.par"):
                 self._log.prepend(self._chain, self._moves(copy, new))
