@@ -119,9 +119,9 @@ async def test_table_that_takes_no_write_is_repaired_beside_more_writes_than_can
             await rig.on_leader(*batches[-1])
         return await newest(reader)
 
-    async def noting_add(patch, name, *rest):
+    async def noting_add(patch, name, *rest, **more):
         compared.add(name.name)
-        await add(patch, name, *rest)
+        await add(patch, name, *rest, **more)
 
     async with running_rig(members=2) as rig:
         follower, columns = rig.members[2], "(id INT AUTO_INCREMENT PRIMARY KEY, a INT)"
