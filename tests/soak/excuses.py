@@ -117,7 +117,8 @@ def _by_faults(error: Sequence, attempt: Attempt, risks: Risks, faults: Injectio
         "not replayed or looked up, by the manual": on_leader
         and number in risks.failover
         and not is_looked_up,
-        "not replayed beside a write to Aria": number in {1180, 1213}
+        "not replayed by the last release beside a write to Aria": is_old
+        and number in {1180, 1213}
         and not is_looked_up
         and on_leader
         and any(map(attempt.overlaps, faults.aria_writes)),

@@ -54,7 +54,7 @@ class Stage:
 
     @contextmanager
     def writing_to_aria(self) -> Iterator[None]:
-        """Record a write that no rollback undoes. Before MariaDB 11.5 it may prevent any session's replay."""
+        """Record a write that no rollback undoes. On the last release it may prevent any replay."""
         self.faults.aria_writes.append(period := Period(began=time.time()))
         try:
             yield
