@@ -23,7 +23,7 @@ CHANGED = {
     "sql_mode": "ANSI_QUOTES,NO_AUTO_VALUE_ON_ZERO",
     "log_output": "TABLE",
     "binlog_row_metadata": "FULL",
-    "binlog_annotate_row_events": "ON",
+    "binlog_annotate_row_events": "OFF",
     "wsrep_sync_wait": "1",
 }
 
@@ -75,7 +75,7 @@ async def test_setting_holds_on_every_node_and_after_the_leaders_death(cluster: 
         client,
         "SET SESSION lock_wait_timeout = 7, GLOBAL long_query_time = 2.5, @@global.log_output = 'TABLE'",
         "SET GLOBAL sql_mode = 'ANSI_QUOTES,NO_AUTO_VALUE_ON_ZERO', binlog_row_metadata = FULL",
-        "SET GLOBAL binlog_annotate_row_events = ON, wsrep_sync_wait = 3 - 2",
+        "SET GLOBAL binlog_annotate_row_events = OFF, wsrep_sync_wait = 3 - 2",
     )
     # The client has its OK when every node that responds has the value.
     for node in cluster.numbers:

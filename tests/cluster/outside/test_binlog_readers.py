@@ -248,8 +248,8 @@ async def test_reader_gets_statements_and_gtids_only_if_it_asks(cluster: Cluster
     await cluster.on_writable(SET_UP)
     node = cluster.followers(await cluster.wait_writable())[0]
     start = await master_status(cluster, node)
-    await cluster.on_writable(["INSERT INTO demo.numbers VALUES (1)"])
-    await cluster.on_writable(["SET binlog_annotate_row_events = ON", "INSERT INTO demo.numbers VALUES (2)"])
+    await cluster.on_writable(["SET binlog_annotate_row_events = OFF", "INSERT INTO demo.numbers VALUES (1)"])
+    await cluster.on_writable(["INSERT INTO demo.numbers VALUES (2)"])
     asked = await dump(cluster, node, start, flags=SEND_ANNOTATE_ROWS)
     assert [event[19:-4] for event in of_type(asked, EventType.ANNOTATE_ROWS)] == [
         b"INSERT INTO demo.numbers VALUES (2)"
