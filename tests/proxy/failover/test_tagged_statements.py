@@ -100,7 +100,10 @@ async def test_lost_statement_runs_once_and_is_unknown_only_if_the_log_cannot_te
     finally:
         servers.primary.execute("SET GLOBAL binlog_annotate_row_events = ON")
 
-    if errno_of(response) == 1180:
+    if b"executed and committed" in response[-1]:
+        # Of the rows of two tables, the statement's name for a view does not show which it has counted.
+        assert ("viewed_audited" in sql, committed, contents(servers)) == (True, True, expected)
+    elif errno_of(response) == 1180:
         assert not LOGS_CONNECTION_ID.is_in(servers.version)
         assert may_be_unknown(sql, other, committed=committed, annotates=annotates)
         assert contents(servers) == (expected if committed else without)
