@@ -125,7 +125,7 @@ async def test_statement_behind_a_refused_login_or_setting_does_not_run(
         await client.query("SET ROLE clerk")
         there.is_open = False
         await client.send(INSERT)
-        await until(lambda: INSERT in there.held)
+        await until(lambda: INSERT[1:] in there.held)
         servers.change(change)
         await there.open()
         assert (await errno(client), written(servers)) == (expected, [])
@@ -158,7 +158,7 @@ async def test_request_that_arrives_in_a_later_term_does_not_run_its_statement_a
     async with tapped(servers) as (proxy, there, _), raw_client(proxy) as client:
         there.is_open = False
         await client.send(INSERT)
-        await until(lambda: INSERT in there.held)
+        await until(lambda: INSERT[1:] in there.held)
         proxy.change(term=2)
         await until(lambda: len(proxy.leader_streams) == 2)
         await there.open()
