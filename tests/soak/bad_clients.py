@@ -13,6 +13,7 @@ import trio
 from tests.soak.attempts import last_attempt
 from tests.soak.excuses import LOST_TWICE, Risks
 from tests.soak.faults import Faults
+from tests.soak.injections import Period
 from tests.soak.timeline import log_events
 from tests.soak.workloads.base import Stage, in_thread
 from tests.support.cluster.commands import run
@@ -103,10 +104,10 @@ async def deadly_statement(statements: Sequence[str], faults: Faults, number: in
                 error = caught.args
             nursery.cancel_scope.cancel()
         stage.timeline.tell("fault", f"it has killed the MariaDB of {deaths}, and its client has got {error}")
-        if len(deaths) != MAX_DEATHS or not _is_honest(error):
-            stage.timeline.finding(f"a deadly statement has killed {deaths}, and its client has got {error}")
-        else:
+        if len(deaths) == MAX_DEATHS and _is_honest(error):
             await _check_reported(stage, number, mark, since=began)
+        elif len(deaths) != 1 or not _is_of_last_resort(stage, error, since=began):
+            stage.timeline.finding(f"a deadly statement has killed {deaths}, and its client has got {error}")
         yield
     await cluster.wait_whole()
     assert await cluster.on_writable(["SELECT id FROM demo.doomed"]) == [()], "a failed transaction has a row"
@@ -115,6 +116,12 @@ async def deadly_statement(statements: Sequence[str], faults: Faults, number: in
 def _is_honest(error: Sequence | None) -> bool:
     numbers = (Errno.QUERY_INTERRUPTED, Errno.ERROR_DURING_COMMIT)
     return error is not None and error[0] in numbers and LOST_TWICE in error[1]
+
+
+def _is_of_last_resort(stage: Stage, error: Sequence | None, *, since: float) -> bool:
+    """Return whether the statement was not repeated because its leader had taken a last resort."""
+    is_lost = error is not None and error[0] in (Errno.LOCK_DEADLOCK, Errno.ERROR_DURING_COMMIT)
+    return is_lost and bool(stage.faults.on_leader_of_last_resort(Period(began=since, ended=time.time())))
 
 
 async def _check_reported(stage: Stage, number: int, mark: str, *, since: float) -> None:
