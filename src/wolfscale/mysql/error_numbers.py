@@ -208,6 +208,10 @@ _CORRUPT_IN_ENGINE = re.compile(r"\D*(?:126|127|134|144|145|175|176|180|192|194|
 """A storage engine has these numbers for corrupt or missing files (MariaDB's include/my_base.h)."""
 
 
+CLOSING_ERRORS = frozenset({Errno.CONNECTION_KILLED, Errno.SERVER_SHUTDOWN})
+"""A server sends these errors before it closes the connection."""
+
+
 def is_corruption(errno: int, message: str) -> bool:
     """Return whether an error reports corruption; 1030 and 1296 pass on any error of an engine."""
     if errno in {Errno.GET_ERRNO, Errno.GET_ERRMSG}:

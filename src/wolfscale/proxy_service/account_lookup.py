@@ -7,7 +7,7 @@ import msgspec
 import trio
 
 from wolfscale.errors import WolfScaleError
-from wolfscale.mysql.error_numbers import Errno
+from wolfscale.mysql.error_numbers import CLOSING_ERRORS
 from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.node.errors import RpcFailed, RpcUnavailable
 from wolfscale.node.node import Node
@@ -95,7 +95,7 @@ class AccountLookup:
         except trio.TooSlowError as error:
             raise AccountsUnreadable from error
         except ServerError as error:
-            if error.errno in (Errno.SERVER_SHUTDOWN, Errno.CONNECTION_KILLED):
+            if error.errno in CLOSING_ERRORS:
                 raise ConnectionLost(error.message) from error
             raise
 

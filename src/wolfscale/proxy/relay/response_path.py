@@ -4,7 +4,7 @@ from enum import Enum, auto
 from time import monotonic
 
 from wolfscale.mysql.constants import Command
-from wolfscale.mysql.error_numbers import Errno
+from wolfscale.mysql.error_numbers import CLOSING_ERRORS
 from wolfscale.mysql.errors import ConnectionLost, RemoteProtocolError, ServerError
 from wolfscale.mysql.results import ERROR_HEADER
 from wolfscale.proxy.backend.connection import BackendConnection
@@ -21,7 +21,6 @@ from wolfscale.proxy.statistics import Statistics
 
 _STMT_EXECUTE = int(Command.STMT_EXECUTE)
 _STMT_PREPARE = int(Command.STMT_PREPARE)
-_CLOSING = frozenset({Errno.CONNECTION_KILLED, Errno.SERVER_SHUTDOWN})
 
 
 class Verdict(Enum):
@@ -132,7 +131,7 @@ class ResponsePath:
             except ServerError as refusal:
                 # A leader may have run the command outside its transaction, unless it has stopped reading.
                 connection.closed = True
-                return RETRY if refusal.errno in _CLOSING or not connection.leader else BROKEN
+                return RETRY if refusal.errno in CLOSING_ERRORS or not connection.leader else BROKEN
             if not data:
                 self.data = data
                 return SEND

@@ -5,7 +5,7 @@ from functools import lru_cache
 
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.constants import Command
-from wolfscale.mysql.error_numbers import Errno
+from wolfscale.mysql.error_numbers import CLOSING_ERRORS, Errno
 from wolfscale.mysql.errors import ServerError
 from wolfscale.mysql.literals import identifier
 from wolfscale.proxy.cluster.backends import Backends
@@ -18,7 +18,6 @@ _AT_ONCE = _QUERY + b"SET STATEMENT lock_wait_timeout=0,max_statement_time=0.1,s
 """The proxy's query fails instead of waiting, and the client's own read then waits on the leader."""
 _PATIENTLY = _QUERY + b"SET STATEMENT lock_wait_timeout=1,max_statement_time=0,sql_big_selects=1 FOR "
 """A deferred lock is waited for briefly, since FLUSH TABLES or a backup may hold it up for a moment."""
-_CLOSING = (Errno.CONNECTION_KILLED, Errno.SERVER_SHUTDOWN)
 
 
 class Overtaken(ProxyError):
@@ -72,7 +71,7 @@ def take_deferred_locks(split: LocalPart, backends: Backends) -> Steps[None]:
             else:
                 is_overtaken = False
     except FAILURES as error:
-        writer.closed |= isinstance(error, ServerError) and error.errno in _CLOSING
+        writer.closed |= isinstance(error, ServerError) and error.errno in CLOSING_ERRORS
     is_lost = writer.closed or writer.term != views.current.term
     split.on_paid(tables, is_overtaken=is_overtaken and not is_lost)
 
