@@ -8,12 +8,17 @@ from tests.faults.fault_cluster import DiskCluster, disk_cluster
 from tests.faults.fault_workload import SCHEMA, Workload
 from tests.support.waiting import until
 from wolfscale.demo.accounts import ACCOUNT, PASSWORD
+from wolfscale.demo.cluster import Part
+from wolfscale.demo.conditions import level
 
 pytestmark = [pytest.mark.faults, pytest.mark.usefixtures("needs_disks")]
 
 LIMIT_SECONDS = 60.0
 PROGRESS = 100
 """So many acknowledged transactions show that the cluster goes on."""
+FEW_BYTES = 32 << 10
+"""This is enough for the node's record, and too little for a tablespace."""
+NEARLY_FULL = "less than 1 MiB is free"
 
 
 async def test_full_and_dying_disks_cost_the_cluster_nothing_but_the_node() -> None:
@@ -25,6 +30,30 @@ async def test_full_and_dying_disks_cost_the_cluster_nothing_but_the_node() -> N
             await _fill(disks, workload, await disks.cluster.wait_writable())
             await _let_die(disks, workload, await _follower(disks))
             await _let_die(disks, workload, await disks.cluster.wait_writable())
+
+
+@pytest.mark.parametrize("truncated_by", ["the recovery", "the replica", "a client"])
+async def test_nearly_full_disk_costs_no_data(truncated_by):
+    """A TRUNCATE that fails for lack of room, and a kill after it, would keep InnoDB from starting."""
+    async with disk_cluster() as disks:
+        cluster = disks.cluster
+        await cluster.on_writable(["CREATE TABLE demo.logs (id INT PRIMARY KEY) SELECT 1 AS id"])
+        await cluster.wait_for(level(*cluster.numbers), "all nodes to be level")
+        number = await (cluster.wait_writable() if truncated_by == "a client" else _follower(disks))
+        await trio.to_thread.run_sync(disks.disks[number].fill, FEW_BYTES)
+        if truncated_by == "the replica":
+            await cluster.on_writable(["TRUNCATE demo.logs"])
+            await _says(disks, number, NEARLY_FULL, "replication waits for the disk")
+        elif truncated_by == "a client":
+            with pytest.raises(pymysql.MySQLError, match=f"1290.*not executed.*{NEARLY_FULL}"):
+                await _through(disks, number, "TRUNCATE demo.logs")
+        cluster.kill(number, Part.MARIADB)
+        await _says(disks, number, "step=recover", "free some space")
+        await trio.to_thread.run_sync(disks.disks[number].make_room)
+        await disks.all_serve()
+        await cluster.wait_for(level(*cluster.numbers), "all nodes to be level")
+        rows = () if truncated_by == "the replica" else ((1,),)
+        assert (await cluster.query(number, "SELECT * FROM demo.logs"), disks.clones()) == (rows, [])
 
 
 async def _follower(disks: DiskCluster) -> int:
@@ -45,7 +74,12 @@ async def _fill(disks: DiskCluster, workload: Workload, number: int) -> None:
 
 async def _writes_through(disks: DiskCluster, number: int) -> None:
     """A client of the node whose disk is full hears of its commits: others hold them."""
+    # By its whole key: a scan would lock the workload's rows too, and could end in a deadlock.
+    delete = "DELETE FROM demo.written WHERE writer = 0 AND number = 0"
+    await _through(disks, number, "INSERT INTO demo.written VALUES (0, 0)", delete)
 
+
+async def _through(disks: DiskCluster, number: int, *statements: str) -> None:
     def write() -> None:
         port = disks.cluster.node(number).mysql_port
         with (
@@ -59,9 +93,8 @@ async def _writes_through(disks: DiskCluster, number: int) -> None:
             ) as connection,
             connection.cursor() as cursor,
         ):
-            # By its whole key: a scan would lock the workload's rows too, and could end in a deadlock.
-            cursor.execute("INSERT INTO demo.written VALUES (0, 0)")
-            cursor.execute("DELETE FROM demo.written WHERE writer = 0 AND number = 0")
+            for statement in statements:
+                cursor.execute(statement)
 
     await trio.to_thread.run_sync(write)
 

@@ -126,8 +126,8 @@ class LoopDisk:
         self.unmount()
         self.mount()
 
-    def fill(self) -> None:
-        """Take all the room that is left, while others may be writing."""
+    def fill(self, spared_bytes: int = 0) -> None:
+        """Take all the room that is left but for so many bytes, while others may be writing."""
         piece = _LARGEST_PIECE_BYTES
         with self._ballast.open("ab") as file:
             size = file.tell()
@@ -139,6 +139,9 @@ class LoopDisk:
                     if error.errno != errno.ENOSPC:
                         raise
                     piece //= 2
+            if spared_bytes:
+                file.truncate(max(0, size - spared_bytes))
+                os.fsync(file.fileno())
 
     def make_room(self) -> None:
         """Give back what `fill` took, so that a power cut does not take it again."""

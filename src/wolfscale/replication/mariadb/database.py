@@ -33,6 +33,7 @@ from wolfscale.replication.mariadb.binlog_files import BinlogPosition
 from wolfscale.replication.mariadb.binlog_server_lock import BinlogServerLock
 from wolfscale.replication.mariadb.client_sessions import ClientSessions, make_room
 from wolfscale.replication.mariadb.directory_sync import make_synchronous
+from wolfscale.replication.mariadb.filesystem import check_room_for_ddl
 from wolfscale.replication.mariadb.replica.applier import Applier
 from wolfscale.replication.mariadb.replica.replica_threads import ReplicaThreads, Source
 from wolfscale.replication.mariadb.scheduled_events import ScheduledEvents
@@ -259,6 +260,9 @@ class Database:
 
         A backup that blocks commits is handled by retrying instead of waiting. Waiting would keep the
         server's variables locked, and would deadlock with the backup when that next reads them.
+
+        Raises:
+            OSError: the disk is too full for the TRUNCATE that the statement includes.
         """
         async with await self.connect() as connection:
             await connection.query("SET SESSION lock_wait_timeout=0")
@@ -267,6 +271,7 @@ class Database:
                     for row in (await self.query("SHOW PROCESSLIST")).mappings():
                         if (row["State"] or "").startswith(_WAITING_FOR_GTID):
                             await self.sessions.kill_query(int(row["Id"] or 0))
+                    await check_room_for_ddl(self.data_directory)
                     try:
                         await connection.query(
                             f"SET GLOBAL gtid_slave_pos={literal(str(position) if position else '')}"

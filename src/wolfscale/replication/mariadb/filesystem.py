@@ -19,6 +19,8 @@ CLOCK_SECONDS = 0.05
 """Files get their times from a clock that may be one tick of the kernel behind."""
 
 _FULL_BYTES = 1 << 30
+_DDL_BYTES = 1 << 20
+"""DDL begins only with this much free space, which is enough for several empty tablespaces."""
 
 _ADVICE = {
     errno.EACCES: "give it back to the node's user (chown -R); the node then continues by itself",
@@ -47,6 +49,18 @@ async def has_room(directory: Path) -> bool:
         usage = await trio.to_thread.run_sync(shutil.disk_usage, directory, abandon_on_cancel=True)
         return usage.free > _FULL_BYTES
     return False
+
+
+async def check_room_for_ddl(directory: Path) -> None:
+    """Refuse DDL on a nearly full disk, where a TRUNCATE can cost all of InnoDB's data (MARIADB.md, 16.9).
+
+    Raises:
+        OSError: the disk is nearly full, or cannot be examined.
+    """
+    usage = await trio.to_thread.run_sync(shutil.disk_usage, directory, abandon_on_cancel=True)
+    if usage.free < _DDL_BYTES:
+        reason = f"{os.strerror(errno.ENOSPC)} (less than {_DDL_BYTES >> 20} MiB is free)"
+        raise OSError(errno.ENOSPC, reason, str(directory))
 
 
 def sync_file_system_now(path: Path) -> None:

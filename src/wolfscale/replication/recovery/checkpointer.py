@@ -21,7 +21,7 @@ from wolfscale.mysql.binlog.gtid import Gtid
 from wolfscale.replication.errors import WritebackLost
 from wolfscale.replication.mariadb.binlog_files import BinlogPosition
 from wolfscale.replication.mariadb.database import Database
-from wolfscale.replication.mariadb.filesystem import sync_file_system
+from wolfscale.replication.mariadb.filesystem import check_room_for_ddl, sync_file_system
 from wolfscale.replication.mariadb.primary_position import EngineCommits
 from wolfscale.replication.recovery.durable_ddl_marker import DurableDdlMarker
 from wolfscale.replication.recovery.fingerprint import fingerprint
@@ -114,9 +114,11 @@ class Checkpointer:
 
         Raises:
             ServerError, ConnectionLost: the server refused or is gone.
-            OSError: the mark cannot be written.
+            OSError: the disk is nearly full, or the mark cannot be written.
         """
         database, statement = self._database, self._statement_at(gtid.sequence)
+        if statement:
+            await check_room_for_ddl(database.data_directory)
         mark = UncheckpointedMark(
             gtid=str(gtid),
             index=index,

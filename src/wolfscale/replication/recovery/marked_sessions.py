@@ -9,6 +9,7 @@ from collections.abc import Collection
 from wolfscale.mysql.changed_tables import TableName, changed_tables
 from wolfscale.mysql.errors import ServerError
 from wolfscale.replication.mariadb.database import Database
+from wolfscale.replication.mariadb.filesystem import check_room_for_ddl
 from wolfscale.replication.recovery.durable_ddl_marker import DurableDdlMarker
 from wolfscale.tasks.changes import Changes
 from wolfscale.tasks.timers import sleep_aligned
@@ -49,9 +50,10 @@ class MarkedSessions:
             tables: the tables whose rows the statement may change; None if its text does not show them.
 
         Raises:
-            OSError: the mark cannot be written; the statement must not be sent.
+            OSError: the disk is nearly full, or the mark cannot be written; the statement must not be sent.
         """
         self._database.sessions.marked.add(connection_id)
+        await check_room_for_ddl(self._database.data_directory)
         await self._begin(connection_id, tables)
 
     async def _begin(self, connection_id: int, tables: Collection[TableName] | None) -> None:
