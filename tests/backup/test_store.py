@@ -11,8 +11,10 @@ from pathlib import Path
 
 import pytest
 import trio
+from msgspec.structs import replace
 
 from tests.backup.sample_store import START, backup, listing, log
+from tests.support.mariadb import ScratchMariaDB
 from tests.support.object_store import ENVIRONMENT
 from tests.support.requirements import Requirement
 from tests.support.waiting import until
@@ -225,16 +227,56 @@ async def test_uploader_with_an_old_history_makes_no_second_directory(store: Rem
     assert [name for name in store.names() if name.startswith("cluster-")] == ["cluster-aa/"]
 
 
-async def test_expired_files_are_deleted_and_the_rest_is_listed(
-    store: Remote, tmp_path: Path, capsys: pytest.CaptureFixture[str]
-) -> None:
-    backups, files = [backup(1), backup(5), backup(8)], [log(1, 4), log(4, 6), log(6, 9)]
-    directory = ClusterDirectory(store, tmp_path)
+async def filled(directory: ClusterDirectory, backups, files) -> Path:
+    """Make a cluster's directory with these backups and files of the log."""
     place = Path((await directory.make(OURS)).path)
     contents = {name: bytes(size) for name, size in listing(backups, files)[0].items()}
     for name, data in (contents | {manifest_name(each.name): as_line(each) for each in backups}).items():
         (place / name).parent.mkdir(exist_ok=True)
         (place / name).write_bytes(data)
+    return place
+
+
+@pytest.mark.mariadb
+@pytest.mark.parametrize(("committed", "problem"), [(20, "has caught up"), (7, "move that directory away")])
+async def test_store_is_blamed_for_being_ahead_only_if_the_leader_lacks_its_end(
+    store, tmp_path, committed, problem
+):
+    await filled(ClusterDirectory(store, tmp_path), [backup(1)], [log(1, 9)])
+    async with ScratchMariaDB() as server, trio.open_nursery() as nursery:
+        isolated = Orders(
+            at=time.time(),
+            schedule=Schedule(every=60, offset=0, keep=60, archive_every=0.01),
+            history=OURS,
+            members=(),
+            addresses=(),
+            applied_sequence=5,
+            committed_sequence=5,
+            lineage=0,
+            source=Source(
+                socket_path=str(server.socket_path), user="root", password="", data_directory="", program=""
+            ),
+        )
+        uploader = Uploader(node="node-2", target=store, spool=tmp_path, orders=isolated, open_log=None)
+        nursery.start_soon(uploader.run)
+        times = set()
+        await until(lambda: times.add(getattr(uploader.report().restorable, "at", 0)) or len(times) > 20)
+        assert not uploader.report().problem
+
+        def problem_with_leader():
+            uploader.obey(replace(isolated, history_at=time.time(), committed_sequence=committed))
+            return uploader.report().problem
+
+        assert problem in await until(problem_with_leader)
+        nursery.cancel_scope.cancel()
+
+
+async def test_expired_files_are_deleted_and_the_rest_is_listed(
+    store: Remote, tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    backups, files = [backup(1), backup(5), backup(8)], [log(1, 4), log(4, 6), log(6, 9)]
+    directory = ClusterDirectory(store, tmp_path)
+    place = await filled(directory, backups, files)
     await directory.refresh(OURS, now=True)
     await directory.delete(expired(directory.catalog, now=START + 100, keep=30))
     left = read_catalog(store.within(place.name))

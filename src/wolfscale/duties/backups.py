@@ -257,6 +257,7 @@ class BackupDuty:
                 one.address for one in (own, *peers) if one.notice.state is not DatabaseState.NONE
             ),
             applied_sequence=lifecycle.applied_sequence,
+            committed_sequence=lifecycle.committed_sequence,
             lineage=own.notice.lineage or 0,
             source=source,
             newest_lineage=newest_lineage([own, *peers]),

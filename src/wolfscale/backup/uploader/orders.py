@@ -53,6 +53,7 @@ class Orders(msgspec.Struct, frozen=True, kw_only=True):
         members: the names of all members.
         addresses: the peer addresses of the live members that serve the log, this one's first.
         applied_sequence: the GTID sequence number that the node's server has applied.
+        committed_sequence: that of the newest transaction that the node knows to be committed.
         lineage: the term in which the cluster last continued from doubtful data; 0 if it never has.
         source: the node's server; None while no backup may be taken from it.
         newest_lineage: the greatest `lineage` of any live member.
@@ -70,6 +71,7 @@ class Orders(msgspec.Struct, frozen=True, kw_only=True):
     members: tuple[str, ...]
     addresses: tuple[str, ...]
     applied_sequence: int
+    committed_sequence: int = 0
     lineage: int
     source: Source | None
     newest_lineage: int = 0

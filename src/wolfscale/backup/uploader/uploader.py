@@ -295,16 +295,28 @@ class Uploader:
         now = time.time()
         await self._changes.wait_until(lambda: self._orders.history_at > now)
 
-    async def _back_up(self, source: Source) -> None:
-        orders, began_at = self._orders, self._now()
-        directory = await self._find_or_make_directory()
-        await self._record_suspicions()
+    async def _check_is_beyond_gaps(self, directory: Remote) -> None:
+        """Refuse a backup that would not lie beyond each position that no member's log continues."""
         ends = self._lost.intersection(span.last for span in self._directory.catalog.spans())
-        if any(end.sequence >= orders.applied_sequence for end in ends):
+        if (end := max((each.sequence for each in ends), default=-1)) < self._orders.applied_sequence:
+            return
+        await self._until_history_is_current()  # an isolated member does not know what the cluster has
+        if end >= self._orders.committed_sequence:
             raise BackupNotWritten(
                 f"{directory.path} has transactions that this cluster lacks, as after its disks were "
                 "restored from snapshots: move that directory away"
             )
+        if end >= self._orders.applied_sequence:
+            raise BackupNotWritten(
+                f"{self._node} has applied less than {directory.path} has, so the next backup waits until "
+                "it has caught up, or another member takes over"
+            )
+
+    async def _back_up(self, source: Source) -> None:
+        orders, began_at = self._orders, self._now()
+        directory = await self._find_or_make_directory()
+        await self._record_suspicions()
+        await self._check_is_beyond_gaps(directory)
         name = backup_name(began_at, self._node)
         timeout = PART_TIMEOUT_ROUNDS * self._schedule.archive_every
         log.info("taking a backup", name=name, place=directory.path)
