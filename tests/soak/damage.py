@@ -18,6 +18,7 @@ from wolfscale.api.verify_client import VerifyClient, repair_plan
 from wolfscale.backup.store.names import Manifest
 from wolfscale.demo.conditions import writable_node
 
+DAMAGED_ROWS = "damaged rows"
 TABLE = "prices"
 ROWS = tuple((number, 3 * number) for number in range(1, 1001))
 SPARED = range(10, 901, 10)

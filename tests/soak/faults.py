@@ -15,7 +15,7 @@ import trio
 
 from tests.soak.cluster import RECOVERY_SECONDS
 from tests.soak.cut_migration import CutMigration
-from tests.soak.damage import Damage
+from tests.soak.damage import DAMAGED_ROWS, Damage
 from tests.soak.injections import Harm
 from tests.soak.workloads.base import Stage, in_thread
 from tests.support.cluster.commands import run
@@ -189,7 +189,10 @@ class Faults:
             await self._cluster.wait_listening(number)
             self._tell(f"fill the disk of node-{number}")
             with self.stage.injecting("a full disk", Harm.FULL, number):
-                await in_thread(self._cluster.disks[number].fill)
+                # A few free blocks let the node write its record, and are too few for a tablespace.
+                # 0.6.0 can lose its data to that.
+                spared = chance.choice((0, 32 << 10)) if number != self._shape.released else 0
+                await in_thread(self._cluster.disks[number].fill, spared)
                 await _a_while(chance)
                 self._tell(f"make room on node-{number}")
                 await in_thread(self._cluster.disks[number].make_room)
@@ -218,7 +221,7 @@ class Faults:
     async def damage_rows(self, chance: random.Random) -> None:
         async with self._copies:
             number = await self._pick(chance, self._shape.servers)
-            with self.stage.injecting("damaged rows", Harm.NO_SERVER, number):
+            with self.stage.injecting(DAMAGED_ROWS, Harm.NO_SERVER, number):
                 await self.damage.do(number, chance)
                 await trio.sleep(chance.uniform(2, 20))
                 await self.damage.repair()

@@ -24,6 +24,8 @@ _WRONG = {
     "corruption": "a table is corrupt",
 }
 _LOGGED_WITHIN_SECONDS = 2.0
+_ASLEEP_SECONDS = 70.0
+"""A replica sleeps for a minute once its disk was full (MARIADB.md, 27.1), and only then misses the log."""
 _EMPTY = 'data must be cloned reason="no data'
 _CLONED = "replication.cloning: cloned "
 _REPAIRED = re.compile(r": repaired .*?\bseconds=(?P<seconds>[\d.]+)")
@@ -60,17 +62,23 @@ def complaints(lines: Iterable[Event], empty_starts: int) -> Iterator[str]:
 
 def recoveries(lines: Iterable[Event], node: int, faults: Injections) -> Iterator[tuple[bool, str, Event]]:
     """Yield whether a fault explains it, its name and its line, for each recovery from a failure."""
-    shape = faults.shape
+    shape, cloned_at = faults.shape, 0.0
     for line in lines:
         then = Period(began=line.at - _LOGGED_WITHIN_SECONDS, ended=line.at)
         if "data must be cloned" in line.text:
-            is_outrun = "too far behind" in line.text and faults.during(then, Harm.LOG_FILLED)
+            asleep = Period(began=line.at - _ASLEEP_SECONDS, ended=line.at)
+            unread = asleep if faults.on(node, asleep, Harm.FULL) else then
+            is_outrun = "too far behind" in line.text and faults.during(unread, Harm.LOG_FILLED)
             yield bool(is_outrun or faults.on_data_of(node, then)), "a clone", line
+        elif _CLONED in line.text:
+            cloned_at = line.at  # a clone takes its donor's damage over
         elif repaired := _REPAIRED.search(line.text):
             # The line is written at the end, when the faults of other members may be long over.
             began = line.at - float(repaired["seconds"])
             start = Period(began=began - _LOGGED_WITHIN_SECONDS, ended=began)
-            yield bool(faults.on_data_of(node, start)), "a repair", line
+            damages = (each for each in faults.during(start) if each.kind == damage.DAMAGED_ROWS)
+            has_inherited = any(each.began < cloned_at for each in damages)
+            yield bool(faults.on_data_of(node, start)) or has_inherited, "a repair", line
         elif _NO_ROOM.search(line.text):
             yield bool(faults.on(node, then, Harm.FULL)), "a side task that met a full disk", line
         elif _REPLAY_BEGINS in line.text:

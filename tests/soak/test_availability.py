@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from tests.soak import node_logs
+from tests.soak import damage, node_logs
 from tests.soak.availability import Availability
 from tests.soak.excuses import (
     IN_DOUBT,
@@ -229,6 +229,34 @@ def test_recovery_needs_a_fault_whatever_reason_the_log_gives(nodes, explained):
     found = list(node_logs.recoveries([Event(25, "", text) for text in texts], FOLLOWER, faults))
     assert len(found) == len(texts)
     assert [what for has_cause, what, _ in found if has_cause] == explained
+
+
+@pytest.mark.parametrize(
+    ("full", "harm", "at", "is_explained"),
+    [
+        (FOLLOWER, Harm.LOG_FILLED, 80, True),
+        (FOLLOWER, Harm.LOG_FILLED, 120, False),
+        (FOLLOWER, Harm.SLOW_DISK, 80, False),
+        (OTHER, Harm.LOG_FILLED, 80, False),
+    ],
+)
+def test_replica_may_miss_a_purged_log_a_minute_after_its_disk_was_full(full, harm, at, is_explained):
+    line = Event(at, "", 'this MariaDB\'s data must be cloned reason="too far behind"')
+    faults = faults_of((Harm.FULL, full), (harm, OTHER))
+    assert list(node_logs.recoveries([line], FOLLOWER, faults)) == [(is_explained, "a clone", line)]
+
+
+@pytest.mark.parametrize(
+    ("kind", "cloned_at", "is_explained"),
+    [(damage.DAMAGED_ROWS, 15, True), (damage.DAMAGED_ROWS, 5, False), ("a kill", 15, False)],
+)
+def test_member_that_was_cloned_during_a_damage_may_need_a_repair(kind, cloned_at, is_explained):
+    faults = faults_of()
+    faults.add(kind, Harm.NO_SERVER, OTHER, at=10)
+    cloned = Event(cloned_at, "", "replication.cloning: cloned donor=node-3")
+    repaired = Event(25, "", "replication.repair: repaired compared=1 seconds=1")
+    found = node_logs.recoveries([cloned, repaired], FOLLOWER, faults)
+    assert list(found) == [(is_explained, "a repair", repaired)]
 
 
 @pytest.mark.parametrize(("began", "is_explained"), [(5, False), (25, True), (40, False)])
