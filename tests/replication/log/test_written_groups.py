@@ -7,6 +7,7 @@ import trio.testing
 from tests.support.replication.logged_groups import append_events, append_group, events, marker
 from tests.support.replication.memory_log import MemoryLog
 from wolfscale.mysql.binlog.rows import WrittenGroup
+from wolfscale.replication.log.group_writers import Writer
 from wolfscale.replication.log.written_groups import MAX_EVENTS, groups_written
 
 NOOP = 0
@@ -20,7 +21,7 @@ def begin_term(log: MemoryLog, term: int) -> None:
 async def ask(
     log: MemoryLog, *, thread: int, after: int = 0, term: int = 7, definition: bool = False
 ) -> list[int] | None:
-    found = await groups_written(log, term=term, thread_id=thread, after=after, definition=definition)
+    found = await groups_written(log, Writer(thread_id=thread, definition=definition), term=term, after=after)
     return found if found is None else [group.sequence for group in found]
 
 
@@ -37,7 +38,7 @@ async def test_groups_of_a_connection_are_found_between_all_others() -> None:
     assert await ask(log, thread=30, after=4) == []
     assert await ask(log, thread=31) == [3]
     assert await ask(log, thread=30, term=6) == [1]
-    assert await groups_written(log, term=7, thread_id=32, after=3) == [
+    assert await groups_written(log, Writer(thread_id=32), term=7, after=3) == [
         WrittenGroup(sequence=6, plain=True, events=b"".join(events(6, 10, thread=32)))
     ]
 
@@ -80,7 +81,7 @@ async def test_long_group_is_found_without_its_events(size: int) -> None:
     log = MemoryLog()
     append_group(log, 1, size, thread=30)
     begin_term(log, 8)
-    [group] = await groups_written(log, term=7, thread_id=30, after=0) or []
+    [group] = await groups_written(log, Writer(thread_id=30), term=7, after=0) or []
     assert (group.sequence, group.events) == (1, b"")
 
 
@@ -104,7 +105,7 @@ async def test_commit_marker_names_the_connection_however_its_group_is_sliced(
     assert await ask(log, thread=30, after=1) == [2]
     assert await ask(log, thread=32, after=1) == []
     assert await ask(log, thread=32) is None
-    assert await groups_written(log, term=7, thread_id=32, after=0, marked=True) == []
+    assert await groups_written(log, Writer(thread_id=32, marked=True), term=7, after=0) == []
 
 
 async def test_ddl_is_found_in_the_log_of_any_server() -> None:

@@ -23,6 +23,7 @@ from wolfscale.mysql.results import parse_error, parse_ok
 from wolfscale.net.streams import NonblockingStream
 from wolfscale.proxy.cluster.limits import SessionLimits
 from wolfscale.proxy.failover.commit_markers import MARKER_COMMAND
+from wolfscale.replication.log.group_writers import Writer
 from wolfscale.replication.log.written_groups import groups_written
 
 _MARKER = packet(MARKER_COMMAND, 0)
@@ -138,15 +139,17 @@ async def dying(
             yield proxy, leader
 
 
-async def by_the_node(proxy: Cluster, **arguments: Any) -> Sequence[WrittenGroup] | None:
+async def by_the_node(
+    proxy: Cluster, *, term: int, after: int, **writer: Any
+) -> Sequence[WrittenGroup] | None:
     """Respond with a node's own code, from a log that holds the primary's binary log."""
     log = MemoryLog()
     for group, _ in proxy._logged():
-        if group.sequence >= arguments["after"]:
+        if group.sequence >= after:
             append_events(log, [event for _, event in next(split_events([group.events]))], term=1)
     log.append(b"", term=2, kind=0)
     log.commit()
-    return await groups_written(log, **arguments)
+    return await groups_written(log, Writer(**writer), term=term, after=after)
 
 
 async def fill(proxy: Cluster) -> None:

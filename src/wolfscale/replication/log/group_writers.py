@@ -64,10 +64,10 @@ class Writer:
     """
 
     thread_id: int
-    definition: bool
-    marked: bool
-    tag: bytes
-    table: TableName | None
+    definition: bool = False
+    marked: bool = False
+    tag: bytes = b""
+    table: TableName | None = None
 
     async def has_written(self, group: LoggedGroup, reader: GroupReader) -> bool | None:
         """Return whether the connection has written a group, or None if that cannot be told."""

@@ -3,7 +3,6 @@
 import trio
 
 from wolfscale.mysql.binlog.rows import WrittenGroup
-from wolfscale.mysql.changed_tables import TableName
 from wolfscale.replication.log.group_reader import GroupReader
 from wolfscale.replication.log.group_writers import Writer
 from wolfscale.replication.log.interface import ReplicatedLog
@@ -27,27 +26,15 @@ async def is_written(log: ReplicatedLog, *, term: int, sequence: int) -> bool:
 
 
 async def groups_written(
-    log: ReplicatedLog,
-    *,
-    term: int,
-    thread_id: int,
-    after: int,
-    definition: bool = False,
-    marked: bool = False,
-    tag: bytes = b"",
-    table: TableName | None = None,
+    log: ReplicatedLog, writer: Writer, *, term: int, after: int
 ) -> list[WrittenGroup] | None:
     """Wait until no more entries of a term can commit, then return the groups that a connection wrote in it.
 
     Args:
         log: the replicated log of any member.
+        writer: the connection.
         term: the primary's term, which is the server id in its GTIDs.
-        thread_id: the connection's id on the primary; 0 if unknown.
         after: a GTID sequence of that primary, which need not be committed; only later groups count.
-        definition: see `Writer`.
-        marked: see `Writer`.
-        tag: see `Writer`.
-        table: see `Writer`.
 
     Returns:
         The connection's groups in order, or None if the log cannot show them: a group may or may not be the
@@ -60,7 +47,6 @@ async def groups_written(
             return []
         if log.first_index > 1:
             return None
-    writer = Writer(thread_id=thread_id, definition=definition, marked=marked, tag=tag, table=table)
     reader = GroupReader(log, (index or 0) + 1)
     found = []
     while reader.has_more and log.term_at(reader.next_index) <= term:

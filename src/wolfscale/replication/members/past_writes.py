@@ -11,6 +11,7 @@ import trio
 from wolfscale.errors import WolfScaleError
 from wolfscale.mysql.binlog.rows import WrittenGroup
 from wolfscale.mysql.changed_tables import TableName
+from wolfscale.replication.log.group_writers import Writer
 from wolfscale.replication.log.written_groups import groups_written, is_written
 from wolfscale.replication.members.candidates import newest_lineage
 from wolfscale.replication.members.cluster import Cluster, Peer
@@ -58,16 +59,8 @@ class PastWrites:
         table: TableName | None = None,
     ) -> Sequence[WrittenGroup] | None:
         """Return a connection's groups as `written_groups` finds them, or None if some may be missing."""
-        groups = await groups_written(
-            self._cluster.log,
-            term=term,
-            thread_id=thread_id,
-            after=after,
-            definition=definition,
-            marked=marked,
-            tag=tag,
-            table=table,
-        )
+        writer = Writer(thread_id=thread_id, definition=definition, marked=marked, tag=tag, table=table)
+        groups = await groups_written(self._cluster.log, writer, term=term, after=after)
         # DDL commits the rows of an open transaction first, which show nothing of the DDL itself.
         if groups is None or any(group.plain is not definition for group in groups):
             return groups
