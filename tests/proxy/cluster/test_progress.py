@@ -86,6 +86,6 @@ def test_received_groups_count_only_for_the_term_of_the_last_entry():
     progress = Progress()
     progress.note(term=7, committed=10, applied=10)
     progress.note_logged(12, 7)
-    assert (progress.logged_in(7), progress.logged_in(8)) == (12, 10)
+    assert (progress.logged_sequence(7), progress.logged_sequence(8)) == (12, 10)
     progress.note(term=7, committed=13, applied=10)
-    assert progress.logged_in(7) == 13
+    assert progress.logged_sequence(7) == 13

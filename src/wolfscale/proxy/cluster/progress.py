@@ -67,7 +67,7 @@ class Progress:
         """Return the newest GTID sequence that the node knows to be committed."""
         return self._committed[0]
 
-    def logged_in(self, term: int) -> int:
+    def logged_sequence(self, term: int) -> int:
         """Return a GTID sequence that a term's leader has in its log, committed or not.
 
         Whatever that leader is sent from now on gets a later one.

@@ -48,7 +48,7 @@ class SharedNumbers:
         waiting: for each process, how many tasks wait for the node's positions to advance.
         applied: one number, the newest GTID sequence that the node's MariaDB has applied.
         committed: one number, the newest GTID sequence that the node knows to be committed.
-        logged: one number, see `Progress.logged_in`.
+        logged: one number, see `Progress.logged_sequence`.
         rebound: one number, see `Progress.rebound`.
         redefined: one number, see `Progress.redefined`.
         locked_until: one number, see `Progress.locked_until`.

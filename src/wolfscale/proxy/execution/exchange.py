@@ -130,7 +130,7 @@ class Exchange:
                 self.calls.on_sent(statement.calls, connection, payload[0], prepared)
         if connection.leader:
             # The leader's last response may have told of commits that this node has yet to hear of.
-            known, told = views.progress.logged_in(connection.term), connection.committed_sequence
+            known, told = views.progress.logged_sequence(connection.term), connection.committed_sequence
             connection.committed_before = known if known > told else told
             connection.may_have_run_programs |= statement.kind in RUNS_PROGRAMS
         transaction = self._transaction
