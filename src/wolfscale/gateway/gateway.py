@@ -69,6 +69,7 @@ _SESSION = (
 _WRITING = "tx_read_only=0, max_statement_time=0"
 _NO_EPOCH = 0
 _DIGESTED_CHARACTERS = 4096
+"""This is `MAX_WHOLE_BYTES` of `proxy.rules.digest`, whose import would load the parser into the node."""
 _CUT_OFF = "this node is cut off: it has not reached a leader within [proxy] write_wait_ms"
 _NOT_READY = frozenset(
     {Errno.ACCESS_DENIED_ERROR, Errno.SERVER_SHUTDOWN, Errno.QUERY_INTERRUPTED, Errno.CONNECTION_KILLED}
