@@ -30,6 +30,19 @@ def test_priority_is_raised_where_the_system_allows_it():
     assert niceness() == (NICE if is_raised else os.nice(0))
 
 
+def test_priority_of_a_node_is_inherited_neither_by_its_threads_nor_by_its_children():
+    program = """
+import os, subprocess, threading
+from wolfscale.host.priority import raise_priority
+
+raise_priority(is_inherited=False)
+print(os.nice(0), int(subprocess.check_output("nice")))
+threading.Thread(target=lambda: print(os.nice(0))).start()
+"""
+    found = subprocess.check_output([sys.executable, "-c", program]).split()
+    assert list(map(int, found)) == [niceness(), os.nice(0), os.nice(0)]
+
+
 def test_priority_that_somebody_has_chosen_stays():
     assert niceness(before="os.nice(3)") == min(19, os.nice(0) + 3)
 

@@ -33,6 +33,7 @@ from wolfscale.coordination.identity import (
 from wolfscale.coordination.leadership.removal import RemovedFromCluster
 from wolfscale.coordination.older_leader import hold_for_older_leaders
 from wolfscale.coordination.sites.calls import RestartNeeded
+from wolfscale.host.priority import raise_priority
 from wolfscale.host.watchdog.service import as_service
 from wolfscale.node.node import Node
 from wolfscale.node.options import NodeOptions
@@ -69,6 +70,7 @@ def run(config: Config, *, bootstrap: bool, note: Path, source: Path | None = No
     """
     # Each full collection would delay heartbeats to visit the permanent objects of all modules.
     gc.freeze()
+    raise_priority(is_inherited=False)  # MariaDB and backups would inherit it.
     ignore_hangups()
     return trio.run(as_service, _run, Reloader(config, source, f"node {config.node.id}"), bootstrap, note)
 

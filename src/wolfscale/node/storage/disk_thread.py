@@ -15,6 +15,7 @@ from typing import Any, TypeVar
 
 import trio
 
+from wolfscale.host.priority import raise_priority
 from wolfscale.net.reactor import EventLoop
 
 _Result = TypeVar("_Result")
@@ -116,6 +117,7 @@ class DiskThread:
         return results[0]
 
     def _run(self) -> None:
+        raise_priority()
         while (job := self._jobs.get()) is not None:
             work, done, ended = job
             began = monotonic()
