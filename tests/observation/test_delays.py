@@ -12,7 +12,7 @@ from wolfscale.reports.histogram import Histogram
 async def test_meter_reports_the_mean_sync_since_its_last_sample_and_none_without_syncs(monkeypatch):
     monkeypatch.setattr("wolfscale.observation.delays.next_aligned", lambda _: trio.current_time())
     syncs = Histogram()
-    meter = DelayMeter(syncs, lambda: [os.getpid(), 2**30], cores=2)
+    meter = DelayMeter(syncs, lambda: [os.getpid(), 2**23], cores=2)
     syncs.observe(9)
     await meter.measure()
     syncs.observe(0.1)

@@ -103,7 +103,7 @@ class MemberParts:
             announcement=announcement,
         )
         memory = shared_memory(1 + sizes.workers) if sizes.workers else None
-        numbers = SharedNumbers(memory)
+        self.numbers = numbers = SharedNumbers(memory)
         self.publisher = publisher = ViewPublisher(
             node,
             parts.database if parts else None,

@@ -15,7 +15,9 @@ from wolfscale.coordination.retention import Retention
 from wolfscale.duties.helper_columns import HelperColumns
 from wolfscale.duties.stored_programs import watch_programs
 from wolfscale.gateway.api_account import keep_account
+from wolfscale.host.processors import ProcessorMeter
 from wolfscale.observation.delays import DelayMeter
+from wolfscale.proxy_service.full_machine import watch_fullness
 from wolfscale.replication.lifecycle.witness import run_witness
 from wolfscale.replication.mariadb.server.error_log import keep_error_log_short
 
@@ -73,6 +75,11 @@ def start_database_side_tasks(nursery: trio.Nursery, member: MemberParts, parts:
             member.switch_overs,
             priority=lambda: member.config.node.priority,
         ),
+    )
+    sample = ProcessorMeter(member.process_ids).sample
+    start(
+        "use of the processors",
+        partial(watch_fullness, sample, member.numbers, member.announcement, member.publish_notice),
     )
     start("removal of helper columns", HelperColumns(database, lifecycle, member.gateway).run)
     start("rotation of the error log", partial(keep_error_log_short, database))

@@ -497,7 +497,7 @@ class ProxyConfig(Section):
         ge=0,
         le=3_600_000,
         description="How long a read waits for the local server to have the writes that it must see, in "
-        "milliseconds, before it runs on the leader.",
+        "milliseconds, before it runs on the leader. It waits longer if the leader's machine is full.",
     )
     consistency: Annotated[Consistency, Field(strict=False)] | None = Field(
         default=None,

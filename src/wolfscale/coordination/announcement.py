@@ -43,6 +43,7 @@ class Announcement:
         log_problem: why the node cannot write its log now, or empty; updated by the `Recorder`.
         settings_digest: the digest of the node's settings; updated by `SettingsWatch`.
         slowness: the node's delays, and whether it is slow; updated by `SlowMember`.
+        is_full: whether the node's machine is full; updated by `watch_fullness`.
         hears: whether the node hears from each other member, by id; updated by `Partitions`.
         backups: the node's part in the automatic backups; updated by `BackupDuty`.
         closed: the databases that an import closes; updated by `ImportDuty`.
@@ -61,6 +62,7 @@ class Announcement:
         self.log_problem = ""
         self.settings_digest = ""
         self.slowness = SlownessNotice()
+        self.is_full = False
         self.hears: dict[str, bool] = {}
         self.backups = BackupNotice()
         self.closed: tuple[str, ...] = ()
@@ -146,6 +148,7 @@ class Announcement:
             option_effects=self._option_effects,
             settings_digest=self.settings_digest,
             slowness=self.slowness,
+            is_full=self.is_full,
             hears=self.hears,
             backups=self.backups,
             closed=self.closed,

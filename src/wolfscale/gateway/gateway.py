@@ -26,6 +26,7 @@ from wolfscale.node.node import Node
 from wolfscale.proxy.cluster.acknowledged import Acknowledged
 from wolfscale.proxy.cluster.confirmed_socket import heads_of
 from wolfscale.proxy.cluster.error_reports import ErrorReport
+from wolfscale.proxy.cluster.fallback import wait_unless_leader_is_sooner
 from wolfscale.proxy.cluster.limits import MIN_NODE_SECONDS
 from wolfscale.proxy.cluster.node_backends import open_in_term
 from wolfscale.proxy.cluster.staleness import Staleness
@@ -387,8 +388,10 @@ class Gateway:
         if not views.current.database_ready:
             return False
         has_leader = views.current.writable and not views.current.cut_off
-        with trio.move_on_after(seconds if has_leader else max(seconds, MIN_NODE_SECONDS)):
-            await views.wait_applied(lambda: views.progress.applied_sequence >= sequence)
+        seconds = seconds if has_leader else max(seconds, MIN_NODE_SECONDS)
+        await wait_unless_leader_is_sooner(
+            views, lambda: views.progress.applied_sequence >= sequence, seconds
+        )
         return views.current.database_ready and views.progress.applied_sequence >= sequence
 
     async def confirmed_sequence(self) -> int:

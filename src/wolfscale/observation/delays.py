@@ -1,6 +1,5 @@
 """A node measures how long its disk and its processor keep it waiting, and how much it uses them itself."""
 
-import os
 import time
 from collections.abc import Callable, Iterable
 from contextlib import suppress
@@ -8,6 +7,7 @@ from pathlib import Path
 
 import trio
 
+from wolfscale.host.processors import processor_seconds
 from wolfscale.observation.recorder import Rates
 from wolfscale.replication.members.slowness import Measurement, Resource
 from wolfscale.reports.histogram import Histogram
@@ -16,7 +16,6 @@ from wolfscale.tasks.timers import next_aligned
 SAMPLE_SECONDS = 1.0
 PROBE_SECONDS = 0.02
 """This sleep outlasts the slice of time that a throttled process gets, so the process wakes up late."""
-_TICKS_PER_SECOND = os.sysconf("SC_CLK_TCK")
 
 
 class DelayMeter:
@@ -41,7 +40,7 @@ class DelayMeter:
             delay = await loop_delay(PROBE_SECONDS)
         ids = list(self._process_ids())
         totals = {
-            "processor": sum(map(_processor_seconds, ids)) / self._cores,
+            "processor": sum(map(processor_seconds, ids)) / self._cores,
             "bytes": sum(map(_disk_bytes, ids)),
             "syncs": self._syncs.count,
             "sync_seconds": self._syncs.total,
@@ -59,14 +58,6 @@ async def loop_delay(seconds: float) -> float:
     began, worked = time.monotonic(), time.process_time()
     await trio.sleep(max(0.0, seconds))
     return max(0.0, time.monotonic() - began - max(seconds, time.process_time() - worked))
-
-
-def _processor_seconds(process_id: int) -> float:
-    """Return `utime` plus `stime` of proc(5), or 0 if the process has ended."""
-    with suppress(OSError):
-        fields = Path(f"/proc/{process_id}/stat").read_bytes().rpartition(b")")[2].split()
-        return sum(map(int, fields[11:13])) / _TICKS_PER_SECOND
-    return 0.0
 
 
 def _disk_bytes(process_id: int) -> int:

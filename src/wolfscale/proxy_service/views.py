@@ -232,6 +232,7 @@ class ViewPublisher:
             leader_address=leader.address if leader else None,
             writable=writable,
             ending=ending,
+            leader_is_full=writable and orders.is_full,
             pacing=self._throttled(orders),
             holds_alters=orders.holds_alters or (lifecycle is not None and lifecycle.long_work.holds_alters),
             closed=self._closed(orders) if writable else self.views.current.closed,

@@ -1,11 +1,7 @@
 """One lane over scripted sockets: each way in which one can have no room, or end, at the wrong moment."""
 
-import dataclasses
 import os
 import random
-import socket
-from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
 from select import EPOLLIN, EPOLLOUT
 
 import hypothesis
@@ -14,146 +10,24 @@ import trio
 import trio.testing
 from hypothesis import strategies as st
 
-from tests.support.proxy.fast_path_session import READ, WRITE, Following, following
-from wolfscale.mysql.client import DEFAULT_CAPABILITIES
-from wolfscale.mysql.constants import Capability, Command
+from tests.support.proxy.fast_path_session import READ, WRITE, following
+from tests.support.proxy.scripted_relay import (
+    CAPABILITIES,
+    QUERY,
+    ROWS,
+    ScriptedEngine,
+    ScriptedSocket,
+    lane_rig,
+)
 from wolfscale.mysql.framing import packet
-from wolfscale.mysql.mimic import build_text_result
-from wolfscale.mysql.results import Column, Ok, build_ok
+from wolfscale.mysql.results import Ok, build_ok
 from wolfscale.mysql.session_track import SessionChanges, build_session_changes
 from wolfscale.mysql.transport import PacketStream
-from wolfscale.net.channels import Handler
 from wolfscale.net.streams import NonblockingStream
 from wolfscale.proxy.relay.relay import Arrival
 from wolfscale.proxy.relay.relayed_session import RelayedSession
 
-CAPABILITIES = int(DEFAULT_CAPABILITIES | Capability.SESSION_TRACK)
 EXAMPLES = 2000 if os.environ.get("WOLFSCALE_HYPOTHESIS") == "chaos" else 30
-QUERY = bytes((Command.QUERY,))
-ROWS = b"".join(
-    packet(payload, number + 1)
-    for number, payload in enumerate(
-        build_text_result([Column(name=b"v")], [[b"x" * 100], [b"y"]], CAPABILITIES)
-    )
-)
-
-
-class ScriptedSocket(socket.socket):
-    """What is received is given; what is sent is kept, as far as there is room."""
-
-    def __init__(self, number: int) -> None:
-        super().__init__()
-        super().close()
-        self._number = number
-        self.incoming: list[bytes] = []
-        self.ended = False
-        self.sent = bytearray()
-        self.room = 1 << 30
-        self.broken = False
-
-    def fileno(self) -> int:
-        return self._number
-
-    def setblocking(self, flag: bool) -> None:
-        assert not flag
-
-    def recv(self, size: int, flags: int = 0) -> bytes:
-        if self.incoming:
-            return self.incoming.pop(0)
-        if self.ended:
-            return b""
-        raise BlockingIOError
-
-    def send(self, data: object, flags: int = 0) -> int:
-        if self.broken:
-            raise BrokenPipeError
-        taken = bytes(data)[: self.room]  # type: ignore[call-overload]
-        if not taken:
-            raise BlockingIOError
-        self.room -= len(taken)
-        self.sent += taken
-        return len(taken)
-
-
-class ScriptedEngine:
-    """What a lane asks of the engine, fired by hand."""
-
-    def __init__(self) -> None:
-        self.watched: dict[int, tuple[int, Handler]] = {}
-        self.held: list[RelayedSession] = []
-
-    def watch(self, descriptor: int, mask: int, handler: Handler) -> None:
-        self.watched[descriptor] = (mask, handler)
-
-    def forget(self, descriptor: int) -> None:
-        self.watched.pop(descriptor, None)
-
-    def hold(self, relayed: RelayedSession) -> None:
-        self.held.append(relayed)
-
-    def let_go(self, relayed: RelayedSession) -> None:
-        if relayed in self.held:
-            self.held.remove(relayed)
-
-
-@dataclasses.dataclass
-class LaneRig:
-    """A lane with a client and two servers, in the engine."""
-
-    session: Following
-    relay: ScriptedEngine
-    client: ScriptedSocket
-    local: ScriptedSocket
-    leader: ScriptedSocket
-    packets: PacketStream
-    arrivals: list[Arrival]
-    relayed: RelayedSession
-
-    def fire(self, sock: ScriptedSocket) -> None:
-        """Its handler is called, if it is watched for what it has."""
-        mask, handler = self.relay.watched[sock.fileno()]
-        assert mask & EPOLLOUT or sock.incoming or sock.ended
-        handler()
-
-    def client_sends(self, *texts: bytes, whole: bool = True) -> None:
-        data = b"".join(packet(QUERY + text, 0) for text in texts)
-        self.client.incoming.append(data if whole else data[:-1])
-        self.fire(self.client)
-
-    def server_sends(self, sock: ScriptedSocket, data: bytes) -> None:
-        sock.incoming.append(data)
-        self.fire(sock)
-
-    def mask(self, sock: ScriptedSocket) -> int:
-        return self.relay.watched[sock.fileno()][0] if sock.fileno() in self.relay.watched else 0
-
-
-@asynccontextmanager
-async def lane_rig() -> AsyncIterator[LaneRig]:
-    session = following(CAPABILITIES)
-    session.know(READ, WRITE)
-    client, local, leader = ScriptedSocket(10), ScriptedSocket(11), ScriptedSocket(12)
-    session.reader.packets.stream = NonblockingStream(local)
-    session.writer.packets.stream = NonblockingStream(leader)
-    packets = PacketStream(NonblockingStream(client))
-    relay = ScriptedEngine()
-    relayed = RelayedSession(relay, packets, session.fast_path)  # type: ignore[arg-type]
-    rig = LaneRig(session, relay, client, local, leader, packets, [], relayed)
-
-    async def task() -> None:
-        rig.arrivals.append(await relayed.relay_until_needed())
-
-    async with trio.open_nursery() as nursery:
-        nursery.start_soon(task)
-        await trio.testing.wait_all_tasks_blocked()
-        yield rig
-        await trio.testing.wait_all_tasks_blocked()
-        nursery.cancel_scope.cancel()
-    assert relay.watched == {}, "a descriptor was left in the engine"
-    assert relay.held == []
-    for connection in (session.reader, session.writer):
-        assert isinstance(connection.packets.stream, NonblockingStream)
-        assert connection.packets.stream.on_closing is None
 
 
 @pytest.fixture(autouse=True)
@@ -341,7 +215,7 @@ async def test_bug_in_a_lane_ends_its_session_only() -> None:
     failures: list[Exception] = []
     session = following(CAPABILITIES)
     packets = PacketStream(NonblockingStream(client := ScriptedSocket(10)))
-    relay = ScriptedEngine()
+    relay = ScriptedEngine(session.views)
     relayed = RelayedSession(relay, packets, session.fast_path)  # type: ignore[arg-type]
 
     async def task() -> None:

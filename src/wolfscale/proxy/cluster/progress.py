@@ -6,6 +6,7 @@ notified.
 """
 
 from collections.abc import Iterable
+from time import monotonic_ns
 
 from wolfscale.orders.locked_slots import ANY_TABLE, STILL_LOCKED, LockedSlots
 from wolfscale.proxy.cluster.shared_numbers import TERMS, SharedNumbers
@@ -15,7 +16,11 @@ _MISSED = ANY_TABLE - 1
 
 
 class Progress:
-    """Processes read the commit and applied positions through this object; only the node writes them."""
+    """Processes read the commit and applied positions through this object; only the node writes them.
+
+    Attributes:
+        turns: see `SharedNumbers`.
+    """
 
     __slots__ = (
         "_acknowledged",
@@ -30,9 +35,12 @@ class Progress:
         "_logged",
         "_newest_term",
         "_place",
+        "_queued",
         "_rebound",
         "_redefined",
+        "_unmoved_since",
         "_waiting",
+        "turns",
     )
 
     def __init__(self, numbers: SharedNumbers | None = None, place: int = 0) -> None:
@@ -54,8 +62,9 @@ class Progress:
         self._newest_term = -1
         self._clients, self._acknowledged = numbers.clients, numbers.acknowledged
         self._waiting, self._place = numbers.waiting, place
-        # A process that died in this slot could not reset its count.
-        self._waiting[place] = 0
+        self.turns, self._queued, self._unmoved_since = numbers.turns, numbers.queued, numbers.unmoved_since
+        # A process that died in this slot could not reset its counts.
+        self._waiting[place] = self._queued[place] = 0
 
     @property
     def applied_sequence(self) -> int:
@@ -66,6 +75,12 @@ class Progress:
     def committed_sequence(self) -> int:
         """Return the newest GTID sequence that the node knows to be committed."""
         return self._committed[0]
+
+    @property
+    def unmoved_seconds(self) -> float:
+        """Return for how long the replica has had commits to apply, and has applied none."""
+        since = self._unmoved_since[0]
+        return since and (monotonic_ns() - since) / 1e9
 
     def logged_sequence(self, term: int) -> int:
         """Return a GTID sequence that a term's leader has in its log, committed or not.
@@ -186,6 +201,10 @@ class Progress:
             by_term[place] = 0
         if committed > by_term[place]:
             by_term[place] = committed
+        if applied >= committed:
+            self._unmoved_since[0] = 0
+        elif applied != self._applied[0] or not self._unmoved_since[0]:
+            self._unmoved_since[0] = monotonic_ns()
         self._committed[0] = committed
         self._applied[0] = applied
 
@@ -200,6 +219,10 @@ class Progress:
     def is_awaited(self, place: int | None = None) -> bool:
         """Return whether the process in a slot waits for a change, or any process if `place` is None."""
         return any(self._waiting) if place is None else self._waiting[place] > 0
+
+    def note_queued(self, reads: int) -> None:
+        """Publish how many reads of this process wait for their turn."""
+        self._queued[self._place] = reads
 
     def has_clients(self) -> bool:
         """Return whether any worker has a client."""

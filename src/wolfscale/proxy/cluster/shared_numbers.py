@@ -1,9 +1,9 @@
 """A node and its proxy workers share memory for numbers that change too often to be sent in messages.
 
 Each number has 8 bytes in native order, so that it is read and written atomically, and has one writer, so
-that no lock is needed. First come three numbers per process: its acknowledged GTID sequence, its clients, and
-its tasks that wait for progress. Then come the applied position of the node's MariaDB, the log's commit
-position and its newest DDL, the version of the definitions, the numbers of write locks and of
+that no lock is needed. First come four numbers per process: its acknowledged GTID sequence, its clients, its
+tasks that wait for progress, and its queued reads. Then come the applied position of the node's MariaDB, the
+log's commit position and its newest DDL, the version of the definitions, the numbers of write locks and of
 `table_changes`, and the commit position of each recent term.
 """
 
@@ -16,8 +16,8 @@ NUMBER_BYTES = 8
 TERMS = 1 << 16
 """Commit positions are kept for this many terms. Pages that were never written use no memory."""
 TABLE_SLOTS = 1 << 16
-_FOR_PROCESS = 3
-_SINGLES = 15
+_FOR_PROCESS = 4
+_SINGLES = 17
 _FOR_LOCKS = TABLE_SLOTS + 2
 _OTHERS = _SINGLES + _FOR_LOCKS + 2 * TABLE_SLOTS + TERMS
 
@@ -46,6 +46,9 @@ class SharedNumbers:
         acknowledged: for each process, the newest GTID sequence that it has acknowledged to a client.
         clients: for each process, its number of clients.
         waiting: for each process, how many tasks wait for the node's positions to advance.
+        queued: for each process, how many reads wait for their turn.
+        turns: one number, how many slow reads each worker may run at once; 0 for any number.
+        unmoved_since: one number, the start of `Progress.unmoved_seconds` in nanoseconds, or 0.
         applied: one number, the newest GTID sequence that the node's MariaDB has applied.
         committed: one number, the newest GTID sequence that the node knows to be committed.
         logged: one number, see `Progress.logged_sequence`.
@@ -64,7 +67,7 @@ class SharedNumbers:
         *("lease_term", "lease_until", "lease_wanted", "received", "scanned"),
         *("acknowledged", "applied", "barrier", "clients", "committed", "committed_by_term", "definitions"),
         *("examined", "rebound", "redefined", "table_times", "tables", "wholesale", "waiting"),
-        *("locked_slots", "locked_until", "logged"),
+        *("locked_slots", "locked_until", "logged", "queued", "turns", "unmoved_since"),
     )
 
     def __init__(self, descriptor: int | None = None) -> None:
@@ -83,13 +86,15 @@ class SharedNumbers:
         self.acknowledged = numbers[:processes]
         self.clients = numbers[processes : 2 * processes]
         self.waiting = numbers[2 * processes : 3 * processes]
-        rest = numbers[3 * processes :]
+        self.queued = numbers[3 * processes : 4 * processes]
+        rest = numbers[4 * processes :]
         self.applied, self.committed, self.redefined = rest[:1], rest[1:2], rest[2:3]
         self.examined, self.barrier, self.wholesale = rest[3:4], rest[4:5], rest[5:6]
         self.definitions = rest[6:7]
         self.received, self.scanned = rest[7:8], rest[8:9]
         self.lease_until, self.lease_term, self.lease_wanted = rest[9:10], rest[10:11], rest[11:12]
         self.rebound, self.locked_until, self.logged = rest[12:13], rest[13:14], rest[14:15]
+        self.turns, self.unmoved_since = rest[15:16], rest[16:17]
         rest = rest[_SINGLES:]
         self.locked_slots, rest = rest[:_FOR_LOCKS], rest[_FOR_LOCKS:]
         self.tables, self.table_times = rest[:TABLE_SLOTS], rest[TABLE_SLOTS : 2 * TABLE_SLOTS]

@@ -30,6 +30,7 @@ class View(msgspec.Struct, frozen=True, kw_only=True):
         pacing: the sessions that wait for the followers; valid only if `writable`.
         holds_alters: the leader prepares a switchover, for which it may interrupt ALTER statements.
         is_leader: this node is that leader.
+        leader_is_full: another node is that leader, and its machine has no room for further reads.
         committed_sequence: the newest GTID sequence that this node knows to be committed; 0 if
             `Views.progress` is shared with the node.
         applied_sequence: the newest GTID sequence that this node's MariaDB has applied; 0 if `Views.progress`
@@ -74,6 +75,7 @@ class View(msgspec.Struct, frozen=True, kw_only=True):
     pacing: ThrottledSessions = ThrottledSessions()
     holds_alters: bool = False
     is_leader: bool = False
+    leader_is_full: bool = False
     committed_sequence: int = 0
     applied_sequence: int = 0
     rebound: int | None = None

@@ -13,6 +13,7 @@ from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.proxy.backend.connection import BackendConnection
 from wolfscale.proxy.cluster.backends import Backends
 from wolfscale.proxy.cluster.consistency import Level, SessionConsistency, sequence_of
+from wolfscale.proxy.cluster.fallback import wait_unless_leader_is_sooner
 from wolfscale.proxy.cluster.limits import SessionLimits
 from wolfscale.proxy.cluster.read_lease import Confirmation, ReadLease
 from wolfscale.proxy.errors import ControlLost, NoReplica, ProxyError
@@ -29,8 +30,8 @@ CATCHING_UP = "Waiting for the local server to catch up"
 CONFIRM_SECONDS = 10.0
 """A read waits this long for a confirmation, beyond the time in which a node notices that it is cut off."""
 RETRY_SECONDS = 0.05
-RELAYED_WAIT_SECONDS = 0.01
-"""The relay leaves a read that has waited this long for the replica to the task, where a KILL can end it."""
+RELAYED_WAIT_SECONDS = 0.5
+"""The relay leaves a longer wait to the task, which notices a client that has left, or a stop."""
 
 
 class Unconfirmed(ProxyError):
@@ -94,30 +95,38 @@ class Freshness:
         except ControlLost:
             return unconfirmed
         chosen = self._route(read, is_confirmed=True)
+        if chosen.wait is Wait.RECEIVED and chosen.target is unconfirmed.target:
+            return (yield from self.wait_at_once(read, chosen))
         is_ready = chosen.wait is NO_WAIT and not chosen.asks_names
         return chosen if is_ready and chosen.target is unconfirmed.target else unconfirmed
 
     def wait_at_once(self, read: Statement, chosen: Route) -> Steps[Route]:
-        """Let the relay wait briefly until the received changes of a confirmed read's tables are applied."""
-        views, tables, schema = self._backends.views, tables_to_see(read, self._facts), self._journal.schema
-        view, progress, lease = views.current, views.progress, views.lease
-        if (
-            lease is not None
-            and lease.tables.knows_read(tables, schema)
-            and self._consistency.required <= lease.tables.received
-            and progress.applied_sequence >= views.missed_sequence
-        ):
-            required, began = lease.tables.newest_change(tables, schema), monotonic()
-            until = began + min(RELAYED_WAIT_SECONDS, self._limits.replica_seconds)
-            views.on_waits_for_server()
-            yield Until(lambda: progress.applied_sequence >= required or monotonic() >= until)
-            if progress.applied_sequence >= required and views.current is view:
-                now = self._route(read)
-                if now.target is LOCAL and not now.asks_names:
-                    return chosen
-            self._waited_seconds = monotonic() - began
+        """Let the relay wait until the replica has what a confirmed read must see, and return its route."""
+        views = self._backends.views
+        view, progress = views.current, views.progress
+        required = self._known_position(read, chosen.wait)
+        if required is not None and progress.applied_sequence >= views.missed_sequence:
+            began = monotonic()
+            yield Until(required, began, min(self._limits.replica_seconds, RELAYED_WAIT_SECONDS))
+            if views.current is view:
+                if progress.applied_sequence < required:
+                    self._waited_seconds = monotonic() - began
+                elif (now := self._route(read)).target is LOCAL and not now.asks_names:
+                    return Route(LOCAL, now.reason)
         yield Await(partial(self.before_replica, read, chosen))
         return chosen
+
+    def _known_position(self, read: Statement, wait: Wait) -> int | None:
+        """Return the GTID sequence that a read waits for, or None if only the task can find that out."""
+        if (lease := self._backends.views.lease) is None:
+            return None
+        if wait is Wait.APPLY:
+            return self._consistency.bound
+        tables, schema = tables_to_see(read, self._facts), self._journal.schema
+        is_known = (
+            lease.tables.knows_read(tables, schema) and self._consistency.required <= lease.tables.received
+        )
+        return lease.tables.newest_change(tables, schema) if is_known else None
 
     async def before_leader(self, read: Statement) -> None:
         """Make sure that the leader still leads, if a query needs that before it runs there.
@@ -143,17 +152,17 @@ class Freshness:
         if confirmed.wait is NO_WAIT:
             return True
         wait = confirmed.wait
-        waiting = self._wait_for_tables(read, waited) if wait is Wait.RECEIVED else self.wait(wait)
+        waiting = self._wait_for_tables(read, waited) if wait is Wait.RECEIVED else self.wait(wait, waited)
         return await waiting and self._route(read).target is LOCAL
 
-    async def wait(self, wait: Wait) -> bool:
+    async def wait(self, wait: Wait, waited_seconds: float = 0.0) -> bool:
         """Wait for the local MariaDB to apply what the session has seen, and return whether it has."""
         if wait is NO_WAIT:
             return True
         if wait is Wait.POSITION:
             self._consistency.on_position(await self._leader_position())
         required = self._consistency.bound
-        return await self._wait_applied(lambda: required)
+        return await self._wait_applied(lambda: required, waited_seconds)
 
     def _route(self, read: Statement, *, is_confirmed: bool = False) -> Route:
         views, schema = self._backends.views, self._journal.schema
@@ -270,8 +279,7 @@ class Freshness:
         if views.progress.applied_sequence < views.missed_sequence:
             return False
         with self._connections.waits.interruptible(CATCHING_UP), trio.move_on_after(limits.node_seconds):
-            with trio.move_on_after(max(0.0, limits.replica_seconds - waited_seconds)):
-                await views.wait_applied(is_over)
+            await wait_unless_leader_is_sooner(views, is_over, limits.replica_seconds, waited_seconds)
             if not is_over():
                 await views.wait_applied(lambda: is_over() or has_leader())
         if has_applied():

@@ -31,9 +31,14 @@ class Confirm(msgspec.Struct, frozen=True, gc=False):
 
 
 class Until(msgspec.Struct, frozen=True, gc=False):
-    """Only the relay takes this step: it waits for a condition on the view, the positions and the time."""
+    """Only the relay takes this step: a read waits until the replica has applied a GTID sequence.
 
-    is_over: Callable[[], bool]
+    A new view ends the step too, and so does `fallback.seconds_left`. `began` is by the monotonic clock.
+    """
+
+    sequence: int
+    began: float
+    seconds: float
 
 
 class Await(msgspec.Struct, frozen=True, gc=False):

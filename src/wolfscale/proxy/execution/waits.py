@@ -41,10 +41,15 @@ class Waits:
         self.outlasts_client = False
         self._scope: trio.CancelScope | None = None
         self._interrupted: type[ProxyError] | None = None
+        self._is_early = False
 
     def begin_command(self) -> None:
         """Clear the previous command's interruption at the start of a new command."""
-        self._interrupted = None
+        self._interrupted, self._is_early = QueryInterrupted if self._is_early else None, False
+
+    def interrupt_next_command(self) -> None:
+        """Interrupt a command that has waited in the relay, and that the session's task is about to begin."""
+        self._is_early = True
 
     def interrupt(self) -> bool:
         """Interrupt this command's current or next wait for KILL QUERY; return whether it is waiting now."""

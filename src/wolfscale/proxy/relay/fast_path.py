@@ -29,7 +29,7 @@ from wolfscale.proxy.relay.response_path import DONE, FALL_BACK, SEND, STEP, Res
 from wolfscale.proxy.routing import LOCAL, NO_WAIT, Route, Wait, route, wait_for_leader
 from wolfscale.proxy.rules.classifier import Classifier
 from wolfscale.proxy.rules.digest import Digests
-from wolfscale.proxy.rules.statement import Kind, Statement
+from wolfscale.proxy.rules.statement import Effect, Kind, Statement
 from wolfscale.proxy.split.split_transactions import SplitTransactions
 from wolfscale.proxy.sql.digest_text import DigestText
 from wolfscale.proxy.state.prepared_statement import Prepared
@@ -43,10 +43,11 @@ _STMT_CLOSE = int(Command.STMT_CLOSE)
 _PING = int(Command.PING)
 _OPEN = Phase.OPEN
 _READ, _WRITE, _SETTINGS, _TRANSACTION = Kind.READ, Kind.WRITE, Kind.SETTINGS, Kind.TRANSACTION
+_LOCKS = int(Effect.TABLE_LOCKS | Effect.USER_LOCKS)
 _A_SETTING = Statement(kind=Kind.SETTINGS, reason="")
 _WITH_ID = struct.Struct("<5xI")
 """This layout covers a prepared-statement command from its packet header to the statement id."""
-_SPLIT, _SPLIT_END = Wait.SPLIT, Wait.SPLIT_END
+_SPLIT, _SPLIT_END, _RECEIVED, _APPLY = Wait.SPLIT, Wait.SPLIT_END, Wait.RECEIVED, Wait.APPLY
 _Sender = Callable[[BackendConnection], Verdict]
 
 
@@ -79,7 +80,7 @@ class FastPath(ResponsePath):
     def take_over(self) -> None:
         """Take the session over from its task, and look up what only the task can change."""
         context, settings = self._context, self._context.settings
-        self.connection = self._cached_route = None
+        self.connection = self._cached_route = self._pending = self.step = None
         self.exchange.lost_servers.end()  # The task may have responded without a server.
         self._schema, self._views = context.journal.schema, context.views
         # No digests are cached for a character set that needs special lexing.
@@ -124,14 +125,36 @@ class FastPath(ResponsePath):
         try:
             step = next(steps) if failure is None else steps.throw(failure)
         except StopIteration as end:
+            has_waited = type(self.step) is Until
             self._pending = self.step = self.connection = None
-            connection = self._connection_after(statement, end.value)
-            return FALL_BACK if connection is None else send(connection)
+            if (connection := self._connection_after(statement, end.value)) is None:
+                return FALL_BACK
+            if has_waited and self._context.facts.transaction.state is IDLE:
+                self._cached_route = cached_route_for(statement, self._context, connection)
+            return send(connection)
         if isinstance(step, Await):
             self._pending = self.step = self.connection = None
             return FALL_BACK
         self.step, self.connection = step, step.connection if isinstance(step, Run) else self._context.last
         return STEP
+
+    def takes_turn(self) -> bool:
+        """Return whether the command that is about to be sent is a slow read that may wait for its turn."""
+        exchange, facts = self.exchange, self._context.facts
+        read = exchange.statement
+        if read.timing.is_quick or read.kind is not _READ or exchange.command == _STMT_PREPARE:
+            return False
+        # Only the leader's node knows that its machine is full, and other sessions may wait for locks there.
+        return not exchange.connection.leader or (
+            self._views.current.is_leader
+            and facts.transaction.state is IDLE
+            and facts.autocommit
+            and not int(facts.effects) & _LOCKS
+        )
+
+    def note_quick(self) -> None:
+        """Note that the last read was too short for a turn, unless an error has cut it short."""
+        self.exchange.statement.timing.is_quick |= self.exchange.connection.tracker.error is None
 
     def _text(self, code: int, statement: Statement | None, sql: bytes, data: bytes) -> Verdict:
         """Decide what the relay does with a COM_QUERY or COM_STMT_PREPARE, given its cache entry."""
@@ -142,7 +165,8 @@ class FastPath(ResponsePath):
             return FALL_BACK
         connection = self._connection_for(statement)
         if connection is None:
-            return self._begin_steps(code, statement, partial(self._send_text, code, statement, sql, data))
+            send = partial(self._send_text, code, statement, sql, data)
+            return self._begin_steps(code, statement, self._schema, send)
         if statement.kind is _TRANSACTION and code == _QUERY and self._defers(connection, statement, sql):
             return DONE
         if statement.kind is _READ and self._context.facts.transaction.state is IDLE:
@@ -181,7 +205,8 @@ class FastPath(ResponsePath):
             self._cached_route = None
         connection = self._connection_for(routed)
         if connection is None:
-            return self._begin_steps(_STMT_EXECUTE, routed, partial(self._send_execution, prepared, data))
+            send = partial(self._send_execution, prepared, data)
+            return self._begin_steps(_STMT_EXECUTE, routed, prepared.schema, send)
         if routed.kind is _TRANSACTION and self._defers(connection, routed, prepared.sql):
             return DONE
         if routed.kind is _READ and self._context.facts.transaction.state is IDLE:
@@ -251,7 +276,7 @@ class FastPath(ResponsePath):
             return None
         return connection if connection.is_relayable(context.journal.last_number) else None
 
-    def _begin_steps(self, code: int, statement: Statement, send: _Sender) -> Verdict:
+    def _begin_steps(self, code: int, statement: Statement, schema: bytes, send: _Sender) -> Verdict:
         """Begin a read's confirmation or wait, or the steps of a split transaction, if these suffice."""
         wait, reader = self._meter.route.wait, self._context.connections.reader
         steps: Steps[Route | None]
@@ -259,7 +284,7 @@ class FastPath(ResponsePath):
             return FALL_BACK
         if self._meter.route.confirms and statement.kind is _READ:
             steps = self._context.freshness.confirm_at_once(statement, self._meter.route)
-        elif wait is Wait.RECEIVED and statement.kind is _READ:
+        elif (wait is _RECEIVED or wait is _APPLY) and statement.kind is _READ:
             steps = self._context.freshness.wait_at_once(statement, self._meter.route)
         elif (
             (wait is not _SPLIT and wait is not _SPLIT_END)
@@ -275,6 +300,8 @@ class FastPath(ResponsePath):
         else:
             steps = self._splits.before_read(statement)
         self._pending, self.since = (steps, statement, send), monotonic()
+        if code != _STMT_PREPARE and statement.kind is _READ:
+            self._meter.begin(statement.digest, schema, self.since)
         return self.advance()
 
     def _connection_after(self, statement: Statement, chosen: Route | None) -> BackendConnection | None:

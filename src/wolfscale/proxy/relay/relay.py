@@ -18,6 +18,7 @@ stream (memory, trio's TLS, compression) is served by its task alone.
 from collections.abc import Callable
 from enum import Enum, auto
 from functools import partial
+from time import monotonic
 from typing import Protocol
 
 import trio
@@ -26,14 +27,17 @@ from wolfscale.net.channels import Handler
 from wolfscale.net.reactor import Descriptor, EventLoop
 from wolfscale.net.streams import NonblockingStream
 from wolfscale.proxy.backend.connection import BackendConnection
-from wolfscale.proxy.cluster.view import Views
+from wolfscale.proxy.cluster.fallback import seconds_left
+from wolfscale.proxy.cluster.view import View, Views
+from wolfscale.proxy.execution.steps import Until
+from wolfscale.proxy.relay.turns import Reader, Turns
 
 CHUNK_BYTES = 1 << 15
 """One receive reads this much: at least a TLS record, so no decrypted bytes stay hidden from epoll."""
 MAX_COMMAND_BYTES = 1 << 16
 """The relay leaves a longer command to the session's task, which can stream it."""
 POLL_SECONDS = 0.01
-"""A held session looks this often whether its wait has timed out."""
+"""A waiting session looks this often whether its wait has timed out."""
 
 
 class Arrival(Enum):
@@ -54,21 +58,33 @@ class Arrival(Enum):
 
 
 class Held(Protocol):
-    """A held session waits for the log to commit its write, or for the replica before its read."""
+    """A held session waits for the log to commit its write, and a parked one for the replica."""
 
     def on_view(self) -> None:
         """Handle a new view, a new position, or the passing of `POLL_SECONDS`."""
         ...
 
+    def on_unparked(self) -> None:
+        """Handle the end of the step `Until`."""
+        ...
+
 
 class Relay:
-    """The relay serves the sockets of relayed sessions, and notifies those that it holds of new positions."""
+    """The relay serves the sockets of relayed sessions, and keeps those that wait.
+
+    Attributes:
+        turns: the turns of slow reads on a full machine.
+    """
 
     def __init__(self, views: Views) -> None:
         self._views = views
         self._loop = EventLoop()
         self._held: dict[Held, None] = {}
-        self._has_held = trio.Event()
+        self._parked: dict[Held, tuple[Until, View]] = {}
+        self._hurried = 0
+        """The node has been asked to hurry for this GTID sequence."""
+        self._has_waits = trio.Event()
+        self.turns = Turns(views.progress)
 
     async def run(self) -> None:
         """Run the relay's event loop until cancelled."""
@@ -78,17 +94,56 @@ class Relay:
                 await self._loop.run()
 
     async def _poll(self) -> None:
-        """Let held sessions notice their timeouts; one timer for all is cheaper than one for each wait."""
+        """Let waiting sessions notice their timeouts; one timer for all is cheaper than one for each wait."""
         while True:
-            await self._has_held.wait()
-            await trio.sleep(POLL_SECONDS)
-            self._release()
-            if not self._held:
-                self._has_held = trio.Event()
+            await self._has_waits.wait()
+            while self._held or self._parked or self.turns.has_queue:
+                await trio.sleep(POLL_SECONDS)
+                self._release()
+                self._unpark_late()
+                self.turns.poll()
+            self._has_waits = trio.Event()
 
     def _release(self) -> None:
         for session in list(self._held):
             session.on_view()
+        if self._parked:
+            applied, current = self._views.progress.applied_sequence, self._views.current
+            parked = self._parked.items()
+            self._unpark(
+                [each for each, (step, view) in parked if step.sequence <= applied or view is not current]
+            )
+
+    def _unpark_late(self) -> None:
+        views, now, parked = self._views, monotonic(), self._parked.items()
+        self._unpark(
+            [each for each, (step, _) in parked if seconds_left(views, step.seconds, now - step.began) <= 0]
+        )
+
+    def _unpark(self, sessions: list[Held]) -> None:
+        for session in sessions:
+            self.let_go(session)
+            session.on_unparked()
+
+    def park(self, session: Held, step: Until) -> None:
+        """Keep a read until its step is over, without calling it for the positions on the way."""
+        views = self._views
+        self._parked[session] = step, views.current
+        self._has_waits.set()
+        views.progress.begin_waiting()
+        # The node may have published the position just before it could see that this worker waits.
+        if views.progress.applied_sequence >= step.sequence or not step.seconds:
+            self._unpark([session])
+        elif step.sequence != self._hurried:
+            self._hurried = step.sequence
+            views.on_waits_for_server()
+
+    def take_turn(self, session: Reader) -> bool:
+        """Return whether a slow read may be sent now; otherwise it is queued until `Reader.on_turn`."""
+        if self.turns.take(session):
+            return True
+        self._has_waits.set()
+        return False
 
     def watch(self, descriptor: Descriptor, mask: int, handler: Handler) -> None:
         """Call the handler whenever the descriptor is ready, replacing any earlier handler for it."""
@@ -102,13 +157,15 @@ class Relay:
         """Notify a session of each new view and position from now on."""
         if session not in self._held:
             self._held[session] = None
-            self._has_held.set()
+            self._has_waits.set()
             self._views.progress.begin_waiting()
 
     def let_go(self, session: Held) -> None:
-        """Stop notifying a session that was held."""
+        """Stop notifying a session that was held or parked."""
         if session in self._held:
             del self._held[session]
+            self._views.progress.end_waiting()
+        elif self._parked.pop(session, None) is not None:
             self._views.progress.end_waiting()
 
 

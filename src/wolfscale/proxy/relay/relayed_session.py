@@ -11,6 +11,7 @@ any state -> TASK                                the session's task is needed
 from collections.abc import Callable
 from contextlib import suppress
 from enum import Enum, auto
+from functools import partial
 from select import EPOLLIN, EPOLLOUT
 from time import monotonic
 
@@ -21,6 +22,8 @@ from wolfscale.mysql.framing import read_header
 from wolfscale.mysql.transport import PacketStream
 from wolfscale.net.streams import NOT_NOW, NonblockingStream
 from wolfscale.proxy.backend.connection import BackendConnection
+from wolfscale.proxy.cluster.read_lease import Confirmation
+from wolfscale.proxy.execution.freshness import CATCHING_UP, CONFIRMATION
 from wolfscale.proxy.execution.steps import Confirm, Until, failure_of
 from wolfscale.proxy.relay.fast_path import FastPath
 from wolfscale.proxy.relay.own_steps import OwnCommands
@@ -36,6 +39,8 @@ from wolfscale.proxy.relay.response_path import (
     UNKNOWN,
     Verdict,
 )
+
+QUEUED = "Waiting for its turn on a full machine"
 
 
 class State(Enum):
@@ -73,6 +78,7 @@ class RelayedSession:
         "_ends",
         "_failure",
         "_fast_path",
+        "_has_turn",
         "_inbound",
         "_listening",
         "_outbound",
@@ -84,6 +90,7 @@ class RelayedSession:
         "_send",
         "_state",
         "_task",
+        "_turn_limit",
         "blocked_since",
     )
 
@@ -110,6 +117,9 @@ class RelayedSession:
         """This flag is true once the client has closed its sending side."""
         self._request = b""
         """The backend's socket could not take these bytes of the command yet."""
+        self._turn_limit = relay.turns.limit
+        self._has_turn = False
+        """This flag is true while the current read is queued, or has its turn."""
         self._outbound = b""
         """The client's socket could not take these bytes of the response yet."""
         self.blocked_since = 0.0
@@ -130,6 +140,34 @@ class RelayedSession:
     def has_input(self) -> bool:
         """Return whether the relay holds bytes of the client that no server has yet."""
         return bool(self._inbound or self._request) or self._state is _STEP
+
+    @property
+    def kept_command(self) -> bytes:
+        """Return the payload of a command that is kept until a step has ended, or b"" if there is none."""
+        return self._command[4:] if self._state is _STEP else b""
+
+    @property
+    def wait_state(self) -> str:
+        """Return what a read is waiting for, as the process list shows it, or "" if none is waiting."""
+        if self._state is _STEP:
+            step = self._fast_path.step
+            return (
+                CATCHING_UP if isinstance(step, Until) else CONFIRMATION if isinstance(step, Confirm) else ""
+            )
+        return QUEUED if self._relay.turns.is_queued(self) else ""
+
+    def stop_waiting(self) -> bool:
+        """Leave a read that waits for fresh data to the session's task, and return whether there was one."""
+        if is_waiting := self._state is _STEP and isinstance(self._fast_path.step, Until | Confirm):
+            self._fast_path.take_over()
+            self._apply_verdict(RETRY)
+        return is_waiting
+
+    def skip_queue(self) -> None:
+        """Send a read that waits for its turn at once, so that a KILL finds it on its server."""
+        if self._relay.turns.is_queued(self):
+            self._end_turn()
+            self.on_turn()
 
     async def relay_until_needed(self) -> Arrival:
         """Leave the session to the relay until its task is needed, and return the reason.
@@ -170,6 +208,7 @@ class RelayedSession:
         relay = self._relay
         self._turn_away()
         relay.let_go(self)
+        self._end_turn()
         for end in self._ends.values():
             if end.watched:
                 relay.forget(end.descriptor)
@@ -257,6 +296,8 @@ class RelayedSession:
     def _next(self) -> None:
         """Continue with the client's buffered commands, now that no command is in progress."""
         self._state, self._end = _COMMAND, None
+        if self._has_turn and self._end_turn():
+            self._fast_path.note_quick()
         while data := self._inbound:
             if len(data) < 4:
                 break
@@ -296,6 +337,11 @@ class RelayedSession:
             fast_path.record(self._command)
         self._state, self._end = _RESPONSE, end
         data, send = fast_path.data, end.send
+        if self._turn_limit[0] and fast_path.takes_turn():
+            self._has_turn = True
+            if not self._relay.take_turn(self):
+                self._request = bytes(data)
+                return False
         try:
             sent = send(data)
         except NOT_NOW:
@@ -307,6 +353,23 @@ class RelayedSession:
             self._request = bytes(data[sent:])
             self._watch(end)
         return False
+
+    def on_turn(self) -> None:
+        """Send the read that has waited for its turn."""
+        try:
+            end = self._end
+            assert end is not None
+            with suppress(OSError):  # `on_backend` meets the error again, as it does a full buffer.
+                self._request = self._request[end.send(self._request) :]
+            if self._request or not end.watched:
+                self._watch(end)
+        except Exception as error:
+            self._fail(error)
+
+    def _end_turn(self) -> bool:
+        """End the current read's turn or its wait for one, and return whether it has run and was quick."""
+        had_turn, self._has_turn = self._has_turn, False
+        return had_turn and self._relay.turns.end(self)
 
     def _new_end(self, connection: BackendConnection) -> BackendSocket | None:
         if not connection.is_alive():
@@ -320,13 +383,10 @@ class RelayedSession:
         step, self._state = self._fast_path.step, _STEP
         assert step is not None
         if isinstance(step, Confirm):
-            step.lease.ask(
-                step.term, lambda result: self._guarded(lambda: self._after_step(failure_of(result)))
-            )
+            step.lease.ask(step.term, partial(self._on_confirmation, step))
             return
         if isinstance(step, Until):
-            self._relay.hold(self)
-            self._release()
+            self._relay.park(self, step)
             return
         connection = step.connection
         end = self._end = self._ends.get(connection) or self._new_end(connection)
@@ -341,6 +401,15 @@ class RelayedSession:
             self._after_step(ConnectionLost("the connection is closed"))
         elif not end.watched:
             self._watch(end)
+
+    def _on_confirmation(self, step: Confirm, result: Confirmation) -> None:
+        # The read may have been killed, and the session's next one must not count on an older response.
+        if step is self._fast_path.step:
+            self._guarded(lambda: self._after_step(failure_of(result)))
+
+    def on_unparked(self) -> None:
+        """Go on with a read whose wait for the replica has ended."""
+        self._guarded(lambda: self._after_step(None))
 
     def _on_own_response(self, end: BackendSocket) -> None:
         own = self._own
@@ -400,6 +469,7 @@ class RelayedSession:
 
     def _send_request(self, end: BackendSocket) -> bool:
         """Send the rest of a command; return false if the connection broke."""
+        self._end_turn()  # The server of a queued read is closing the connection.
         try:
             sent = end.send(self._request)
         except NOT_NOW:
@@ -426,15 +496,11 @@ class RelayedSession:
             self._guarded(lambda: self._apply_verdict(self._fast_path.lost()))
 
     def on_view(self) -> None:
-        """Handle a new view or position while a read or the end of a response is held."""
+        """Handle a new view or position while the end of a response is held."""
         self._guarded(self._release)
 
     def _release(self) -> None:
-        if isinstance(step := self._fast_path.step, Until):
-            if step.is_over():
-                self._relay.let_go(self)
-                self._after_step(None)
-        elif (verdict := self._fast_path.release()) is not HOLD:
+        if (verdict := self._fast_path.release()) is not HOLD:
             self._relay.let_go(self)
             self._apply_verdict(verdict)
 
@@ -492,6 +558,7 @@ class RelayedSession:
     def _block(self, rest: bytes, *, done: bool) -> None:
         """Stop reading from the backend until the client has taken the unsent bytes."""
         self._outbound, self.blocked_since = rest, monotonic()
+        self._end_turn()
         end = self._end
         if end is not None and end.watched:
             self._relay.forget(end.descriptor)

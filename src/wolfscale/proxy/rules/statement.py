@@ -121,6 +121,17 @@ class PendingParse(Protocol):
         ...
 
 
+@dataclass(slots=True)
+class Timing:
+    """The relay notes here what it has seen of the runs of one digest.
+
+    Attributes:
+        is_quick: a run has been so short that the digest's reads take no turns on a full machine.
+    """
+
+    is_quick: bool = False
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Statement:
     """The classification of a statement says where it may run and what it may do to the session.
@@ -162,6 +173,7 @@ class Statement:
         tables: the tables that it creates or alters and that replicas may build differently, or None.
         sets_globals: whether it sets global variables, which must be sent to the other nodes.
         relayable: whether it can be sent to the leader without preparation and leaves no session state.
+        timing: how long its runs have taken; not part of the classification.
         head: a cache of the packets that started its last result set; not part of the classification.
         statement_scoped: the variables, in lower case, that it sets only for itself (SET STATEMENT). MariaDB
             reports the temporary value in the response, but not that the old value is restored.
@@ -215,6 +227,7 @@ class Statement:
     sets_globals: bool = field(init=False)
     relayable: bool = field(init=False)
     head: ResultHead = field(init=False, repr=False, compare=False, default_factory=ResultHead)
+    timing: Timing = field(init=False, repr=False, compare=False, default_factory=Timing)
     profile: TransactionProfile = field(
         init=False, repr=False, compare=False, default_factory=TransactionProfile
     )

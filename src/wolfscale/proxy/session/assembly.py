@@ -184,9 +184,13 @@ def assemble(
         backends=backends,
         statistics=statistics,
     )
-    interruption = Interruption(connections, backends)
+    interruption = Interruption(connections, backends, relayed)
     activity = Activity(
-        interruption=interruption, waits=connections.waits, fast_path=fast_path, prepared=prepared
+        interruption=interruption,
+        waits=connections.waits,
+        fast_path=fast_path,
+        relayed=relayed,
+        prepared=prepared,
     )
     return SessionParts(
         context=context,

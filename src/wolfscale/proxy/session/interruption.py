@@ -16,6 +16,7 @@ from wolfscale.proxy.errors import ControlLost
 from wolfscale.proxy.execution.connections import Connections, Phase
 from wolfscale.proxy.execution.leader_opening import LOGGING_IN
 from wolfscale.proxy.execution.waits import RECEIVING
+from wolfscale.proxy.relay.relayed_session import RelayedSession
 
 COMMIT_SECONDS = 5.0
 """A KILL waits this long for a commit to end."""
@@ -38,11 +39,12 @@ class Interruption:
         ended: the event that is set when the session's task has stopped serving.
     """
 
-    def __init__(self, connections: Connections, backends: Backends) -> None:
+    def __init__(self, connections: Connections, backends: Backends, relayed: RelayedSession | None) -> None:
         self.scope = trio.CancelScope()
         self.ended = trio.Event()
         self._connections = connections
         self._backends = backends
+        self._relayed = relayed
 
     @property
     def running_on(self) -> BackendConnection | None:
@@ -55,6 +57,9 @@ class Interruption:
     async def interrupt(self) -> bool:
         """Interrupt the session's statement, if any; return false if it has not ended within the timeout."""
         waits = self._connections.waits
+        if self._relayed is not None and self._relayed.stop_waiting():
+            waits.interrupt_next_command()
+            return True
         if waits.interrupt():
             return True
         with trio.move_on_after(COMMIT_SECONDS):
@@ -81,6 +86,8 @@ class Interruption:
 
     async def _interrupt_until_heard(self) -> bool:
         # MariaDB forgets a KILL QUERY that comes before it has read the command.
+        if self._relayed is not None:
+            self._relayed.skip_queue()
         command = self._command()
         for pause in _AGAIN_SECONDS:
             if not await self._interrupt(command, connection=False):

@@ -13,6 +13,7 @@ from wolfscale.proxy.execution.outcomes import WAITS_FOR_MAJORITY
 from wolfscale.proxy.execution.prepared import PreparedStatements
 from wolfscale.proxy.execution.waits import Waits
 from wolfscale.proxy.relay.fast_path import FastPath
+from wolfscale.proxy.relay.relayed_session import RelayedSession
 from wolfscale.proxy.session.admin.process_list import SHOWN_BYTES, command_name, shown_text
 from wolfscale.proxy.session.interruption import Interruption
 
@@ -24,11 +25,18 @@ class Activity:
     """An activity tracks one session's current command, whether its task or the relay handles it."""
 
     def __init__(
-        self, *, interruption: Interruption, waits: Waits, fast_path: FastPath, prepared: PreparedStatements
+        self,
+        *,
+        interruption: Interruption,
+        waits: Waits,
+        fast_path: FastPath,
+        relayed: RelayedSession | None,
+        prepared: PreparedStatements,
     ) -> None:
         self._interruption = interruption
         self._waits = waits
         self._fast_path = fast_path
+        self._relayed = relayed
         self._prepared = prepared
         self._payload = b""
         self._since = time.monotonic()
@@ -88,7 +96,7 @@ class Activity:
 
     def _current_command(self) -> tuple[int, bytes | bytearray]:
         """Return the current command's code and its SQL, which is empty for a command without a statement."""
-        payload = self._payload
+        payload = self._payload or (self._relayed.kept_command if self._relayed else b"")
         if not payload:
             return self._fast_path.exchange.command, self._fast_path.exchange.sql
         if payload[0] in _TEXTS:
@@ -98,6 +106,8 @@ class Activity:
     def _state(self, view: View, running: BackendConnection | None, *, held: bool) -> str:
         if self._waits.state:
             return self._waits.state
+        if self._relayed is not None and (state := self._relayed.wait_state):
+            return state
         if running is None:
             return WAITS_FOR_MAJORITY if held else ""
         if not running.leader:
