@@ -110,8 +110,9 @@ def test_every_number_of_capture_and_lifecycle_is_a_metric() -> None:
         if item.name != "capture":
             setattr(lifecycle, item.name, number)
     shown = {sample.value for sample in replication.capture_samples(capture)}
-    # Which of two ways ended a group is of interest to tests only.
-    expected = {getattr(capture, item.name) for item in fields(capture) if item.name != "ends_by_flag"}
+    # Which of two ways ended a group is of interest to tests only, and the overlap to the node alone.
+    unshown = {"ends_by_flag", "rounds", "overlap"}
+    expected = {getattr(capture, item.name) for item in fields(capture) if item.name not in unshown}
     assert shown == expected
     shown = {sample.value for sample in database.lifecycle_samples(lifecycle)}
     assert shown == {getattr(lifecycle, item.name) for item in fields(lifecycle) if item.name != "capture"}

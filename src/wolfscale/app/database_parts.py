@@ -90,6 +90,7 @@ def build_database_parts(
         application=_application(config),
         probe_seconds=config.cluster.election_timeout_ms / 1000,
         tuning=lambda: tuning_of(reloader.current),
+        is_full=lambda: announcement.is_full,
         side_tasks=announcement.side_tasks,
         bootstraps=lambda: creates_first_data(node),
     )

@@ -378,6 +378,7 @@ class Capture:
         waiting, commit_index = dump.waiting, self._log.commit_index
         if not waiting or waiting[0][0].index > commit_index or dump.failure is not None:
             return
+        overlap = len(waiting)
         newest = flagged = None
         non_transactional: list[CapturedGroup] = []
         read_at: dict[float, int] = {}
@@ -400,6 +401,8 @@ class Capture:
         if flagged is not None:
             dump.acknowledge(flagged)
             self.statistics.acknowledgements += 1
+        self.statistics.rounds += 1
+        self.statistics.overlap += overlap
         now = time.perf_counter()
         for at, groups in read_at.items():
             self.statistics.ack_seconds.observe(now - at, groups)

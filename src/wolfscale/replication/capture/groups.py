@@ -44,6 +44,8 @@ class CaptureStatistics:
         bytes: bytes of events proposed.
         resent: groups that the primary resent and the log already had.
         acknowledgements: ACKs sent.
+        rounds: times that the log has committed waiting groups.
+        overlap: the sum of the groups that were waiting at those times.
         ends_by_flag: groups whose end was recognised only by the primary's ACK request flag.
         pauses: times that reading paused for the node's disk.
         held_seconds: the total time for which flow control delayed groups.
@@ -57,6 +59,8 @@ class CaptureStatistics:
     bytes: int = 0
     resent: int = 0
     acknowledgements: int = 0
+    rounds: int = 0
+    overlap: int = 0
     ends_by_flag: int = 0
     pauses: int = 0
     held_seconds: float = 0.0

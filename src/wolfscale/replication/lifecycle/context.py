@@ -51,6 +51,7 @@ class DatabaseContext(RepairContext):
         schema_changes: the schema changes that the server is running.
         probe_seconds: the idle time after which a primary must show progress, and the timeout for doing so.
         tuning: returns the limits on the member's work.
+        is_full: returns whether the member's machine is full.
     """
 
     binlog_server_login: Account
@@ -68,6 +69,7 @@ class DatabaseContext(RepairContext):
     schema_changes: SchemaChanges
     probe_seconds: float
     tuning: Callable[[], Tuning]
+    is_full: Callable[[], bool]
 
     def for_follower(self) -> FollowerContext:
         """Return the components with which this member's server applies the node's log."""

@@ -138,6 +138,7 @@ class Lifecycle:
         side_tasks: SideTasks,
         bootstraps: Callable[[], bool],
         tuning: Callable[[], Tuning] = Tuning,
+        is_full: Callable[[], bool] = lambda: False,
     ) -> None:
         self.statistics = LifecycleStatistics()
         """The statistics count recoveries, promotions and clones since the node started."""
@@ -196,6 +197,7 @@ class Lifecycle:
             concerns=self.concerns,
             probe_seconds=probe_seconds,
             tuning=tuning,
+            is_full=is_full,
         )
         self._versions = versions = VersionRules(cluster, database, binlog_server)
         clone_need = Cloning(context)

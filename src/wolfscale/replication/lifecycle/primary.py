@@ -7,6 +7,7 @@ while the other servers still expect it to run.
 
 import contextlib
 from collections.abc import Awaitable, Callable, Iterable, Set
+from functools import partial
 
 import trio
 
@@ -22,6 +23,7 @@ from wolfscale.replication.errors import Diverged
 from wolfscale.replication.lifecycle.announced_commits import AnnouncedCommits
 from wolfscale.replication.lifecycle.context import DatabaseContext
 from wolfscale.replication.lifecycle.first_database import create_missing
+from wolfscale.replication.lifecycle.group_commits import GroupCommits
 from wolfscale.replication.lifecycle.promotion import become_primary, drain
 from wolfscale.replication.lifecycle.sequence_marks import SequenceMarks
 from wolfscale.replication.log.group_reader import short_group
@@ -111,6 +113,7 @@ class PrimaryRole:
         self._context = context
         self._sequence_marks = SequenceMarks(context.database, context.marked_sessions)
         self._enabled_events = EnabledEvents(context.database.events)
+        self._group_commits = GroupCommits(context.database, context.is_full)
         self._announce = announce
         self.term = term
         self._capture: Capture | None = None
@@ -180,6 +183,7 @@ class PrimaryRole:
             raises=(WolfScaleError, OSError),
         )
         context.side_tasks.start(nursery, "announcement of long ALTERs", context.open_alters.run)
+        context.side_tasks.start(nursery, "gathering of commits", partial(self._group_commits.run, capture))
         nursery.start_soon(self._enabled_events.run)
         await context.emptied_tables.empty_everywhere()
         await self._sequence_marks.catch_up()
@@ -240,6 +244,7 @@ class PrimaryRole:
 
     async def _finish_own_writes(self) -> None:
         assert self._progress is not None
+        await self._group_commits.finish()
         await self._progress.finish()
         await self._sequence_marks.finish()
         await self._enabled_events.finish()
