@@ -70,7 +70,7 @@ def build_database_parts(
 
     async def after_non_transactional(gtid: Gtid, index: int) -> None:
         await lifecycle.binlog_server_barriers.after_non_transactional(gtid, index)
-        lifecycle.notify_peers()  # the leader throttles DDL by this notice, see `Throttler`
+        lifecycle.report_checkpoint()
 
     binlog_server = BinlogServer(
         node.log,

@@ -26,6 +26,8 @@ NEW_JOB_SECONDS = 10.0
 MAX_GROUPS, MAX_NAMED = 1 << 16, 512
 MAX_UNCHECKPOINTED = 50
 """The follower may lag by this many non-transactional groups, which it applies serially and with syncs."""
+REPORT_ENTRIES = MAX_UNCHECKPOINTED // 5
+"""A follower reports its checkpoint after this many log entries, so one that keeps up never seems to lag."""
 MAX_DDL_WAIT_SECONDS = 3.0
 """`ThrottledSessions.ddl` delays no statement longer than this, because a follower may apply one that takes
 hours.

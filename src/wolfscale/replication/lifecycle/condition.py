@@ -1,6 +1,7 @@
 """The node tracks its MariaDB's state, the reason for that state and its lag, and reports them to peers."""
 
 from wolfscale.orders.throttled_sessions import ThrottledSessions
+from wolfscale.replication.capture.throttler import REPORT_ENTRIES
 from wolfscale.replication.lifecycle.clone_need import Cloning
 from wolfscale.replication.lifecycle.context import DatabaseContext
 from wolfscale.replication.lifecycle.leadership_transfer import LeadershipTransfer
@@ -61,6 +62,7 @@ class Condition:
             lambda: self.applied_sequence if self.state is DatabaseState.REPLICA else None,
         )
         self._unconfirmed_sequence: int | None = None
+        self._reported_index = 0
         self._context = context
         self._versions = versions
         self._clone_need = clone_need
@@ -94,6 +96,21 @@ class Condition:
         """Send this member's status to the peers, and wake the tasks that wait for changes."""
         self._context.cluster.publish(self.notice())
         self.changes.notify()
+
+    def report_checkpoint(self) -> None:
+        """Notify the peers of a non-transactional group's checkpoint, if the leader's throttler needs it.
+
+        A notice wakes tasks on every member, so a run of DDL shares one. The leader hears of each group only
+        while it pauses DDL for this member's repair, or makes ALTER statements wait.
+        """
+        cluster, index = self._context.cluster, self._context.records.current.settled.index
+        if (
+            abs(index - self._reported_index) >= REPORT_ENTRIES
+            or self.repairing
+            or any(peer.notice.pacing.alters for peer in cluster.peers())
+        ):
+            self._reported_index = index
+            cluster.publish(self.notice())
 
     @property
     def doubt(self) -> CloneNeeded | None:

@@ -334,6 +334,10 @@ class Lifecycle:
         """Send this member's status to the peers now, instead of within the next second."""
         self._cluster.publish(self.notice())
 
+    def report_checkpoint(self) -> None:
+        """Notify the peers of a non-transactional group's checkpoint, if the leader's throttler needs it."""
+        self._condition.report_checkpoint()
+
     # Requests from other components
 
     def retire(self) -> None:
