@@ -100,11 +100,11 @@ test: ## That with all examples, and each promise on real servers and clusters; 
 gate: ## For each push, as .ci/run: test, docs, upgrade-test and two minutes of soak; 20 minutes
 	@.ci/run
 
-# The proof of the soak's judge runs alone, since it would starve the other tests.
+# The tests on the soak's cluster run alone, since they would starve the others.
 test-all: setup test-packages build/compiled ## After a large change: the tests that `make test` leaves out (ARGS; RESUME=1 omits those that have passed)
 	@$(PYTEST) --durations=10 -m "($(SLOW)) and not (essential or soak)" \
 		--record-passed=build/test-all.passed $(if $(filter-out 0,$(RESUME)),--resume) $(ARGS)
-	@$(if $(ARGS),,$(BIN)/pytest -q --tb=short tests/soak/test_without_replay.py)
+	@$(if $(ARGS),,$(BIN)/pytest -q --tb=short tests/soak/test_without_replay.py tests/soak/test_overloaded_failovers.py)
 
 release-check: ## For each release: gate, test-all, compat, debian13, newest-python, mysql-test, image-test, kubernetes-test (or PARTS)
 	@.ci/steps --keep-going $(PARTS)

@@ -21,6 +21,7 @@ from tests.soak.output import Output
 from tests.soak.shape import Shape
 from tests.soak.timeline import log_events
 from tests.support.loop_disk import LoopDisk
+from tests.support.quotas import Quota
 from tests.support.releases import RELEASED, source_of
 from tests.support.waiting import until
 from wolfscale.api.models import NodeStatus, RaftRole
@@ -45,6 +46,7 @@ class SoakCluster(NetworkCluster):
     Attributes:
         disks: These are the members' disks, by number.
         outputs: These lead to the nodes' logs, by number.
+        quotas: These limit the members' processor time, by number.
         store: This is the target of the automatic backups.
         store_outages: The store was down until each of these times.
         starts: Each node's process was started at these times.
@@ -62,6 +64,7 @@ class SoakCluster(NetworkCluster):
         self.starts: dict[int, list[float]] = {number: [] for number in self.numbers}
         self.disks: dict[int, LoopDisk] = {}
         self.outputs: dict[int, Output] = {}
+        self.quotas: dict[int, Quota] = {}
         # A link that leads nowhere is like a missing mount: no upload can make the directory anew.
         self._mounted = self.plan.directory / "store-disk"
         (self._mounted / "store").mkdir(parents=True)
@@ -86,6 +89,11 @@ class SoakCluster(NetworkCluster):
         own = {**node.settings.get("node", {}), "advertise_address": _named_address(node)}
         return {"node": own, "cluster": {"peers": peers}}
 
+    def limit_members(self, cores: float) -> None:
+        """Give each member a machine with so many cores, before the cluster starts."""
+        for number in self.shape.members:
+            self.quotas[number] = Quota(cores)
+
     def start_process(self, node: NodePlan, *, bootstrap: bool) -> subprocess.Popen[bytes]:
         environment = {name: value for name, value in os.environ.items() if not name.startswith("WOLFSCALE_")}
         source = (
@@ -102,7 +110,7 @@ class SoakCluster(NetworkCluster):
         self.starts[node.number].append(time.time())
         # Linux may share processors by session (sched(7)). A node's workers then outrank only that node.
         log = self.outputs[node.number].pipe
-        return subprocess.Popen(
+        process = subprocess.Popen(
             command,
             stdin=subprocess.DEVNULL,
             stdout=log,
@@ -110,6 +118,10 @@ class SoakCluster(NetworkCluster):
             start_new_session=True,
             env=environment,
         )
+        # The node is still at its imports: it has neither looked for its limits nor started a process.
+        if quota := self.quotas.get(node.number):
+            quota.add(process.pid)
+        return process
 
     async def start(self, report=None) -> None:
         for number in self.shape.members:
@@ -219,3 +231,5 @@ async def soak_cluster(shape: Shape, *, replays: bool) -> AsyncIterator[SoakClus
                     await trio.to_thread.run_sync(disk.remove)
                 for output in cluster.outputs.values():
                     output.close()
+                for quota in cluster.quotas.values():
+                    await trio.to_thread.run_sync(quota.remove)

@@ -23,6 +23,8 @@ class Form(StrEnum):
 
     AUTOCOMMIT = "autocommit"
     PREPARED = "prepared"
+    JOIN = "join"
+    PREPARED_JOIN = "prepared join"
     VIEW = "view"
     CASCADE = "cascade"
     READ_ONLY = "READ ONLY"

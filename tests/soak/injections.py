@@ -91,6 +91,7 @@ class Injections:
         leader: This member was the last that was seen to take writes.
         leader_changes: These are the changes of leader, whatever has caused them.
         stalls: These are the stalls. That of a leader counts for all nodes, since they wait for it.
+        overloads: In these periods the soak's own clients have been too many. They are no faults.
         aria_writes: In these periods a client has changed an Aria or MyISAM table.
         last_resorts: This function returns the times of the last resorts.
     """
@@ -100,6 +101,7 @@ class Injections:
         self.leader = 1
         self.leader_changes: list[LeaderChange] = []
         self.stalls: list[Stall] = []
+        self.overloads: list[Period] = []
         self.aria_writes: list[Period] = []
         self.last_resorts: Callable[[], list[float]] = list
         self.all: list[Injection] = []
@@ -183,9 +185,13 @@ class Injections:
         return self.on(node, period) or [each for each in self.upheaval(period) if node in each.leaders]
 
     def stalled_seconds(self, period: Period, node: int | None = None) -> float:
-        """Return how long the machine held a node's clients up within a period, or by default any node's."""
+        """Return how long the machine held a node's clients up within a period, or by default any node's.
+
+        A stall that meets an overload does not count, or the overload would excuse what it has caused.
+        """
         is_any = node in (None, self.shape.proxy)  # a standalone proxy may be asking any member
         stalls = (each for each in self.stalls if is_any or not each.nodes or node in each.nodes)
+        stalls = (each for each in stalls if not any(map(each.overlaps, self.overloads)))
         seconds, reached = 0.0, period.began
         for began, ended in sorted((each.began, each.ended) for each in stalls if each.overlaps(period)):
             seconds += max(0, min(ended, period.ended) - max(began, reached))

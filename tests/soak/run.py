@@ -4,30 +4,27 @@ import itertools
 import os
 import random
 import time
-import traceback
 from collections.abc import Sequence
 from contextlib import AsyncExitStack, closing
 from functools import partial
-from pathlib import Path
 
 import trio
 
 from tests.soak import damage, node_logs, resources, sickness, skipped
-from tests.soak.availability import Availability
-from tests.soak.cluster import soak_cluster
 from tests.soak.copies import differences_from
 from tests.soak.cut_migration import CutMigration
 from tests.soak.dump import Dump
 from tests.soak.faults import PAUSED_TABLE, Faults
-from tests.soak.injections import Harm, Injections, Period
+from tests.soak.injections import Harm, Period
 from tests.soak.mistake import Mistake
 from tests.soak.move import Move
 from tests.soak.outside import OutsideReplica, Sample
 from tests.soak.reloads import reload_one
 from tests.soak.restores import Restores
 from tests.soak.shape import Shape
-from tests.soak.single_faults import SINGLES, singles_of, strike_alone
-from tests.soak.timeline import Event, Timeline, log_events
+from tests.soak.single_faults import SINGLES, singles_of, strike_alone, wait_settled
+from tests.soak.staging import staged
+from tests.soak.timeline import Timeline, log_events
 from tests.soak.watch import Watch
 from tests.soak.workloads.base import Stage, Workload
 from tests.soak.workloads.bystanders import Bystanders
@@ -35,6 +32,7 @@ from tests.soak.workloads.fresh_reads import FreshReads
 from tests.soak.workloads.histories import Orm, Transfers, Writers
 from tests.soak.workloads.multi_statements import MultiStatements
 from tests.soak.workloads.odd_writes import OddWrites
+from tests.soak.workloads.overload import Overload
 from tests.soak.workloads.own_writes import OwnWrites
 from tests.soak.workloads.pollers import Pollers
 from tests.soak.workloads.prices import Prices
@@ -49,7 +47,6 @@ from tests.soak.workloads.tenants import Tenants
 from tests.soak.workloads.zones import Zones
 from tests.support.cluster.logs import assert_no_secret
 from tests.support.contents import contents
-from tests.support.mariadb import ScratchMariaDB
 from wolfscale.demo.conditions import writable_node
 from wolfscale.demo.errors import WaitedInVainError
 
@@ -89,20 +86,11 @@ WAVES_SHARE = 0.5
 FIRST_WAVES_SHARE = 0.1
 """The first round is the gate's, which has time for only a wave or two."""
 CALM_SECONDS = 10.0
-SHOWN_EVENTS = 600
-
-
-class SoakFailed(AssertionError):
-    """The run has found a problem; its timeline has been printed.
-
-    Attributes:
-        directory: The timeline, the store and the logs stay here.
-    """
-
-    def __init__(self, seed: int, path: Path, failures: Sequence[Event]) -> None:
-        heading = f"`make soak SEED={seed}` has found a problem; all of the timeline is in {path}"
-        super().__init__("\n".join([heading, *map(str, failures)]))
-        self.directory = path.parent
+OVERLOAD = "overload"
+"""`FAULTS` names the overload so, although it is no fault."""
+OVERLOAD_SECONDS, BRIEF_OVERLOAD_SECONDS = 30.0, 10.0
+OVERLOADED_WAVES_SHARE = 0.25
+"""From the second round on, an overload meets a round's first wave, and this share of the others."""
 
 
 class Run:
@@ -158,6 +146,8 @@ class Run:
         waves_seconds = (WAVES_SHARE if number > 1 else FIRST_WAVES_SHARE) * (end - trio.current_time())
         chance = random.Random(self._chance.getrandbits(64))
         workloads = {kind: kind(self._stage, random.Random(chance.getrandbits(64))) for kind in WORKLOADS}
+        load_chance = random.Random(repr(chance.getstate()))  # it leaves the seed its faults
+        workloads[Overload] = overload = Overload(self._stage, load_chance)
         for workload in workloads.values():
             await workload.prepare()
         cut_chance = random.Random(repr(chance.getstate()))  # it leaves the seed its other faults
@@ -181,10 +171,14 @@ class Run:
             await self._stay_calm(workloads)
             if has_extras:
                 await self._back_up_beside(OddWrites(self._stage, random.Random(repr(chance.getstate()))))
+            if OVERLOAD in self._only or not self._only:
+                await self._overload_alone(overload, workloads[Probes])
+            # MariaDB keeps the memory of so many connections, which is no leak.
             self._warm = self._warm or resources.measure(self._cluster)
             await running.enter_async_context(self.restores.watching(self._points))
             await running.enter_async_context(mistake.running(is_brief=self._is_brief))
-            await self._strike_singly(self._only or singles_of(number), workloads, chance)
+            singles = [name for name in self._only or singles_of(number) if name != OVERLOAD]
+            await self._strike_singly(singles, workloads, chance)
             waves, end = Period(began=time.time()), max(end, trio.current_time() + waves_seconds)
             if has_extras:
                 await running.enter_async_context(dump.running())
@@ -192,11 +186,15 @@ class Run:
             if cuts_power and number % 2 == 0:
                 await self._wait_served(workloads)
                 await self._faults.cut_all_power(cut_chance, migration)
+            is_overloaded = number > 1
             while trio.current_time() < end and not (self._only or self._timeline.problems):
                 async with trio.open_nursery() as nursery:
                     if number > 1:  # the gate has no time for it
                         nursery.start_soon(sickness.join_wave, self._faults, random.Random(chance.random()))
+                    if is_overloaded:
+                        nursery.start_soon(overload.press_for, load_chance.uniform(0.3, 1) * OVERLOAD_SECONDS)
                     await self._faults.wave()
+                is_overloaded = number > 1 and load_chance.random() < OVERLOADED_WAVES_SHARE
                 await reload_one(self._stage, self._reload_chance)
                 # Otherwise the next wave meets a cluster that is still recovering.
                 if chance.random() < 0.6:
@@ -222,6 +220,17 @@ class Run:
         calm = Period(began=began, ended=time.time())
         pause = workloads[Probes].longest_pause(self._cluster.shape.entrances, calm)
         self._stage.availability.on_pause("no fault", pause, 0)
+
+    async def _overload_alone(self, overload: Overload, probes: Probes) -> None:
+        """Overload a cluster without faults, so that nothing excuses an error or an election."""
+        await wait_settled(self._stage)
+        with overload.pressing() as period:
+            await trio.sleep(BRIEF_OVERLOAD_SECONDS if self._is_brief else OVERLOAD_SECONDS)
+            await overload.wait_served()
+        pause = probes.longest_pause(self._cluster.shape.entrances, period)
+        self._stage.availability.on_pause("an overload", pause)
+        # A fault that followed at once would excuse what the last statements of the overload get.
+        await overload.wait_gone()
 
     async def _back_up_beside(self, workload: Workload) -> None:
         await workload.prepare()
@@ -325,42 +334,24 @@ async def soak(seed: int, seconds: float, only: Sequence[str] = (), *, replays: 
         seed: this decides the shape, the statements and the faults.
         seconds: no round begins after this time. A run of one round, as in the gate, limits only the
             median pause, and restores only two of its backups.
-        only: each round has these single faults, and no others.
+        only: each round has these single faults or the overload, and nothing else.
         replays: this is the nodes' `transaction_replay`.
 
     Raises:
         SoakFailed: there was a problem or a finding.
     """
-    assert set(only) <= set(SINGLES), f"the single faults are {', '.join(SINGLES)}"
+    assert set(only) <= {OVERLOAD, *SINGLES}, f"there are {OVERLOAD}, {', '.join(SINGLES)}"
     chance, timeline = random.Random(seed), Timeline()
     shape = Shape.picked(chance)
     # All servers and commands inherit the zone.
     os.environ["TZ"] = "UTC0" if seed % 2 else "IST-5:30"
     timeline.tell("soak", f"seed {seed}: {shape}, TZ={os.environ['TZ']}")
-    async with ScratchMariaDB(tcp=True) as oracle, soak_cluster(shape, replays=replays) as cluster:
-        faults, is_brief = Injections(shape), seconds <= ROUND_SECONDS
-        faults.last_resorts = cluster.last_resorts
-        availability = Availability(faults, timeline, limits_pauses=not is_brief)
-        stage = Stage(
-            cluster=cluster, timeline=timeline, oracle=oracle, faults=faults, availability=availability
-        )
+    name, is_brief = f"`make soak SEED={seed}`", seconds <= ROUND_SECONDS
+    async with staged(name, shape, timeline, limits_pauses=not is_brief, replays=replays) as stage:
         with closing(OutsideReplica(stage)) as outside:
             run = Run(stage, outside, chance, only, is_brief=is_brief)
             try:
                 await run.go(seconds)
-            except Exception as error:
-                while isinstance(error, ExceptionGroup):
-                    error = error.exceptions[0]
-                timeline.problem("".join(traceback.format_exception(error, limit=-6)))
-            availability.conclude()
-            timeline.tell("judge", str(run.watch.slow_members))
-    if not (failures := [*timeline.problems[:1], *timeline.findings]):
-        cluster.remove_files()
-        return run.restores
-    events = timeline.merged(cluster.logs())
-    path = cluster.plan.directory / "timeline.txt"
-    path.write_text("".join(f"{event}\n" for event in events))
-    first = failures[0]
-    print(f"\nthe timeline of seed {seed}, up to its first problem:")
-    print(*events[: events.index(first) + 1][-SHOWN_EVENTS:], sep="\n")
-    raise SoakFailed(seed, path, failures)
+            finally:
+                timeline.tell("judge", str(run.watch.slow_members))
+    return run.restores

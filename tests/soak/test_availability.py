@@ -144,6 +144,14 @@ def test_stall_excuses_only_the_clients_that_wait_for_its_node(node, seconds, er
     assert excused(faults, sql="COMMIT") == errors
 
 
+@pytest.mark.parametrize(("began", "errors"), [(0, TIMEOUTS | LOST), (10, set())])
+def test_overload_excuses_nothing_and_neither_does_a_stall_that_meets_it(began, errors):
+    faults = faults_of()
+    faults.overloads.append(Period(began=began, ended=began + 10))
+    faults.note_stall(LEADER, Period(began=14, ended=16))
+    assert excused(faults, sql="SELECT 1", failover=ERRORS) == errors
+
+
 def test_node_that_is_starved_on_purpose_has_no_stall():
     faults = faults_of((Harm.FROZEN, LEADER))
     faults.note_stall(LEADER, Period(began=14, ended=16))

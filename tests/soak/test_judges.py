@@ -52,6 +52,14 @@ def test_ledger_that_contradicts_the_responses_is_refused(ledger, keys, words):
         ledger.check([(key,) for key in keys])
 
 
+def test_ledger_counts_the_acknowledged_writes_and_perhaps_those_in_doubt(ledger):
+    ledger.check_count(1)
+    ledger.check_count(2)
+    for found in (0, 3):
+        with pytest.raises(AssertionError, match="1 to 2 must be"):
+            ledger.check_count(found)
+
+
 @pytest.mark.parametrize(
     ("lines", "count"),
     [

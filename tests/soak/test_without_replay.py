@@ -8,7 +8,8 @@ import pytest
 import trio
 
 from tests.network.network_cluster import MARKS
-from tests.soak.run import SoakFailed, soak
+from tests.soak.run import soak
+from tests.soak.staging import SoakFailed
 from tests.support.requirements import Requirement
 
 pytestmark = [*MARKS, pytest.mark.soak, pytest.mark.requires(Requirement.MOUNTS)]

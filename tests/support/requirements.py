@@ -21,6 +21,10 @@ class Requirement(enum.Enum):
         mount -t overlay overlay -o lowerdir=/,upperdir=upper,workdir=work root'"""
     CGROUPS = """unshare --mount sh -ec '
         mount -t cgroup2 cgroup /tmp; rmdir "$(mktemp -d /tmp/wolfscale.XXXXXX)"'"""
+    CPU_QUOTAS = """set -e; cd /sys/fs/cgroup
+        if test -e cpu/cpu.cfs_quota_us; then cd cpu; else grep -w cpu cgroup.subtree_control; fi
+        rmdir "$(mktemp -d wolfscale.XXXXXX)"
+        """
     S3_SERVER = "/var/cache/wolfscale-rclone/bin/rclone serve s3 --help"
     SYSTEMD = "/lib/systemd/systemd --version"
 

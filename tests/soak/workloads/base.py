@@ -108,6 +108,11 @@ class Ledger:
         invented = counts.keys() - self.acknowledged.keys() - self._in_doubt
         assert not invented, f"written, but reported as not run: {invented}"
 
+    def check_count(self, found: int) -> None:
+        """Assert the same of writes that have left no key, but have each added one to a sum."""
+        least, most = len(self.acknowledged), len(self.acknowledged) + len(self._in_doubt)
+        assert least <= found <= most, f"{found} writes are there, and {least} to {most} must be"
+
 
 class Workload:
     """A workload lasts for one round. Its clients move from node to node, and outlast excused errors.
@@ -116,6 +121,7 @@ class Workload:
         SCHEMA: These statements make the workload's tables anew.
         DATABASE: The clients log in to this database.
         CAPABILITIES: The clients ask for these capability flags too.
+        USES_TLS: The clients take TLS if PyMySQL does so by default.
         CLIENTS: This many clients run at once.
         PAUSE_SECONDS: A client rests for this long between two steps, on average.
         IS_HEAVY: Its steps keep a follower busy for long.
@@ -125,6 +131,7 @@ class Workload:
     SCHEMA: Sequence[str] = ()
     DATABASE = "demo"
     CAPABILITIES = 0
+    USES_TLS = True
     CLIENTS = 1
     PAUSE_SECONDS = 0.3
     IS_HEAVY = False
@@ -210,7 +217,11 @@ class Workload:
 
     def _work_through(self, number: int, place: int, chance: random.Random) -> None:
         client = self.stage.cluster.clients.connect(
-            number, database=self.DATABASE, client_flag=self.CAPABILITIES, read_timeout=int(3 * TIMEOUT)
+            number,
+            database=self.DATABASE,
+            client_flag=self.CAPABILITIES,
+            read_timeout=int(3 * TIMEOUT),
+            ssl_disabled=not self.USES_TLS,
         )
         try:
             self._use(client, number, place, chance)

@@ -4,11 +4,8 @@ import itertools
 import math
 import queue
 import random
-import struct
 import time
 from contextlib import suppress
-
-from pymysql.constants import COMMAND
 
 from tests.soak import freshness
 from tests.soak.excuses import Risks
@@ -16,17 +13,23 @@ from tests.soak.freshness import Form, Read, Verdict
 from tests.soak.injections import Period
 from tests.soak.timeline import Event, log_events
 from tests.soak.workloads.base import Stage, Workload
+from tests.soak.workloads.packets import execute, prepare
 from tests.support.cluster.clients import Client
 from tests.support.cluster.proxy import rows
 from tests.support.waiting import TIMEOUT, until
 
-WRITES_A_SECOND = 3
 READERS_A_NODE = 4
 """Each write wakes one reader, so that reads still arrive at a node that has stopped responding."""
-SPACING_SECONDS = 1.5
-"""While a read hangs, the next waits this long, so that some are left for the writes of a new leader."""
 _SELECT = "SELECT writer, version FROM {}"
-_TABLES = {Form.VIEW: "shown", Form.CASCADE: "children"}
+_JOIN = "SELECT writer, MIN(version) FROM parents JOIN items USING (writer) GROUP BY writer ORDER BY SUM(id)"
+"""A full machine lets quick reads pass, while slow ones like this take turns."""
+_QUERIES = dict.fromkeys(Form, _SELECT.format("parents")) | {
+    Form.VIEW: _SELECT.format("shown"),
+    Form.CASCADE: _SELECT.format("children"),
+    Form.JOIN: _JOIN,
+    Form.PREPARED_JOIN: _JOIN,
+}
+_PREPARED = (Form.PREPARED, Form.PREPARED_JOIN)
 _MESSAGES = (freshness.UNCONFIRMED, freshness.CONFIRMED)
 
 
@@ -43,8 +46,13 @@ class FreshReads(Workload):
         "CREATE DEFINER = app VIEW shown AS SELECT writer, version FROM parents",
         "INSERT INTO parents SELECT seq, 0 FROM seq_1_to_9",
         "INSERT INTO children SELECT * FROM parents",
+        "CREATE TABLE items (id INT PRIMARY KEY, writer INT) "
+        "SELECT seq id, seq % 9 + 1 writer FROM seq_1_to_2000",
     )
     DATABASE = "fresh"
+    WRITES_A_SECOND = 3
+    SPACING_SECONDS = 1.5
+    """While a read hangs, the next waits this long, so that some are left for the writes of a new leader."""
     RISKS = Risks(failover={1180, 1213}, lost_reader={1213})
     """The writers use autocommit, and a replayed read finds newer rows."""
 
@@ -126,14 +134,14 @@ class FreshReads(Workload):
         if place < len(self._nodes):
             while not self.stopping.is_set():
                 self._write(client, number)
-                self.stopping.wait(2 * chance.random() * len(self._nodes) / WRITES_A_SECOND)
+                self.stopping.wait(2 * chance.random() * len(self._nodes) / self.WRITES_A_SECOND)
             return
         # The veteran tests the default. Another voter may lose its disk, and its vote with it.
         if number != self._shape.veteran:
             rows(client, "SET wolfscale_consistency = 'cluster'")
-        statement_id = prepare(client, _SELECT.format("parents"))
+        statement_ids = {form: prepare(client, _QUERIES[form]) for form in _PREPARED}
         while not self.stopping.is_set():
-            self._read(client, number, statement_id)
+            self._read(client, number, statement_ids)
 
     def _write(self, client: Client, number: int) -> None:
         version = next(self._versions)
@@ -145,7 +153,7 @@ class FreshReads(Workload):
                 with suppress(queue.Full):
                     calls.put_nowait(None)
 
-    def _read(self, client: Client, number: int, statement_id: bytes) -> None:
+    def _read(self, client: Client, number: int, statement_ids: dict[Form, bytes]) -> None:
         form = next(self._forms[number])
         # A transaction begins before the write, or its BEGIN would do the waiting for the read.
         if form is Form.READ_ONLY:
@@ -157,10 +165,11 @@ class FreshReads(Workload):
         for _ in range(2 if form is Form.READ_COMMITTED else 1):
             if not self._is_called(number):
                 return
-            self._busy_until[number] = time.monotonic() + SPACING_SECONDS
+            self._busy_until[number] = time.monotonic() + self.SPACING_SECONDS
             required, began = self._acknowledged.copy(), time.time()
-            sql = _SELECT.format(_TABLES.get(form, "parents"))
-            found = execute(client, statement_id) if form is Form.PREPARED else rows(client, sql)
+            found = (
+                execute(client, statement_ids[form]) if form in _PREPARED else rows(client, _QUERIES[form])
+            )
             seen = {writer: version for writer, version in found if writer in required}
             self._reads.append(
                 Read(began=began, ended=time.time(), node=number, form=form, required=required, seen=seen)
@@ -179,23 +188,3 @@ class FreshReads(Workload):
                 self._calls[number].get(timeout=1)
                 return True
         return False
-
-
-def prepare(client: Client, sql: str) -> bytes:
-    """Prepare a query without parameters in the binary protocol, which PyMySQL lacks; return its id."""
-    client._execute_command(COMMAND.COM_STMT_PREPARE, sql)
-    return _until_eof(client)[0][1:5]
-
-
-def execute(client: Client, statement_id: bytes) -> list[tuple[int, int]]:
-    """Execute a prepared query whose rows are two INTs."""
-    client._execute_command(COMMAND.COM_STMT_EXECUTE, statement_id + struct.pack("<BI", 0, 1))
-    _until_eof(client)
-    return [struct.unpack("<2xii", row) for row in _until_eof(client)]
-
-
-def _until_eof(client: Client) -> list[bytes]:
-    payloads = []
-    while not (packet := client._read_packet()).is_eof_packet():
-        payloads.append(packet.get_all_data())
-    return payloads

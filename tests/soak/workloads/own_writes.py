@@ -5,7 +5,7 @@ import random
 
 from tests.soak.excuses import UNMARKED_COMMIT, Risks
 from tests.soak.workloads.base import Stage, Workload
-from tests.soak.workloads.fresh_reads import execute, prepare
+from tests.soak.workloads.packets import execute, prepare
 from tests.support.cluster.clients import Client
 from tests.support.cluster.proxy import rows
 
