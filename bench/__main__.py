@@ -91,7 +91,8 @@ def run(names: list[str], scale: Scale, found: results.Results, root: Path | Non
     facts = machine.describe(directory)
 
     def keep(heading: str, values: page.Values) -> None:
-        found[heading] = values | {"run": f"{facts['date']}, with WolfScale {facts['wolfscale']}"}
+        when = f"{facts['date']}, with WolfScale {facts['wolfscale']}"
+        found[heading] = values | {"run": when, "cpu": facts["cpu"]}
         if root:
             results.save(root, found)
         print(f"\n{results.text_of(heading, found)}", flush=True)

@@ -1,73 +1,134 @@
-"""This program measures the capacity of the working tree beside that of a commit, in eight minutes."""
+"""This program measures the capacity of the working tree beside that of a commit, in six minutes."""
 
 import argparse
 import json
 import os
 import subprocess
+import sys
 import tempfile
-import time
+from collections.abc import Sequence
+from contextlib import AsyncExitStack
+from dataclasses import replace
 from pathlib import Path
 from unittest.mock import patch
 
 import trio
 
-from bench import capacity, costs, page, saturation
-from bench.capacity import FOLLOWERS, SCRIPTS, SPREAD
+from bench import capacity_figures, cgroups, contenders, host, page, ratios, rounds
+from bench.contenders import SINGLE
 from bench.scale import FULL, QUICK, Scale
 from bench.systems import Systems, interrupt_at_sigterm
+from bench.workloads import MIX, WORKLOADS
 from tests.support.releases import source_of
 
-SECONDS = 8 * 60
+TREE = "working tree"
 SAVED = page.ROOT / "build" / "against.json"
+PACED_ROUNDS = 2
+"""So many rounds at a moderate rate are taken for each at the limit, since a percentile needs many times."""
 
 
-async def measure(commit: str, directory: Path, scale: Scale) -> costs.Found:
-    """Let the machines of the single server and of both clusters take turns."""
-    deadline = time.monotonic() + SECONDS
+async def measure(
+    commit: str, directory: Path, works: Sequence[str], share: float, scale: Scale
+) -> page.Values:
+    """Let the single server and both clusters take turns, and return every turn."""
     ours, theirs = Systems(directory), Systems(directory)
-    try:
+    full: dict[str, rounds.Turns] = {}
+    found: page.Values = {"share": share, "full": full}
+    async with AsyncExitStack() as stack:
+        stack.push_async_callback(ours.stop)
+        stack.push_async_callback(theirs.stop)
         with patch.dict(os.environ, PYTHONPATH=str(source_of(commit))):
             await theirs.start()
+        theirs.single_server.kill()
         await ours.start()
-        placements = [
-            capacity.single_placement(ours),
-            *capacity.cluster_placements(ours),
-            *capacity.cluster_placements(theirs, commit),
+        single = contenders.single(ours.single_server)
+        clusters = [contenders.wolfscale(ours.cluster, TREE), contenders.wolfscale(theirs.cluster, commit)]
+        divided = await stack.enter_async_context(host.divided([single, *clusters], share))
+        take = rounds.Rounds(host=divided, scale=scale)
+        for work in works:
+            full[work] = await take.at_limit(single, clusters, work)
+            if work == MIX:
+                found["rate"] = rate = rounds.moderate_rate(full[MIX])
+                found["paced"] = await take.at_rate(clusters, rate, PACED_ROUNDS * scale.capacity_rounds)
+                found["stale"] = await take.stale_reads(clusters, rate)
+    return found
+
+
+def _capacity_table(full: dict[str, rounds.Turns], commit: str) -> str:
+    body = []
+    for work, turns in full.items():
+        both = (turns[TREE], turns[commit])
+        body.append(
+            [
+                work,
+                ratios.of_rounds(*map(ratios.rates, both)),
+                *(ratios.capacity(each, turns[SINGLE]) for each in both),
+                ", ".join(filter(None, map(ratios.local_share, both))),
+                *(
+                    ", ".join(str(sum(turn[count] for turn in each)) for each in both)
+                    for count in ("failed", "leader_changes")
+                ),
+            ]
+        )
+    head = ["capacity", f"tree / {commit}", "tree / one server", f"{commit} / one server"]
+    return page.table([*head, "local reads", "failed", "leader changes"], body)
+
+
+def report(found: page.Values, commit: str) -> str:
+    """Return the use of the processors, and the tree's capacities and times against the commit's."""
+    parts = [
+        capacity_figures.use_table(found["full"], found["share"]),
+        "Brackets hold the lowest and the highest round. In a pair, the tree's figure comes first.",
+        _capacity_table(found["full"], commit),
+    ]
+    if paced := found.get("paced"):
+        median, high = (ratios.of_percentiles(paced[TREE], paced[commit], percent) for percent in (50, 95))
+        parts += [
+            capacity_figures.stale_table(found["stale"]),
+            f"The mix at {found['rate']:g} requests a second:",
+            capacity_figures.latency_table(paced),
+            f"tree / {commit}, with 90 % confidence intervals: median {median}, 95th percentile {high}",
         ]
-        return await saturation.take_rounds(placements, SCRIPTS, scale, deadline)
-    finally:
-        await ours.stop()
-        await theirs.stop()
-
-
-def report(found: costs.Found, commit: str) -> None:
-    """Print the processor times, and the tree's capacities against the single server and the commit."""
-    print("\n| workload | machine | proxy | node | MariaDB | in all, µs | a second | busy | other cores |")
-    print(capacity.time_rows(found))
-    for name in (SPREAD, FOLLOWERS):
-        table = [[name, "as a multiple of one server", f"of {commit}"]]
-        for script, machines in found.items():
-            ours = capacity.cluster_costs(machines)[name]
-            baselines = (capacity.single_cost(machines), capacity.cluster_costs(machines, commit)[name])
-            table.append([capacity.label(script), *(costs.capacity(ours, each) for each in baselines)])
-        print(f"\n{page.rows(table)}")
+    return "\n\n".join(parts)
 
 
 def main() -> None:
-    """Measure, save every turn, and print the tables."""
+    """Measure, save every turn, and print the tables; exit with 1 if a read of the tree was stale."""
     parser = argparse.ArgumentParser(prog="python -m bench.against", description=__doc__)
     parser.add_argument("revision")
+    parser.add_argument("--work", nargs="+", action="extend", choices=WORKLOADS, help="all by default")
+    parser.add_argument("--rounds", type=int, help=f"of each workload; {FULL.capacity_rounds} by default")
+    parser.add_argument(
+        "--share", type=float, default=host.SHARE, help="of a core for each machine; 0 is no quota"
+    )
     parser.add_argument("--quick", action="store_true", help="only check that the benchmark works")
     arguments = parser.parse_args()
-    resolve = ["git", "rev-parse", "--short=8", arguments.revision]
-    commit = subprocess.check_output(resolve, cwd=page.ROOT, text=True).strip()
+    scale = QUICK if arguments.quick else FULL
+    if arguments.rounds is not None:
+        if arguments.rounds < 1:
+            parser.error("--rounds must be at least 1")
+        scale = replace(scale, capacity_rounds=arguments.rounds)
+    if arguments.share and not cgroups.SMALLEST_SHARE <= arguments.share <= host.LARGEST_SHARE:
+        parser.error(f"--share must be 0, or from {cgroups.SMALLEST_SHARE} to {host.LARGEST_SHARE}")
+    resolve = ["git", "rev-parse", "--quiet", "--verify", "--short=8", f"{arguments.revision}^{{commit}}"]
+    commit = subprocess.run(
+        resolve, cwd=page.ROOT, text=True, capture_output=True, check=False
+    ).stdout.strip()
+    if not commit:
+        parser.error(f"{arguments.revision} is no commit of this repository")
+    works = [work for work in WORKLOADS if work in (arguments.work or WORKLOADS)]
     interrupt_at_sigterm()
     with tempfile.TemporaryDirectory(prefix="wolfscale-bench-", dir="/tmp") as directory:
         Path(directory).chmod(0o755)
-        found = trio.run(measure, commit, Path(directory), QUICK if arguments.quick else FULL)
-        SAVED.parent.mkdir(exist_ok=True)
-        SAVED.write_text(json.dumps(found), encoding="utf-8")
-        report(found, commit)
+        try:
+            found = trio.run(measure, commit, Path(directory), works, arguments.share, scale)
+        except cgroups.NoQuotaError as error:
+            sys.exit(str(error))
+    SAVED.parent.mkdir(exist_ok=True)
+    SAVED.write_text(json.dumps(found), encoding="utf-8")
+    print(f"\n{report(found, commit)}")
+    if "stale" in found and found["stale"][TREE][0]:
+        sys.exit("reads of the working tree were stale")
 
 
 if __name__ == "__main__":

@@ -2,12 +2,12 @@
 
 from collections.abc import Mapping, Sequence
 
-from bench.costs import Capacity
+from bench.ratios import Ratio
 
-TITLE = "What three machines would carry, as a multiple of one MariaDB server"
-LEGEND = "Calculated from single machines. A thin line runs from the lowest round to the highest."
+TITLE = "What three machines carry, as a multiple of one MariaDB server"
+LEGEND = "A bar is the median of the rounds. A thin line runs from the lowest round to the highest."
 WIDTH, TOP, ROW, BAR = 760, 84, 21, 15
-LEFT, RIGHT = 320, 730
+LEFT, RIGHT = 270, 730
 """The bars lie between these coordinates."""
 # The chart has a background of its own, since a page's theme can differ from the browser's.
 STYLE = """<style>
@@ -18,10 +18,10 @@ path { stroke: currentColor; fill: none }
 .ground { fill: #fff }
 @media (prefers-color-scheme: dark) { svg { color: #e4e7eb } .ground { fill: #1e2129 } }
 </style>"""
-COLOURS = ("#3d85d8", "#62aac4", "#cf7a2a", "#bf9f5c")
+COLOURS = ("#3d85d8", "#cf7a2a", "#bf9f5c")
 
 
-def draw(workloads: Sequence[str], systems: Mapping[str, Sequence[Capacity]]) -> str:
+def draw(workloads: Sequence[str], systems: Mapping[str, Sequence[Ratio]]) -> str:
     """Return a chart with a group of bars for each workload, and in it a bar for each system."""
     unit = (RIGHT - LEFT) / max(1.1, *(each.highest for row in systems.values() for each in row))
     shapes, y = [], TOP
@@ -29,7 +29,7 @@ def draw(workloads: Sequence[str], systems: Mapping[str, Sequence[Capacity]]) ->
         shapes.append(f'<text class="head" x="16" y="{y + 5}">{workload}</text>')
         for (name, row), colour in zip(systems.items(), COLOURS, strict=True):
             y += ROW
-            shapes.append(_bar(name, row[place], colour, y, unit))
+            shapes.append(_bar(name.replace("`", ""), row[place], colour, y, unit))
         y += ROW + 10
     one = round(LEFT + unit)
     lines = [
@@ -47,7 +47,7 @@ def draw(workloads: Sequence[str], systems: Mapping[str, Sequence[Capacity]]) ->
     return "\n".join(lines) + "\n"
 
 
-def _bar(name: str, capacity: Capacity, colour: str, y: int, unit: float) -> str:
+def _bar(name: str, capacity: Ratio, colour: str, y: int, unit: float) -> str:
     lowest, highest = (round(LEFT + unit * each) for each in (capacity.lowest, capacity.highest))
     width = round(unit * capacity.value)
     return (

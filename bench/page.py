@@ -40,11 +40,6 @@ def whole(summary: Values | None, sections: Mapping[str, str]) -> str:
     return "\n".join([introduction, *texts])
 
 
-def times(summary: Values) -> str:
-    """Return the developers' page with the processor time of each process."""
-    return _filled((ROOT / "bench" / "times_template.md").read_text(encoding="utf-8"), summary)
-
-
 def _without_figures(heading: str) -> str:
     """Return a section that this run has not filled. One without placeholders is complete as it is."""
     return f"## {heading}\nThis benchmark failed.\n" if "{" in _TEMPLATES[heading] else section(heading, {})
@@ -53,6 +48,11 @@ def _without_figures(heading: str) -> str:
 def rows(table: Iterable[Sequence[object]]) -> str:
     """Return the rows of a table in Markdown."""
     return "\n".join(f"| {' | '.join(map(str, cells))} |" for cells in table)
+
+
+def table(head: Sequence[str], body: Iterable[Sequence[object]]) -> str:
+    """Return a table in Markdown, whose first column names the rows and whose others hold figures."""
+    return f"{rows([head])}\n|---|{'--:|' * (len(head) - 1)}\n{rows(body)}"
 
 
 def ratio(figures: Sequence[float], baseline: Sequence[float]) -> float:

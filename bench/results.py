@@ -4,11 +4,11 @@ import json
 import re
 from pathlib import Path
 
-from bench import capacity, page
+from bench import capacity_figures, page
 
 SAVED, PAGE, CHART = "bench/results.json", "docs/performance.md", "docs/images/capacity.svg"
-README, TIMES = "README.md", "bench/TIMES.md"
-README_TABLE = re.compile(r"^(\| three machines \|.*\n.*\n)(?:\|.*\n)+", re.MULTILINE)
+README = "README.md"
+README_TABLE = re.compile(r"^\| three machines \|.*\n(?:\|.*\n)+", re.MULTILINE)
 SET_UP, CAPACITY = "Set-up", "Capacity"
 
 Results = dict[str, page.Values]
@@ -30,21 +30,24 @@ def text_of(heading: str, results: Results) -> str:
     """Return a section of the page, which says so if it was not measured with the others."""
     values = results[heading]
     if heading == CAPACITY:
-        values = values | capacity.figures(values["turns"])
-    note = "" if values["run"] == results[SET_UP]["run"] else f"\nThis section is from {values['run']}.\n"
-    return page.section(heading, values) + note
+        values = values | capacity_figures.of(values)
+    text, set_up = page.section(heading, values), results[SET_UP]
+    if values["run"] != set_up["run"]:
+        text += f"\nThis section is from {values['run']}.\n"
+    if values.get("cpu", set_up["cpu"]) != set_up["cpu"]:
+        text += f"\nIts host had another processor: {values['cpu']}.\n"
+    return text
 
 
 def render(root: Path) -> None:
-    """Write the pages, the chart and the README's table from the results saved below a directory."""
+    """Write the page, the chart and the README's table from the results saved below a directory."""
     results = load(root)
     summary = None
     if CAPACITY in results:
-        summary = results[SET_UP] | capacity.figures(results[CAPACITY]["turns"])
+        summary = results[SET_UP] | capacity_figures.of(results[CAPACITY])
         _write(root / CHART, summary["chart"])
-        _write(root / TIMES, page.times(summary))
         readme = (page.ROOT / README).read_text(encoding="utf-8")
-        _write(root / README, README_TABLE.sub(rf"\g<1>{summary['readme']}\n", readme))
+        _write(root / README, README_TABLE.sub(f"{summary['readme']}\n", readme))
     _write(root / PAGE, page.whole(summary, {heading: text_of(heading, results) for heading in results}))
 
 

@@ -10,8 +10,13 @@ class Scale:
     Attributes:
         rounds: Each figure is the median of this many measurements.
         seconds: One run of sysbench takes this long.
-        capacity_rounds: The capacity takes this many rounds, or fewer if its time runs out.
-        turn_seconds: Each machine is measured for at least this long in such a round.
+        capacity_rounds: The capacity takes this many rounds of each workload.
+        warm_up_seconds: The clients work for this long before each turn of the capacity's benchmark.
+        turn_seconds: Each system is measured for this long in such a round.
+        paced_rounds: The times of requests at a moderate rate come from this many rounds.
+        paced_seconds: Each system is measured for this long in such a round.
+        overload_rounds: Each system is overloaded this many times.
+        overload_seconds: An overloaded system is measured for this long.
         slow_disk_seconds: One run of sysbench on a slowed disk takes this long.
         shape_seconds: Statements of one shape are sent through the follower for this long in a round.
         tenants_per_round: Each round reads this many tables that were not read before.
@@ -29,7 +34,12 @@ class Scale:
     rounds: int
     seconds: int
     capacity_rounds: int
+    warm_up_seconds: float
     turn_seconds: float
+    paced_rounds: int
+    paced_seconds: float
+    overload_rounds: int
+    overload_seconds: float
     slow_disk_seconds: int
     shape_seconds: float
     tenants_per_round: int
@@ -47,8 +57,13 @@ class Scale:
 FULL = Scale(
     rounds=3,
     seconds=2,
-    capacity_rounds=12,
-    turn_seconds=0.5,
+    capacity_rounds=4,
+    warm_up_seconds=0.8,
+    turn_seconds=2,
+    paced_rounds=2,
+    paced_seconds=7,
+    overload_rounds=2,
+    overload_seconds=7,
     slow_disk_seconds=1,
     shape_seconds=0.4,
     tenants_per_round=100,
@@ -68,7 +83,12 @@ QUICK = Scale(
     rounds=1,
     seconds=1,
     capacity_rounds=1,
-    turn_seconds=0.2,
+    warm_up_seconds=0.2,
+    turn_seconds=0.4,
+    paced_rounds=1,
+    paced_seconds=1,
+    overload_rounds=1,
+    overload_seconds=0.5,
     slow_disk_seconds=1,
     shape_seconds=0.1,
     tenants_per_round=10,

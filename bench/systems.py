@@ -35,6 +35,8 @@ def compile_library(name: str, directory: Path) -> str:
 
 def interrupt_at_sigterm() -> None:
     """Let SIGTERM stop the servers as Ctrl-C does."""
+    # A script's background job starts with SIGINT ignored, and would then ignore SIGTERM too.
+    signal.signal(signal.SIGINT, signal.default_int_handler)
     signal.signal(signal.SIGTERM, lambda *_: signal.raise_signal(signal.SIGINT))
 
 

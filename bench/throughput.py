@@ -6,10 +6,11 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
-from bench import everyday, page, sysbench, turns
+from bench import contenders, everyday, load, page, sysbench, turns
 from bench.scale import Scale
 from bench.sysbench import Endpoint, Result
 from bench.systems import Systems, proxies
+from bench.workloads import Workload
 
 CLIENTS = (3, 48)
 COMMITTING_CLIENTS = 96
@@ -17,6 +18,8 @@ READERS, WRITERS = 12, 3
 LEVELS = ("node", "session")
 SYNC_DELAYS_MS = (1, 4)
 POINT_SELECT = str(Path(__file__).with_name("point_select.lua"))
+INSERTS = Workload(requests=(("INSERT INTO {table} (id, k, c, pad) VALUES (0, {id}, '{c}', '{pad}')",),))
+"""This is the statement of `oltp_insert`, for clients whose logins must stay out of the measurement."""
 
 
 def _rates(systems: list[list[Result]]) -> list[str]:
@@ -27,19 +30,18 @@ async def commits(systems: Systems, scale: Scale) -> page.Values:
     """Measure INSERTs on all three systems, and then what one costs the leader's node at the least."""
     await systems.start(galera=True)
     # A single client takes the first port, which is the leader's here.
-    cluster = turns.wolfscale(systems)
-    endpoints = (systems.single, replace(systems.wolfscale, ports=(await cluster()).ports), systems.galera)
+    cluster = contenders.wolfscale(systems.cluster)
+    ports = (await cluster.settle()).ports
+    endpoints = (systems.single, replace(systems.wolfscale, ports=ports), systems.galera)
     table = []
     for clients in (1, *CLIENTS):
         work = partial(sysbench.run, script="oltp_insert", clients=clients, seconds=scale.seconds)
         found = await systems.take_turns(f"oltp_insert, {clients} clients", work, endpoints, scale.rounds)
         table.append([clients, *_rates(found)])
-    layout = await cluster()
-    async with turns.warmed_up(cluster, layout.ports, "oltp_insert", COMMITTING_CLIENTS) as load:
-        crowded = [
-            await turns.take_turn(load, cluster, layout, 0, scale.seconds) for _ in range(scale.rounds)
-        ]
-    commit_us = statistics.median(turn["parts"]["node"] for turn in crowded)
+    take = partial(turns.take, cluster, warm_up_seconds=scale.warm_up_seconds, seconds=scale.seconds)
+    async with load.logged_in(ports, INSERTS, COMMITTING_CLIENTS) as crowd:
+        crowded = [await take(await cluster.settle(), crowd) for _ in range(scale.rounds)]
+    commit_us = statistics.median(1e6 * turn["cores"][0]["node"] / turn["rate"] for turn in crowded)
     return {
         "rows": page.rows(table),
         "seconds": scale.seconds,

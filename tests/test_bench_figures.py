@@ -5,59 +5,83 @@ from pathlib import Path
 
 import pytest
 
-from bench import against, capacity, costs, results
-from bench.costs import Clients
+from bench import against, capacity_figures, ratios, results, rounds
+from bench.contenders import SINGLE
+from bench.turns import Turn
 from tests.support.paths import ROOT
 
 
-def turns(*rounds: dict[str, float]) -> list[costs.Turn]:
-    return [costs.Turn(rate=1, busy=0.9, others_busy=0.5, parts=parts) for parts in rounds]
+def turn(rate: float = 1, **fields: object) -> Turn:
+    counts = {"failed": 0, "follower_reads": 0, "local_reads": 0, "leader_changes": 0}
+    return Turn(**{"rate": rate, "cores": [{"MariaDB": 0.4}], "times_ms": [], **counts, **fields})
 
 
-def machine(own: float, others: float) -> costs.Machine:
-    return {
-        Clients.OWN: turns({"proxy": 50, "MariaDB": own - 50}),
-        Clients.OTHERS: turns({"proxy": 0, "MariaDB": others}),
+def turns(*rates: float) -> list[Turn]:
+    return [turn(rate) for rate in rates]
+
+
+def test_capacity_on_a_host_that_speeds_up_compares_each_round_with_its_neighbours() -> None:
+    assert str(ratios.capacity(turns(300, 250, 1050), turns(100, 200, 300, 400))) == "2.00 (1.00 to 3.00)"
+
+
+def test_overload_that_is_faster_counts_as_the_best_rate() -> None:
+    assert str(ratios.of_best_rate(turns(60, 120), turns(100, 100))) == "0.80 (0.60 to 1.00)"
+
+
+def test_moderate_rate_follows_the_slowest_system() -> None:
+    assert rounds.moderate_rate({"a": turns(1, 100, 101), "b": turns(200)}) == 100 * rounds.MODERATE
+
+
+def test_local_share_of_unequal_turns_is_that_of_all_reads() -> None:
+    found = [turn(follower_reads=300, local_reads=300), turn(follower_reads=100)]
+    assert ratios.local_share(found) == "75%"
+    assert ratios.local_share(turns(1)) == ""
+
+
+def test_percentiles_come_from_the_requests_of_all_rounds() -> None:
+    found = [turn(times_ms=list(range(21, 101))), turn(times_ms=list(range(1, 21)))]
+    assert [ratios.percentile_ms(found, percent) for percent in (50, 95)] == [50, 95]
+
+
+def test_ratio_of_percentiles_with_one_slow_round_has_an_interval_that_includes_one() -> None:
+    theirs = [turn(times_ms=[10] * 20)] * 4
+    assert str(ratios.of_percentiles([*theirs[1:], turn(times_ms=[30] * 20)], theirs, 95)) == (
+        "3.00 (1.00 to 3.00)"
+    )
+
+
+def test_use_of_processors_is_a_share_of_the_quota_by_role() -> None:
+    cores = [{"proxy": 0.1, "node": 0.1, "MariaDB": used} for used in (0.3, 0.1, 0)]
+    table = capacity_figures.use_table({"mix": {"ours": [turn(cores=cores)], SINGLE: turns(1)}}, 0.5)
+    assert "| ours, the leader | 20% | 20% | 60% | 100% |" in table
+    assert "| ours, a follower | 20% | 20% | 10% | 50% |" in table
+    assert f"| {SINGLE} |  |  | 80% | 80% |" in table
+
+
+def test_report_of_a_tree_that_carries_more_and_responds_later_shows_both() -> None:
+    found = {
+        "share": 0,
+        "full": {"mix": {SINGLE: turns(100, 100), against.TREE: turns(160), "abc": turns(80)}},
+        "rate": 48,
+        "paced": {against.TREE: [turn(times_ms=[12, 30])], "abc": [turn(times_ms=[10, 20])]},
+        "stale": {against.TREE: (0, 9), "abc": (0, 9)},
     }
+    report = against.report(found, "abc")
+    assert "| mix | 2.00 (2.00 to 2.00) | 1.60 (1.60 to 1.60) | 0.80 (0.80 to 0.80) |" in report
+    assert "median 1.20 (1.20 to 1.20), 95th percentile 1.50 (1.50 to 1.50)" in report
 
 
-MACHINES = {
-    capacity.SINGLE: {Clients.OWN: turns({"MariaDB": 100})},
-    "WolfScale's leader": machine(200, 50),
-    "WolfScale's follower": machine(220, 30),
-    capacity.GALERA: machine(125, 12.5),
-}
-
-
-def test_capacity_of_noisy_rounds_is_the_ratio_of_the_times_shown() -> None:
-    ours = turns(*({"proxy": a, "MariaDB": b} for a, b in ((900, 700), (300, 500), (600, 1200))))
-    assert costs.by_part(ours) == {"proxy": 600, "MariaDB": 800}
-    assert str(costs.capacity(costs.totals(ours), [400, 800, 900])) == "0.50 (0.25 to 1.00)"
-
-
-def test_busiest_machine_is_chosen_over_all_rounds() -> None:
-    assert costs.busiest([5, 1], [4, 4]) == [4, 4]
-
-
-def test_capacities_follow_the_formulas_of_the_page() -> None:
-    figures = capacity.figures({"mix": MACHINES})
-    assert figures["others"]["leader"] == "0.50 (90%)"
-    for name, expected in {
-        capacity.SPREAD: 3 / (2 + 2 * 0.5),
-        capacity.FOLLOWERS: 2 / (2.2 + 0.3),
-        capacity.GALERA_SPREAD: 3 / (1.25 + 2 * 0.125),
-        capacity.GALERA_ONE: 1 / 1.25,
-        capacity.GALERA_BARE: 3 / (0.75 + 2 * 0.125),
-    }.items():
-        assert f"| {name} | {expected:.2f} (" in figures["capacities"]
-
-
-def test_tree_with_half_the_costs_of_a_commit_carries_twice_as_much(
-    capsys: pytest.CaptureFixture[str],
+@pytest.mark.parametrize(
+    ("arguments", "message"),
+    [("HEAD --share 0.9", "--share must"), ("HEAD --rounds 0", "--rounds must"), ("no-such", "is no commit")],
+)
+def test_comparison_with_a_bad_argument_names_it(
+    arguments: str, message: str, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    older = {"abc's leader": machine(400, 100), "abc's follower": machine(440, 60)}
-    against.report({"mix": MACHINES | older}, "abc")
-    assert "| mix | 1.00 (1.00 to 1.00) | 2.00 (2.00 to 2.00) |" in capsys.readouterr().out
+    monkeypatch.setattr("sys.argv", ["against", *arguments.split()])
+    with pytest.raises(SystemExit):
+        against.main()
+    assert message in capsys.readouterr().err
 
 
 def test_readme_has_the_capacities_of_the_page() -> None:
@@ -70,5 +94,5 @@ def test_readme_has_the_capacities_of_the_page() -> None:
 def test_page_chart_and_readme_are_those_of_the_saved_results(tmp_path: Path) -> None:
     results.save(tmp_path, results.load(ROOT))
     results.render(tmp_path)
-    for name in (results.PAGE, results.CHART, results.README, results.TIMES):
+    for name in (results.PAGE, results.CHART, results.README):
         assert (tmp_path / name).read_bytes() == (ROOT / name).read_bytes(), "run: python -m bench --render"
