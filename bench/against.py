@@ -23,8 +23,8 @@ from tests.support.releases import source_of
 
 TREE = "working tree"
 SAVED = page.ROOT / "build" / "against.json"
-PACED_ROUNDS = 2
-"""So many rounds at a moderate rate are taken for each at the limit, since a percentile needs many times."""
+PACED_ROUNDS = 4
+"""So many short rounds at a moderate rate go with each at the limit: a host's speed changes in seconds."""
 
 
 async def measure(
@@ -45,6 +45,7 @@ async def measure(
         clusters = [contenders.wolfscale(ours.cluster, TREE), contenders.wolfscale(theirs.cluster, commit)]
         divided = await stack.enter_async_context(host.divided([single, *clusters], share))
         take = rounds.Rounds(host=divided, scale=scale)
+        await take.prepare([single, *clusters])
         for work in works:
             full[work] = await take.at_limit(single, clusters, work)
             if work == MIX:

@@ -49,6 +49,7 @@ async def _take_rounds(
 ) -> page.Values:
     full: dict[str, rounds.Turns] = {}
     found: page.Values = {"full": full}
+    await take.prepare([single, *clusters])
     for work in WORKLOADS:
         full[work] = await take.at_limit(single, clusters, work)
         # These need the mix's rate, and the tables as they are before the writes.

@@ -66,7 +66,8 @@ local function pause()
    client.paused = 1
    while client.runs == 0 do sleep(POLL_SECONDS) end
    client.paused = 0
-   -- Only the times of arrival come from math.random, so that the same seed repeats them on another system.
+   -- At a given rate, the same seed repeats the times of arrival, the tables and the keys on another system.
+   random = client.interval_seconds > 0 and math.random or sysbench.rand.uniform
    math.randomseed(tonumber(client.seed))
    due = now()
 end

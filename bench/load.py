@@ -68,7 +68,7 @@ class Load:
     def resume(self, ports: Sequence[int], rate: float = 0, seed: int = 0) -> None:
         """Let the clients send `rate` requests a second at random times, or work without a pause if it is 0.
 
-        The same seed gives the clients of the first, second and third of `ports` the same times again.
+        At a rate, the same seed gives the clients of each place in `ports` the same requests again.
         """
         clients = [client for port in ports for client in self.by_port[port].clients]
         for number, client in enumerate(clients):

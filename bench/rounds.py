@@ -1,6 +1,7 @@
 """This module lets systems take turns: at their limit, at a moderate rate, and overloaded."""
 
 import math
+import os
 from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass
@@ -13,7 +14,7 @@ from bench.contenders import Contender
 from bench.host import Host
 from bench.load import Load
 from bench.scale import Scale
-from bench.sysbench import Endpoint
+from bench.sysbench import TABLES, Endpoint
 from bench.turns import Turn
 from bench.workloads import MIX, WORKLOADS
 
@@ -42,6 +43,17 @@ class Rounds:
 
     host: Host
     scale: Scale
+
+    async def prepare(self, contenders: Sequence[Contender]) -> None:
+        """Bring systems whose tables have just been filled to a steady state."""
+        # Each server would otherwise plan the joins by statistics from some moment of the filling.
+        analyze = "ANALYZE TABLE " + ", ".join(f"sbtest{number + 1}" for number in range(TABLES))
+        for each in contenders:
+            await trio.to_thread.run_sync(Endpoint(each.name, (await each.settle()).ports).execute, analyze)
+        await trio.to_thread.run_sync(os.sync)
+        async with self._loads(contenders, MIX, CLIENTS) as loads:
+            for each in contenders:
+                await self._turn("warm-up", each, loads, 0, self.scale.warm_up_seconds)
 
     async def at_limit(self, single: Contender, clusters: Sequence[Contender], work: str) -> Turns:
         """Let clients work without a pause. Each round lies between two turns of the single server."""

@@ -70,8 +70,8 @@ def _sysbench(endpoint: Endpoint, script: str, *arguments: str, database: str = 
 
 
 def prepare(endpoint: Endpoint, database: str = DATABASE) -> None:
-    """Create and fill sysbench's tables."""
-    _sysbench(endpoint, "oltp_read_write", "prepare", database=database)
+    """Create and fill sysbench's tables, with the same rows on every system."""
+    _sysbench(endpoint, "oltp_read_write", "--rand-seed=1", "prepare", database=database)
 
 
 @contextlib.contextmanager
