@@ -1,4 +1,4 @@
--- This script sends the statements of a workload. load.py steers and watches its clients through a shared file.
+-- This script sends the statements of a workload. load.py steers its clients through a shared file.
 require("oltp_common")
 local ffi = require("ffi")
 local KEPT_TIMES = 256
