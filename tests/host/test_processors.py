@@ -44,7 +44,7 @@ def test_room_is_what_neither_the_quota_nor_other_programs_withhold(monkeypatch,
     monkeypatch.setattr(processors, "processor_seconds", lambda id: id * 1000 + 0.75 * now[0])
     monkeypatch.setattr(processors, "spare_seconds", lambda _: spare * now[0])
     meter = ProcessorMeter(lambda: process_ids)
-    for now[0] in (2, 3):
+    for now[0] in (2, 3, 4):
         use = meter.sample()
-        process_ids.append(9)  # The past of a process that is new to the meter does not count.
+        process_ids += [9] * (now[0] == 3)  # The past of a process that is new to the meter does not count.
     assert use == pytest.approx((2, 0.75, room))

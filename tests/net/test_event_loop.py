@@ -219,3 +219,28 @@ async def test_disk_thread_that_is_stopped_ends_what_is_under_way_and_nothing_be
             await until(lambda: len(os.listdir("/proc/self/fd")) < descriptors)
             nursery.cancel_scope.cancel()
     assert done == ["under way"]
+
+
+async def test_timers_are_called_once_in_their_order_and_not_after_their_loop_has_stopped() -> None:
+    loop, stopped, calls, finished = EventLoop(), EventLoop(), [], trio.Event()
+
+    def first() -> None:
+        calls.append(("first", time.monotonic() >= began + 0.01))
+        loop.call_at(time.monotonic() + 0.01, last)
+
+    def last() -> None:
+        calls.append(("last", time.monotonic() >= began + 0.02))
+        finished.set()
+
+    with trio.fail_after(TIMEOUT_SECONDS):
+        async with trio.open_nursery() as nursery:
+            await nursery.start(loop.run)
+            await nursery.start(stopped.run)
+            began = time.monotonic()
+            stopped.call_at(began, lambda: calls.append("stopped"))
+            stopped.stop()
+            loop.call_at(began + 0.01, first)
+            loop.call_at(began + 3600, first)
+            await finished.wait()
+            nursery.cancel_scope.cancel()
+    assert calls == [("first", True), ("last", True)]

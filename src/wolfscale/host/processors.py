@@ -66,8 +66,9 @@ class ProcessorMeter:
         self._used = {id: processor_seconds(id) for id in self._process_ids()}
         seconds = self._at - before
         used = sum(max(0.0, total - used_before.get(id, total)) for id, total in self._used.items()) / seconds
-        self._spare = spare_seconds(self._affinity)
-        if used > _IDLE_CORES and self._at > self._cores_at + LIMITS_SECONDS:
+        is_working = used > _IDLE_CORES
+        self._spare = spare_seconds(self._affinity) if is_working else math.nan
+        if is_working and self._at > self._cores_at + LIMITS_SECONDS:
             self._cores, self._cores_at = own_resources().cores, self._at
         room, spare = self._cores - used, (self._spare - spare_before) / seconds
         if affinity == self._affinity and spare < room:

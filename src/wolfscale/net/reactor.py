@@ -77,6 +77,15 @@ class EventLoop:
         if self._poller is not None:
             self._poller.soon[handler] = self
 
+    def call_at(self, when: float, handler: Handler) -> None:
+        """Call a handler once at a time of `time.monotonic`; do nothing unless `run` is active.
+
+        This costs far less than a task that sleeps. A handler that has a time already keeps it.
+        """
+        if (poller := self._poller) is not None and handler not in poller.timers:
+            poller.timers[handler] = when, self
+            poller.timer_at = min(poller.timer_at, when)
+
     def forget(self, descriptor: Descriptor) -> None:
         """Stop watching a descriptor, which must be done before the descriptor is closed."""
         poller = self._poller
@@ -108,6 +117,7 @@ class EventLoop:
         self._ended.set()
         if poller is None:
             return
+        poller.timers = {handler: timer for handler, timer in poller.timers.items() if timer[1] is not self}
         for descriptor in [each for each, (_, owner) in poller.handlers.items() if owner is self]:
             del poller.handlers[descriptor]
             with suppress(OSError):  # a task cancelled with this loop may have closed it
@@ -142,6 +152,8 @@ class Poller(trio.abc.Instrument):
         handlers: the handler of each descriptor, and the event loop that owns it.
         crowded: whether the latest batch had several ready descriptors.
         soon: the handlers to call once before the next wait, each with the event loop that owns it.
+        timers: the handlers to call once at a time, each with that time and the event loop that owns it.
+        timer_at: no handler of `timers` is due before this time.
     """
 
     def __init__(self) -> None:
@@ -149,6 +161,8 @@ class Poller(trio.abc.Instrument):
         self.handlers: dict[int, tuple[Handler, EventLoop]] = {}
         self.crowded = False
         self.soon: dict[Handler, EventLoop] = {}
+        self.timers: dict[Handler, tuple[float, EventLoop]] = {}
+        self.timer_at = inf
         self._loops: list[EventLoop] = []
         self._passing: tuple[EventLoop, ...] = ()
         self._has_tasks = False
@@ -206,6 +220,8 @@ class Poller(trio.abc.Instrument):
             self._call_soon()
         while True:
             wake_at = now if self.soon or self._has_tasks else until
+            if self.timers and self.timer_at < wake_at:
+                wake_at = self.timer_at
             for loop in passing:
                 loop.serving = True
                 if loop.due_at < wake_at:
@@ -223,6 +239,8 @@ class Poller(trio.abc.Instrument):
                         owner.fail(error)
                 elif descriptor == self._trio_descriptor:
                     trio_is_ready = True
+            if self.timers and (now := monotonic()) >= self.timer_at:
+                self._end_timers(now)
             if self.soon:
                 self._call_soon()
             if passing:
@@ -236,6 +254,11 @@ class Poller(trio.abc.Instrument):
         if timeout > 0 and (self._has_tasks or not trio_is_ready):
             # Trio would now wait for its full timeout; a handler may have closed the ready descriptor.
             os.eventfd_write(self._wakeup, 1)
+
+    def _end_timers(self, now: float) -> None:
+        for handler in [handler for handler, (when, _) in self.timers.items() if when <= now]:
+            self.soon[handler] = self.timers.pop(handler)[1]
+        self.timer_at = min((when for when, _ in self.timers.values()), default=inf)
 
     def _call_soon(self) -> None:
         """Call the deferred handlers; any that they defer in turn run after the next batch of descriptors."""

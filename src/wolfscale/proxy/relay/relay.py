@@ -21,8 +21,6 @@ from functools import partial
 from time import monotonic
 from typing import Protocol
 
-import trio
-
 from wolfscale.net.channels import Handler
 from wolfscale.net.reactor import Descriptor, EventLoop
 from wolfscale.net.streams import NonblockingStream
@@ -83,26 +81,23 @@ class Relay:
         self._parked: dict[Held, tuple[Until, View]] = {}
         self._hurried = 0
         """The node has been asked to hurry for this GTID sequence."""
-        self._has_waits = trio.Event()
         self.turns = Turns(views.progress)
 
     async def run(self) -> None:
         """Run the relay's event loop until cancelled."""
         with self._views.moves.calling(partial(self._loop.call_soon, self._release)):
-            async with trio.open_nursery() as nursery:
-                nursery.start_soon(self._poll)
-                await self._loop.run()
+            await self._loop.run()
 
-    async def _poll(self) -> None:
+    def _poll_later(self) -> None:
+        self._loop.call_at(monotonic() + POLL_SECONDS, self._poll)
+
+    def _poll(self) -> None:
         """Let waiting sessions notice their timeouts; one timer for all is cheaper than one for each wait."""
-        while True:
-            await self._has_waits.wait()
-            while self._held or self._parked or self.turns.has_queue:
-                await trio.sleep(POLL_SECONDS)
-                self._release()
-                self._unpark_late()
-                self.turns.poll()
-            self._has_waits = trio.Event()
+        self._release()
+        self._unpark_late()
+        self.turns.poll()
+        if self._held or self._parked or self.turns.has_queue:
+            self._poll_later()
 
     def _release(self) -> None:
         for session in list(self._held):
@@ -129,7 +124,7 @@ class Relay:
         """Keep a read until its step is over, without calling it for the positions on the way."""
         views = self._views
         self._parked[session] = step, views.current
-        self._has_waits.set()
+        self._poll_later()
         views.progress.begin_waiting()
         # The node may have published the position just before it could see that this worker waits.
         if views.progress.applied_sequence >= step.sequence or not step.seconds:
@@ -142,7 +137,7 @@ class Relay:
         """Return whether a slow read may be sent now; otherwise it is queued until `Reader.on_turn`."""
         if self.turns.take(session):
             return True
-        self._has_waits.set()
+        self._poll_later()
         return False
 
     def watch(self, descriptor: Descriptor, mask: int, handler: Handler) -> None:
@@ -157,7 +152,7 @@ class Relay:
         """Notify a session of each new view and position from now on."""
         if session not in self._held:
             self._held[session] = None
-            self._has_waits.set()
+            self._poll_later()
             self._views.progress.begin_waiting()
 
     def let_go(self, session: Held) -> None:
