@@ -24,6 +24,8 @@ ROUND_SHARE, MAX_MILLISECONDS = 0.5, 5
 """On a machine with room, a group waits at most for this share of a round's time, and at most this long."""
 FULL_MILLISECONDS = 40
 """On a full machine it waits this long, since other clients use the cores meanwhile."""
+FULL_STEPS = 4
+"""The machine must have been full for this many steps, since a burst below its capacity fills it too."""
 _VALUES = "SELECT @@GLOBAL.binlog_commit_wait_count, @@GLOBAL.binlog_commit_wait_usec"
 _CONFIGURED = (
     "SELECT COUNT(*) FROM information_schema.system_variables WHERE global_value_origin NOT IN "
@@ -73,17 +75,17 @@ class GroupCommits:
 
     async def run(self, capture: Capture) -> None:
         """Keep MariaDB's wait in step with the writers, until `finish` or until cancelled."""
-        counted, times = capture.statistics, capture.statistics.ack_seconds
+        counted, times, full_steps = capture.statistics, capture.statistics.ack_seconds, 0
         while not self._is_over:
             rounds, overlap, commits, seconds = counted.rounds, counted.overlap, times.count, times.total
             if self._own == {NO_WAIT}:
                 await capture.changes.wait()
             await trio.sleep(STEP_SECONDS)
-            wanted = NO_WAIT
+            wanted, full_steps = NO_WAIT, full_steps + 1 if self._is_full() else 0
             if times.count > commits:
                 mean_overlap = (counted.overlap - overlap) / (counted.rounds - rounds)
                 round_seconds = (times.total - seconds) / (times.count - commits)
-                wanted = wait_for(mean_overlap, round_seconds, is_full=self._is_full())
+                wanted = wait_for(mean_overlap, round_seconds, is_full=full_steps >= FULL_STEPS)
             with suppress(ServerError, ConnectionLost):
                 await self._set(wanted)
 
