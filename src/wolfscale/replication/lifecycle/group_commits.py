@@ -8,6 +8,7 @@ waits. MariaDB also ends the wait as soon as another transaction needs a lock of
 """
 
 import math
+from collections import deque
 from collections.abc import Callable
 from contextlib import suppress
 from typing import NamedTuple
@@ -22,10 +23,12 @@ STEP_SECONDS = 0.1
 """The wait follows the commits of this long."""
 ROUND_SHARE, MAX_MILLISECONDS = 0.5, 5
 """On a machine with room, a group waits at most for this share of a round's time, and at most this long."""
-FULL_MILLISECONDS = 40
+FULL_MILLISECONDS = 50
 """On a full machine it waits this long, since other clients use the cores meanwhile."""
 FULL_STEPS = 4
 """The machine must have been full for this many steps, since a burst below its capacity fills it too."""
+FULL_MEMORY_STEPS = 10
+"""A full machine waits for as many commits as in the busiest of so many steps."""
 _VALUES = "SELECT @@GLOBAL.binlog_commit_wait_count, @@GLOBAL.binlog_commit_wait_usec"
 _CONFIGURED = (
     "SELECT COUNT(*) FROM information_schema.system_variables WHERE global_value_origin NOT IN "
@@ -43,20 +46,32 @@ class Wait(NamedTuple):
 NO_WAIT = Wait()
 
 
-def wait_for(overlap: float, round_seconds: float, *, is_full: bool) -> Wait:
-    """Return the wait that suits the recent commits.
+class RecentCommits:
+    """This class chooses the wait from the commits of the last steps. It does no I/O."""
 
-    Args:
-        overlap: the mean number of commits that lacked their ACK when the log committed some of them.
-        round_seconds: the mean time from a commit's arrival at the node to its ACK.
-        is_full: whether the machine is full.
-    """
-    if round(overlap) < 2:
-        return NO_WAIT
-    if is_full:
-        return Wait(math.ceil(overlap), 1000 * FULL_MILLISECONDS)
-    milliseconds = max(1, min(round(1000 * ROUND_SHARE * round_seconds), MAX_MILLISECONDS))
-    return Wait(round(overlap), 1000 * milliseconds)
+    def __init__(self) -> None:
+        self._overlaps = deque[float](maxlen=FULL_MEMORY_STEPS)
+        """These are the overlaps of the newest steps since the machine has become full."""
+
+    def wait_after(self, overlap: float, round_seconds: float, *, is_full: bool) -> Wait:
+        """Take one step's commits, and return the wait for the next step.
+
+        Args:
+            overlap: the mean number of commits that lacked their ACK when the log committed some of them.
+            round_seconds: the mean time from a commit's arrival at the node to its ACK.
+            is_full: whether the machine is full.
+        """
+        if is_full:
+            self._overlaps.append(overlap)
+        else:
+            self._overlaps.clear()
+        if round(overlap) < 2:
+            return NO_WAIT
+        if len(self._overlaps) >= FULL_STEPS:
+            # A group that is complete ends its wait, so the newest overlap alone would hardly grow.
+            return Wait(math.ceil(max(self._overlaps)), 1000 * FULL_MILLISECONDS)
+        milliseconds = max(1, min(round(1000 * ROUND_SHARE * round_seconds), MAX_MILLISECONDS))
+        return Wait(round(overlap), 1000 * milliseconds)
 
 
 class GroupCommits:
@@ -75,17 +90,15 @@ class GroupCommits:
 
     async def run(self, capture: Capture) -> None:
         """Keep MariaDB's wait in step with the writers, until `finish` or until cancelled."""
-        counted, times, full_steps = capture.statistics, capture.statistics.ack_seconds, 0
+        counted, times, recent = capture.statistics, capture.statistics.ack_seconds, RecentCommits()
         while not self._is_over:
             rounds, overlap, commits, seconds = counted.rounds, counted.overlap, times.count, times.total
             if self._own == {NO_WAIT}:
                 await capture.changes.wait()
             await trio.sleep(STEP_SECONDS)
-            wanted, full_steps = NO_WAIT, full_steps + 1 if self._is_full() else 0
-            if times.count > commits:
-                mean_overlap = (counted.overlap - overlap) / (counted.rounds - rounds)
-                round_seconds = (times.total - seconds) / (times.count - commits)
-                wanted = wait_for(mean_overlap, round_seconds, is_full=full_steps >= FULL_STEPS)
+            mean_overlap = (counted.overlap - overlap) / max(counted.rounds - rounds, 1)
+            round_seconds = (times.total - seconds) / max(times.count - commits, 1)
+            wanted = recent.wait_after(mean_overlap, round_seconds, is_full=self._is_full())
             with suppress(ServerError, ConnectionLost):
                 await self._set(wanted)
 
