@@ -48,6 +48,10 @@ PROMISES = {
     "A batch job waits for the followers, and nobody else": [
         "cluster/failover/test_heavy_sessions.py::test_heavy_sessions_wait_without_locks_and_small_commits_pass[True]"
     ],
+    "A full machine keeps no read from its KILL, and none behind a lock": [
+        "cluster/reads/test_full_machines.py::test_kill",
+        "cluster/reads/test_full_machines.py::test_reads_that_wait_for_a_lock",
+    ],
     "A replaced member serves nobody": ["cluster/members/test_replaced_members.py"],
     "An import applies each of the source's changes once": [
         "importing/follow/test_follower.py::test_generated"

@@ -57,9 +57,10 @@ def full():
 
 @pytest.fixture(scope="module")
 def patient():
-    """Only an event ends a wait in this cluster's relays."""
+    """Only an event ends a wait in this cluster's relays, and its operator has switched gathering off."""
     proxy = {"workers": 1, "read_wait_ms": 3_600_000}
-    yield from running(fill_machine_and_wait_for_ever, {**SETTINGS, "proxy": proxy})
+    database = {"options": ["--binlog-commit-wait-count=0"]}
+    yield from running(fill_machine_and_wait_for_ever, {**SETTINGS, "proxy": proxy, "database": database})
 
 
 @asynccontextmanager
@@ -204,6 +205,16 @@ async def test_leader_gathers_commits_of_several_writers_and_not_of_one(full):
             await until_gathering(full, leader)
         await until_equal(lambda: wait_of(full, leader), DEFAULT_WAIT)
         await until_more_commits(full, leader, does_not_wait)
+
+
+async def test_leader_whose_options_ask_for_the_default_wait_does_not_gather(patient):
+    leader = await patient.wait_writable()
+
+    async def does_not_wait():
+        assert await wait_of(patient, leader) == DEFAULT_WAIT
+
+    async with writing(patient, leader, 8):
+        await until_more_commits(patient, leader, does_not_wait)
 
 
 async def test_leader_that_steps_down_while_it_gathers_is_a_replica_that_does_not(full):
