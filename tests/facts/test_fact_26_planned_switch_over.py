@@ -281,6 +281,7 @@ async def test_fact_26_write_that_comes_after_the_drain_is_noticed_before_the_te
             records=node.store,
             ddl_marker=node.ddl_marker,
             marked_sessions=None,
+            is_full=lambda: False,
         )
         role = PrimaryRole(cast("DatabaseContext", context), term=5, announce=lambda _throttled: None)
         await drained(node, primary)
