@@ -62,9 +62,31 @@ def test_short_reads_run_so_many_at_once_and_leave_no_turn_unused(limit):
     assert worker.most_at_once == limit
 
 
-def test_reads_that_wait_for_a_lock_are_all_sent_within_a_few_turns():
-    reads = Worker(1).run([10_000] * 500)
-    assert reads[-1].sent_at * TICK <= 9 * (TURN_SECONDS + POLL_SECONDS)
+def test_reads_that_wait_for_a_lock_give_their_turns_up():
+    reads = Worker(2).run([10_000] * 10)
+    assert reads[-1].sent_at * TICK <= 4 * (TURN_SECONDS + POLL_SECONDS)
+
+
+def test_reads_that_are_slow_only_because_too_many_share_a_core_return_to_one_at_a_time(monkeypatch):
+    worker, ticks = Worker(1), 3
+    monkeypatch.setattr(module, "monotonic", lambda: worker.now * TICK)
+    worker.sent += [Read(worker, ticks) for _ in range(32)]  # These began before the machine was full.
+    without_turn, arriving = set(worker.sent), 32
+    for worker.now in range(1000):
+        for read in [Read(worker, ticks) for _ in range(arriving)]:
+            if worker.turns.take(read):
+                read.on_turn()
+        running, arriving = list(worker.sent), 0
+        for read in running:
+            read.ticks -= 1 / len(running)
+            if read.ticks <= 0:
+                worker.sent.remove(read)
+                arriving += 1
+                if read not in without_turn:
+                    worker.turns.end(read)
+        if worker.now % round(POLL_SECONDS / TICK) == 0:
+            worker.turns.poll()
+    assert len(worker.sent) == 1
 
 
 def test_queue_is_sent_when_the_machine_is_no_longer_full():

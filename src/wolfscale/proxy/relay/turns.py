@@ -12,7 +12,10 @@ from wolfscale.proxy.cluster.progress import Progress
 QUICK_SECONDS = 0.0007
 """A turn would cost more than a read that takes less than this."""
 TURN_SECONDS = 0.02
-"""A read that has run this long keeps no other waiting."""
+"""A read that has run this long keeps no other waiting.
+
+That gives one turn back, and never more: reads may be slow only because too many of them share the cores.
+"""
 MAX_QUEUE_SECONDS = 1.0
 """A read that has been queued for this long is sent without a turn."""
 
@@ -32,14 +35,12 @@ class Turns:
         limit: one number, how many reads may run at once; 0 while they take no turns.
     """
 
-    __slots__ = ("_extra", "_progress", "_queue", "_running", "limit")
+    __slots__ = ("_progress", "_queue", "_running", "limit")
 
     def __init__(self, progress: Progress) -> None:
         self.limit, self._progress = progress.turns, progress
         self._running: dict[Reader, float] = {}
         self._queue: dict[Reader, float] = {}
-        self._extra = 0
-        """Each read that outlasts its turn adds one, so reads that wait for a lock drain in a few steps."""
 
     @property
     def has_queue(self) -> bool:
@@ -53,7 +54,7 @@ class Turns:
     def take(self, reader: Reader) -> bool:
         """Return whether a read may be sent now; otherwise it is queued until `Reader.on_turn`."""
         if not self._queue and len(self._running) < self.limit[0]:
-            self._running[reader], self._extra = monotonic(), 0
+            self._running[reader] = monotonic()
             return True
         self._queue[reader] = monotonic()
         self._progress.note_queued(len(self._queue))
@@ -62,10 +63,7 @@ class Turns:
     def end(self, reader: Reader) -> bool:
         """End a read's turn or its wait for one, and return whether the read has run and was quick."""
         now, began = monotonic(), self._running.pop(reader, None)
-        if began is None:
-            self._queue.pop(reader, None)
-        elif self._extra:
-            self._extra -= 1
+        self._queue.pop(reader, None)
         self._give(now)
         return began is not None and now - began < QUICK_SECONDS
 
@@ -74,14 +72,13 @@ class Turns:
         now, running = monotonic(), self._running
         for reader in [each for each, began in running.items() if now - began >= TURN_SECONDS]:
             del running[reader]
-            self._extra += bool(self._queue)
         self._give(now)
 
     def _give(self, now: float) -> None:
         queue, running = self._queue, self._running
         while queue:
             reader, limit = next(iter(queue)), self.limit[0]
-            if len(running) < limit + self._extra:
+            if len(running) < limit:
                 running[reader] = now
             elif limit and now - queue[reader] < MAX_QUEUE_SECONDS:
                 break
