@@ -56,9 +56,16 @@ def test_turns_cost_hardly_anything_whatever_reads_wait_for_and_whichever_worker
     assert work(Fullness(), 300, **load, processor_share=processor_share) >= 0.95
 
 
+def test_limit_does_not_grow_by_the_scatter_of_a_saturated_machine():
+    fullness = after(1)
+    for number, own in enumerate([0.94, 1, 0.88, 0.93, 1.04] * 20):
+        fullness.add(Use(cores=8, own=own, room=max(0, 1 - own)), number * SAMPLE_SECONDS, has_queue=True)
+        assert fullness.turns(1) == 8
+
+
 def test_limit_returns_to_one_read_for_each_core_when_reads_no_longer_wait_for_the_disk():
     fullness, load = Fullness(), {"cores": 4, "workers": 2, "busy_workers": 2}
-    work(fullness, 5, **load, processor_share=0.25)
+    work(fullness, 2, **load, processor_share=0.25)
     assert fullness.turns(2) == 8
-    work(fullness, 2 * PROBE_SECONDS, **load, processor_share=1, start=5)
+    work(fullness, 2 * PROBE_SECONDS, **load, processor_share=1, start=2)
     assert fullness.turns(2) == 2

@@ -21,11 +21,14 @@ FULL_ROOM, STILL_FULL_ROOM = 0.1, 0.2
 """A machine is full when less than the first share of its cores is left, and until the second is."""
 MIN_OWN_USE = 0.5
 """Below this share, other programs fill the machine, and would only take what the member holds back."""
-MAX_WASTE = 0.05
-"""The limit is too low if reads wait for their turn while more than this share of the cores is left."""
+MAX_WASTE, WASTEFUL_SAMPLES = 0.05, 3
+"""The limit is too low if reads wait for their turn while this share of the cores is left, so often in a row.
+
+One sample of a saturated machine may show a tenth as left, so one suffices only from `STILL_FULL_ROOM` on.
+"""
 MAX_TURNS_PER_CORE = 4096
 """The limit grows no further for a worker that hangs with reads in its queue."""
-PROBE_SECONDS = 10.0
+PROBE_SECONDS = 5.0
 """A limit that had to grow is halved after this time, to see whether the reads have changed."""
 
 
@@ -38,6 +41,7 @@ class Fullness:
 
     def __init__(self) -> None:
         self.is_full = False
+        self._wasteful_samples = 0
         self._cores, self._turns_per_core, self._changed_at = 1.0, 1, -math.inf
 
     def add(self, use: Use, now: float, *, has_queue: bool) -> None:
@@ -45,7 +49,9 @@ class Fullness:
         self._cores = use.cores
         is_held_back = has_queue and self._turns_per_core < MAX_TURNS_PER_CORE
         is_own = use.own >= MIN_OWN_USE
-        if is_held_back and (use.room > MAX_WASTE or not is_own):
+        self._wasteful_samples = self._wasteful_samples + 1 if is_held_back and use.room > MAX_WASTE else 0
+        is_wasteful = self._wasteful_samples >= WASTEFUL_SAMPLES or use.room >= STILL_FULL_ROOM
+        if is_held_back and (is_wasteful or not is_own):
             self._turns_per_core, self._changed_at = 2 * self._turns_per_core, now
         elif now >= self._changed_at + PROBE_SECONDS and self._turns_per_core > 1:
             self._turns_per_core, self._changed_at = self._turns_per_core // 2, now
