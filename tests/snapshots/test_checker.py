@@ -51,6 +51,10 @@ def isolated(plain: History) -> History:
     return replace(plain, snapshot_isolation=True)
 
 
+def read_committed(plain: History) -> History:
+    return replace(plain, transactions=[replace(each, is_repeatable=False) for each in plain.transactions])
+
+
 def at_failover(plain: History, span: Span = ALWAYS) -> History:
     return replace(plain, leader_changes=[span])
 
@@ -85,6 +89,7 @@ VALID = {
     "1020 with snapshot isolation": isolated(CONFLICT),
     "1213 at a failover": at_failover(FAILED_READ),
     "snapshot of a replay": at_failover(LATE_SNAPSHOT),
+    "read skew in READ COMMITTED": read_committed(READ_SKEW),
 }
 
 INVALID = {
@@ -98,6 +103,14 @@ INVALID = {
     "own write missing": (Kind.OWN_WRITE, history(committed(1, write(1, A), read(2, A)), b=())),
     "wrong balance": (Kind.BALANCE, history(TRANSFER, committed(2, read_child(20, A, length=1, balance=5)))),
     "non-repeatable read": (Kind.CYCLE, history(SLOW, committed(2, read(20, A), read(21, A, 1)))),
+    "old snapshot in READ COMMITTED": (
+        Kind.REAL_TIME,
+        read_committed(history(TRANSFER, committed(2, read(1, A), read(20, B)))),
+    ),
+    "read that goes back in READ COMMITTED": (
+        Kind.CYCLE,
+        read_committed(history(SLOW, committed(2, read(20, A, 1), read(21, B)))),
+    ),
     "read skew": (Kind.CYCLE, READ_SKEW),
     "read skew in a replay": (Kind.CYCLE, at_failover(READ_SKEW)),
     "child older than its parent": (

@@ -1,6 +1,7 @@
-"""The checker accepts what a single MariaDB does at REPEATABLE READ, and rejects the weaker levels."""
+"""The checker accepts what a single MariaDB does, unless it is told of a stronger isolation level."""
 
 from collections.abc import Iterator
+from dataclasses import replace
 
 import pytest
 
@@ -23,15 +24,11 @@ def server() -> Iterator[ScratchMariaDB]:
         yield running
 
 
-async def record(server: ScratchMariaDB, level: str, *, snapshot_isolation: bool) -> History:
+async def record(server: ScratchMariaDB, *, snapshot_isolation: bool) -> History:
     def login() -> Client:
         return server.pymysql(database="bank")
 
-    server.execute(
-        *bank.CREATE,
-        f"SET GLOBAL TRANSACTION ISOLATION LEVEL {level}",
-        f"SET GLOBAL innodb_snapshot_isolation = {snapshot_isolation}",
-    )
+    server.execute(*bank.CREATE, f"SET GLOBAL innodb_snapshot_isolation = {snapshot_isolation}")
     history = History(snapshot_isolation=snapshot_isolation)
     tellers = Tellers(history, chance_from(1))
     async with tellers.working([login] * 6):
@@ -41,17 +38,17 @@ async def record(server: ScratchMariaDB, level: str, *, snapshot_isolation: bool
 
 
 @pytest.mark.parametrize("snapshot_isolation", [False, True])
-async def test_history_at_repeatable_read_is_accepted(
-    server: ScratchMariaDB, snapshot_isolation: bool
-) -> None:
-    check(await record(server, "REPEATABLE READ", snapshot_isolation=snapshot_isolation))
+async def test_history_at_both_levels_is_accepted(server: ScratchMariaDB, snapshot_isolation: bool) -> None:
+    check(await record(server, snapshot_isolation=snapshot_isolation))
 
 
-async def test_history_at_read_committed_is_rejected(server: ScratchMariaDB) -> None:
+async def test_read_committed_is_rejected_as_repeatable_read(server: ScratchMariaDB) -> None:
     # Transactions overlap by chance, so a history without an anomaly is possible.
     for _ in range(20):
+        history = await record(server, snapshot_isolation=False)
+        history.transactions = [replace(each, is_repeatable=True) for each in history.transactions]
         try:
-            check(await record(server, "READ COMMITTED", snapshot_isolation=False))
+            check(history)
         except Anomaly:
             return
     pytest.fail("the checker has accepted every history")

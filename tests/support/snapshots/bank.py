@@ -13,7 +13,7 @@ CHILD, VIEW = "loan_copies", "savings_view"
 SOURCES = TABLES | {CHILD: TABLES["loans"], VIEW: TABLES["savings"]}
 """The binary log has no rows for the child table or the view, although their contents change."""
 FEWEST_READS = 8
-"""The proxy sends transactions with fewer reads straight to the leader."""
+"""So many reads of a transaction meet most of the tables."""
 
 _COLUMNS = "id INT PRIMARY KEY, balance INT NOT NULL DEFAULT 0, length INT NOT NULL DEFAULT 0"
 CREATE = (

@@ -1,8 +1,9 @@
-"""This module decides whether a single MariaDB at REPEATABLE READ could have produced a history.
+"""This module decides whether a single MariaDB could have produced a history.
 
 Each snapshot, write and commit is an event that happened at one moment within the span of its statement. A
 version that was read puts its reader after the commit that made it, and before the commit that replaced it.
-A history is valid if the events have an order that agrees with all of this.
+A history is valid if the events have an order that agrees with all of this. In REPEATABLE READ a transaction
+has one snapshot, and in READ COMMITTED one for each read.
 
 A change of the leader permits two things more: the errors of a failover, and a replay, which takes the
 snapshot again. All reads of a replayed transaction must still agree with one snapshot. A leader that does not
@@ -152,7 +153,9 @@ class _Checker:
         events: list[str] = []
         written: dict[int, tuple[Write, list[str]]] = {}
         may_be_stale = not applied and any(map(transaction.span.overlaps, self._history.silences))
-        for step in transaction.steps:
+        for place, step in enumerate(transaction.steps):
+            if not transaction.is_repeatable:
+                snapshot = f"snapshot {place} of {number}"
             span = Span(0, step.span.end) if may_be_stale else step.span
             if self._meets_leader_change(transaction):
                 span = Span(span.start, transaction.span.end)

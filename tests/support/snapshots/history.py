@@ -65,6 +65,7 @@ class Transaction:
         ending: This is the span of the COMMIT, of the ROLLBACK, or of the statement that failed.
         error: This is the number of the error, if a statement failed.
         failed_account: This is the account that the failed statement was to write, if it was an UPDATE.
+        is_repeatable: This says whether the isolation level was REPEATABLE READ, and not READ COMMITTED.
     """
 
     number: int
@@ -74,6 +75,7 @@ class Transaction:
     outcome: Outcome
     error: int | None = None
     failed_account: int | None = None
+    is_repeatable: bool = True
 
     @property
     def writes(self) -> dict[int, Write]:

@@ -5,6 +5,7 @@ import random
 import threading
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager
+from weakref import WeakKeyDictionary
 
 import pymysql
 import trio
@@ -22,6 +23,8 @@ Followers serve reads while writes are rare, and fall behind while they are freq
 instead of seconds gives the same mixture on any machine.
 """
 ROLLBACK_SHARE = 0.15
+NEW_LEVEL_SHARE = 0.1
+"""A client draws its isolation level anew before this share of its transactions."""
 
 
 class Tellers:
@@ -33,6 +36,7 @@ class Tellers:
         self._clock = itertools.count()
         self._numbers = itertools.count(1)
         self._finished: list[int] = []
+        self._is_repeatable: WeakKeyDictionary[Client, bool] = WeakKeyDictionary()
 
     def now(self) -> int:
         """Return a moment that is later than all that were returned before, in any thread."""
@@ -77,7 +81,7 @@ class Tellers:
     def transact(self, client: Client, chance: random.Random, transfer_share: float, *, begins: bool) -> None:
         """Run a random transaction and add it to the history, also if its error is raised."""
         statements, commits = bank.plan(chance, transfer_share), chance.random() >= ROLLBACK_SHARE
-        number = next(self._numbers)
+        number, is_repeatable = next(self._numbers), self._choose_level(client, chance)
         steps: list[Read | Write] = []
         outcome, error, statement = Outcome.ROLLED_BACK, None, None
         began = sent = self.now()
@@ -110,8 +114,19 @@ class Tellers:
                     outcome=outcome,
                     error=error,
                     failed_account=statement.account if isinstance(statement, bank.Update) else None,
+                    is_repeatable=is_repeatable,
                 )
             )
+
+    def _choose_level(self, client: Client, chance: random.Random) -> bool:
+        """Return whether a client's next transaction is in REPEATABLE READ, after changing that at times."""
+        is_repeatable = self._is_repeatable.pop(client, None)
+        if is_repeatable is None or chance.random() < NEW_LEVEL_SHARE:
+            is_repeatable = chance.random() < 2 / 3
+            level = "REPEATABLE READ" if is_repeatable else "READ COMMITTED"
+            rows(client, f"SET SESSION TRANSACTION ISOLATION LEVEL {level}")
+        self._is_repeatable[client] = is_repeatable
+        return is_repeatable
 
     def _step(
         self, client: Client, number: int, statement: bank.Select | bank.Update, sent: int
