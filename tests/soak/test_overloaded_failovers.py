@@ -48,6 +48,7 @@ class EagerReads(FreshReads):
 
 
 class EagerTransfers(Transfers):
+    CLIENTS = 9
     PAUSE_SECONDS = 0.0
 
 
@@ -93,6 +94,10 @@ async def check_histories(stage: Stage, chance: random.Random) -> None:
     leader = writable_node(await cluster.wait_at_rest())
     for workload in workloads.values():
         await workload.check(leader)
+    counters = [await cluster.proxy_counters(number) for number in cluster.numbers]
+    for name in ("local_transaction_reads", "snapshots_retaken"):
+        stage.timeline.tell("soak", f"{name}: {(total := sum(each[name] for each in counters))}")
+        assert total or stage.timeline.problems, name
     await assert_identical(cluster)
     for node in cluster.plan.nodes:
         lines = log_events(node.name, node.log_path)

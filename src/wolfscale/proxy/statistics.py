@@ -18,6 +18,7 @@ class Statistics:
         relayed_statements: statements of either kind that the relay forwarded without the session's task.
         planned_reads: reads that took the route of their session's previous read.
         split_transactions: transactions that tried to read on the local MariaDB before their first write.
+        snapshots_retaken: further tries of such transactions for snapshots that are equal on both servers.
         local_transaction_reads: reads of such transactions that ran on the local MariaDB.
         refused_statements: statements that the proxy refused.
         programs_cut_loose: sessions ended because a stored program set a forbidden variable.
@@ -50,6 +51,7 @@ class Statistics:
     relayed_statements: int = 0
     planned_reads: int = 0
     split_transactions: int = 0
+    snapshots_retaken: int = 0
     local_transaction_reads: int = 0
     refused_statements: int = 0
     programs_cut_loose: int = 0

@@ -284,6 +284,7 @@ def test_relay_serves_a_transaction_that_writes_after_a_local_read(scene):
     for _ in attempts():
         if relayed("SELECT n AS quiet FROM a", "UPDATE b SET n = n + 1", "COMMIT") == [3, 1]:
             break
+        relayed("SELECT n AS quiet FROM a", "COMMIT")  # or such transactions would come to stay on the leader
 
 
 def test_classifier_names_the_tables_that_mariadb_locks(scene):

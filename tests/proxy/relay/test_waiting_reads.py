@@ -8,6 +8,7 @@ import trio
 
 from tests.support.proxy.fast_path_session import READ, WRITE, following
 from tests.support.proxy.scripted_relay import CAPABILITIES, QUERY, ROWS, lane_rig
+from wolfscale.mysql.constants import Status
 from wolfscale.mysql.framing import packet
 from wolfscale.mysql.results import build_error
 from wolfscale.proxy.cluster.consistency import Level
@@ -20,6 +21,7 @@ from wolfscale.proxy.relay import relay, turns
 from wolfscale.proxy.relay.relay import Arrival
 from wolfscale.proxy.relay.relayed_session import QUEUED
 from wolfscale.proxy.rules.statement import Effect
+from wolfscale.proxy.state.transaction.response import Response
 
 SENT = packet(QUERY + READ, 0)
 WAIT_SECONDS = 0.02
@@ -216,7 +218,8 @@ async def test_queued_read_whose_server_is_lost_runs_again(is_closed_here):
     [
         ({"is_leader": True}, {}, READ, True),
         ({"is_leader": True}, {}, WRITE, False),
-        ({"is_leader": True}, {"autocommit": False}, READ, False),
+        ({"is_leader": True}, {"autocommit": False}, READ, True),
+        ({"is_leader": True}, {"autocommit": False, "isolation": b"SERIALIZABLE"}, READ, False),
         ({"is_leader": True}, {"effects": Effect.TABLE_LOCKS}, READ, False),
         ({"is_leader": True}, {"effects": Effect.USER_LOCKS}, READ, False),
         ({}, {"effects": Effect.TEMPORARY_TABLES}, READ, False),
@@ -229,5 +232,26 @@ async def test_on_the_leader_only_a_read_of_its_own_node_without_locks_takes_a_t
         for name, value in facts.items():
             setattr(r.session.context.facts, name, value)
         r.client_sends(sql)
+        assert r.relay.turns.has_queue is is_queued
+        assert bool(r.leader.sent) is not is_queued
+
+
+@pytest.mark.parametrize(
+    ("earlier", "is_queued"),
+    [
+        ((b"BEGIN", READ), True),
+        ((b"BEGIN", WRITE, READ), False),
+        ((b"BEGIN", READ + b" FOR UPDATE"), False),
+        ((b"BEGIN", WRITE, b"BEGIN"), True),
+    ],
+)
+async def test_read_in_a_transaction_takes_a_turn_until_that_may_have_locked_rows(earlier, is_queued):
+    async with full(is_leader=True) as (r, _):
+        session = r.session
+        for sql in earlier:
+            statement = session.classifier.classify(sql, session.context.settings.mode)
+            response = Response(session.writer, statement, sql, Status.IN_TRANS, in_trans=True)
+            session.context.facts.transaction.on_response(response)
+        r.client_sends(READ)
         assert r.relay.turns.has_queue is is_queued
         assert bool(r.leader.sent) is not is_queued

@@ -34,6 +34,10 @@ COUNTERS: dict[str, tuple[Metric, tuple[str, ...]]] = {
         ),
         (),
     ),
+    "snapshots_retaken": (
+        counter("proxy_snapshots_retaken", "Further tries of transactions for equal snapshots."),
+        (),
+    ),
     "local_transaction_reads": (
         counter(
             "proxy_local_transaction_reads", "Reads before a transaction's first write that ran locally."

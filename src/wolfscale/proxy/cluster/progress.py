@@ -91,6 +91,11 @@ class Progress:
         committed = self._committed[0]
         return sequence if place == term % TERMS and sequence > committed else committed
 
+    def has_logged(self, sequence: int, term: int) -> bool:
+        """Return whether the node's log is that of a term's leader up to a GTID sequence."""
+        newest, place = divmod(self._logged[0], TERMS)
+        return place == term % TERMS and newest >= sequence
+
     def note_logged(self, sequence: int, term: int) -> None:
         """Publish the newest GTID sequence of the node's log, with the term of the log's last entry."""
         # The two are one number, since the next leader may replace the entries between two reads.

@@ -19,7 +19,7 @@ TABLE_SLOTS = 1 << 16
 _FOR_PROCESS = 4
 _SINGLES = 17
 _FOR_LOCKS = TABLE_SLOTS + 2
-_OTHERS = _SINGLES + _FOR_LOCKS + 2 * TABLE_SLOTS + TERMS
+_OTHERS = _SINGLES + _FOR_LOCKS + TABLE_SLOTS + TERMS
 
 
 def shared_memory(processes: int) -> int:
@@ -56,7 +56,7 @@ class SharedNumbers:
         redefined: one number, see `Progress.redefined`.
         locked_until: one number, see `Progress.locked_until`.
         locked_slots: that number for each slot of a table, and then two that hold for all tables.
-        examined, barrier, wholesale, received, scanned, tables, table_times: see `PublishedChanges`.
+        examined, barrier, wholesale, received, scanned, tables: see `PublishedChanges`.
         lease_until, lease_term: the end of the node's read lease in microseconds since boot, and its term.
         lease_wanted: a flag that any worker sets and the node clears; a lost update does no harm.
         definitions: one number, the version of the definitions in the node's MariaDB while it is primary.
@@ -66,7 +66,7 @@ class SharedNumbers:
     __slots__ = (
         *("lease_term", "lease_until", "lease_wanted", "received", "scanned"),
         *("acknowledged", "applied", "barrier", "clients", "committed", "committed_by_term", "definitions"),
-        *("examined", "rebound", "redefined", "table_times", "tables", "wholesale", "waiting"),
+        *("examined", "rebound", "redefined", "tables", "wholesale", "waiting"),
         *("locked_slots", "locked_until", "logged", "queued", "turns", "unmoved_since"),
     )
 
@@ -97,5 +97,4 @@ class SharedNumbers:
         self.turns, self.unmoved_since = rest[15:16], rest[16:17]
         rest = rest[_SINGLES:]
         self.locked_slots, rest = rest[:_FOR_LOCKS], rest[_FOR_LOCKS:]
-        self.tables, self.table_times = rest[:TABLE_SLOTS], rest[TABLE_SLOTS : 2 * TABLE_SLOTS]
-        self.committed_by_term = rest[2 * TABLE_SLOTS :]
+        self.tables, self.committed_by_term = rest[:TABLE_SLOTS], rest[TABLE_SLOTS:]

@@ -12,8 +12,8 @@ with the response to each of its requests.
 """
 
 import zlib
-from collections.abc import Iterable
-from time import monotonic, monotonic_ns
+from collections.abc import Iterable, Set
+from time import monotonic
 
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.names import lower_case
@@ -26,6 +26,8 @@ WATCH_SECONDS = 1.0
 """A node keeps publishing for this long after a request."""
 MAX_TABLES = 65_536
 """The sources of this many tables are remembered until the next barrier."""
+RESTLESS_SECONDS = 1.0
+"""Transactions do not wait for a table for this long after one has found that it never rests."""
 
 
 def slot_of(table: TableName) -> int:
@@ -49,11 +51,10 @@ DATABASES_SLOT = slot_of(TableName("", ""))
 class PublishedChanges:
     """This object reads and writes the published numbers, which only grow, but for `received`."""
 
-    __slots__ = ("_barrier", "_changed", "_changed_at", "_examined", "_received", "_scanned", "_wholesale")
+    __slots__ = ("_barrier", "_changed", "_examined", "_received", "_scanned", "_wholesale")
 
     def __init__(self, numbers: SharedNumbers) -> None:
         self._changed, self._examined = numbers.tables, numbers.examined
-        self._changed_at = numbers.table_times
         self._barrier, self._wholesale = numbers.barrier, numbers.wholesale
         self._received, self._scanned = numbers.received, numbers.scanned
 
@@ -99,7 +100,7 @@ class PublishedChanges:
     def note_change(self, slot: int, sequence: int) -> None:
         """Publish that a group has changed the tables of a slot."""
         if sequence > self._changed[slot]:
-            self._changed[slot], self._changed_at[slot] = sequence, monotonic_ns()
+            self._changed[slot] = sequence
 
     def note(self, *, examined: int = 0, barrier: int = 0) -> None:
         """Publish newer positions, after the changes that lie before them."""
@@ -124,6 +125,7 @@ class TableChanges(PublishedChanges):
         "_missed",
         "_node",
         "_of_reads",
+        "_restless_until",
         "_sources",
         "_sources_at",
         "_watched_until",
@@ -140,6 +142,7 @@ class TableChanges(PublishedChanges):
         self._of_reads: dict[tuple[frozenset[TableName], bytes], Slots] = {}
         """This cache has the slots of all tables of a read in a default schema; none if one has none."""
         self._sources_at = self._forgotten = self._missed = 0
+        self._restless_until: dict[int, float] = {}
 
     @property
     def is_watched(self) -> bool:
@@ -172,17 +175,30 @@ class TableChanges(PublishedChanges):
                 self.note_change(slot, changed_at)
             self.note(examined=news.examined, barrier=news.barrier)
 
-    def changed_after(self, slots: Iterable[int], sequence: int) -> bool:
-        """Return whether an examined group after a GTID sequence may have changed one of these slots."""
+    def changed_after(self, slots: Iterable[int], sequence: int) -> set[int]:
+        """Return those of some slots that a published group after a GTID sequence may have changed."""
         changed = self._changed
         if max(self._barrier[0], self._forgotten) > sequence:
-            return True
-        return any(changed[slot] > sequence for slot in slots)
+            return set(slots)
+        return {slot for slot in slots if changed[slot] > sequence}
 
-    def are_busy(self, slots: Iterable[int], nanoseconds: int) -> bool:
-        """Return whether a change of one of these slots was published within this many nanoseconds."""
-        changed_at, since = self._changed_at, monotonic_ns() - nanoseconds
-        return any(changed_at[slot] > since for slot in slots)
+    def newest_of(self, slots: Iterable[int]) -> int:
+        """Return the GTID sequence of the log after which no published group changes one of these slots."""
+        newest = max(self._barrier[0], self._forgotten, *map(self._changed.__getitem__, slots))
+        return min(newest, max(self._received[0], self._examined[0]))
+
+    @property
+    def restless(self) -> Set[int]:
+        """Return the slots that change too often for a transaction to find them equal on both servers."""
+        now, until = monotonic(), self._restless_until
+        if until and next(iter(until.values())) <= now:
+            until = self._restless_until = {slot: end for slot, end in until.items() if end > now}
+        return until.keys()
+
+    def note_restless(self, slots: Iterable[int]) -> None:
+        """Note that changes of these slots have spoilt a transaction's last try."""
+        for slot in slots:
+            self._restless_until.setdefault(slot, monotonic() + RESTLESS_SECONDS)
 
     def slots_of(self, table: TableName) -> Slots | None:
         """Return the slots of a table with its schema, or None if `learn` must come first."""

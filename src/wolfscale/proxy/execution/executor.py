@@ -25,7 +25,7 @@ from wolfscale.proxy.execution.runner import Runner
 from wolfscale.proxy.execution.services import Replay, Splits
 from wolfscale.proxy.execution.unparsed_reads import try_leader
 from wolfscale.proxy.routing import Route, Target, Wait
-from wolfscale.proxy.rules.statement import Statement
+from wolfscale.proxy.rules.statement import Kind, Statement
 from wolfscale.proxy.state.settings_journal import belongs_to_leader
 from wolfscale.proxy.state.transaction.states import Split
 
@@ -166,6 +166,8 @@ class Executor:
         is_split = chosen.wait is Wait.SPLIT or isinstance(transaction.state, Split)
         if is_split and await self._splits.run(statement, request, sql, chosen):
             return
+        if statement.kind is Kind.READ:
+            self._connections.waits.check()  # What a killed read has waited for may have happened since.
         target = chosen.target
         if target is Target.LOCAL or target is Target.FALLBACK:
             if not statement.unparsed:
@@ -194,7 +196,6 @@ class Executor:
         """Run a read or START TRANSACTION READ ONLY locally, falling back to the leader if necessary."""
         run_here = self._local_transactions.begin if statement.read_only_start else self._runner.run_locally
         waiting = None
-        self._connections.waits.check()  # The replica may have caught up since a KILL found the read waiting.
         while not await run_here(statement, request, sql):
             waiting = waiting or ReadAwaitingLeader(
                 self._connections,

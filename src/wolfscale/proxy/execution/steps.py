@@ -2,7 +2,8 @@
 
 The session's task drives it with `take_steps`, and the relay with `relay.own_steps`. A step's failure is
 raised inside the generator. The relay gives a generator up at its first `Await`, and the task then starts a
-new one. So whenever a generator yields an `Await`, the session's state must show what has been done.
+new one. So whenever a generator yields an `Await`, the session's state must show what has been done. A KILL
+does the same to a generator that has yielded `Confirm` or `Until`.
 """
 
 from collections.abc import Awaitable, Callable, Generator
@@ -31,9 +32,10 @@ class Confirm(msgspec.Struct, frozen=True, gc=False):
 
 
 class Until(msgspec.Struct, frozen=True, gc=False):
-    """Only the relay takes this step: a read waits until the replica has applied a GTID sequence.
+    """In this step a read waits in the relay until the replica has applied a GTID sequence.
 
     A new view ends the step too, and so does `fallback.seconds_left`. `began` is by the monotonic clock.
+    The task skips the step, so an `Await` must follow for whatever is left of the wait.
     """
 
     sequence: int
@@ -87,5 +89,4 @@ async def _take(step: Step) -> Exception | None:
         finally:
             step.connection.variables = variables
         return None
-    assert isinstance(step, Confirm)
-    return failure_of(await step.lease.confirm(step.term))
+    return failure_of(await step.lease.confirm(step.term)) if isinstance(step, Confirm) else None

@@ -33,6 +33,7 @@ from wolfscale.proxy.rules.statement import Effect, Kind, Statement
 from wolfscale.proxy.split.split_transactions import SplitTransactions
 from wolfscale.proxy.sql.digest_text import DigestText
 from wolfscale.proxy.state.prepared_statement import Prepared
+from wolfscale.proxy.state.transaction.machine import SERIALIZABLE
 from wolfscale.proxy.state.transaction.states import IDLE
 from wolfscale.proxy.statistics import Statistics
 
@@ -54,7 +55,10 @@ _Sender = Callable[[BackendConnection], Verdict]
 class FastPath(ResponsePath):
     """A fast path decides which of one session's commands the relay handles without the task."""
 
-    __slots__ = ("_classifier", "_deferral", "_digests", "_pending", "_schema", "_splits", "_views", "step")
+    __slots__ = (
+        *("_classifier", "_deferral", "_digests", "_is_killed", "_pending", "_schema", "_splits", "_views"),
+        "step",
+    )
 
     def __init__(
         self,
@@ -81,6 +85,7 @@ class FastPath(ResponsePath):
         """Take the session over from its task, and look up what only the task can change."""
         context, settings = self._context, self._context.settings
         self.connection = self._cached_route = self._pending = self.step = None
+        self._is_killed = False
         self.exchange.lost_servers.end()  # The task may have responded without a server.
         self._schema, self._views = context.journal.schema, context.views
         # No digests are cached for a character set that needs special lexing.
@@ -127,16 +132,23 @@ class FastPath(ResponsePath):
         except StopIteration as end:
             has_waited = type(self.step) is Until
             self._pending = self.step = self.connection = None
-            if (connection := self._connection_after(statement, end.value)) is None:
+            if self._is_killed or (connection := self._connection_after(statement, end.value)) is None:
                 return FALL_BACK
             if has_waited and self._context.facts.transaction.state is IDLE:
                 self._cached_route = cached_route_for(statement, self._context, connection)
             return send(connection)
-        if isinstance(step, Await):
+        if isinstance(step, Await) or (self._is_killed and not isinstance(step, Run)):
             self._pending = self.step = self.connection = None
             return FALL_BACK
         self.step, self.connection = step, step.connection if isinstance(step, Run) else self._context.last
         return STEP
+
+    def kill_pending(self) -> bool:
+        """Leave the statement whose steps are under way to the task if it is a read, and return that."""
+        assert self._pending is not None
+        _, statement, _ = self._pending
+        self._is_killed = statement.kind is _READ
+        return self._is_killed
 
     def takes_turn(self) -> bool:
         """Return whether the command that is about to be sent is a slow read that may wait for its turn."""
@@ -147,8 +159,8 @@ class FastPath(ResponsePath):
         # Only the leader's node knows that its machine is full, and other sessions may wait for locks there.
         return not exchange.connection.leader or (
             self._views.current.is_leader
-            and facts.transaction.state is IDLE
-            and facts.autocommit
+            and facts.transaction.has_only_read
+            and facts.transaction.isolation(facts.isolation) != SERIALIZABLE
             and not int(facts.effects) & _LOCKS
         )
 

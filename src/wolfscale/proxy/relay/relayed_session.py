@@ -157,11 +157,16 @@ class RelayedSession:
         return QUEUED if self._relay.turns.is_queued(self) else ""
 
     def stop_waiting(self) -> bool:
-        """Leave a read that waits for fresh data to the session's task, and return whether there was one."""
-        if is_waiting := self._state is _STEP and isinstance(self._fast_path.step, Until | Confirm):
+        """Leave a read that is kept for its steps to the task, and return whether there was one.
+
+        The proxy's own commands end first, since they leave a transaction half open in between.
+        """
+        if self._state is not _STEP or not self._fast_path.kill_pending():
+            return False
+        if self._own is None:
             self._fast_path.take_over()
             self._apply_verdict(RETRY)
-        return is_waiting
+        return True
 
     def skip_queue(self) -> None:
         """Send a read that waits for its turn at once, so that a KILL finds it on its server."""

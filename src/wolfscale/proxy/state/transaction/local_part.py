@@ -4,6 +4,8 @@ Only its events, the methods `on_...`, change it:
 
     UNOPENED --on_opening--> OPENING --on_ceiling--> OPEN --on_closed--> CLOSED
         ^------on_closed-------'
+
+Before the client has got a response, `on_restart` leads from any phase back to UNOPENED.
 """
 
 from collections.abc import Set
@@ -47,10 +49,11 @@ class LocalPart:
         is_repeatable: whether the isolation level is REPEATABLE READ, and not READ COMMITTED.
         floor: what the local server had applied before either snapshot, so that both include it.
         ceiling: a GTID sequence after which the snapshots include nothing; 0 until both are taken.
+        equal: slots that are known to be the same in both snapshots; None until these are compared.
         demand: `LockDemand.number` before the leader told that sequence.
         has_snapshot: whether the leader is known to have taken its snapshot.
         phase: how far the local transaction has come.
-        reads: the number of local reads whose responses the client has got.
+        reads: the number of reads, on either server, whose responses the client has got.
         same: the tables that are the same in both snapshots; none in READ COMMITTED.
         locked: the tables whose metadata locks the leader's transaction holds.
         deferred: the tables that were read locally without such a lock.
@@ -66,6 +69,7 @@ class LocalPart:
     is_repeatable: bool
     floor: int
     ceiling: int = 0
+    equal: Set[int] | None = None
     demand: int = 0
     has_snapshot: bool = False
     phase: LocalPhase = LocalPhase.UNOPENED
@@ -86,6 +90,15 @@ class LocalPart:
         """Return a table's name with its schema."""
         return table if table.schema else TableName(self.schema, table.name)
 
+    def on_restart(self, floor: int) -> None:
+        """Note that whatever either server has done for the first read is undone before its next step."""
+        assert not self.reads
+        self.phase, self.floor, self.ceiling, self.equal = LocalPhase.UNOPENED, floor, 0, None
+        self.has_snapshot = self.is_overtaken = False
+        self.on_unread()
+        self.locked.clear()
+        self.same.clear()
+
     def on_opening(self) -> None:
         """Note that the local transaction is about to begin, on a server that has applied the floor."""
         assert self.phase is LocalPhase.UNOPENED
@@ -95,6 +108,10 @@ class LocalPart:
         """Note the ceiling, which each read in READ COMMITTED renews, and the demand from before it."""
         assert self.is_open
         self.phase, self.ceiling, self.demand = LocalPhase.OPEN, ceiling, demand
+
+    def on_compared(self, equal: Set[int]) -> None:
+        """Note slots that no commit between the floor and the ceiling has changed."""
+        self.equal = equal
 
     def on_locked(self, tables: Set[TableName], *, proves_snapshot: bool = False) -> None:
         """Note that a query on the leader has locked these tables, and perhaps taken the snapshot."""
@@ -115,7 +132,7 @@ class LocalPart:
         self.fresh = tables
 
     def on_read(self) -> None:
-        """Note that the client gets a local read's response, so that read's locks stay deferred."""
+        """Note that the client gets a read's response, so the locks of a local one stay deferred."""
         self.reads += 1
         self.fresh = _NO_TABLES
 

@@ -59,15 +59,17 @@ class Transaction:
         characteristics: the SET TRANSACTION commands that hold for the open transaction, or else the next.
         access_flag: the status flag IN_TRANS_READONLY if the open transaction has it, or else 0.
         record: what a replay needs; None if the transaction cannot be replayed.
+        has_only_read: whether the open transaction, if any, has run nothing but read-only queries.
     """
 
-    __slots__ = ("_first_read", "access_flag", "characteristics", "record", "state")
+    __slots__ = ("_first_read", "access_flag", "characteristics", "has_only_read", "record", "state")
 
     def __init__(self, state: State = IDLE, characteristics: tuple[bytes, ...] = ()) -> None:
         self.state = state
         self.characteristics = characteristics
         self.access_flag = 0
         self.record: Record | None = None
+        self.has_only_read = True
         self._first_read: tuple[Statement, LocalPart] | None = None
 
     @property
@@ -164,6 +166,9 @@ class Transaction:
         else:
             state = _after_replica(state, response)
         self.state, self._first_read = state, None
+        self.has_only_read = not state.is_pinned or (
+            self.has_only_read and response.statement.kind is Kind.READ
+        )
         if not state.in_trans:
             self.access_flag = 0
         elif response.in_trans:
@@ -174,6 +179,7 @@ class Transaction:
     def on_begun(self, command: bytes, *, is_default: bool = True) -> None:
         """Note a BEGIN that the proxy sends to the leader by itself, now or with the next command."""
         self.state, self.record = Begun(command=command, is_default=is_default), None
+        self.has_only_read = True
 
     def on_split(self, local: LocalPart) -> None:
         """Note that the first read is about to run locally."""
@@ -234,7 +240,7 @@ class Transaction:
     def reset(self) -> None:
         """Note that the transaction has ended without a server's response to the client."""
         self.state, self.characteristics, self.access_flag, self.record = IDLE, (), 0, None
-        self._first_read = None
+        self._first_read, self.has_only_read = None, True
 
 
 def _after_leader(state: State, response: Response, *, has_characteristics: bool) -> State:
@@ -283,6 +289,7 @@ def _after_first_read(state: State, response: Response, read: Statement, local: 
 def _note_leader_read(local: LocalPart, response: Response) -> None:
     read = response.statement
     if read.reads and response.error is None:
+        local.on_read()
         local.on_locked(read.reads, proves_snapshot=response.rows > 0 and rows_prove_snapshot(read))
 
 
