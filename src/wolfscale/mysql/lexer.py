@@ -36,6 +36,8 @@ class TokenKind(Enum):
     """The token is an operator or punctuation; `@`, `@@` and `:=` are one token each."""
 
 
+VALUE_KINDS = (TokenKind.STRING, TokenKind.NUMBER, TokenKind.PARAMETER)
+"""Tokens of these kinds stand for values, and a digest does not tell them apart."""
 # Looking a member up in its enum costs as much as making a token.
 _WORD, _QUOTED, _STRING, _SYMBOL = TokenKind.WORD, TokenKind.QUOTED, TokenKind.STRING, TokenKind.SYMBOL
 
@@ -133,7 +135,7 @@ _TOKEN = {
         + r"""\")
         |(?P<number>"""
         + _FRACTION
-        + r"""|(?:0x[0-9A-Fa-f]+|(?:[0-9]+(?:\.[0-9]*)?|\.[0-9]+)(?:[eE][+-]?[0-9]+)?)(?!"""
+        + r"""|(?:0x[0-9A-Fa-f]+|(?<![.@])0b[01]+|(?:[0-9]+(?:\.[0-9]*)?|\.[0-9]+)(?:[eE][+-]?[0-9]+)?)(?!"""
         + WORD_CHARACTER
         + r"""))
         |(?P<word>"""

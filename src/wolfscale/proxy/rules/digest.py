@@ -31,7 +31,8 @@ _HASH, _SLASH, _DASH, _QUOTE, _DOUBLE_QUOTE, _BACKTICK, _BACKSLASH = b"#/-'\"`\\
 # at every byte. The lookbehinds then check which character matched.
 _NUMBER_REST = (
     rb"(?<![\w$@\x80-\xff][0-9])[0-9]*+(?:\.[0-9]*+)?+"
-    rb"(?:[eE][+-]?[0-9]++|x(?<=0x)(?<![0-9.]0x)[0-9A-Fa-f]++)?(?![\w$\x80-\xff])"
+    rb"(?:[eE][+-]?[0-9]++|x(?<=0x)(?<![0-9.]0x)[0-9A-Fa-f]++|b(?<=0b)(?<![0-9.]0b)[01]++)?"
+    rb"(?![\w$\x80-\xff])"
 )
 _substitute = re.compile(rb"[0-9]" + _NUMBER_REST).sub
 _LISTS = re.compile(rb"\?\s*+,\s*+\?\s*+,\s*+(?:\?\s*+,\s*+)*")

@@ -15,7 +15,8 @@ from sqlglot import exp
 from sqlglot.errors import SqlglotError
 
 from wolfscale.mysql.changed_tables import TableName
-from wolfscale.mysql.lexer import Token, TokenKind
+from wolfscale.mysql.lexer import Token
+from wolfscale.proxy.rules.parser_text import neutral_name, parser_text
 from wolfscale.proxy.rules.query_tokens import (
     LeaderOnly,
     check_tokens,
@@ -30,7 +31,6 @@ from wolfscale.proxy.rules.replica_safe import (
 )
 from wolfscale.proxy.rules.statement import WRITE_WORDS, Kind, Statement, other_statement
 from wolfscale.proxy.rules.traits import traits_of_read
-from wolfscale.proxy.rules.vocabulary import VOCABULARY
 
 # sqlglot logs a warning for syntax that it does not support; the proxy only needs to know whether it parses.
 logging.getLogger("sqlglot").setLevel(logging.CRITICAL)
@@ -110,38 +110,9 @@ def counter_read(opens: frozenset[TableName], *, unparsed: bool) -> Statement:
     )
 
 
-def normalized_text(tokens: Sequence[Token]) -> str:
-    """Rebuild a statement for sqlglot, with spaces between tokens, and with neutral literals and names."""
-    parts: list[str] = []
-    last: Token | None = None
-    for token in tokens:
-        # Adjacent symbols form one operator: ->, <=>, ||, &&.
-        if last is None or not last.kind is token.kind is TokenKind.SYMBOL or last.end != token.start:
-            parts.append(" ")
-        last = token
-        match token.kind:
-            case TokenKind.STRING:
-                parts.append("'$'")
-            case TokenKind.NUMBER | TokenKind.PARAMETER:
-                parts.append("0")
-            case TokenKind.QUOTED:
-                parts.append(f"`{_neutral(token)}`")
-            case TokenKind.WORD:
-                parts.append(_neutral(token))
-            case _:
-                parts.append(token.word)
-    return "".join(parts).replace("@@ ", "@@")
-
-
-def _neutral(token: Token) -> str:
-    """Return what sqlglot gets for a word; a name is known by its place alone, as the cache assumes."""
-    name = token.name
-    return name if name in VOCABULARY else f"name_{token.start}"
-
-
 def _checked_tree(tokens: Sequence[Token]) -> "exp.Expr":
     try:
-        trees = sqlglot.parse(normalized_text(tokens), dialect="mysql")
+        trees = sqlglot.parse(parser_text(tokens), dialect="mysql")
     except (SqlglotError, RecursionError, ValueError, TypeError, AttributeError, IndexError) as error:
         # Any failure of sqlglot means that the query is not understood.
         raise LeaderOnly("the proxy cannot parse", may_write=True) from error
@@ -150,11 +121,16 @@ def _checked_tree(tokens: Sequence[Token]) -> "exp.Expr":
     for node in trees[0].walk():
         if isinstance(node, _DENIED_NODES) and not isinstance(node, _ALLOWED_DESPITE_BASE):
             raise LeaderOnly(f"contains the construct '{type(node).__name__.lower()}'", may_write=True)
-        if isinstance(node, exp.Anonymous):
+        if isinstance(node, exp.Anonymous) and not _is_binary_operator(node):
             name = node.name.upper()
             if not is_replica_safe_function(name) and name not in PREVIOUS_STATEMENT_FUNCTIONS:
                 raise LeaderOnly(f"calls {name.lower()}(), which may write", may_write=True)
     return trees[0]
+
+
+def _is_binary_operator(node: exp.Anonymous) -> bool:
+    """Return whether a call is BINARY (x); a function of that name needs quotes or a schema."""
+    return node.this == "BINARY" and not isinstance(node.parent, exp.Dot)
 
 
 def _tables_of(tree: "exp.Expr", tokens: Sequence[Token]) -> frozenset[TableName] | None:
@@ -171,7 +147,7 @@ def _tables_of(tree: "exp.Expr", tokens: Sequence[Token]) -> frozenset[TableName
             parsed.add((node.db, node.name) if node.db else (node.name,))
     named = opened_tokens(tokens)
     has_function = ("JSON_TABLE", "(") in pairwise(token.word for token in tokens)
-    if named is None or has_function or parsed != {tuple(map(_neutral, parts)) for parts in named}:
+    if named is None or has_function or parsed != {tuple(map(neutral_name, parts)) for parts in named}:
         return None
     return user_tables([token.value for token in parts] for parts in named)
 

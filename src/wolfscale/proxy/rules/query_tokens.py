@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from itertools import pairwise, zip_longest
 
 from wolfscale.mysql.changed_tables import TableName
-from wolfscale.mysql.lexer import LexerMode, Token, TokenKind, tokenize
+from wolfscale.mysql.lexer import VALUE_KINDS, LexerMode, Token, TokenKind, tokenize
 from wolfscale.mysql.names import caseless
 from wolfscale.proxy.rules.replica_safe import (
     PREVIOUS_STATEMENT_FUNCTIONS,
@@ -50,6 +50,7 @@ _DENIED_PAIRS = {
 }
 # Looking a member up in its enum costs as much as checking a token.
 _WORD, _QUOTED, _SYMBOL = TokenKind.WORD, TokenKind.QUOTED, TokenKind.SYMBOL
+_OPERAND_ENDS = frozenset({")", "}", "NULL", "TRUE", "FALSE", "\\N"})
 _is_number = re.compile(r"[0-9]++(?:[eE][0-9]*+)?|0x[0-9A-Fa-f]++").fullmatch
 """This function matches a name after a dot that a digest may take for a literal."""
 
@@ -97,7 +98,7 @@ def check_tokens(tokens: Sequence[Token], *, same_everywhere: bool = True, for_p
                 raise LeaderOnly(_DENIED_PAIRS[word, following.word], may_write=word == "NEXT")
             nesting += word in _NESTING_WORDS
             joins += (word in ("JOIN", "STRAIGHT_JOIN")) - (word in ("ON", "USING"))
-        if token.kind in (_WORD, _QUOTED) and following is not None:
+        if token.kind is not _SYMBOL and following is not None:
             if same_everywhere and following.word == ".":
                 _check_schema(tokens, number)
             if following.word == "(":
@@ -123,6 +124,8 @@ def check_tokens(tokens: Sequence[Token], *, same_everywhere: bool = True, for_p
             or joins > _MAX_BARE_JOINS
         ):
             raise LeaderOnly("is nested too deeply to be classified", may_write=True)
+    if _calls_json_table(tokens):
+        raise LeaderOnly("calls JSON_TABLE() outside FROM, which may write", may_write=True)
     return about_previous
 
 
@@ -143,13 +146,23 @@ def may_call_a_writer(tokens: Sequence[Token]) -> bool:
             token.word in _MAY_WRITE_WORDS or (token.word, following.word) == ("NEXT", "VALUE")
         ):
             return True
-        if token.kind in (_WORD, _QUOTED) and following.word == "(":
+        if token.kind is not _SYMBOL and following.word == "(":
             try:
                 _check_call(tokens, number)
             except LeaderOnly as why:
                 if why.may_write:
                     return True
-    return False
+    return _calls_json_table(tokens)
+
+
+def _calls_json_table(tokens: Sequence[Token]) -> bool:
+    """Return whether JSON_TABLE() stands where no table can, and so is a stored function."""
+    calls = {
+        number
+        for number, token in enumerate(tokens[:-1])
+        if token.word == "JSON_TABLE" and tokens[number + 1].word == "("
+    }
+    return bool(calls and calls.difference(table_references(keywords(tokens))))
 
 
 def _is_qualified(tokens: Sequence[Token], number: int) -> bool:
@@ -170,6 +183,9 @@ def _check_schema(tokens: Sequence[Token], number: int) -> None:
 def _check_call(tokens: Sequence[Token], number: int) -> bool:
     """Check a name that precedes a parenthesis; return whether it refers to the previous statement."""
     token = tokens[number]
+    if token.kind in VALUE_KINDS:
+        # After a schema and a dot, MariaDB takes digits for a name.
+        raise LeaderOnly("calls a function that is named like a number, which may write", may_write=True)
     before = tokens[number - 1] if number else None
     qualified = before is not None and before.word == "."
     if token.kind is _WORD and not qualified:
@@ -182,11 +198,12 @@ def _check_call(tokens: Sequence[Token], number: int) -> bool:
         inside = tokens[number + 2].word if number + 2 < len(tokens) else ""
         if name in ("ANY", "SOME") and inside in ("SELECT", "WITH", "VALUES", "TABLE", "("):
             return False
-        if name == "AGAINST" and previous == ")":
+        # No call can follow an operand, so these words are part of MATCH, LIKE and JSON_TABLE there.
+        if name in ("AGAINST", "ESCAPE", "COLUMNS") and before is not None and _ends_operand(before):
+            return False
+        if name == "AGAINST" and _follows_match(tokens, number):
             return False
         if name in TYPE_NAMES and previous == "AS":
-            return False
-        if name == "COLUMNS" and any(other.word == "JSON_TABLE" for other in tokens):
             return False
         if name in USER_LOCK_FUNCTIONS:
             raise LeaderOnly("uses a named lock")
@@ -195,6 +212,21 @@ def _check_call(tokens: Sequence[Token], number: int) -> bool:
     if not qualified and _is_common_table(tokens, number):
         return False
     raise LeaderOnly(f"calls {token.value}(), which may write", may_write=True)
+
+
+def _ends_operand(token: Token) -> bool:
+    """Return whether a token certainly ends an operand; a name may not, as in ODBC's {fn f(1)}."""
+    return token.kind in VALUE_KINDS or token.word in _OPERAND_ENDS
+
+
+def _follows_match(tokens: Sequence[Token], number: int) -> bool:
+    """Return whether the token follows `MATCH a, t.b`, whose columns need no parentheses."""
+    for place in range(number - 2, 0, -2):
+        if tokens[place + 1].kind not in (_WORD, _QUOTED):
+            break
+        if tokens[place].word not in (",", "."):
+            return tokens[place].word == "MATCH" and tokens[place - 1].word not in (".", "@", "@@")
+    return False
 
 
 def _is_common_table(tokens: Sequence[Token], number: int) -> bool:

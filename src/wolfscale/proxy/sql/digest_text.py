@@ -6,12 +6,11 @@ from collections.abc import Iterable, Iterator
 
 import msgspec
 
-from wolfscale.mysql.lexer import Token, TokenKind, Tokens
+from wolfscale.mysql.lexer import VALUE_KINDS, Token, Tokens
 
 MAX_TEXT_BYTES = 1000
 """A longer text loses its middle, where an ORM lists its columns."""
 
-_VALUES = (TokenKind.STRING, TokenKind.NUMBER, TokenKind.PARAMETER)
 _DIALECT_WORDS = frozenset({"SQL_MODE", "NAMES", "CHARSET", "CHARACTER", "CHARACTER_SET_CLIENT"})
 """After a statement with one of these words, the server may find other strings than the lexer does."""
 _VALUE = r"(?:\?|NULL|TRUE|FALSE|DEFAULT)"
@@ -96,8 +95,8 @@ def _pieces(tokens: Iterable[Token], sql: str) -> Iterator[str]:
             return
         if token.start > end:
             yield " "
-        # The lexer takes 0b101 for a word, and so the end of 1.5AND.
-        is_value = token.kind in _VALUES or sql[token.start] in "0123456789"
+        # The lexer takes the end of 1.5AND for a word.
+        is_value = token.kind in VALUE_KINDS or sql[token.start] in "0123456789"
         yield "?" if is_value else sql[token.start : token.end]
         may_change_dialect |= token.name in _DIALECT_WORDS
         end = token.end
