@@ -13,35 +13,20 @@ import trio
 
 from tests.support.differential import own_writes
 from tests.support.differential.brakes import LocalRead
-from tests.support.differential.comparison import compare
 from tests.support.differential.generator import generate
-from tests.support.differential.program import Loss, Program
-from tests.support.differential.servers import COUNTERS, Servers, running_servers
-from tests.support.differential.shrinking import repeats, shrink
+from tests.support.differential.program import Loss
+from tests.support.differential.servers import COUNTERS, running_servers
+from tests.support.differential.shrinking import CHOSEN, differences
 from tests.support.seeds import CHAOS, chance_from
 
 pytestmark = pytest.mark.cluster
 
-CHOSEN = os.environ.get("WOLFSCALE_DIFFERENTIAL_PROGRAM")
 SECONDS = float(os.environ.get("WOLFSCALE_DIFFERENTIAL_SECONDS", "3600")) if CHAOS and not CHOSEN else 0
 SEEDS = range(1 + int(SECONDS // 1500))
 """No single test may take an hour."""
 ROUNDS = ((Loss.NONE, 20), (Loss.SWITCHOVER, 8), (Loss.KILL, 8))
 """Each round has this many programs. The gate has time for half of them."""
 OWN_WRITE_PROGRAMS = 5
-SHRINK_SECONDS = 300 if CHOSEN else 5
-
-
-async def differences(servers: Servers, programs: list[Program]) -> list[str]:
-    """Print the differences that programs show, and return the names of these programs."""
-    names = []
-    for difference in await compare(servers, programs):
-        if difference.may_be_chance and not await repeats(servers, difference):
-            print(f"not repeated, {difference.program.name}:", *difference.transcript[-3:], flush=True)
-        else:
-            print(await shrink(servers, difference, SHRINK_SECONDS), flush=True)
-            names.append(difference.program.name)
-    return names
 
 
 @pytest.mark.parametrize("seed", SEEDS)

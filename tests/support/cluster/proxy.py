@@ -59,7 +59,12 @@ class StandaloneProxy:
 
 @asynccontextmanager
 async def standalone_proxy(
-    cluster: ClusterUnderTest, peers: Sequence[int] = (1,), *, servers: int | None = None, **settings: object
+    cluster: ClusterUnderTest,
+    peers: Sequence[int] = (1,),
+    *,
+    servers: int | None = None,
+    patch: Callable[[], None] | None = None,
+    **settings: object,
 ) -> AsyncIterator[StandaloneProxy]:
     """Run a proxy that is given some of the cluster's nodes; as soon as it knows all that have a MariaDB.
 
@@ -67,6 +72,7 @@ async def standalone_proxy(
         cluster: running.
         peers: the nodes' numbers.
         servers: how many nodes have a MariaDB; None: all.
+        patch: see `ForkedCommand`.
         settings: keys under [proxy].
     """
     [port] = free_ports(1)
@@ -82,7 +88,7 @@ async def standalone_proxy(
         encoding="utf-8",
     )
     log.write_bytes(b"")  # an earlier one may have had the same port
-    process = ForkedCommand(["proxy", "--config", str(config)], log)
+    process = ForkedCommand(["proxy", "--config", str(config)], log, patch=patch)
     proxy = StandaloneProxy(port, log, process.terminate)
 
     def follows_all() -> bool:

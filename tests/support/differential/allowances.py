@@ -18,7 +18,7 @@ from dataclasses import replace
 from tests.support.differential.client import Response
 from wolfscale.mysql.constants import Status
 
-ROLLED_BACK, SESSION_ENDED, LOCK_TIMEOUT = 1213, 1927, 1205
+ROLLED_BACK, SESSION_ENDED, LOCK_TIMEOUT, INTERRUPTED = 1213, 1927, 1205, 1317
 
 RESET_HIDDEN_VARIABLES = "SET @due = 0, @editor = 0"
 """Variables that only a trigger or a function has assigned end with the leader (sessions.md)."""

@@ -51,12 +51,16 @@ class Brakes:
         self._watched: dict[int, bool] = {}
         """This says of each node between `hold` and `release` whether it was held during a loss."""
 
-    async def hold(self, number: int) -> None:
-        """Let a follower apply all that is committed, and nothing further."""
+    async def catch_up(self, number: int) -> None:
+        """Wait until a follower that is not held has applied all that is committed."""
         if not self._has_table:
             await self._query(number, "CREATE TABLE brake (id INT KEY) SELECT seq id, 0 n FROM seq_1_to_3")
             self._has_table = True
         await self._query(number, "WITH everything AS (SELECT 1 FROM brake) SELECT 1 FROM everything")
+
+    async def hold(self, number: int) -> None:
+        """Let a follower apply all that is committed, and nothing further."""
+        await self.catch_up(number)
         lock = self._locks[number] = await self._cluster.admin(number)
         rows(lock, f"SET GLOBAL general_log_file = '{self._log(number)}', GLOBAL general_log = ON")
         rows(lock, "BEGIN")
@@ -77,6 +81,15 @@ class Brakes:
     def on_loss(self) -> None:
         """Note that the cluster has lost its leader."""
         self._watched = dict.fromkeys(self._locks, True)
+
+    def holds(self, number: int) -> bool:
+        """Return whether a node is held."""
+        return number in self._locks
+
+    async def keeps_waiting(self, number: int, session: int) -> bool:
+        """Return whether a node is held, and the session with this id waits for it."""
+        sessions = await self._query(number, "SHOW WOLFSCALE SESSIONS") if self.holds(number) else []
+        return any(row[0] == str(session) and _WAITING in str(row) for row in sessions)
 
     @property
     def are_on(self) -> bool:

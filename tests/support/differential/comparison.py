@@ -5,9 +5,12 @@ import re
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
+import trio
+
 from tests.support.differential import allowances
 from tests.support.differential.client import Client, Response
-from tests.support.differential.program import HOLD, RELEASE, Loss, Program, Step
+from tests.support.differential.events import ReadAmongEvents
+from tests.support.differential.program import HOLD, KILL, RELEASE, Loss, Program, Step
 from tests.support.differential.servers import ORACLE, Servers
 from tests.support.differential.statements import NO_WAITS, PROBE, READ_ONLY_BEGINS, XA_ROLLBACK, xid_of
 from tests.support.proxy.raw_client import MODERN_CLIENT, OLD_CLIENT
@@ -59,9 +62,13 @@ async def compare(servers: Servers, programs: Sequence[Program]) -> list[Differe
     for run in runs:
         await run.begin()
     # Before MariaDB 11.5 another program's DDL would prevent many replays.
-    for run in runs:
-        await run.open_transactions()
-    await servers.lose_leader(loss)
+    async with trio.open_nursery() as nursery:
+        for run in runs:
+            nursery.start_soon(run.open_transactions)
+            await run.awaits_loss.wait()
+        await servers.lose_leader(loss)
+        for run in runs:
+            run.is_past_loss.set()
     for run in runs:
         await run.finish()
     if loss is not Loss.NONE:
@@ -98,6 +105,7 @@ class _Twins:
 class _Run:
     def __init__(self, servers: Servers, program: Program, database: str) -> None:
         self.difference: Difference | None = None
+        self.awaits_loss, self.is_past_loss = trio.Event(), trio.Event()
         self._servers = servers
         self._program = program
         self._database = database
@@ -105,13 +113,15 @@ class _Run:
         self._user = ACCOUNT
         self._sessions: list[_Twins] = []
         self._transcript: list[str] = []
-        self._has_lost_leader = self._is_stirred = False
+        self._has_lost_leader = self._is_stirred = self._has_retaken = False
+        self._planned: list[Step] = []
+        """These steps will run during the next read with stops."""
 
     async def prepare(self) -> None:
         steps = self._program.steps
         tables = {name for step in steps for sql in step.statements for name in _RESHAPED.findall(sql)}
         await self._servers.prepare(self._database, tables | ({"child"} if "parent" in tables else set()))
-        if any(step.statements[0] in READ_ONLY_BEGINS for step in steps):
+        if any(sql in READ_ONLY_BEGINS for step in steps for sql in step.statements[:1]):
             # A proxy learns for each user whether read-only transactions must begin on the leader.
             self._user = f"user{self._number}"
             await self._servers.create_account(self._user, self._database)
@@ -121,6 +131,8 @@ class _Run:
         for session in self._program.sessions:
             node = servers.places[session.place]
             await servers.wait_applied(node)
+            if any(step.way for step in self._program.steps):
+                await servers.brakes.catch_up(node)
             capabilities = MODERN_CLIENT if session.modern else OLD_CLIENT | Capability.MULTI_STATEMENTS
             clients = [
                 Client(await servers.connect(n, self._database, capabilities, user)) for n in (node, ORACLE)
@@ -136,12 +148,16 @@ class _Run:
             # The proxy copies user variables after a response, and before the next command.
             await twins.cluster.run("COM_PING")
             [pong] = await twins.oracle.run("COM_PING")
-            twins.allowed = allowances.errors_after_loss(pong.status, twins.history)
+            if not self._program.is_replayable:
+                twins.allowed = allowances.errors_after_loss(pong.status, twins.history)
+        if self._has_retaken and self._program.loss is not Loss.NONE and not self.awaits_loss.is_set():
+            self._servers.reached[self._program.loss.value, "either", "after a further try"] += 1
+        self.awaits_loss.set()
 
     async def finish(self) -> None:
         if self._program.loss is not Loss.NONE:
             self._has_lost_leader = True
-            self._transcript.append(f"-- {self._program.loss.value}")
+            self._transcript.append(f"-- after the {self._program.loss.value}")
             await self._run(self._program.after)
         for session, twins in enumerate(self._sessions):
             self._servers.brakes.release(twins.node)
@@ -164,9 +180,27 @@ class _Run:
 
     async def _run(self, steps: Sequence[Step]) -> None:
         for step in steps:
-            for sql in step.statements:
+            if step.moment:
+                self._planned.append(step)
+                continue
+            for index, sql in enumerate(step.statements):
                 if not (self.difference or self._sessions[step.session].has_ended):
-                    await self._run_statement(step, sql.replace("$", self._number))
+                    run = self._run_among_events if step.way and not index else self._run_statement
+                    await run(step, sql.replace("$", self._number))
+
+    async def _run_among_events(self, step: Step, sql: str) -> None:
+        twins, planned, self._planned = self._sessions[step.session], self._planned, []
+        clients = [each.cluster for each in self._sessions]
+        read = ReadAmongEvents(self._servers, clients, twins.node, step, sql, self._transcript)
+        got = await read.run(self._database, planned, self._program.loss, self._wait_for_loss)
+        twins.has_ended, self._has_retaken = read.kill == KILL, bool(read.retaken)
+        for result in await read.repeat([each.oracle for each in self._sessions], got):
+            if not self.difference:
+                self._judge(step, *result)
+
+    async def _wait_for_loss(self) -> None:
+        self.awaits_loss.set()
+        await self.is_past_loss.wait()
 
     async def _run_statement(self, step: Step, sql: str) -> None:
         twins, brakes = self._sessions[step.session], self._servers.brakes
@@ -185,7 +219,6 @@ class _Run:
         is_open = any(response[-1].status & Status.IN_TRANS for _, response in twins.history[-1:])
         async with brakes.watching(twins.node, sql, binary=step.binary, in_transaction=is_open):
             got = await twins.cluster.run(sql, binary=step.binary)
-        line = f"{step.session}{' prepared' * step.binary}: {sql}"
         if await twins.may_get(sql, got[-1].errno):
             await self._mirror(step.session, got[-1].errno)
             expected = got
@@ -193,9 +226,13 @@ class _Run:
             expected = await twins.oracle.run(sql, binary=step.binary)
         if sql == PROBE:
             twins.allowed = set()
+        self._judge(step, step.session, sql, expected, got)
+
+    def _judge(self, step: Step, session: int, sql: str, expected: Response, got: Response) -> None:
+        line = f"{session}{' prepared' * (step.binary and session == step.session)}: {sql}"
         if self._has_lost_leader:
             expected, got = allowances.without_ids(expected), allowances.without_ids(got)
-        twins.history.append((sql, expected))
+        self._sessions[session].history.append((sql, expected))
         if got == expected:
             self._transcript.append(f"{line}  -> {_shown(got)}")
             return

@@ -19,10 +19,10 @@ _needs_own_query = re.compile(
 
 def generate(seed: int, loss: Loss) -> Program:
     """Return the program of a seed."""
-    return _Generator(seed, loss).program()
+    return Generator(seed, loss).program()
 
 
-class _Generator:
+class Generator:
     """Each program uses only some kinds of statements, so that these meet each other often."""
 
     def __init__(self, seed: int, loss: Loss) -> None:

@@ -5,6 +5,8 @@ from enum import Enum
 
 HOLD, RELEASE = "-- the follower applies only what is waited for", "-- the follower applies all again"
 """These stand among a step's statements, and concern the node of its session unless that leads."""
+KILL, KILL_QUERY, LOSE = "KILL", "KILL QUERY", "-- the leader is lost"
+"""These stand among the statements of a step with a `moment`, and concern the read that is stopped."""
 
 
 class Loss(Enum):
@@ -13,6 +15,26 @@ class Loss(Enum):
     NONE = "none"
     SWITCHOVER = "switchover"
     KILL = "kill"
+
+
+class Way(Enum):
+    """A stopped read takes its steps in one of these ways. The task takes over wherever the relay must."""
+
+    RELAY = "relay"
+    TASK = "task"
+    BOTH = "both"
+    """The relay leaves the read to the task at its first wait for the replica."""
+
+
+class Moment(Enum):
+    """A read stops at these moments."""
+
+    LOCAL = "after commands on the replica"
+    LEADER = "after commands on the leader"
+    WAIT = "in a wait for the replica"
+    OTHER = "after another step"
+    NEXT = "at the next stop"
+    """An event may ask for this one, which stands for all."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -37,12 +59,16 @@ class Step:
             in each run, and so makes a digest that no proxy knows, or the name of a lock.
         binary: whether the statements are prepared and executed.
         needed: whether the program would meet a documented difference without this step.
+        way: how the first statement takes its steps, if it is a read that stops at each.
+        moment: the stop of the next such read at which this step runs, once those before it have run.
     """
 
     session: int
     statements: tuple[str, ...]
     binary: bool = False
     needed: bool = False
+    way: Way | None = None
+    moment: Moment | None = None
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -55,6 +81,7 @@ class Program:
         opening: the steps of transactions that are open at the loss.
         is_calm: whether its transactions are made to be split, and each query waits until it can be local
             and defer its locks.
+        is_replayable: whether all its transactions must outlive the loss.
     """
 
     name: str
@@ -64,6 +91,7 @@ class Program:
     opening: tuple[Step, ...] = ()
     after: tuple[Step, ...] = ()
     is_calm: bool = False
+    is_replayable: bool = False
 
     @property
     def steps(self) -> tuple[Step, ...]:

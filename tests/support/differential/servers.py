@@ -3,12 +3,14 @@
 from collections import Counter
 from collections.abc import AsyncIterator, Iterable
 from contextlib import asynccontextmanager
+from functools import partial
 
 import trio
 
 from tests.support.cluster.http import Http
+from tests.support.cluster.proxy import standalone_proxy
 from tests.support.cluster.under_test import WORKERS, ClusterUnderTest
-from tests.support.differential import schema
+from tests.support.differential import schema, stops
 from tests.support.differential.allowances import FINAL_ROWS
 from tests.support.differential.brakes import Brakes
 from tests.support.differential.program import Loss
@@ -23,6 +25,8 @@ from wolfscale.proxy.relay import fast_path
 
 ORACLE = 0
 """This number stands for the plain MariaDB among the numbers of the nodes."""
+STANDALONE = -1
+"""This one stands for the proxy of `Servers.with_standalone_proxy`."""
 COUNTERS = (
     "relayed_statements",
     "planned_reads",
@@ -47,14 +51,19 @@ class Servers:
     Attributes:
         places: the numbers of the nodes, with the leader first, as of the last `wait_ready`.
         brakes: the means to keep followers behind.
+        directory: the cluster's directory, which has the sockets of `stops`.
+        reached: how often each kind of event has met a stopped read, by its way and its situation.
     """
 
     def __init__(self, cluster: ClusterUnderTest, oracle: ScratchMariaDB) -> None:
         self.places: list[int] = []
         self.brakes = Brakes(cluster, self._query)
+        self.directory = cluster.plan.directory
+        self.reached: Counter[tuple[str, str, str]] = Counter()
         self._cluster = cluster
-        self._oracle = oracle
+        self._ports = {ORACLE: oracle.port}
         self._own: dict[int, Connection] = {}
+        self._own_turn = trio.Lock()
         self._applied: dict[int, list[Row]] = {}
         self._calm: dict[int, list[Row]] = {}
         self._of_probes: Counter[str] = Counter()
@@ -63,7 +72,7 @@ class Servers:
 
     async def connect(self, number: int, database: str, capabilities: int, user: str = ACCOUNT) -> Connection:
         """Log in to a node's proxy or to the oracle."""
-        port = self._oracle.port if number == ORACLE else self._cluster.node(number).mysql_port
+        port = self._ports.get(number) or self._cluster.node(number).mysql_port
         return await Connection.connect(
             user=user,
             password=PASSWORD,
@@ -72,6 +81,13 @@ class Servers:
             database=database,
             capabilities=capabilities,
         )
+
+    @asynccontextmanager
+    async def with_standalone_proxy(self) -> AsyncIterator[None]:
+        """Run a proxy without a MariaDB, which is patched as the nodes are."""
+        async with standalone_proxy(self._cluster, patch=self._cluster.patch, read_wait_ms=_WAIT_MS) as proxy:
+            self._ports[STANDALONE] = proxy.port
+            yield
 
     async def wait_ready(self) -> None:
         """Wait until all nodes serve."""
@@ -204,11 +220,13 @@ class Servers:
         return Counter({name: int(status[f"Wolfscale_{name}"]) for name in COUNTERS})
 
     async def _query(self, number: int, sql: str) -> list[Row]:
-        if number not in self._own:
-            self._own[number] = await self.connect(number, DATABASE, MODERN_CLIENT)
-            if number != ORACLE:
-                await self._own[number].query("SET wolfscale_consistency = 'strong'")
-        return (await self._own[number].query(sql)).rows
+        # Reads that were stopped for a loss go on together.
+        async with self._own_turn:
+            if number not in self._own:
+                self._own[number] = await self.connect(number, DATABASE, MODERN_CLIENT)
+                if number != ORACLE:
+                    await self._own[number].query("SET wolfscale_consistency = 'strong'")
+            return (await self._own[number].query(sql)).rows
 
 
 def _forbid_plans() -> None:
@@ -216,10 +234,12 @@ def _forbid_plans() -> None:
 
 
 @asynccontextmanager
-async def running_servers(*, has_plans: bool = True) -> AsyncIterator[Servers]:
+async def running_servers(*, has_plans: bool = True, has_stops: bool = False) -> AsyncIterator[Servers]:
     """Run a cluster and its oracle. An exception leaves the nodes' files and logs in place."""
     cluster = ClusterUnderTest(settings=_SETTINGS)
     cluster.patch = None if has_plans else _forbid_plans
+    if has_stops:
+        cluster.patch = partial(stops.install, cluster.plan.directory)
     async with ScratchMariaDB(arguments=_ORACLE_OPTIONS, tcp=True) as oracle:
         oracle.execute("SET GLOBAL log_bin_trust_function_creators = 1")
         oracle.execute(database_statement(), *account_statements())

@@ -1,13 +1,30 @@
 """A program that shows a difference is shrunk to the steps that the difference needs."""
 
+import os
 from collections.abc import Collection
 from dataclasses import replace
 
 import trio
 
 from tests.support.differential.comparison import Difference, compare
-from tests.support.differential.program import Loss, Program, Step
+from tests.support.differential.program import LOSE, Loss, Program, Step
 from tests.support.differential.servers import Servers
+
+CHOSEN = os.environ.get("WOLFSCALE_DIFFERENTIAL_PROGRAM")
+"""This is the name of the only program to run, or None."""
+SHRINK_SECONDS = 300 if CHOSEN else 5
+
+
+async def differences(servers: Servers, programs: list[Program]) -> list[str]:
+    """Print the differences that programs show, and return the names of these programs."""
+    names = []
+    for difference in await compare(servers, programs):
+        if difference.may_be_chance and not await repeats(servers, difference):
+            print(f"not repeated, {difference.program.name}:", *difference.transcript[-3:], flush=True)
+        else:
+            print(await shrink(servers, difference, SHRINK_SECONDS), flush=True)
+            names.append(difference.program.name)
+    return names
 
 
 async def repeats(servers: Servers, difference: Difference) -> bool:
@@ -52,7 +69,8 @@ def _up_to(difference: Difference) -> Program:
     if step is None:
         return program
     program = _without(program, program.steps[program.steps.index(step) + 1 :])
-    return program if program.after else replace(program, loss=Loss.NONE)
+    needs_loss = program.after or any(LOSE in step.statements for step in program.opening)
+    return program if needs_loss else replace(program, loss=Loss.NONE)
 
 
 def _without(program: Program, steps: Collection[Step]) -> Program:
