@@ -25,6 +25,7 @@ PROMISES = {
     ],
     "A transaction behaves as on one MariaDB": [
         "differential/test_transactions.py::test_generated_programs_run_as_on_one_mariadb[half",
+        "differential/test_second_tries.py::test_read_among_commits_ddl_and_kills_runs_as_on_one_mariadb",
         "cluster/reads/test_view_reads.py::test_views_show_the_state_of_the_session[False]",
         "cluster/test_clients_that_leave.py",
         "proxy/session/test_stalls.py::test_client_that_stalls_loses_its_session_and_its_locks[follower]",
