@@ -16,7 +16,14 @@ from wolfscale.mysql.constants import Command
 from wolfscale.mysql.errors import ConnectionLost, RemoteProtocolError, ServerError
 from wolfscale.proxy.backend.requests import Request
 from wolfscale.proxy.cluster.consistency import SessionConsistency
-from wolfscale.proxy.errors import DataTooOld, NoLeader, NotOnChosenNode, OutcomeUnknown, TransactionLost
+from wolfscale.proxy.errors import (
+    DataTooOld,
+    NoLeader,
+    NotOnChosenNode,
+    OutcomeUnknown,
+    QueryInterrupted,
+    TransactionLost,
+)
 from wolfscale.proxy.execution.access import checks_access
 from wolfscale.proxy.execution.chosen_node import run_on_chosen_node
 from wolfscale.proxy.execution.connections import Connections
@@ -25,7 +32,7 @@ from wolfscale.proxy.execution.runner import Runner
 from wolfscale.proxy.execution.services import Replay, Splits
 from wolfscale.proxy.execution.unparsed_reads import try_leader
 from wolfscale.proxy.routing import Route, Target, Wait
-from wolfscale.proxy.rules.statement import Kind, Statement
+from wolfscale.proxy.rules.statement import Statement
 from wolfscale.proxy.state.settings_journal import belongs_to_leader
 from wolfscale.proxy.state.transaction.states import Split
 
@@ -166,8 +173,8 @@ class Executor:
         is_split = chosen.wait is Wait.SPLIT or isinstance(transaction.state, Split)
         if is_split and await self._splits.run(statement, request, sql, chosen):
             return
-        if statement.kind is Kind.READ:
-            self._connections.waits.check()  # What a killed read has waited for may have happened since.
+        if self._connections.waits.was_killed_in_relay:
+            raise QueryInterrupted  # No wait may be left that would notice.
         target = chosen.target
         if target is Target.LOCAL or target is Target.FALLBACK:
             if not statement.unparsed:

@@ -32,6 +32,7 @@ class Waits:
     Attributes:
         state: the current wait as SHOW WOLFSCALE SESSIONS shows it, or "" if the session is not waiting.
         since: when the outermost of the current waits began, by the monotonic clock.
+        was_killed_in_relay: whether the current command was interrupted before the task began it.
         outlasts_client: whether the command has steps left that must run even if its client leaves.
     """
 
@@ -41,11 +42,12 @@ class Waits:
         self.outlasts_client = False
         self._scope: trio.CancelScope | None = None
         self._interrupted: type[ProxyError] | None = None
-        self._is_early = False
+        self._is_early = self.was_killed_in_relay = False
 
     def begin_command(self) -> None:
         """Clear the previous command's interruption at the start of a new command."""
-        self._interrupted, self._is_early = QueryInterrupted if self._is_early else None, False
+        self.was_killed_in_relay, self._is_early = self._is_early, False
+        self._interrupted = QueryInterrupted if self.was_killed_in_relay else None
 
     def interrupt_next_command(self) -> None:
         """Interrupt a command that has waited in the relay, and that the session's task is about to begin."""

@@ -144,10 +144,10 @@ class FastPath(ResponsePath):
         return STEP
 
     def kill_pending(self) -> bool:
-        """Leave the statement whose steps are under way to the task if it is a read, and return that."""
+        """Leave the statement whose steps are under way to the task; return False for COMMIT and ROLLBACK."""
         assert self._pending is not None
         _, statement, _ = self._pending
-        self._is_killed = statement.kind is _READ
+        self._is_killed = not (statement.commit or statement.rollback)
         return self._is_killed
 
     def takes_turn(self) -> bool:

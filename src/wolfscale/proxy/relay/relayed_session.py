@@ -157,7 +157,7 @@ class RelayedSession:
         return QUEUED if self._relay.turns.is_queued(self) else ""
 
     def stop_waiting(self) -> bool:
-        """Leave a read that is kept for its steps to the task, and return whether there was one.
+        """Leave a statement that is kept for its steps to the task, and return whether there was one.
 
         The proxy's own commands end first, since they leave a transaction half open in between.
         """

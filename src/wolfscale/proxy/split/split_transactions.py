@@ -54,6 +54,8 @@ class SplitTransactions:
         context = self._context
         if chosen.wait is Wait.SPLIT_END:
             await take_steps(self.before_leader(statement, request.command))
+            if not (statement.commit or statement.rollback):
+                self._connections.waits.check()  # A KILL QUERY has found only the proxy's own commands.
             return False
         try:
             context.meter.route = await take_steps(self.before_read(statement))
