@@ -1,4 +1,4 @@
-"""This program measures the capacity of the working tree beside that of a commit, in six minutes."""
+"""This program measures the capacity of the working tree beside that of a commit, in ten minutes."""
 
 import argparse
 import json
@@ -18,7 +18,7 @@ from bench import capacity_figures, cgroups, contenders, host, page, ratios, rou
 from bench.contenders import SINGLE
 from bench.scale import FULL, QUICK, Scale
 from bench.systems import Systems, interrupt_at_sigterm
-from bench.workloads import MIX, WORKLOADS
+from bench.workloads import MIX, PACED, WORKLOADS
 from tests.support.releases import source_of
 
 TREE = "working tree"
@@ -33,7 +33,9 @@ async def measure(
     """Let the single server and both clusters take turns, and return every turn."""
     ours, theirs = Systems(directory), Systems(directory)
     full: dict[str, rounds.Turns] = {}
-    found: page.Values = {"share": share, "full": full}
+    paced: dict[str, rounds.Turns] = {}
+    rates: dict[str, float] = {}
+    found: page.Values = {"share": share, "full": full, "paced": paced, "rates": rates}
     async with AsyncExitStack() as stack:
         stack.push_async_callback(ours.stop)
         stack.push_async_callback(theirs.stop)
@@ -48,10 +50,11 @@ async def measure(
         await take.prepare([single, *clusters])
         for work in works:
             full[work] = await take.at_limit(single, clusters, work)
+            if work in PACED:
+                rate = rates[work] = rounds.moderate_rate(full[work])
+                paced[work] = await take.at_rate(clusters, work, rate, PACED_ROUNDS * scale.capacity_rounds)
             if work == MIX:
-                found["rate"] = rate = rounds.moderate_rate(full[MIX])
-                found["paced"] = await take.at_rate(clusters, rate, PACED_ROUNDS * scale.capacity_rounds)
-                found["stale"] = await take.stale_reads(clusters, rate)
+                found["stale"] = await take.stale_reads(clusters, rates[MIX])
     return found
 
 
@@ -82,12 +85,12 @@ def report(found: page.Values, commit: str) -> str:
         "Brackets hold the lowest and the highest round. In a pair, the tree's figure comes first.",
         _capacity_table(found["full"], commit),
     ]
-    if paced := found.get("paced"):
+    if "stale" in found:
+        parts.append(capacity_figures.stale_table(found["stale"]))
+    for work, paced in found["paced"].items():
         median, high = (ratios.of_percentiles(paced[TREE], paced[commit], percent) for percent in (50, 95))
         parts += [
-            capacity_figures.stale_table(found["stale"]),
-            f"The mix at {found['rate']:g} requests a second:",
-            capacity_figures.latency_table(paced),
+            capacity_figures.latency_table({work: paced}, found["rates"]),
             f"tree / {commit}, with 90 % confidence intervals: median {median}, 95th percentile {high}",
         ]
     return "\n\n".join(parts)

@@ -5,7 +5,7 @@ import trio
 from bench import contenders, haproxy, host, page, rounds, sysbench
 from bench.scale import Scale
 from bench.systems import Systems
-from bench.workloads import MIX, WORKLOADS
+from bench.workloads import MIX, PACED, WORKLOADS
 
 
 async def measure(systems: Systems, scale: Scale) -> page.Values:
@@ -48,14 +48,17 @@ async def _take_rounds(
     take: rounds.Rounds, single: contenders.Contender, clusters: list[contenders.Contender]
 ) -> page.Values:
     full: dict[str, rounds.Turns] = {}
-    found: page.Values = {"full": full}
+    paced: dict[str, rounds.Turns] = {}
+    rates: dict[str, float] = {}
+    found: page.Values = {"full": full, "paced": paced, "rates": rates}
     await take.prepare([single, *clusters])
     for work in WORKLOADS:
         full[work] = await take.at_limit(single, clusters, work)
+        if work in PACED:
+            rates[work] = rounds.moderate_rate(full[work])
+            paced[work] = await take.at_rate([single, *clusters], work, rates[work], take.scale.paced_rounds)
         # These need the mix's rate, and the tables as they are before the writes.
         if work == MIX:
-            found["rate"] = rate = rounds.moderate_rate(full[MIX])
-            found["paced"] = await take.at_rate([single, *clusters], rate, take.scale.paced_rounds)
-            found["stale"] = await take.stale_reads(clusters, rate)
+            found["stale"] = await take.stale_reads(clusters, rates[MIX])
             found["usual"], found["crowded"] = await take.overloaded([single, *clusters])
     return found

@@ -42,7 +42,7 @@ def of(saved: page.Values) -> page.Values:
             ],
         ),
         "use": use_table(full, saved["share"]),
-        "latency": latency_table(saved["paced"]),
+        "latency": latency_table(saved["paced"], saved["rates"]),
         "freshness": stale_table(saved["stale"]),
         "overload": _overload_table(saved["usual"], saved["crowded"]),
     }
@@ -75,19 +75,23 @@ def use_table(full: Mapping[str, Turns], share: float) -> str:
     return page.table(["machine", *PARTS, "in all"], body)
 
 
-def latency_table(paced: Turns) -> str:
-    """Return the median and the 95th percentile of each system's requests."""
-    body = (
-        [
-            name,
-            *(f"{ratios.percentile_ms(turns, percent):.1f}" for percent in (50, 95)),
-            f"{len(ratios.times_ms(turns)):,}",
-            sum(turn["failed"] for turn in turns),
-            ratios.local_share(turns),
-        ]
-        for name, turns in paced.items()
-    )
-    return page.table(["system", "median, ms", "95 %, ms", "requests", "failed", "local reads"], body)
+def _latency_cells(turns: Sequence[Turn]) -> list[object]:
+    return [
+        *(f"{ratios.percentile_ms(turns, percent):.1f}" for percent in (50, 95)),
+        f"{len(ratios.times_ms(turns)):,}",
+        sum(turn["failed"] for turn in turns),
+        ratios.local_share(turns),
+    ]
+
+
+def latency_table(paced: Mapping[str, Turns], rates: Mapping[str, float]) -> str:
+    """Return the median and the 95th percentile of each system's requests, for each workload at its rate."""
+    head = ["system", "median, ms", "95 %, ms", "requests", "failed", "local reads"]
+    body: list[list[object]] = []
+    for work, found in paced.items():
+        body.append([f"**{work}**, {rates[work]:g} requests a second", *[""] * (len(head) - 1)])
+        body += ([name, *_latency_cells(turns)] for name, turns in found.items())
+    return page.table(head, body)
 
 
 def stale_table(stale: Mapping[str, Sequence[int]]) -> str:

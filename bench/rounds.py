@@ -16,7 +16,7 @@ from bench.load import Load
 from bench.scale import Scale
 from bench.sysbench import TABLES, Endpoint
 from bench.turns import Turn
-from bench.workloads import MIX, WORKLOADS
+from bench.workloads import MIX, SESSIONS_TABLE, WORKLOADS
 
 CLIENTS = 48
 OVERLOAD_CLIENTS = 4 * CLIENTS
@@ -49,7 +49,8 @@ class Rounds:
         # Each server would otherwise plan the joins by statistics from some moment of the filling.
         analyze = "ANALYZE TABLE " + ", ".join(f"sbtest{number + 1}" for number in range(TABLES))
         for each in contenders:
-            await trio.to_thread.run_sync(Endpoint(each.name, (await each.settle()).ports).execute, analyze)
+            endpoint = Endpoint(each.name, (await each.settle()).ports)
+            await trio.to_thread.run_sync(endpoint.execute, *SESSIONS_TABLE, analyze)
         await trio.to_thread.run_sync(os.sync)
         async with self._loads(contenders, MIX, CLIENTS) as loads:
             for each in contenders:
@@ -66,10 +67,10 @@ class Rounds:
                     found[each.name].append(await self._turn(work, each, loads, number, seconds))
         return found
 
-    async def at_rate(self, contenders: Sequence[Contender], rate: float, rounds: int) -> Turns:
-        """Send the mix at one rate to all systems, and at the same random times within a round."""
+    async def at_rate(self, contenders: Sequence[Contender], work: str, rate: float, rounds: int) -> Turns:
+        """Send requests at one rate to all systems, and at the same random times within a round."""
         found: Turns = {each.name: [] for each in contenders}
-        async with self._loads(contenders, MIX, CLIENTS) as loads:
+        async with self._loads(contenders, work, CLIENTS) as loads:
             for number in range(rounds):
                 for each in _in_order(contenders, number):
                     turn = await self._turn("paced", each, loads, number, self.scale.paced_seconds, rate)

@@ -77,7 +77,7 @@ FULL = Scale(
     logins=100,
     sessions=10_000,
 )
-"""A whole run at this scale must stay under 25 minutes on two idle cores."""
+"""A whole run at this scale must stay under 30 minutes on two idle cores."""
 
 QUICK = Scale(
     rounds=1,

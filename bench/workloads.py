@@ -24,6 +24,18 @@ _JOIN = (
     "GROUP BY category ORDER BY total DESC LIMIT 10"
 )
 _UPDATE = "UPDATE {table} SET c = '{c}' WHERE id = {id}"
+_READS = (_POINT, _POINT, _JOIN) * 3
+_FIFTH_WRITES = ((*_READS, _UPDATE, "COMMIT"), *[(*_READS, "COMMIT")] * 4)
+_WITH_SESSIONS = tuple(
+    (
+        "SELECT c FROM sessions WHERE id = {same_id}",
+        *request[:-1],
+        "UPDATE sessions SET c = '{c}' WHERE id = {same_id}",
+        "COMMIT",
+    )
+    for request in _FIFTH_WRITES
+)
+_NO_AUTOCOMMIT = "SET autocommit = 0"
 _READ_ONLY = (
     "BEGIN",
     *["SELECT c FROM {same_table} WHERE id = {id}"] * 10,
@@ -42,9 +54,21 @@ _WRITE_ONLY = (
     "COMMIT",
 )
 
-MIX = "mix"
+SESSIONS_TABLE = (
+    "CREATE OR REPLACE TABLE sessions LIKE sbtest1",
+    "INSERT INTO sessions SELECT * FROM sbtest1",
+)
+MIX, ORM = "mix", "ORM"
+PACED = (MIX, ORM)
+"""These workloads also run at a moderate rate, for their response times."""
 WORKLOADS = {
-    MIX: Workload(requests=((*(_POINT, _POINT, _JOIN) * 3, _UPDATE),)),
+    MIX: Workload(requests=((*_READS, _UPDATE),)),
+    ORM: Workload(requests=_FIFTH_WRITES, session=(_NO_AUTOCOMMIT,)),
+    "ORM with sessions": Workload(requests=_WITH_SESSIONS, session=(_NO_AUTOCOMMIT,)),
+    "ORM at READ COMMITTED": Workload(
+        requests=_FIFTH_WRITES,
+        session=("SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED", _NO_AUTOCOMMIT),
+    ),
     "point select": Workload(requests=((_POINT,),)),
     "read only": Workload(requests=(_READ_ONLY,)),
     # This one comes last: it changes the column that the mix joins on, and more of it on a faster system.

@@ -62,8 +62,8 @@ def test_report_of_a_tree_that_carries_more_and_responds_later_shows_both() -> N
     found = {
         "share": 0,
         "full": {"mix": {SINGLE: turns(100, 100), against.TREE: turns(160), "abc": turns(80)}},
-        "rate": 48,
-        "paced": {against.TREE: [turn(times_ms=[12, 30])], "abc": [turn(times_ms=[10, 20])]},
+        "rates": {"mix": 48},
+        "paced": {"mix": {against.TREE: [turn(times_ms=[12, 30])], "abc": [turn(times_ms=[10, 20])]}},
         "stale": {against.TREE: (0, 9), "abc": (0, 9)},
     }
     report = against.report(found, "abc")
