@@ -203,6 +203,7 @@ class Executor:
         """Run a read or START TRANSACTION READ ONLY locally, falling back to the leader if necessary."""
         run_here = self._local_transactions.begin if statement.read_only_start else self._runner.run_locally
         waiting = None
+        self._connections.waits.check()  # No server hears of a KILL QUERY while the task prepares a read.
         while not await run_here(statement, request, sql):
             waiting = waiting or ReadAwaitingLeader(
                 self._connections,
