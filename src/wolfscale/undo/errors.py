@@ -8,14 +8,15 @@ class UndoFailed(WolfScaleError):
 
 
 class Inexact(WolfScaleError):
-    """The transactions cannot be undone exactly, so only a backup has their rows."""
+    """The transactions cannot be undone exactly."""
 
 
 class Conflicts(WolfScaleError):
-    """Rows conflict with later changes, and the operator has not chosen to leave them."""
+    """Some rows cannot go back, and the operator has not chosen to leave them."""
 
-    def __init__(self) -> None:
-        super().__init__("rows conflict with later changes")
+
+class Unlogged(Inexact):
+    """The log does not have all rows that the transactions have changed."""
 
 
 class NotInLog(Inexact):

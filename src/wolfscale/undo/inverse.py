@@ -1,19 +1,20 @@
 """Steps are taken as rows events, which restore the logged bytes and fire no trigger."""
 
 import time
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from itertools import groupby
 from operator import attrgetter
 from typing import NamedTuple
 
 from wolfscale.mysql.binlog.header import EventType, build_event
 from wolfscale.mysql.binlog.row_changes import binlog_statement
-from wolfscale.mysql.binlog.rows import STATEMENT_END, TABLE_ID, build_image
+from wolfscale.mysql.binlog.rows import NO_FOREIGN_KEY_CHECKS, STATEMENT_END, TABLE_ID, build_image
 from wolfscale.mysql.buffer import lenenc_int
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.errors import ServerError
 from wolfscale.replication.repair.row_applier import CONFLICTS
-from wolfscale.undo.plan import Conflict, Step
+from wolfscale.undo.plan import Plan
+from wolfscale.undo.steps import Conflict, Step
 from wolfscale.undo.tables import Table
 
 
@@ -31,40 +32,42 @@ class _Write(NamedTuple):
     images: bytes
 
 
-async def take_steps(
-    session: Connection, tables: Sequence[Table], steps: Sequence[Step], updated: set[int]
-) -> list[Conflict]:
-    """Change rows that the open transaction has locked and compared; after conflicts it must not commit.
-
-    `updated` has the rows with a later change in other columns.
-    """
+async def take_steps(session: Connection, plan: Plan, steps: Sequence[Step]) -> list[Conflict]:
+    """Change rows that the open transaction has locked and compared; after conflicts it must not commit."""
+    if not (writes := list(_writes(plan, steps))):
+        return []
     await session.query("SET time_zone=DEFAULT")  # for generated columns (MARIADB.md, 40.3)
-    conflicts = await _apply(session, tables, list(_writes(tables, steps, set(updated))))
+    conflicts = await _apply(session, plan, writes)
     await session.query("SET time_zone='+00:00', timestamp=DEFAULT")
     return conflicts
 
 
-def _writes(tables: Sequence[Table], steps: Iterable[Step], updated: set[int]) -> Iterator[_Write]:
+def _writes(plan: Plan, steps: Sequence[Step]) -> Iterator[_Write]:
+    overtaken = plan.overtaken(steps)
     for step in steps:
-        table, before, after = tables[step.table], step.before, step.after
+        table, before, after = plan.tables[step.table], step.before, step.after
         restored = logged = [n for n in range(len(table.layout.types)) if n not in step.unlogged]
         if before is not None and after is not None:
-            # An automatic timestamp is not guarded, and stays if it dates a later update.
-            wanted = step.guarded if step.row in updated else step.guarded | step.changed
-            restored = [n for n in logged if n in wanted and before[n] != after[n]]
-        if step.follows_other:
-            updated.add(step.row)
+            wanted = step.changed
+            if later := overtaken.get(step.number):
+                # An automatic timestamp dates any later update, even one in the same second.
+                wanted -= later | table.automatic
+            wanted |= step.guarded
+            if not (restored := [n for n in logged if n in wanted and before[n] != after[n]]):
+                continue
         sides = [(columns, image) for columns, image in ((logged, after), (restored, before)) if image]
         shape = _Shape(step.table, step.inverse, tuple(columns for columns, _ in sides))
         yield _Write(step, shape, b"".join([build_image(table.layout, *side) for side in sides]))
 
 
-async def _apply(session: Connection, tables: Sequence[Table], writes: Sequence[_Write]) -> list[Conflict]:
+async def _apply(session: Connection, plan: Plan, writes: Sequence[_Write]) -> list[Conflict]:
     """Make the writes that keys and foreign keys allow, and find the others by halving."""
     await session.query("SAVEPOINT wolfscale_undo")
     runs = groupby(writes, attrgetter("shape"))
+    flags = STATEMENT_END | NO_FOREIGN_KEY_CHECKS * plan.is_unchecked
     events = (
-        _events(tables[shape.table], shape, b"".join([each.images for each in run])) for shape, run in runs
+        _events(plan.tables[shape.table], shape, flags, b"".join([each.images for each in run]))
+        for shape, run in runs
     )
     try:
         await session.query(binlog_statement(b"".join(events)))
@@ -73,14 +76,14 @@ async def _apply(session: Connection, tables: Sequence[Table], writes: Sequence[
             raise
         await session.query("ROLLBACK TO SAVEPOINT wolfscale_undo")
         if not (half := len(writes) // 2):
-            return [(writes[0].step, f"gets error {error.errno}: {error.message}")]
-        return await _apply(session, tables, writes[:half]) + await _apply(session, tables, writes[half:])
+            return [(writes[0].step.number, f"gets error {error.errno}: {error.message}")]
+        return await _apply(session, plan, writes[:half]) + await _apply(session, plan, writes[half:])
     return []
 
 
-def _events(table: Table, shape: _Shape, images: bytes) -> bytes:
+def _events(table: Table, shape: _Shape, flags: int, images: bytes) -> bytes:
     width = len(table.layout.types)
     bitmaps = (sum(1 << n for n in each).to_bytes((width + 7) // 8, "little") for each in shape.columns)
-    head = table.table_map[TABLE_ID] + STATEMENT_END.to_bytes(2, "little") + lenenc_int(width)
+    head = table.table_map[TABLE_ID] + flags.to_bytes(2, "little") + lenenc_int(width)
     body = b"".join([head, *bitmaps, images])
     return table.table_map + build_event(shape.type, body, server_id=0, timestamp=int(time.time()))

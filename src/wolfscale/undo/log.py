@@ -28,7 +28,12 @@ from wolfscale.undo.stored_log import stored_events
 Visit = Callable[[bytes], None]
 
 _REQUEST: Final = LogRequest(
-    server_id=SERVER_ID, position="", heartbeat_seconds=None, non_blocking=True, periodic=True
+    server_id=SERVER_ID,
+    position="",
+    heartbeat_seconds=None,
+    non_blocking=True,
+    periodic=True,
+    annotations=True,
 )
 _STORED_EVENTS: Final = 256
 """A thread reads this many events of the store at a time."""
@@ -63,18 +68,24 @@ class LogReader:
         self._reached: Gtid | None = None
         """All events up to the end of this transaction are visited, and each source must continue here."""
         self._begun: Gtid | None = None
-        self._place = self._visited = (0, 0)
-        """A place is a group's GTID sequence number, and the number of an event in it."""
+        self._place = self._visited = (0, 0, False)
+        """A place is a group's GTID sequence number, the number of an event in it, and whether this is the
+        Annotate_rows event after that one. The store has none of those."""
         self._has_caught_up = False
 
-    async def read(self, first: Gtid, last: Gtid, visit: Visit) -> None:
-        """Visit the events from one transaction to at least another, without those of earlier calls.
+    async def read(self, first: Gtid | float, last: Gtid, visit: Visit) -> None:
+        """Visit the events from a transaction or a time to at least `last`, without those of earlier calls.
 
         Raises:
+            UndoFailed, BackupError: see `read_since`.
             NotInLog: neither a member nor the store has the log from the first transaction on.
             Inexact: the first transaction was read, but the log has a gap after it.
             ConnectionLost: no member responds, or the last transaction was lost with its leader.
         """
+        if not isinstance(first, Gtid):
+            if self._reached is None:
+                await self.read_since(first, visit)
+            first = self._reached or last
         if self._reached == last:
             return
         # Each term begins with a write of the leader, so a client's transaction follows one of its term.
@@ -142,9 +153,10 @@ class LogReader:
 
     def _once(self, visit: Visit) -> Visit:
         def visit_if_new(event: bytes) -> None:
-            sequence, number = self._place
+            sequence, number, _ = self._place
+            is_text = event[4] == EventType.ANNOTATE_ROWS
             gtid = gtid_of(event) if event[4] == EventType.GTID else None
-            self._place = (gtid.sequence, 0) if gtid else (sequence, number + 1)
+            self._place = (gtid.sequence, 0, False) if gtid else (sequence, number + (not is_text), is_text)
             if self._place > self._visited:
                 check_checksum(event)
                 visit(event)

@@ -7,6 +7,7 @@ from collections.abc import Collection, Iterable
 from typing import Final, NamedTuple, Self
 
 from wolfscale.mysql.binlog.rows import Image
+from wolfscale.mysql.catalog import Catalog
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.literals import literal
 from wolfscale.replication.mariadb.schema import SCHEMA
@@ -43,6 +44,13 @@ def storing(records: Iterable[Record]) -> str:
     """Return the statement that stores records."""
     rows = ", ".join(f"({literal(gtid)}, {first}, {literal(bits)})" for gtid, first, bits in records)
     return f"INSERT INTO {TABLE} (gtid, first_change, changes) VALUES {rows}"
+
+
+async def transactions(catalog: Catalog) -> set[str]:
+    """Return the GTIDs that have a record; in a restored cluster some may be those of the old one."""
+    if not await catalog.tables([TABLE]):
+        return set()
+    return {gtid or "" for (gtid,) in (await catalog.query(f"SELECT DISTINCT gtid FROM {TABLE}")).rows}
 
 
 class Undone:

@@ -2,22 +2,26 @@
 
 import math
 import re
-from collections import Counter
-from collections.abc import Callable
-from dataclasses import dataclass
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
 from wolfscale.mysql.binlog.commit_marker import is_marker
 from wolfscale.mysql.binlog.errors import BinlogError
 from wolfscale.mysql.binlog.events import Statement, gtid_of
-from wolfscale.mysql.binlog.header import EventType, parse_header
-from wolfscale.mysql.binlog.rows import TABLE_ID, changed_rows, mapped_table
+from wolfscale.mysql.binlog.header import CHECKSUM_BYTES, HEADER_BYTES, EventType, parse_header
+from wolfscale.mysql.binlog.rows import FLAGS_AT, STATEMENT_END, TABLE_ID, mapped_table, row_values, table_of
+from wolfscale.mysql.binlog.statement_tag import without_tag
 from wolfscale.mysql.binlog.two_phase_alter import is_dummy
+from wolfscale.mysql.catalog import Catalog
 from wolfscale.mysql.changed_tables import TableName, subject_of
 from wolfscale.mysql.names import folded
 from wolfscale.replication.log.group_tables import statement_of
 from wolfscale.replication.mariadb.schema import SCHEMA
 from wolfscale.reports.wording import counted
+from wolfscale.undo.tables import OF_USERS
+
+ColumnNames = Mapping[TableName, Sequence[str]]
 
 _VERBS: Final[dict[int, str]] = {
     EventType.WRITE_ROWS: "INSERT INTO",
@@ -29,30 +33,51 @@ _UNREADABLE: Final = "changes of rows"
 
 
 class Found(NamedTuple):
-    """A transaction has run a statement, or has changed `rows` rows of a table; 0 if that is not known."""
+    """A transaction has run a statement, or has changed `rows` rows of a table; 0 if that is not known.
+
+    Of changed rows, `columns` are those that updates have changed, and `sql` is the first statement, if the
+    log has it.
+    """
 
     began: int
     gtid: str
     text: str
     rows: int = 0
     statement: Statement | None = None
+    columns: Sequence[str] = ()
+    sql: str = ""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Wanted:
-    """An operator looks for changes of at least some rows, in a named table or in any."""
+    """An operator looks for the changes that meet all of these conditions.
 
-    table: str
-    min_rows: int
+    Attributes:
+        table: the name of their table, with or without its database.
+        min_rows: how many rows of it one transaction has changed at least.
+        columns: an update has changed all of these in a row.
+        text: the statement contains this, in any case and with any spacing.
+    """
+
+    table: str = ""
+    min_rows: int = 0
+    columns: Sequence[str] = ()
+    text: str = ""
 
     def has_table(self, table: TableName) -> bool:
-        """Return whether a table has the wanted name, with or without its database and in any case."""
+        """Return whether a table has the wanted name, in any case."""
         return folded(self.table.replace("`", "")) in ("", folded(table.name), folded(str(table)))
+
+    def has_text(self, sql: str) -> bool:
+        """Return whether a statement has the wanted text."""
+        return not self.text or _spaced(self.text).lower() in _spaced(sql).lower()
 
     def has(self, found: Found) -> bool:
         """Return whether a line may be the wanted one; the log does not count the rows that DDL removes."""
         if found.statement is None:
             return not 0 < found.rows < self.min_rows
+        if not self.has_text(found.text):
+            return False
         if (tables := found.statement.changed_tables) is None:
             return not is_dummy(found.statement.sql.encode())
         if subject_of(found.text) in ("DATABASE", "SCHEMA"):
@@ -61,14 +86,32 @@ class Wanted:
         return any(table.schema not in ("", SCHEMA) and self.has_table(table) for table in tables)
 
 
+async def column_names(catalog: Catalog, wanted: Wanted) -> ColumnNames:
+    """Return today's columns of the wanted tables, since the log has only their numbers."""
+    columns = await catalog.columns(list(filter(wanted.has_table, await catalog.names(OF_USERS))))
+    return {table: [column.name for column in own] for table, own in columns.items()}
+
+
+@dataclass(slots=True)
+class _Changes:
+    """A group has inserted, updated or deleted these rows of a table."""
+
+    sql: str
+    rows: int = 0
+    columns: dict[int, str] = field(default_factory=dict)
+
+
 class Search:
     """A search gets the events of whole groups, in order.
+
+    Rows whose statement the log lacks are reported whatever text is wanted.
 
     Args:
         report: receives each line.
         since: the Unix time before which transactions are left out.
         until: the Unix time from which they are left out.
-        is_wanted: says whether the rows of a table are worth counting.
+        wanted: selects the rows that are counted.
+        names: the tables' columns; others are shown by their numbers.
 
     Attributes:
         first_time: the time of the first transaction that it has got; 0 before that.
@@ -78,17 +121,20 @@ class Search:
         self,
         report: Callable[[Found], None],
         *,
-        since: float,
+        since: float = 0,
         until: float = math.inf,
-        is_wanted: Callable[[TableName], bool] = lambda _table: True,
+        wanted: Wanted | None = None,
+        names: ColumnNames | None = None,
     ) -> None:
         self._report = report
         self._since, self._until = since, until
         self.first_time = 0
-        self._is_wanted = is_wanted
+        self._wanted, self._names = wanted or Wanted(), names or {}
+        self._columns = {folded(each.replace("`", "")) for each in self._wanted.columns}
         self._began, self._gtid = 0, ""
+        self._sql, self._has_text = "", True
         self._table_maps: dict[bytes, bytes] = {}
-        self._counts: Counter[str] = Counter()
+        self._changes: dict[str, _Changes] = {}
 
     def visit(self, event: bytes) -> None:
         """Take the next event."""
@@ -103,21 +149,52 @@ class Search:
         elif kind in (EventType.QUERY, EventType.QUERY_COMPRESSED):
             statement = statement_of(event)
             if statement.sql not in ("BEGIN", "COMMIT") and not is_marker(event):
-                self._report(Found(self._began, self._gtid, " ".join(statement.sql.split()), 0, statement))
+                self._report(Found(self._began, self._gtid, _spaced(statement.sql), 0, statement))
+        elif kind == EventType.ANNOTATE_ROWS:
+            self._sql = without_tag(event[HEADER_BYTES:-CHECKSUM_BYTES].decode(errors="replace"))
+            self._has_text = self._wanted.has_text(self._sql)
         elif kind == EventType.TABLE_MAP:
-            if (table := mapped_table(event)).schema != SCHEMA and self._is_wanted(table):
+            if (table := mapped_table(event)).schema != SCHEMA and self._wanted.has_table(table):
                 self._table_maps[event[TABLE_ID]] = event
-        elif kind in _VERBS and (table_map := self._table_maps.get(event[TABLE_ID])):
-            try:
-                rows = sum(each.count for each in changed_rows(table_map + event))
-                self._counts[f"{_VERBS[kind]} {mapped_table(table_map)}"] += rows
-            except BinlogError:
-                self._counts[_UNREADABLE] = 0
+        elif kind in _VERBS:
+            if self._has_text and (table_map := self._table_maps.get(event[TABLE_ID])):
+                self._count(table_map, event)
+            if event[FLAGS_AT] & STATEMENT_END:
+                self._sql, self._has_text = "", True
 
     def end(self) -> None:
         """Report the rows of the last group."""
-        counts, self._counts, self._table_maps = self._counts, Counter(), {}
-        for what, rows in counts.items():
-            self._report(
-                Found(self._began, self._gtid, f"{what}: {counted(rows, 'row')}" if rows else what, rows)
+        changes, self._changes, self._table_maps = self._changes, {}, {}
+        self._sql, self._has_text = "", True
+        for what, each in changes.items():
+            text = f"{what}: {counted(each.rows, 'row')}" if each.rows else what
+            columns = [name for _, name in sorted(each.columns.items())]
+            self._report(Found(self._began, self._gtid, text, each.rows, None, columns, _spaced(each.sql)))
+
+    def _count(self, table_map: bytes, event: bytes) -> None:
+        table = mapped_table(table_map)
+        names = self._names.get(table, ())
+        try:
+            _, rows = row_values(table_of(table_map), event)
+        except BinlogError:
+            self._changes.setdefault(_UNREADABLE, _Changes(self._sql))
+            return
+        wanted = {n for n, name in enumerate(names) if folded(name) in self._columns} if self._columns else ()
+        if len(wanted) < len(self._columns):
+            return
+        count, columns = 0, set[int]()
+        for before, after in rows:
+            changed = (
+                {n for n, value in enumerate(after) if value != before[n]} if before and after else set()
             )
+            if changed.issuperset(wanted):
+                count += 1
+                columns |= changed
+        if count:
+            changes = self._changes.setdefault(f"{_VERBS[event[4]]} {table}", _Changes(self._sql))
+            changes.rows += count
+            changes.columns |= {n: names[n] if n < len(names) else f"@{n + 1}" for n in columns}
+
+
+def _spaced(sql: str) -> str:
+    return " ".join(sql.split())

@@ -27,16 +27,16 @@ def open_spool() -> Iterator[sqlite3.Connection]:
             yield spool
     except* sqlite3.OperationalError as group:
         cause = first_leaf(group)
-        raise UndoFailed(f"the rows cannot be kept in {_directory()} ({cause}): {_ADVICE}") from group
+        raise UndoFailed(f"the rows cannot be kept in {spool_directory()} ({cause}): {_ADVICE}") from group
 
 
 def check_room() -> None:
     """Raise `UndoFailed` before the spool fills a disk, which may be the node's."""
-    if shutil.disk_usage(directory := _directory()).free < RESERVE_BYTES:
+    if shutil.disk_usage(directory := spool_directory()).free < RESERVE_BYTES:
         raise UndoFailed(f"less than {RESERVE_BYTES >> 20} MiB are free in {directory}: {_ADVICE}")
 
 
-def _directory() -> str:
+def spool_directory() -> str:
     """Return the directory that SQLite chooses."""
     places = (os.getenv("SQLITE_TMPDIR"), os.getenv("TMPDIR"), "/var/tmp", "/usr/tmp", "/tmp")
     return next((each for each in places if each and os.access(each, os.W_OK | os.X_OK)), ".")

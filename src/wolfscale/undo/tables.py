@@ -1,6 +1,6 @@
 """This module reads the definitions that an undo needs, and refuses the tables on which none is exact."""
 
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property
 from typing import Final, NamedTuple
@@ -11,12 +11,19 @@ from wolfscale.mysql.catalog import Catalog, IndexPart, TableColumn, is_table
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.literals import identifier, literal
 from wolfscale.mysql.names import find_name, folded
-from wolfscale.undo.errors import Inexact
+from wolfscale.replication.mariadb.schema import INSTALLED_SCHEMAS, SCHEMA
+from wolfscale.undo.errors import Inexact, UndoFailed, Unlogged
 
 Columns = frozenset[int]
 """The columns of a table are numbered from 0."""
 
+OF_USERS: Final = "table_schema NOT IN ({})".format(
+    ", ".join(map(literal, sorted({*INSTALLED_SCHEMAS, SCHEMA, "information_schema"})))
+)
+"""This condition on information_schema leaves out the tables of MariaDB and of the nodes."""
+
 _CASCADING: Final = ("CASCADE", "SET NULL")
+_ENDS: Final = "unique_constraint_schema, referenced_table_name, constraint_schema, table_name"
 
 
 class Key(NamedTuple):
@@ -46,7 +53,9 @@ class Table:
         columns: its columns; an image may have more, which hold the hashes of long unique keys.
         unique_keys: those by which the server can find a value, by name.
         foreign_keys: those in which it is the parent or the child.
+        parents: the keys to which it refers, each with its columns by their numbers in the parent.
         expressions: its CHECK constraints.
+        kept: the columns that keep a later value.
     """
 
     name: TableName
@@ -54,7 +63,9 @@ class Table:
     columns: Sequence[TableColumn]
     unique_keys: Mapping[str, Key]
     foreign_keys: Sequence[ForeignKey]
+    parents: Mapping[Key, Mapping[int, TableColumn]]
     expressions: Sequence[str]
+    kept: Columns
 
     @cached_property
     def layout(self) -> rows.Table:
@@ -89,10 +100,15 @@ class Table:
     @cached_property
     def keys(self) -> dict[Key, list[int]]:
         """Return the table's unique keys and its ends of foreign keys, each with its columns."""
-        numbers = {column.name: number for number, column in enumerate(self.columns)}
         ends = (end for each in self.foreign_keys for end in (each.parent, each.child))
         own = (key for key in (*self.unique_keys.values(), *ends) if key.table == self.name)
-        return {key: [numbers[find_name(name, numbers) or name] for name in key.columns] for key in own}
+        return {key: list(_key_columns(key, self.columns)) for key in own}
+
+    @cached_property
+    def references(self) -> list[list[int]]:
+        """Return the columns of the table's ends of foreign keys."""
+        ends = (end for each in self.foreign_keys for end in (each.parent, each.child))
+        return [self.keys[end] for end in ends if end.table == self.name]
 
     @cached_property
     def _groups(self) -> list[Columns]:
@@ -107,6 +123,15 @@ class Table:
         # A key guards even a lone automatic timestamp, since `keys.py` counts on its logged value.
         return [frozenset(group) for group in (*self.keys.values(), *tied)]
 
+    def some_columns(self, numbers: Iterable[int]) -> dict[int, TableColumn]:
+        """Return columns by their numbers, in the given order."""
+        return {number: self.columns[number] for number in numbers}
+
+    def overwritten(self, changed: Iterable[int], guarded: Columns) -> str:
+        """Return why a later change of some columns conflicts with a step, or "" if it does not."""
+        names = [self.columns[n].name for n in sorted(changed) if n in guarded or n in self.primary]
+        return f"was changed later, in {', '.join(names)}" if names else ""
+
     def differing(self, one: rows.Image, other: rows.Image) -> Columns:
         """Return the ordinary columns in which two images differ."""
         return frozenset(number for number in self.ordinary if one[number] != other[number])
@@ -117,7 +142,7 @@ class Table:
         Rows events are not checked against CHECK constraints, and carry the values of generated columns. So
         old and new values are never mixed within one expression (MARIADB.md, 42.2).
         """
-        guarded = changed - self.automatic or changed
+        guarded = (changed - self.automatic or changed) - self.kept
         while more := [each for each in self._groups if each & (changed | guarded) and each - guarded]:
             guarded = guarded.union(*more)
         return guarded
@@ -143,24 +168,46 @@ class Table:
                 )
 
     def _cascading(self, key: ForeignKey) -> Inexact:
-        return Inexact(
+        return Unlogged(
             f"such changes of {self.name} cascade to {key.child.table}, and the log does not have the rows "
             "that a cascade changes"
         )
 
 
-async def describe(catalog: Catalog, table_maps: Mapping[TableName, bytes]) -> list[Table]:
-    """Return the tables of some Table_map events, as they are now.
+async def parents(catalog: Catalog) -> dict[TableName, set[TableName]]:
+    """Return the tables to which the foreign keys of each table refer."""
+    found: dict[TableName, set[TableName]] = {}
+    for row in await _rows(catalog, _ENDS, "referential_constraints", "TRUE"):
+        found.setdefault(TableName(*row[2:]), set()).add(TableName(*row[:2]))
+    return found
+
+
+async def of_other_engines(catalog: Catalog) -> list[TableName]:
+    """Return the users' tables whose changes are no part of a transaction."""
+    return sorted(await catalog.names(f"{OF_USERS} AND engine <> 'InnoDB' AND table_type <> 'SEQUENCE'"))
+
+
+async def describe(
+    catalog: Catalog, table_maps: Mapping[TableName, bytes], kept: Sequence[str]
+) -> list[Table]:
+    """Return the tables of some Table_map events as they are now, without sequences.
 
     Raises:
         Inexact: a table is gone, keyless, versioned or not InnoDB.
+        UndoFailed: none of them has a column that `kept` names.
     """
     names = list(table_maps)
-    statuses, columns = await catalog.tables(names), await catalog.columns(names)
-    indexes, foreign_keys, tables = await catalog.indexes(names), await _foreign_keys(catalog, names), []
+    statuses, indexes = await catalog.tables(names), await catalog.indexes(names)
+    foreign_keys, tables = await _foreign_keys(catalog, names), []
+    columns = await catalog.columns(list({*names, *(each.parent.table for each in foreign_keys)}))
+    for text in kept:
+        if names and not any(_named(text, name, columns[name]) for name in names):
+            raise UndoFailed(f"no table that the transactions have changed has the column {text}")
     for name in names:
         if (status := statuses.get(name)) is None:
             raise Inexact(f"the table {name} no longer exists")
+        if status.type == "SEQUENCE":
+            continue
         if status.engine != "InnoDB":
             raise Inexact(f"{name} has the engine {status.engine}, not InnoDB")
         if status.type != "BASE TABLE":
@@ -176,10 +223,31 @@ async def describe(catalog: Catalog, table_maps: Mapping[TableName, bytes]) -> l
             columns=columns[name],
             unique_keys=dict(_unique_keys(name, indexes[name])),
             foreign_keys=[each for each in foreign_keys if name in (each.parent.table, each.child.table)],
+            parents={
+                parent: _key_columns(parent, columns[parent.table])
+                for parent, child, *_ in foreign_keys
+                if child.table == name and columns[parent.table]
+            },
             expressions=[clause for (clause,) in checks],
+            kept=frozenset().union(*(_named(text, name, columns[name]) for text in kept)),
         )
         tables.append(table)
     return tables
+
+
+def _named(text: str, table: TableName, columns: Sequence[TableColumn]) -> Columns:
+    """Return the column that a name means, with or without its table and that table's database."""
+    wanted, prefixes = folded(text.replace("`", "")), ("", f"{table.name}.", f"{table}.")
+    return frozenset(
+        number
+        for number, column in enumerate(columns)
+        if any(folded(prefix + column.name) == wanted for prefix in prefixes)
+    )
+
+
+def _key_columns(key: Key, columns: Sequence[TableColumn]) -> dict[int, TableColumn]:
+    numbers = {column.name: number for number, column in enumerate(columns)}
+    return {(n := numbers[find_name(name, numbers) or name]): columns[n] for name in key.columns}
 
 
 def _unique_keys(name: TableName, parts: Sequence[IndexPart]) -> Iterator[tuple[str, Key]]:
@@ -194,9 +262,8 @@ def _unique_keys(name: TableName, parts: Sequence[IndexPart]) -> Iterator[tuple[
 async def _foreign_keys(catalog: Catalog, names: Sequence[TableName]) -> list[ForeignKey]:
     """Return the foreign keys from and to some tables."""
     found = []
-    fields = "unique_constraint_schema, referenced_table_name, constraint_schema, table_name, constraint_name"
     for *ends, constraint, on_delete, on_update in await _rows(
-        catalog, f"{fields}, delete_rule, update_rule", "referential_constraints", "TRUE"
+        catalog, f"{_ENDS}, constraint_name, delete_rule, update_rule", "referential_constraints", "TRUE"
     ):
         parent, child = TableName(*ends[:2]), TableName(*ends[2:])
         if parent in names or child in names:

@@ -1,14 +1,15 @@
 """An undo takes transactions back on the leader, in pieces that are each a transaction."""
 
 import sqlite3
-from collections.abc import Awaitable, Callable, Collection, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Sequence
 from dataclasses import dataclass
 from functools import partial
-from itertools import groupby
-from operator import attrgetter
 from typing import Final, NamedTuple, TypeVar
 
-from wolfscale.importing.target import Target, on_leader
+import trio
+
+from wolfscale.backup.times import shown_time
+from wolfscale.importing.target import RETRY_SECONDS, Target, is_transient
 from wolfscale.mysql.binlog.format import BinlogFormat, build_format_description
 from wolfscale.mysql.binlog.gtid import Gtid, parse_gtid
 from wolfscale.mysql.binlog.header import EventType
@@ -16,22 +17,20 @@ from wolfscale.mysql.binlog.row_changes import binlog_statement
 from wolfscale.mysql.catalog import Catalog
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.client import Connection
+from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.mysql.names import lower_case
-from wolfscale.replication.comparison.reader import quoted
-from wolfscale.reports.wording import counted
+from wolfscale.replication.mariadb.settings import SNAPSHOT_ISOLATION
 from wolfscale.undo import records
-from wolfscale.undo.display import shown_rows
+from wolfscale.undo.display import shown_rows, statements
 from wolfscale.undo.errors import Conflicts, NotInLog, UndoFailed
 from wolfscale.undo.history import History
-from wolfscale.undo.inverse import take_steps
-from wolfscale.undo.keys import Keys, cascade_rules
-from wolfscale.undo.later_changes import LaterChanges
 from wolfscale.undo.log import LogReader
-from wolfscale.undo.plan import Plan, Step
-from wolfscale.undo.preview import find_conflicts
-from wolfscale.undo.records import Record
-from wolfscale.undo.tables import describe
+from wolfscale.undo.plan import Plan
+from wolfscale.undo.planner import Planner
+from wolfscale.undo.selection import Selection
+from wolfscale.undo.tables import describe, of_other_engines
+from wolfscale.undo.workplace import Workplace
 
 _Result = TypeVar("_Result")
 
@@ -60,6 +59,21 @@ class Cluster:
     pace: Callable[[Collection[int]], Awaitable[None]]
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Task:
+    """An operator asks for this.
+
+    Attributes:
+        selection: the transactions.
+        kept: the columns that keep a later value, each with or without its table.
+        is_corrected: whether only the rows' present values decide about conflicts.
+    """
+
+    selection: Selection
+    kept: Sequence[str] = ()
+    is_corrected: bool = False
+
+
 class Work(NamedTuple):
     """An undo will insert, update or delete this many rows of a table."""
 
@@ -69,37 +83,37 @@ class Work(NamedTuple):
     samples: list[str]
 
 
-class Undo:
+class Undo(trio.abc.AsyncResource):
     """An undo outlasts changes of leader. Its methods may raise the errors of this package.
 
     Args:
         cluster: the cluster.
-        gtids: the transactions.
+        task: what is to be undone.
         spool: an empty database of `open_spool`.
         progress: receives a line about the work in hand, however often.
 
     Attributes:
         history: what the log has shown so far.
+        kept_tables: the tables of other engines in which the transactions may have left rows.
     """
 
     def __init__(
-        self,
-        cluster: Cluster,
-        gtids: Collection[Gtid],
-        spool: sqlite3.Connection,
-        progress: Callable[[str], None],
+        self, cluster: Cluster, task: Task, spool: sqlite3.Connection, progress: Callable[[str], None]
     ) -> None:
-        self.history = History([str(gtid) for gtid in gtids], spool)
+        self.history = History(task.selection, spool)
+        self.kept_tables: list[TableName] = []
         self._cluster = cluster
-        self._gtids = sorted(gtids, key=attrgetter("sequence"))
+        self._task = task
+        self._start = task.selection.start
         self._spool = spool
         self._progress = progress
         self._plan = Plan(spool, ())
+        self._planner = Planner(self._plan, self.history, is_corrected=task.is_corrected)
+        self._revision: int | None = None
+        """The plan is right while the history has this revision."""
         self._written: list[Gtid] = []
-        self._below = 0
-        """The plan's steps from this number on are taken or left."""
-        self._basis: tuple[set[Record], int] | None = None
-        """The plan is right while the history has these records, and this number of redefinitions."""
+        self._session: Connection | None = None
+        self._workplace: Workplace | None = None
 
     @property
     def conflicts(self) -> int:
@@ -109,13 +123,22 @@ class Undo:
     @property
     def pieces(self) -> list[str]:
         """Return the GTIDs of the pieces that have undone something, also in earlier runs."""
-        return list(dict.fromkeys([*self.history.undone.values(), *map(str, self._written)]))
+        history = self.history
+        logged = (piece for record, piece in history.undone.items() if record.gtid in history.times)
+        return list(dict.fromkeys([*logged, *map(str, self._written)]))
+
+    async def aclose(self) -> None:
+        """End the session on the leader."""
+        session, self._session, self._workplace = self._session, None, None
+        if session is not None:
+            await session.aclose()
 
     async def preview(self) -> list[Work]:
         """Find what remains to be undone and its conflicts, and change nothing."""
 
         async def work(session: Connection) -> list[Work]:
-            plan = await self._planned(session)
+            await self._planned(session)
+            plan = self._plan
             shown = await shown_rows(
                 session, plan.tables, [step for each in plan.samples.values() for step in each]
             )
@@ -137,6 +160,11 @@ class Undo:
                 report(plan.tables[step.table].name, shown[step.number], reason)
             row, limit = steps[-1].row, limit - len(steps)
 
+    async def left_out(self) -> AsyncIterator[list[str]]:
+        """Yield the statements that would take the steps of the rows in conflict, in that order."""
+        for steps in self._plan.batches(left=True):
+            yield await self._on_leader(partial(statements, tables=self._plan.tables, steps=steps))
+
     async def run(self, *, leaves_conflicts: bool) -> None:
         """Take the transactions back, the newest change first."""
 
@@ -147,17 +175,19 @@ class Undo:
                 raise UndoFailed(
                     f"another undo is running, in the leader's session {holder}: try again later"
                 )
-            plan = await self._planned(session)
+            workplace = await self._planned(session)
             await self._prepare_writes(session)
-            while leaves_conflicts or not self.conflicts:
-                if not (steps := plan.piece(self._below)):
-                    await self._check_basis(session)
-                    return
+            while True:
+                await workplace.settle()
+                if not leaves_conflicts and (self.conflicts or self.kept_tables):
+                    raise Conflicts
+                if (lowest := workplace.next_piece()) is None:
+                    return await self._catch_up(session)
                 await self._cluster.pace({gtid.sequence for gtid in self._written})
                 async with self._cluster.target.marked_ddl(session, [records.TABLE]):
-                    await self._write(session, steps)
-                self._progress(f"undone {plan.size - self._below} of {counted(plan.size, 'change')}")
-            raise Conflicts
+                    if await workplace.write(lowest):
+                        self._written.append(parse_gtid(await session.value("SELECT @@last_gtid") or ""))
+                        self.history.own_pieces.add(str(self._written[-1]))
 
         await self._on_leader(work)
 
@@ -170,75 +200,83 @@ class Undo:
         binlog_format = BinlogFormat(server_version=session.server_version)
         await session.query(binlog_statement(build_format_description(binlog_format, server_id=0)))
 
-    async def _write(self, session: Connection, steps: Sequence[Step]) -> None:
-        """Commit a piece, or else add its conflicts to the plan."""
-        tables = self._plan.tables
-        newest = {step.row: step for step in reversed(steps)}
-        later = LaterChanges(session, tables, newest.values())
-        await later.prepare()
-        children = Keys(session, tables, cascade_rules(tables, steps))
-        await children.create()
-        await children.add(steps)
-        await session.query("BEGIN")
-        # From here on the metadata locks keep DDL away, and the log shows all earlier DDL.
-        for place in {step.table for step in steps}:
-            await session.query(f"SELECT 1 FROM {quoted(tables[place].name)} LIMIT 0 FOR UPDATE")
-        await self._check_basis(session)
-        conflicts, updated = await later.find(locks=True)
-        conflicts = conflicts or await children.violations(steps, locks=True)
-        if conflicts := conflicts or await take_steps(session, tables, steps, updated):
-            await session.query("ROLLBACK")
-            self._plan.leave(conflicts)
-            return
-        transactions = groupby(steps, attrgetter("gtid"))
-        done = [Record.of(gtid, [step.change for step in own]) for gtid, own in transactions]
-        await session.query(records.storing(done))
-        # A new foreign key needs no lock on its parent, and may have cascaded.
-        undone = await self._check_basis(session)
-        await session.query("COMMIT")
-        undone.update(done)
-        self._below = steps[-1].number
-        self._written.append(parse_gtid(await session.value("SELECT @@last_gtid") or ""))
-
-    async def _planned(self, session: Connection) -> Plan:
-        """Return the plan, which is made anew if anything but this object's commits has outdated it."""
+    async def _planned(self, session: Connection) -> Workplace:
+        """Return the session's workplace, with a new plan if anything but its own pieces has outdated it."""
+        history, catalog = self.history, Catalog(session.query)
+        await history.prepare(catalog)
         await self._read_log(session)
-        self._written.clear()  # the history now has those that have outlasted their leader
+        # A piece that the log lacks was lost with its leader.
+        if not set(history.undone.values()).issuperset(map(str, self._written)):
+            self._revision = None
+        self._written.clear()
+        self._check_selection()
+        if is_new := self._revision != (revision := history.revision):
+            self._revision = self._workplace = None
+            self._plan = plan = Plan(
+                self._spool, await describe(catalog, history.table_maps, self._task.kept)
+            )
+            self._planner = Planner(plan, history, is_corrected=self._task.is_corrected)
+            keys = (key for table in plan.tables for key in table.foreign_keys)
+            history.relatives = {
+                lower_case(str(end.table)) for key in keys for end in (key.parent, key.child)
+            }
+            self.kept_tables = await of_other_engines(catalog) if history.mixed and plan.tables else []
+        await self._planner.catch_up(self._progress)
+        if (workplace := self._workplace) is None:
+            workplace = Workplace(session, self._plan, partial(self._catch_up, session), self._progress)
+            await workplace.create()
+            if is_new:
+                await workplace.preview()
+        self._revision, self._workplace = revision, workplace
+        return workplace
+
+    def _check_selection(self) -> None:
         history = self.history
-        if missing := [str(gtid) for gtid in self._gtids if str(gtid) not in history.times]:
+        if missing := sorted(map(str, history.missing)):
             raise NotInLog(f"the log has no transaction {', '.join(missing)}")
+        if not isinstance(self._start, Gtid) and (begin := history.begins_at or 0) > self._start:
+            raise UndoFailed(
+                f"the log begins at {shown_time(begin)}, so earlier transactions cannot be selected: "
+                "give --since that time or a later one"
+            )
         if closed := {table.schema for table in history.table_maps}.intersection(self._cluster.closed()):
             raise UndoFailed(f"an import is writing to {min(closed)}: correct the mistake on its source")
-        if self._basis != (basis := (set(history.undone), history.redefinitions)):
-            self._basis = None
-            self._plan = plan = Plan(self._spool, await describe(Catalog(session.query), history.table_maps))
-            ends = (
-                end for table in plan.tables for key in table.foreign_keys for end in (key.parent, key.child)
-            )
-            history.relatives = {lower_case(str(end.table)) for end in ends}
-            await plan.fill(history, self._progress)
-            await find_conflicts(session, plan, self._progress)
-            self._basis, self._below = basis, plan.size
-        return self._plan
 
-    async def _check_basis(self, session: Connection) -> set[Record]:
-        """Read the log to its end, and return the plan's records if it still holds."""
+    async def _catch_up(self, session: Connection) -> None:
+        """Read the log to its end into the plan, if that still holds."""
         await self._read_log(session)
-        if self._basis is None or self._basis != (set(self.history.undone), self.history.redefinitions):
+        if self._revision != self.history.revision:
             raise ConnectionLost("the plan is outdated")  # a new session begins with a new one
-        return self._basis[0]
+        await self._planner.catch_up()
 
     async def _read_log(self, session: Connection) -> None:
         last = parse_gtid(await session.value("SELECT @@gtid_binlog_pos") or "")
-        await self._cluster.log.read(self._gtids[0], last, self.history.visit)
+        await self._cluster.log.read(self._start, last, self.history.visit)
+        self.history.reach_end()
 
     async def _on_leader(self, work: Callable[[Connection], Awaitable[_Result]]) -> _Result:
-        async def in_session(session: Connection) -> _Result:
+        """Run work again after each transient error; the session stays if it has only waited for a lock."""
+        while True:
             try:
-                await session.query(_SESSION)
-                return await work(session)
+                session = self._session or await self._connect()
+                try:
+                    return await work(session)
+                except ServerError as error:
+                    if error.errno not in (Errno.LOCK_WAIT_TIMEOUT, Errno.LOCK_DEADLOCK):
+                        raise
+                    self._progress(f"interrupted: {error}")
+                    await session.query("ROLLBACK")
             except (ConnectionLost, ServerError) as error:
                 self._progress(f"interrupted: {error}")
-                raise
+                await self.aclose()
+                if not is_transient(error):
+                    raise
+            await trio.sleep(RETRY_SECONDS)
 
-        return await on_leader(self._cluster.target, in_session)
+    async def _connect(self) -> Connection:
+        self._session = session = await self._cluster.target.connect()
+        await session.query(_SESSION)
+        # A piece decides by locking reads alone, and a newer version of a parent row is no error.
+        if (await session.query(f"SHOW VARIABLES LIKE '{SNAPSHOT_ISOLATION}'")).rows:
+            await session.query(f"SET SESSION {SNAPSHOT_ISOLATION} = OFF")
+        return session

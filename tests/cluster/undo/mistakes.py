@@ -6,8 +6,9 @@ from tests.support.cluster.commands import run
 from wolfscale.app.undo import open_cluster
 from wolfscale.cli.common.configuration import read
 from wolfscale.mysql.binlog.gtid import parse_gtid
+from wolfscale.undo.selection import Selection
 from wolfscale.undo.spool import open_spool
-from wolfscale.undo.undo import Undo
+from wolfscale.undo.undo import Task, Undo
 
 LENIENT = "SET sql_mode = 'ALLOW_INVALID_DATES,NO_AUTO_VALUE_ON_ZERO'"
 
@@ -19,16 +20,20 @@ async def commit(cluster, *statements):
 
 
 @asynccontextmanager
-async def undoing(cluster, *gtids, progress=lambda _line: None):
+async def undoing(cluster, *gtids, progress=lambda _line: None, **options):
     """Yield an undo of some transactions, before its preview."""
+    task = Task(selection=Selection(gtids=frozenset(map(parse_gtid, gtids))), **options)
     with open_spool() as spool:
-        async with open_cluster(read(cluster.node(2).config_path)) as reached:
-            yield Undo(reached, [parse_gtid(gtid) for gtid in gtids], spool, progress)
+        async with (
+            open_cluster(read(cluster.node(2).config_path)) as reached,
+            Undo(reached, task, spool, progress) as undo,
+        ):
+            yield undo
 
 
-async def undo_all(cluster, *gtids):
+async def undo_all(cluster, *gtids, **options):
     """Undo what is not in conflict; return the pieces, and the conflicts after the preview and in the end."""
-    async with undoing(cluster, *gtids) as undo:
+    async with undoing(cluster, *gtids, **options) as undo:
         await undo.preview()
         foreseen = undo.conflicts
         await undo.run(leaves_conflicts=True)

@@ -210,7 +210,7 @@ async def test_preview_names_the_rows_that_the_servers_keys_would_refuse(cluster
     # Without a preview, the server itself refuses each row that was left.
     before = await twins.checksums()
     monkeypatch.setattr(plan, "PIECE_STEPS", 5000)
-    monkeypatch.setattr("wolfscale.undo.undo.find_conflicts", AsyncMock())
+    monkeypatch.setattr("wolfscale.undo.workplace.Workplace.preview", AsyncMock())
     await undo_all(cluster, gtid)
     assert await twins.checksums() == before
 
@@ -247,6 +247,6 @@ async def test_inserted_parents_go_unless_a_cascade_would_take_a_later_row(clust
     twins.run_on_oracle(*(parents[key] for key in sorted(needed)))
     await twins.run(*(f"INSERT INTO child VALUES ({-key}, {key})" for key in adopting))
     if seed in (0, 3):  # the pieces themselves must find what arises after a preview
-        monkeypatch.setattr("wolfscale.undo.undo.find_conflicts", AsyncMock())
+        monkeypatch.setattr("wolfscale.undo.workplace.Workplace.preview", AsyncMock())
     assert (await undo_all(cluster, gtid))[2] == len(needed)
     await twins.assert_equal()

@@ -74,7 +74,9 @@ async def test_second_run_takes_the_corrected_rows_and_brings_none_back_twice(cl
     _, said = await undo(cluster, gtid, "--leave-conflicts", "--yes")
     assert "would duplicate another row in the key PRIMARY" in said
     await commit(cluster, "DELETE FROM orders")
-    assert (await undo(cluster, gtid, "--yes"))[0] == Exit.OK
+    code, said = await undo(cluster, gtid, "--yes")
+    assert (code, "again with --corrected" in said) == (Exit.FAILED, True), said
+    assert (await undo(cluster, gtid, "--corrected", "--yes"))[0] == Exit.OK
     assert await run(cluster, 1, ["SELECT id, state FROM orders"]) == [((5, "open"),)]
     code, said = await undo(cluster, gtid, "--yes")
     assert (code, "All changes are already undone" in said) == (Exit.OK, True)

@@ -166,7 +166,7 @@ async def test_no_child_gets_between_the_count_of_children_and_the_deletion(clus
     # The child's insert locks only the parent's index on `a`, which the lock on the row does not cover.
     await begin(cluster, "ALTER TABLE t ADD UNIQUE (a)", CHILD.format("DELETE").replace("t (id)", "t (a)"))
     gtid = await commit(cluster, "INSERT INTO t SELECT -id, -a, b FROM t")
-    monkeypatch.setattr("wolfscale.undo.undo.take_steps", beside_a_client)
+    monkeypatch.setattr("wolfscale.undo.workplace.take_steps", beside_a_client)
     with cluster.clients.connect(1) as client:
         await undo_all(cluster, gtid)
     assert await run(cluster, 1, ["SELECT COUNT(*) FROM t"]) == [((40,),)]

@@ -21,7 +21,9 @@ def unix_time(text: str) -> float:
     """
     if (moment := read_time(text)) is None:
         raise CommandError(
-            f"{text!r} is not a valid time", exit_code=Exit.USAGE, next_step='write "2026-12-21 14:03"'
+            f"{text!r} is not a valid time",
+            exit_code=Exit.USAGE,
+            next_step='write "2026-12-21 14:03", "14:03" or "10 minutes ago"',
         )
     return moment.timestamp()
 
@@ -35,4 +37,6 @@ class FoundLines:
     def show(self, found: Found) -> None:
         """Print one line."""
         self.count += 1
-        typer.echo(f"{shown_time(found.began)}  {found.gtid:<16} {printable(found.text[:_SHOWN_CHARACTERS])}")
+        text = found.text[:_SHOWN_CHARACTERS] + f" ({', '.join(found.columns)})" * bool(found.columns)
+        text += f"  {found.sql[:_SHOWN_CHARACTERS]}" * bool(found.sql)
+        typer.echo(f"{shown_time(found.began)}  {found.gtid:<16} {printable(text)}")
