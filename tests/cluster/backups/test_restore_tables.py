@@ -11,6 +11,7 @@ import trio
 
 from tests.support.cluster.backups import backing_up, planned, wait_uploaded
 from tests.support.cluster.commands import config_of, run, wolfscale
+from tests.support.cluster.comparing import assert_identical
 from tests.support.forked_nodes import ForkedCommand
 from tests.support.mariadb import ScratchMariaDB, scratch_directory
 from tests.support.waiting import TIMEOUT, until
@@ -60,6 +61,12 @@ def script_of(output):
     return Path(re.search("written to (.*):", output)[1]).read_bytes()
 
 
+async def run_script(cluster, output):
+    with cluster.clients.connect(1) as app:
+        login = (f"-h{app.host}", f"-P{app.port}", b"-u" + app.user, b"-p" + app.password)
+    await trio.run_process(["mariadb", "--no-defaults", "--comments", *login], stdin=script_of(output))
+
+
 def restoring(cluster, number, scratch):
     options = ("--directory", str(scratch), "--buffer-pool-mb", "32", *config_of(cluster, number))
     return "restore-tables", "--into", "earlier", *options
@@ -104,11 +111,37 @@ async def test_merges_after_a_cascade_and_after_a_drop_lose_no_row_and_reuse_no_
 
         told = await undone("DROP TABLE shop.items", "shop.items", ORDER[0])
         await run(cluster, 1, [AFTER_DROP])
-        with cluster.clients.connect(1) as app:
-            login = (f"-h{app.host}", f"-P{app.port}", b"-u" + app.user, b"-p" + app.password)
-        await trio.run_process(["mariadb", "--no-defaults", "--comments", *login], stdin=script_of(told))
+        await run_script(cluster, told)
         await on_both(*ORDER, "DELETE FROM shop.orders WHERE id = 7")
         assert await run(cluster, 1, STATE) == list(map(plain.execute, STATE))
+
+
+async def test_script_gives_every_member_the_original_tables_of_other_engines(tmp_path, scratch):
+    second = "(n INT CHECK (n > 0), id INT AUTO_INCREMENT, PRIMARY KEY (n, id))"
+    tables = {
+        "a": f"{second} ENGINE=MyISAM",
+        "b": f"{second} ENGINE=Aria TRANSACTIONAL=0",
+        "c": "(n INT KEY, id INT, FOREIGN KEY (id) REFERENCES c (n)) WITH SYSTEM VERSIONING",
+    }
+    made = ["CREATE DATABASE shop", "USE shop", "SET check_constraint_checks = 0"]
+    for name, body in tables.items():
+        made += f"CREATE TABLE {name} {body}", f"INSERT INTO {name} (n) VALUES (0), (1)"
+    later = [f"INSERT INTO shop.{name} (n) VALUES (2), (3)" for name in tables]
+    state = [f"{verb} shop.{name}" for name in tables for verb in ("SHOW CREATE TABLE", "SELECT * FROM")]
+    settings = backing_up(str(tmp_path), archive_every_seconds=5)
+    plain = ScratchMariaDB(arguments=["--character-set-server=utf8mb4"])
+    async with plain, planned(3, settings) as cluster:
+        await cluster.start()
+        await wait_uploaded(cluster, 1)
+        plain.execute(*made, *later)
+        *_, [(gtid,)] = await run(cluster, 1, [*made, "DROP TABLE a, b, c", "SELECT @@last_gtid"])
+        code, told, words = await wolfscale(*restoring(cluster, 1, scratch), "shop", "--until", gtid)
+        assert code == Exit.OK, words
+        await run(cluster, 1, [f"RENAME TABLE earlier.{name} TO shop.{name}" for name in tables])
+        await run_script(cluster, told.decode())
+        await run(cluster, 1, later)
+        assert await run(cluster, 1, state) == list(map(plain.execute, state))
+        await assert_identical(cluster)
 
 
 def hold_third_statement(flag):

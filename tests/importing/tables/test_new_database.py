@@ -95,6 +95,11 @@ def tables(pair):
     return {name for (name,) in pair.new.execute(query)}
 
 
+async def run_script(pair, found):
+    client = ["mariadb", "--no-defaults", "--comments", "-uroot", f"--socket={pair.new.socket_path}"]
+    await trio.run_process(client, stdin=found.left_out.script())
+
+
 async def of_app(server):
     async def run(statements):
         return [server.execute(each) for each in statements]
@@ -118,8 +123,7 @@ async def test_database_arrives_without_what_reaches_others_and_the_script_puts_
     pair.new.execute(
         "CREATE DATABASE app", *(f"RENAME TABLE {identifier(NEW)}.{t} TO app.{t}" for t in tables(pair))
     )
-    client = ["mariadb", "--no-defaults", "--comments", "-uroot", f"--socket={pair.new.socket_path}"]
-    await trio.run_process(client, stdin=found.left_out.script())
+    await run_script(pair, found)
     assert await of_app(pair.new) == await of_app(pair.old)
     assert pair.new.execute("SELECT NEXTVAL(app.numbers)") == ((6001,),)
 
@@ -152,6 +156,72 @@ async def test_table_of_any_kind_arrives_with_its_rows_and_their_history(pair, b
         assert pair.new.execute(f"USE {identifier(NEW)}", query) == pair.old.execute("USE odd", query)
     [(_, shown)] = pair.new.execute(f"SHOW CREATE TABLE {identifier(NEW)}.t")
     assert ("ENGINE=InnoDB" in shown, "elsewhere" in shown) == (True, False)
+
+
+SECOND = "n INT, id INT AUTO_INCREMENT, PRIMARY KEY (n, id)"
+TUNING = "MAX_ROWS=999 AVG_ROW_LENGTH=9 PACK_KEYS=1 CHECKSUM=1 DELAY_KEY_WRITE=1 COMMENT 'ENGINE=x'"
+KEYS = (
+    "n INT, a VARCHAR(240), b TEXT, g POINT NOT NULL DEFAULT POINT(1, 1), KEY (a), KEY (b(200)), "
+    "FULLTEXT (b), SPATIAL (g), KEY h (n) USING HASH KEY_BLOCK_SIZE=2048 COMMENT 'x'"
+)
+OF_ANY_ENGINE = [
+    f"({SECOND}) {{}}",
+    f"({SECOND}) {{}} AUTO_INCREMENT=70",
+    f"({SECOND}, KEY id (n)) {{}} PARTITION BY HASH (n) PARTITIONS 2",
+    f"(n INT, id INT AUTO_INCREMENT KEY) {{}} AUTO_INCREMENT=70 {TUNING}",
+    "(n INT, id INT AUTO_INCREMENT, KEY (n, id)) {}",
+    "(n INT) {} PARTITION BY RANGE (n) (PARTITION a VALUES LESS THAN (2), PARTITION b VALUES LESS THAN (9))",
+    f"(n INT CHECK (n > 0), d DATE DEFAULT '2020-02-31', {ZONED.replace('NOW()', '20200101')}) {{}}",
+    *(f"({KEYS}) {{}} {each}" for each in ("", "KEY_BLOCK_SIZE=8", "KEY_BLOCK_SIZE=4096")),
+    *(f"({KEYS}) {{}} ROW_FORMAT={each}" for each in ("FIXED", "DYNAMIC", "PAGE", "COMPACT", "COMPRESSED")),
+]
+
+
+@pytest.mark.parametrize(
+    "body",
+    [
+        *(each.format(f"ENGINE={engine}") for each in OF_ANY_ENGINE for engine in ("MyISAM", "Aria")),
+        "(n INT, b TEXT, c VARCHAR(500), UNIQUE (b), UNIQUE (c)) ENGINE=MyISAM",
+        f"({SECOND}) ENGINE=Aria TRANSACTIONAL=0 PAGE_CHECKSUM=0",
+        "(n INT) ENGINE=Aria TRANSACTIONAL=1 PAGE_CHECKSUM=0",
+        "(n INT) ENGINE=Aria TRANSACTIONAL=0 PARTITION BY HASH (n) PARTITIONS 2",
+        "(n INT) TRANSACTIONAL=1 PAGE_CHECKSUM=1",
+        "(n INT NOT NULL) ENGINE=CSV",
+        "(n INT, m INT DEFAULT NEXTVAL(odd.s), p INT, FOREIGN KEY (p) REFERENCES t (n), KEY (n))",
+        "(n INT KEY, m INT DEFAULT NEXTVAL(odd.s), p INT, FOREIGN KEY (p) REFERENCES t (n)) "
+        "WITH SYSTEM VERSIONING",
+        "(n INT, m INT DEFAULT NEXTVAL(odd.s)) ENGINE=Aria",
+        "(n INT KEY, a VARCHAR(99), KEY (a)) ROW_FORMAT=COMPRESSED KEY_BLOCK_SIZE=4 STATS_PERSISTENT=0",
+    ],
+)
+async def test_table_that_is_moved_back_is_the_original_after_the_script(pair, body):
+    lenient = "SET sql_mode='ALLOW_INVALID_DATES', check_constraint_checks=0, innodb_strict_mode=0"
+    pair.on_both("CREATE DATABASE odd", "CREATE SEQUENCE odd.s NOCACHE")
+    pair.old.execute(
+        *("USE odd", lenient, f"CREATE TABLE t {body}"),
+        *("INSERT INTO t (n) VALUES (0), (1), (2)", "DELETE FROM t WHERE n = 2", "DO SETVAL(s, 50)"),
+    )
+    found = await bring(pair, "odd.t")
+    pair.new.execute(f"RENAME TABLE {identifier(NEW)}.t TO odd.t", "DO SETVAL(odd.s, 50)")
+    await run_script(pair, found)
+    for statements in (
+        ["SHOW CREATE TABLE t"],
+        ["SELECT engine, row_format FROM information_schema.tables WHERE table_schema = 'odd'"],
+        [lenient, "INSERT INTO t (n) VALUES (3), (4)", "SELECT * FROM t ORDER BY n"],
+    ):
+        original, merged = pair.on_both("USE odd", *statements)
+        assert sorted(merged) == sorted(original)
+
+
+@pytest.mark.parametrize("options", ["ENGINE=Aria WITH SYSTEM VERSIONING", "DATA DIRECTORY='{}'"])
+async def test_what_no_alter_table_puts_back_is_named_and_does_not_stop_the_script(pair, options):
+    pair.on_both("CREATE DATABASE odd")
+    pair.old.execute(f"CREATE TABLE odd.t (n INT) {options.format(pair.old.directory / 'elsewhere')}")
+    found = await bring(pair, "odd.t")
+    pair.new.execute(f"RENAME TABLE {identifier(NEW)}.t TO odd.t")
+    await run_script(pair, found)
+    [description] = found.left_out.descriptions
+    assert description.endswith("which the script lacks too")
 
 
 def test_generated_definition_is_detached_to_what_it_would_be_without_its_links(pair):

@@ -103,7 +103,8 @@ async def _add_table(
     *,
     is_named: bool,
 ) -> None:
-    definition = detached((await made_exact(session, shown)).statement)
+    has_history = status.type == "SYSTEM VERSIONED"
+    definition = detached((await made_exact(session, shown)).statement, has_history=has_history)
     for what, clause in definition.removed.items():
         contents.left_out.add_part(shown.name, what, clause)
     contents.tables.append(
@@ -112,7 +113,7 @@ async def _add_table(
             name=name,
             body=definition.body,
             is_named=is_named,
-            has_history=status.type == "SYSTEM VERSIONED",
+            has_history=has_history,
             size_bytes=await size_of(session, shown.name.table) or 0,
             rows=status.rows,
         )

@@ -6,6 +6,10 @@ from dataclasses import dataclass
 from wolfscale.mysql.lexer import LexerMode, Token, tokenize
 
 _SEQUENCE_FUNCTIONS = frozenset({"NEXTVAL", "LASTVAL", "SETVAL"})
+_OF_ARIA = frozenset({"TRANSACTIONAL", "PAGE_CHECKSUM"})
+_FORMATS = frozenset({"ROW_FORMAT", "KEY_BLOCK_SIZE"})
+"""InnoDB would take another engine's values for its own, with which it may cut keys or refuse rows."""
+_ADDED_KEY = "`wolfscale_auto_increment`"
 _DEPTHS = {"(": 1, ")": -1}
 
 
@@ -22,12 +26,14 @@ class Detached:
     removed: dict[str, str]
 
 
-def detached(statement: str) -> Detached:
+def detached(statement: str, *, has_history: bool = False) -> Detached:
     """Detach what SHOW CREATE TABLE has returned in the empty `sql_mode`, with quoted names."""
     tokens = tokenize(statement, LexerMode()).tokens[3:]
     end = _closing(tokens, 0)
     removed: dict[str, str] = {}
     edits: list[tuple[int, int, str]] = []
+    # These clauses hold only in the original engine, so they share its ALTER TABLE.
+    engine, of_engine = "", dict[str, str]()
 
     def text(part: Sequence[Token]) -> str:
         return statement[part[0].start : part[-1].end]
@@ -45,18 +51,27 @@ def detached(statement: str) -> Detached:
             edits.append((default[0].start, default[-1].end, ""))
         elif "AUTO_INCREMENT" in words and not any(_is_key_on(each[1:], item[0]) for each in items):
             # MyISAM and Aria allow the column in second place, and InnoDB does not.
-            edits.append((tokens[end].start, tokens[end].start, f", KEY ({text(item[:1])})"))
+            edits.append((tokens[end].start, tokens[end].start, f", KEY {_ADDED_KEY} ({text(item[:1])})"))
+            # Only InnoDB counts for the whole table here.
+            of_engine = {"KEY": f"DROP KEY IF EXISTS {_ADDED_KEY}", "AUTO_INCREMENT": "AUTO_INCREMENT=1"}
     # Each partition repeats these options.
     for at in range(end + 1, len(tokens) - 2):
         before, option, _, value = tokens[at - 1 : at + 3]
         if option.word == "ENGINE" and value.word != "INNODB":
-            removed[f"the engine {value.value}"] = f"ENGINE={value.value}"
+            engine = value.value
             edits.append((value.start, value.end, "InnoDB"))
         elif option.word == "DIRECTORY":
             removed[f"the {before.word} DIRECTORY"] = ""
             edits.append((before.start, value.end, ""))
-        elif option.word in {"TRANSACTIONAL", "PAGE_CHECKSUM"}:
+        elif option.word == "AUTO_INCREMENT" and option.word in of_engine:
+            of_engine[option.word] = text([option, value])
+        elif engine and option.word in _OF_ARIA | _FORMATS:
+            of_engine[option.word] = text([option, value])
             edits.append((option.start, value.end, ""))
+    if engine:
+        # MariaDB moves no system-versioned table out of InnoDB (error 4120).
+        clause = "" if has_history else ", ".join([f"ENGINE={engine}", *of_engine.values()])
+        removed[f"the engine {engine}"] = clause
     body = statement
     for start, stop, instead in sorted(edits, reverse=True):
         body = body[:start] + instead + body[stop:]

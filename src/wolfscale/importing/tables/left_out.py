@@ -12,6 +12,11 @@ _HEADING = (
     "-- Delete those that you do not need, and run the rest with `mariadb --comments`.\n"
     "DELIMITER ;;\nSET NAMES utf8mb4, foreign_key_checks=0;;\n"
 )
+_AS_IT_IS = (
+    f"SET STATEMENT sql_mode='{LENIENT_MODE}', check_constraint_checks=0, innodb_strict_mode=0, "
+    "system_versioning_alter_history=KEEP FOR"
+)
+"""With these settings ALTER TABLE takes all rows, defaults and history that the original could have."""
 
 
 class LeftOut:
@@ -32,9 +37,11 @@ class LeftOut:
 
     def add_part(self, table: Name, what: str, clause: str) -> None:
         """Note a part of a table, with the clause of ALTER TABLE that puts it back, if there is one."""
-        self.descriptions.append(f"{what} of {table.quoted}")
+        self.descriptions.append(
+            f"{what} of {table.quoted}{'' if clause else ', which the script lacks too'}"
+        )
         if clause:
-            self._statements.setdefault(table, []).append(f"ALTER TABLE {table.quoted} {clause}")
+            self._statements.setdefault(table, []).append(f"{_AS_IT_IS} ALTER TABLE {table.quoted} {clause}")
 
     async def add(self, session: Connection, definition: Definition, why: str = "") -> None:
         """Note an object of the server to which a session leads."""
