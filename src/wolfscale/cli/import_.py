@@ -112,6 +112,10 @@ def dump_command(
     databases: Annotated[
         list[str] | None, typer.Argument(metavar="[DATABASE]...", help="What to import. Default: all.")
     ] = None,
+    database: Annotated[
+        str | None,
+        typer.Option("--database", metavar="NAME", help="Load a dump without CREATE DATABASE into this one."),
+    ] = None,
     directory: DirectoryOption = DIRECTORY,
     buffer_pool_mb: BufferPoolOption = None,
     execute: Annotated[
@@ -121,11 +125,12 @@ def dump_command(
     jobs: JobsOption = JOBS,
     config: ConfigOption = None,
 ) -> None:
-    """Import the databases and accounts in a file of `mariadb-dump --all-databases`."""
+    """Import the databases and accounts in a file of mariadb-dump or phpMyAdmin."""
     settings = read_with_secret(config)
 
     async def work(cluster: Cluster) -> None:
-        async with loaded(cluster, dump, like) as (source, session):
+        async with loaded(cluster, dump, like, database) as (source, server):
+            session = server.session
 
             async def chosen() -> list[str]:
                 if names := distinct(databases or await databases_of(session)):
@@ -136,11 +141,11 @@ def dump_command(
                 await _check(cluster, source, await chosen(), NO_CHOICES)
 
             for statement in execute or ():
-                await mend(session, statement)
-            await until_checked(session, check)
+                await mend(server.operator, statement)
+            await until_checked(server.operator, check)
             # A transaction or a lock of the operator's would hide changes from the copy, or hold it up.
-            await session.query("COMMIT")
-            await session.query("UNLOCK TABLES")
+            await server.operator.query("COMMIT")
+            await server.operator.query("UNLOCK TABLES")
             names = await chosen()
             await _copy(cluster, await start(cluster, source, names, await choices_for(session, names)), jobs)
             await finish(cluster, ignore_comparison=True, say=typer.echo)

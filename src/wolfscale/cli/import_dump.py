@@ -18,16 +18,20 @@ from wolfscale.cli.common.exits import CommandError, Exit
 from wolfscale.cli.common.scratch import interrupt_on_signals, scratch_options
 from wolfscale.cli.common.transfer import Steps, headed, printable
 from wolfscale.config import Config
+from wolfscale.importing.check.check import SYSTEM
 from wolfscale.importing.check.dump import databases_of
+from wolfscale.importing.check.servers import rows_of
 from wolfscale.importing.commands.cluster import Cluster
 from wolfscale.importing.commands.start import check_none_is_open
 from wolfscale.importing.dump.file import DumpFile
-from wolfscale.importing.dump.server import dump_server
+from wolfscale.importing.dump.server import DumpServer, dump_server
+from wolfscale.importing.dump.settings import read_settings
 from wolfscale.importing.keys import USER
 from wolfscale.importing.source import Source
 from wolfscale.importing.target import on_leader
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.errors import ServerError
+from wolfscale.mysql.literals import literal
 from wolfscale.replication.mariadb.server.managed import ManagedServer
 from wolfscale.replication.mariadb.server.process import Account
 from wolfscale.replication.recovery.backup_programs import beside
@@ -57,22 +61,42 @@ def opened(
 
 @asynccontextmanager
 async def loaded(
-    cluster: Cluster, dump: DumpFile, like: ManagedServer
-) -> AsyncIterator[tuple[Source, Connection]]:
-    """Yield the source that has a dump's contents, and a session with all privileges there."""
+    cluster: Cluster, dump: DumpFile, like: ManagedServer, database: str | None
+) -> AsyncIterator[tuple[Source, DumpServer]]:
+    """Yield the source that has a dump's contents, and its server; `database` is the dump's default."""
+    if database in SYSTEM:
+        raise CommandError(
+            f"{database} is a system schema: give --database another name", exit_code=Exit.USAGE
+        )
     check_none_is_open(await cluster.state())
     await cluster.check_choices()
     # The dump's databases are known only after its load, which may take hours.
     if present := await on_leader(cluster.owner, databases_of):
         typer.echo(printable(f"note: the cluster already has {', '.join(present)}"))
         typer.echo("  no database is overwritten; drop now those that a failed load of this dump has left")
-    async with beside(partial(watch_room, like.directory)), dump_server(like) as server:
+    settings = await on_leader(cluster.owner, read_settings)
+    async with (
+        beside(partial(watch_room, like.directory)),
+        dump_server(like, settings, lambda text: typer.echo(printable(f"note: {text}"))) as server,
+    ):
+        if database is not None:
+            await server.use(database, await on_leader(cluster.owner, partial(_options_of, database)))
         with Steps() as steps:
             steps.step(f"loading {dump.name} into a temporary server, which is the import's source")
             source = await server.load(dump, steps.progress)
         if server.warnings:
             typer.echo(headed("note: MariaDB has loaded the dump with these warnings:", server.warnings))
-        yield source, server.session
+        yield source, server
+
+
+async def _options_of(database: str, leader: Connection) -> str:
+    """Return the options that a load into a database would leave it, if the cluster already has it."""
+    found = await rows_of(
+        leader,
+        "SELECT IFNULL(MAX(default_collation_name), @@GLOBAL.collation_server), MAX(schema_comment) "
+        f"FROM information_schema.schemata WHERE schema_name = {literal(database)}",
+    )
+    return "COLLATE {} COMMENT {}".format(*map(literal, found[0]))
 
 
 async def mend(session: Connection, statement: str) -> None:

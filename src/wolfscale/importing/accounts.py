@@ -67,6 +67,8 @@ async def account_findings(
             findings.append((f"{problem} of the cluster itself", remedy, True))
         elif name in survey.ours:
             blocks = not is_servers_own(name)
+            if blocks and name not in survey.theirs:
+                remedy += ", or create that account there with the cluster's password for it"
             findings.append((f"{problem} of the cluster's account of that name", remedy, blocks))
     return findings + [(problem, remedy, False) for problem, remedy in await account_notes(survey, source)]
 

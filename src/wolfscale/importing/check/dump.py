@@ -11,7 +11,7 @@ from wolfscale.importing.check.engines import COPIED_ENGINES
 from wolfscale.importing.check.finding import Finding
 from wolfscale.importing.check.servers import read_server, rows_of
 from wolfscale.importing.copy.catalog import objects_in
-from wolfscale.importing.grant_tables import named
+from wolfscale.importing.grant_tables import Name, account_of, named
 from wolfscale.importing.records import Choices
 from wolfscale.importing.source import Source
 from wolfscale.importing.target import Target, on_leader
@@ -43,6 +43,10 @@ _NO_DEFINER = Finding(
     "views or stored programs have these definers, which are not among the dump's accounts",
     "they fail until the cluster has such an account, or you create them again with another definer",
     blocks=False,
+)
+_NO_DEFINER_FOR_VIEW = Finding(
+    "a view cannot be created without the definers of its functions, and the dump lacks these accounts",
+    "on the source, for each: GRANT ALL ON its_database.* TO ... IDENTIFIED BY '...'",
 )
 _NO_EVENTS = Finding(
     "the dump has no scheduled events; mariadb-dump leaves them out unless it has --events",
@@ -84,6 +88,7 @@ async def check_dump(source: Source, databases: Sequence[str], target: Target) -
         present = [name for name in databases if name in held]
         definitions = [each for name in present for each in await read_definitions(theirs, name)]
         survey, in_mysql = await survey_source(theirs, present, ()), await _in_mysql(theirs)
+        needed = await _definers_that_views_need(theirs, present) - survey.theirs.keys()
         notes = [_NO_SETTINGS]
         if not await theirs.value("SELECT 1 FROM mysql.event LIMIT 1"):
             notes.append(_NO_EVENTS)
@@ -96,6 +101,7 @@ async def check_dump(source: Source, databases: Sequence[str], target: Target) -
 
     async def on_cluster(ours: Connection) -> list[Finding]:
         cluster = await read_server(ours)
+        missing = needed.difference(await rows_of(ours, "SELECT User, Host FROM mysql.global_priv"))
         used = [identifier(name) for name in present if await objects_in(ours, name)]
         in_use = Finding(
             "these databases are on the cluster and are not empty",
@@ -110,7 +116,8 @@ async def check_dump(source: Source, databases: Sequence[str], target: Target) -
             ],
             _UNCHOSEN: unchosen,
             _OF_MYSQL: sorted(in_mysql - await _in_mysql(ours)),
-            _NO_DEFINER: sorted(map(named, survey.definers - survey.theirs.keys())),
+            _NO_DEFINER: sorted(map(named, survey.definers - survey.theirs.keys() - missing)),
+            _NO_DEFINER_FOR_VIEW: sorted(map(named, missing)),
         }
         dumped = replace(cluster, has_named_zones=server.has_named_zones, functions=server.functions)
         return [
@@ -121,6 +128,18 @@ async def check_dump(source: Source, databases: Sequence[str], target: Target) -
         ]
 
     return notes + await on_leader(target, on_cluster)
+
+
+async def _definers_that_views_need(connection: Connection, databases: Sequence[str]) -> set[Name]:
+    views = await rows_of(connection, "SELECT table_schema, view_definition FROM information_schema.views")
+    functions = await rows_of(connection, "SELECT db, name, definer FROM mysql.proc WHERE type = 'FUNCTION'")
+    texts = {name: "".join(text for db, text in views if db == name).lower() for name in databases}
+    return {
+        account_of(definer)
+        for db, name, definer in functions
+        for database, text in texts.items()
+        if f"{'' if db == database else identifier(db) + '.'}{identifier(name)}(".lower() in text
+    }
 
 
 async def _in_mysql(connection: Connection) -> set[str]:

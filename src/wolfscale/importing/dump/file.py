@@ -1,4 +1,4 @@
-"""A dump is read as a stream, in which only a few fixed lines of mariadb-dump are recognized."""
+"""A dump is read as a stream, and its first and last lines show whether it is whole."""
 
 import os
 import re
@@ -14,42 +14,26 @@ from wolfscale.host.children import in_own_thread, spawn
 from wolfscale.importing.errors import ImportFailed
 
 _EDGE_BYTES = 256
-_PACKERS = {b"\x1f\x8b": "gzip", b"BZh": "bzip2", b"\xfd7zXZ": "xz", b"\x28\xb5\x2f\xfd": "zstd"}
+_PACKERS = {
+    rb"\x1f\x8b": "gzip",
+    rb"BZh": "bzip2",
+    rb"\xfd7zXZ": "xz",
+    # pzstd begins with a skippable frame (RFC 8878, 3.1.2).
+    rb"\x28\xb5\x2f\xfd|[\x50-\x5f]\x2a\x4d\x18": "zstd",
+}
 _FILTERS = {
-    **{re.escape(magic): ("is compressed", f"{program} -dc") for magic, program in _PACKERS.items()},
+    **{magic: ("is compressed", f"{program} -dc") for magic, program in _PACKERS.items()},
     rb"\xff\xfe|\xfe\xff": ("is in UTF-16, which may have damaged its values", "iconv -f UTF-16 -t UTF-8"),
     rb"[^\n]*\r\n": ("has the line ends of Windows", r"sed 's/\r$//'"),
 }
 """Text that begins like one of these patterns must first pass through a program."""
-# With --skip-comments, a dump ends by restoring a variable.
-_END = re.compile(rb"(\n-- Dump completed[^\n]*|=@OLD_(SQL_NOTES|NOTE_VERBOSITY) \*/;)\s*\Z")
-_MARKS = re.compile(
-    rb"\n(?:DELIMITER (;;?)\n|/\*!50001 SET @saved_cs_client {1,20}= @@character_set_client \*/;)"
+# phpMyAdmin ends by restoring a variable, as does mariadb-dump with --skip-comments.
+_END = re.compile(
+    rb"(\n-- Dump completed[^\n]*|=@OLD_(SQL_NOTES|NOTE_VERBOSITY|COLLATION_CONNECTION) \*/;)\s*\Z"
 )
-"""These lines enclose a stored program, or begin the final definition of a view."""
-
-
-class FlushBeforeViews:
-    """This filter puts a dump's accounts into effect before its views, which come last and need definers."""
-
-    def __init__(self) -> None:
-        self._tail = b""
-        self._is_in_program = self._is_done = False
-
-    def add_to(self, piece: bytes) -> bytes:
-        """Return the dump's next piece, with FLUSH PRIVILEGES if the first view begins there."""
-        text, seen, start = self._tail + piece, len(self._tail), 0
-        self._tail = text[-_EDGE_BYTES:]
-        while not self._is_done and (mark := _MARKS.search(text, start)):
-            start = mark.end() - 1
-            if start < seen:
-                continue
-            if mark[1]:
-                self._is_in_program = mark[1] == b";;"
-            elif not self._is_in_program:
-                self._is_done = True
-                return text[seen : mark.end()] + b" FLUSH PRIVILEGES;" + text[mark.end() :]
-        return piece
+_PHPMYADMIN = b"-- phpMyAdmin SQL Dump"
+_END_OF_PHPMYADMIN = re.compile(rb"[;\n](COMMIT|SET FOREIGN_KEY_CHECKS=1);\s*\Z")
+"""Without a character set phpMyAdmin ends like this, whereas mariadb-dump may commit after each table."""
 
 
 class DumpFile:
@@ -71,13 +55,13 @@ class DumpFile:
             return
         self.size = status.st_size
         head = os.pread(file.fileno(), _EDGE_BYTES, 0)
-        if packer := next((each for magic, each in _PACKERS.items() if head.startswith(magic)), None):
+        if packer := next((each for magic, each in _PACKERS.items() if re.match(magic, head)), None):
             if not shutil.which(packer):
                 raise ImportFailed(f"{name} is compressed with {packer}: install that program")
             self._command = [packer, "-dc"]
         else:
             self._check_head(head)
-            self._check_tail(os.pread(file.fileno(), _EDGE_BYTES, max(0, self.size - _EDGE_BYTES)))
+            self._check_tail(head, os.pread(file.fileno(), _EDGE_BYTES, max(0, self.size - _EDGE_BYTES)))
 
     async def send(
         self, take: Callable[[bytes], Awaitable[None]], progress: Callable[[int, int], None]
@@ -91,12 +75,12 @@ class DumpFile:
             spawn, self._command, stdin=self._file, stdout=subprocess.PIPE, stderr=None
         )
         assert child.stdout is not None
-        count, tail = 0, b""
+        count, head, tail = 0, b"", b""
         try:
             async with trio.lowlevel.FdStream(os.dup(child.stdout.fileno())) as stream:
                 async for piece in stream:
                     if count < _EDGE_BYTES:
-                        self._check_head((tail + piece)[:_EDGE_BYTES])
+                        self._check_head(head := (head + piece)[:_EDGE_BYTES])
                     count, tail = count + len(piece), (tail + piece)[-_EDGE_BYTES:]
                     await take(bytes(piece))
                     progress(os.lseek(self._file.fileno(), 0, os.SEEK_CUR) if self.size else count, self.size)
@@ -104,7 +88,7 @@ class DumpFile:
                 raise ImportFailed(f"{self._command[0]} cannot read all of {self.name}: take another copy")
         finally:
             await child.end()
-        self._check_tail(tail)
+        self._check_tail(head, tail)
 
     def _check_head(self, head: bytes) -> None:
         for pattern, (problem, command) in _FILTERS.items():
@@ -113,9 +97,10 @@ class DumpFile:
                     f"{self.name} {problem}: pipe it through `{command}` into `wolfscale import dump -`"
                 )
 
-    def _check_tail(self, tail: bytes) -> None:
-        if not _END.search(tail):
+    def _check_tail(self, head: bytes, tail: bytes) -> None:
+        if not (_END.search(tail) or (_PHPMYADMIN in head and _END_OF_PHPMYADMIN.search(tail))):
             raise ImportFailed(
-                f"{self.name} is truncated, or is not a dump: it does not end with the line `-- Dump "
-                "completed`. If you know that it is complete, as with --compact, append that line"
+                f"{self.name} is truncated, or is not a dump: it lacks the last line of mariadb-dump or "
+                "phpMyAdmin. If you know that it is complete, as with --compact, append the line "
+                "`-- Dump completed`"
             )
