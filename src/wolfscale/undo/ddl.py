@@ -10,41 +10,43 @@ from wolfscale.mysql.changed_tables import without_settings
 from wolfscale.mysql.lexer import LexerMode, tokenize
 
 # These patterns read an outline, in which ? stands for a quoted name or a literal, and () for any brackets.
-_NAME: Final = r"[^ ,]+(?: \. [^ ,]+)?"
-_ALTER: Final = rf"ALTER (?:ONLINE )?TABLE (?:IF EXISTS )?{_NAME} (?:NOWAIT |WAIT \? )?"
-_OF_INDEXES: Final = (
-    r"(?:ADD (?:CONSTRAINT (?:[^ ,]+ )?)?UNIQUE|ADD (?:FULLTEXT|SPATIAL)|(?:ADD|DROP|RENAME) (?:INDEX|KEY)"
-    r"|ALGORITHM|LOCK|FORCE|ENGINE (?:= )?INNODB)(?: [^ ,]+)*"
+_ALTER: Final = re.compile(r"ALTER (?:ONLINE )?TABLE (?:IF EXISTS )?\S+ (?:\. \S+ )?(?:NOWAIT |WAIT \? )?")
+_REBUILDS: Final = re.compile(
+    r"(?:OPTIMIZE|(?:CREATE (?:OR REPLACE )?(?:UNIQUE |FULLTEXT |SPATIAL )?|DROP )INDEX) "
 )
-_OF_CONSTRAINTS: Final = r"(?:ALTER|DROP (?:FOREIGN|CONSTRAINT|CHECK))(?: [^ ,]+)*"
-_OF_COLUMNS: Final = (
-    r"(?:ADD(?: (?!FIRST\b)[^ ,]+)*|(?:MODIFY|CHANGE|RENAME COLUMN)(?: (?!FIRST\b|AFTER\b)[^ ,]+)*)"
+_OF_INDEXES: Final = re.compile(
+    r"(?:ADD (?:CONSTRAINT (?:\S+ )?)?UNIQUE|ADD (?:FULLTEXT|SPATIAL)|(?:ADD|DROP|RENAME) (?:INDEX|KEY)"
+    r"|ALGORITHM|LOCK|FORCE|ENGINE (?:= )?INNODB)(?: |$)"
 )
-_MOVES_ROWS: Final = re.compile(r"\b(?:PARTITION|VERSIONING)\b")
-
-
-def _statements(clause: str) -> re.Pattern[str]:
-    return re.compile(
-        r"(?:OPTIMIZE|(?:CREATE (?:OR REPLACE )?(?:UNIQUE |FULLTEXT |SPATIAL )?|DROP )INDEX) .*"
-        rf"|{_ALTER}(?:{clause})(?: , (?:{clause}))*",
-        re.DOTALL,
-    )
-
-
-_KEEPS_ROWS: Final = _statements(_OF_INDEXES)
-_KEEPS_PLACES: Final = _statements(f"{_OF_INDEXES}|{_OF_CONSTRAINTS}|{_OF_COLUMNS}")
+_IN_PLACE: Final = re.compile(r"(?:ADD|ALTER|MODIFY|CHANGE|RENAME COLUMN|DROP (?:FOREIGN|CONSTRAINT|CHECK)) ")
+_MOVES_ROWS: Final = frozenset({"PARTITION", "VERSIONING"})
 
 
 def keeps_rows(statement: Statement) -> bool:
     """Return whether a statement certainly changes no more than indexes, or rebuilds its tables."""
-    return bool(_KEEPS_ROWS.fullmatch(_outline(statement)))
+    return _other_clauses(statement) == []
 
 
 def unmoved_columns(statement: Statement) -> float:
     """Return how many leading columns certainly keep their places; 0 if a statement may remove rows."""
-    if not _KEEPS_PLACES.fullmatch(outline := _outline(statement)):
+    clauses = _other_clauses(statement)
+    return 0 if clauses is None else min(map(_unmoved_by, clauses), default=math.inf)
+
+
+def _unmoved_by(clause: str) -> float:
+    words = clause.split()
+    if not _IN_PLACE.match(clause) or "FIRST" in words:
         return 0
-    return 1 if "AFTER" in outline.split() else math.inf
+    return int(words[0] == "ADD") if "AFTER" in words else math.inf
+
+
+def _other_clauses(statement: Statement) -> list[str] | None:
+    """Return the clauses of an ALTER that do more than `keeps_rows` allows; None for an unknown statement."""
+    if _REBUILDS.match(outline := _outline(statement)):
+        return []
+    if (head := _ALTER.match(outline)) is None:
+        return None
+    return [clause for clause in outline[head.end() :].split(" , ") if not _OF_INDEXES.match(clause)]
 
 
 def _outline(statement: Statement) -> str:
@@ -59,4 +61,4 @@ def _outline(statement: Statement) -> str:
             words.append(token.word or "?")
         elif token.word == ")" and not (depth := depth - 1):
             words.append("()")
-    return "" if _MOVES_ROWS.search(outline := " ".join(words)) else outline
+    return " ".join(words) if _MOVES_ROWS.isdisjoint(words) else ""

@@ -14,7 +14,7 @@ from wolfscale.mysql.client import Connection
 from wolfscale.mysql.errors import ServerError
 from wolfscale.replication.repair.row_applier import CONFLICTS
 from wolfscale.undo.plan import Plan
-from wolfscale.undo.steps import Conflict, Step
+from wolfscale.undo.steps import Step
 from wolfscale.undo.tables import Table
 
 
@@ -32,14 +32,27 @@ class _Write(NamedTuple):
     images: bytes
 
 
-async def take_steps(session: Connection, plan: Plan, steps: Sequence[Step]) -> list[Conflict]:
-    """Change rows that the open transaction has locked and compared; after conflicts it must not commit."""
-    if not (writes := list(_writes(plan, steps))):
-        return []
+async def take_steps(session: Connection, plan: Plan, steps: Sequence[Step], *, singly: bool) -> bool:
+    """Change rows that the open transaction has locked and compared, and return whether the server let all.
+
+    Otherwise the transaction must not commit. Only if the steps are taken `singly` does the plan learn which
+    rows the server has refused, since a savepoint may be impossible (MARIADB.md, 42.5).
+    """
+    writes, is_done = list(_writes(plan, steps)), True
     await session.query("SET time_zone=DEFAULT")  # for generated columns (MARIADB.md, 40.3)
-    conflicts = await _apply(session, plan, writes)
-    await session.query("SET time_zone='+00:00', timestamp=DEFAULT")
-    return conflicts
+    try:
+        for part in filter(None, ([each] for each in writes) if singly else [writes]):
+            try:
+                await session.query(_statement(plan, part))
+            except ServerError as error:
+                if error.errno not in CONFLICTS:
+                    raise
+                is_done = False
+                if singly:
+                    plan.leave([(part[0].step.number, f"gets error {error.errno}: {error.message}")])
+    finally:
+        await session.query("SET time_zone='+00:00', timestamp=DEFAULT")
+    return is_done
 
 
 def _writes(plan: Plan, steps: Sequence[Step]) -> Iterator[_Write]:
@@ -60,25 +73,13 @@ def _writes(plan: Plan, steps: Sequence[Step]) -> Iterator[_Write]:
         yield _Write(step, shape, b"".join([build_image(table.layout, *side) for side in sides]))
 
 
-async def _apply(session: Connection, plan: Plan, writes: Sequence[_Write]) -> list[Conflict]:
-    """Make the writes that keys and foreign keys allow, and find the others by halving."""
-    await session.query("SAVEPOINT wolfscale_undo")
-    runs = groupby(writes, attrgetter("shape"))
+def _statement(plan: Plan, writes: Sequence[_Write]) -> bytes:
     flags = STATEMENT_END | NO_FOREIGN_KEY_CHECKS * plan.is_unchecked
     events = (
         _events(plan.tables[shape.table], shape, flags, b"".join([each.images for each in run]))
-        for shape, run in runs
+        for shape, run in groupby(writes, attrgetter("shape"))
     )
-    try:
-        await session.query(binlog_statement(b"".join(events)))
-    except ServerError as error:
-        if error.errno not in CONFLICTS:
-            raise
-        await session.query("ROLLBACK TO SAVEPOINT wolfscale_undo")
-        if not (half := len(writes) // 2):
-            return [(writes[0].step.number, f"gets error {error.errno}: {error.message}")]
-        return await _apply(session, plan, writes[:half]) + await _apply(session, plan, writes[half:])
-    return []
+    return binlog_statement(b"".join(events))
 
 
 def _events(table: Table, shape: _Shape, flags: int, images: bytes) -> bytes:

@@ -19,9 +19,11 @@ _TABLES: Final = {
     "steps": "(number INTEGER PRIMARY KEY, row, step, newer)",
     "newest": "(key PRIMARY KEY, number) WITHOUT ROWID",
     "conflicts": "(serial INTEGER PRIMARY KEY, row UNIQUE, number, reason, below)",
+    "lives": "(row INTEGER PRIMARY KEY, family, number, UNIQUE (family, row))",
     "overtaken": "(row, column_number, below, PRIMARY KEY (row, column_number)) WITHOUT ROWID",
     "later_values": "(serial INTEGER PRIMARY KEY, key, value)",
 }
+_SHARES_KEY: Final = "has had the same primary key as a row that is left"
 
 _encode, _decode = msgspec.msgpack.Encoder().encode, msgspec.msgpack.Decoder(Step).decode
 
@@ -56,6 +58,7 @@ class Plan:
         if step.row != step.number:
             newest = "SELECT number FROM newest WHERE key = ?"
             execute(f"UPDATE steps SET newer = ? WHERE number = ({newest})", (step.number, old_key))
+            execute("UPDATE lives SET number = ? WHERE row = ?", (step.number, step.row))
             execute("DELETE FROM newest WHERE key = ?", (old_key,))
         execute("REPLACE INTO newest VALUES (?, ?)", (new_key, step.number))
         execute("INSERT INTO steps VALUES (?, ?, ?, NULL)", (step.number, step.row, _encode(step)))
@@ -65,6 +68,18 @@ class Plan:
         self.counts[kind := (step.table, step.inverse)] += 1
         if self.counts[kind] <= SAMPLES:
             self.samples.setdefault(kind, []).append(step)
+
+    def succeed(self, older: Step, newer: Step) -> None:
+        """Tie a new row to an older one whose key it has taken, so that both go back or neither."""
+        execute = self._spool.execute
+        execute("INSERT OR IGNORE INTO lives VALUES (?1, ?1, ?2)", (older.row, older.number))
+        execute("INSERT INTO lives SELECT ?1, family, ?1 FROM lives WHERE row = ?2", (newer.row, older.row))
+        if execute("SELECT 1 FROM conflicts WHERE row = ?", (older.row,)).fetchone():
+            self._leave_rows([(newer.number, _SHARES_KEY)])
+
+    def rename(self, old_key: bytes, new_key: bytes) -> None:
+        """Follow a row to which a later change has given another key."""
+        self._spool.execute("UPDATE OR REPLACE newest SET key = ? WHERE key = ?", (new_key, old_key))
 
     def newest(self, key: bytes) -> Step | None:
         """Return the last step of the row that has this key, or had it when it was deleted."""
@@ -117,6 +132,13 @@ class Plan:
 
     def leave(self, conflicts: Iterable[Conflict]) -> None:
         """Leave the rows of these steps as they are, unless they are wholly undone."""
+        known = self.count_conflicts()
+        self._leave_rows(conflicts)
+        families = "SELECT family FROM conflicts CROSS JOIN lives USING (row) WHERE serial > ?"
+        others = self._spool.execute(f"SELECT number FROM lives WHERE family IN ({families})", (known,))
+        self._leave_rows([(number, _SHARES_KEY) for (number,) in others])
+
+    def _leave_rows(self, conflicts: Iterable[Conflict]) -> None:
         self._spool.executemany(
             "INSERT OR IGNORE INTO conflicts (row, number, reason, below) "
             f"SELECT row, number, ?2, NULLIF({self.below}, {self.size}) FROM steps "

@@ -135,6 +135,8 @@ class Planner:
                 table.check_update(step.changed)
             elif after is None and gtid not in self._history.of_undos:
                 table.check_deletion()
+            # InnoDB lets a row refer to itself, but then lets nobody take its key away.
+            plan.is_unchecked |= any(_refers_to_itself(step, *ends) for ends in table.loops)
             self._add(table, step)
             for parent, child, *_ in blind:
                 if before and moves(before, after, table.keys[child]):
@@ -143,19 +145,21 @@ class Planner:
     def _add(self, table: Table, step: Step) -> None:
         """Make a step the next of its row, which a cascade or an undo may have changed in between."""
         keys = [self._key(step.table, each) for each in (step.before, step.after) if each]
-        fits = True
-        if (previous := self._plan.newest(keys[0])) is not None:
-            step.row = previous.row
-            if previous.after is None or step.before is None:
-                fits = previous.after is step.before
-            else:
-                between = table.differing(previous.after, step.before)
-                self._plan.overtake(previous, between)
-                fits = not between & previous.guarded
-                step.guarded |= previous.guarded
-        self._plan.add(step, old_key=keys[0], new_key=keys[-1])
+        plan = self._plan
+        if (previous := plan.newest(keys[0])) is None:
+            fits = True
+        elif previous.after is None or step.before is None:
+            fits = previous.after is step.before
+        else:
+            between = table.differing(previous.after, step.before)
+            plan.overtake(previous, between)
+            fits = not table.overwritten(between, previous.guarded)
+            step.row, step.guarded = previous.row, step.guarded | previous.guarded
+        plan.add(step, old_key=keys[0], new_key=keys[-1])
+        if previous is not None and step.row != previous.row:
+            plan.succeed(previous, step)
         if not fits:
-            self._plan.leave([(step.number, f"was changed by another transaction before {step.gtid}")])
+            plan.leave([(step.number, f"was changed by another transaction before {step.gtid}")])
 
     def _take_later(self, name: TableName, layout: rows.Table, changes: Sequence[_Change]) -> None:
         plan = self._plan
@@ -181,9 +185,18 @@ class Planner:
         else:
             changed = table.differing(before, after)
             self._plan.overtake(step, changed)
+            if not changed.isdisjoint(table.primary):
+                self._plan.rename(self._key(step.table, before), self._key(step.table, after))
             reason = table.overwritten(changed, step.guarded)
         if reason and not self._is_corrected:
             self._plan.leave([(step.number, f"{reason}, by {self._gtid}")])
 
     def _key(self, place: int, image: Image) -> bytes:
         return _encode([place, *(image[n] for n in self._plan.tables[place].primary)])
+
+
+def _refers_to_itself(step: Step, parent: Sequence[int], child: Sequence[int]) -> bool:
+    """Return whether a change has given a row the key to which it refers."""
+    if (after := step.after) is None or not moves(step.before, after, parent):
+        return False
+    return all(after[n] is not None and after[n] == after[m] for n, m in zip(parent, child, strict=True))

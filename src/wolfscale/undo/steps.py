@@ -14,7 +14,7 @@ class Step(msgspec.Struct, array_like=True, kw_only=True, gc=False):
 
     Attributes:
         number: the place of the change among those of all transactions.
-        row: the number of the row's first step, which names the row even if its key changes.
+        row: the number of the row's first step, which names it until it is deleted, whatever its key.
         gtid: the transaction.
         change: the place of the change in that transaction.
         table: the place of the table in `Plan.tables`.

@@ -111,6 +111,12 @@ class Table:
         return [self.keys[end] for end in ends if end.table == self.name]
 
     @cached_property
+    def loops(self) -> list[tuple[list[int], list[int]]]:
+        """Return the parent's and the child's columns of each foreign key within the table."""
+        own = (each for each in self.children if each.child.table == self.name)
+        return [(self.keys[each.parent], self.keys[each.child]) for each in own]
+
+    @cached_property
     def _groups(self) -> list[Columns]:
         """Return the sets of columns that a key, a CHECK or a generated column ties together."""
         names = [folded(identifier(column.name)) for column in self.columns]

@@ -39,6 +39,8 @@ class Workplace:
         self._progress = progress
         self._keys = Keys(session, plan)
         self._later = LaterChanges(session, plan)
+        self._is_refused = False
+        """The server has refused the last piece, and the next attempt must show for which rows."""
 
     async def create(self) -> None:
         """Create and fill the scratch tables."""
@@ -88,12 +90,11 @@ class Workplace:
             raise
         # The metadata locks keep further DDL away, and the log shows all changes of the locked rows.
         await self._catch_up()
-        if not plan.has_left(known, lowest):
-            await self._take(lowest)
+        if is_taken := not plan.has_left(known, lowest) and await self._take(lowest):
             # A new foreign key needs no lock on its parent, and restored values were not locked before.
             await self._catch_up()
             await self._keys.check_later_values()
-        if plan.has_left(known, lowest):
+        if not is_taken or plan.has_left(known, lowest):
             await session.query("ROLLBACK")
             return False
         await session.query("COMMIT")
@@ -109,12 +110,17 @@ class Workplace:
             await self._later.compare(steps, locks=True)
             await self._keys.check_locking(steps)
 
-    async def _take(self, lowest: int) -> None:
+    async def _take(self, lowest: int) -> bool:
+        singly, is_taken = self._is_refused, True
         for steps in self._plan.batches(lowest):
-            self._plan.leave(await take_steps(self._session, self._plan, steps))
+            is_taken &= await take_steps(self._session, self._plan, steps, singly=singly)
+            if not (is_taken or singly):
+                break
             transactions = groupby(steps, attrgetter("gtid"))
             done = (Record.of(gtid, [step.change for step in own]) for gtid, own in transactions)
             await self._session.query(records.storing(done))
+        self._is_refused = not (is_taken or singly)
+        return is_taken
 
     def _tell(self, verb: str, lowest: int) -> None:
         self._progress(f"{verb} {self._plan.size - lowest} of {counted(self._plan.size, 'change')}")

@@ -2,7 +2,7 @@
 
 from contextlib import asynccontextmanager
 
-from tests.support.cluster.commands import run
+from tests.support.cluster.commands import config_of, run, wolfscale
 from wolfscale.app.undo import open_cluster
 from wolfscale.cli.common.configuration import read
 from wolfscale.mysql.binlog.gtid import parse_gtid
@@ -19,6 +19,13 @@ async def commit(cluster, *statements):
     return gtid
 
 
+async def undo(cluster, *arguments):
+    """Run the command, and return its exit code and all that it has said."""
+    code, told, words = await wolfscale("undo", *arguments, *config_of(cluster, 1))
+    assert "Traceback" not in words, words
+    return code, told.decode() + words
+
+
 @asynccontextmanager
 async def undoing(cluster, *gtids, progress=lambda _line: None, **options):
     """Yield an undo of some transactions, before its preview."""
@@ -26,16 +33,16 @@ async def undoing(cluster, *gtids, progress=lambda _line: None, **options):
     with open_spool() as spool:
         async with (
             open_cluster(read(cluster.node(2).config_path)) as reached,
-            Undo(reached, task, spool, progress) as undo,
+            Undo(reached, task, spool, progress) as begun,
         ):
-            yield undo
+            yield begun
 
 
 async def undo_all(cluster, *gtids, **options):
     """Undo what is not in conflict; return the pieces, and the conflicts after the preview and in the end."""
-    async with undoing(cluster, *gtids, **options) as undo:
-        await undo.preview()
-        foreseen = undo.conflicts
-        await undo.run(leaves_conflicts=True)
-        await undo.list_conflicts(print, 10)
-        return undo.pieces, foreseen, undo.conflicts
+    async with undoing(cluster, *gtids, **options) as begun:
+        await begun.preview()
+        foreseen = begun.conflicts
+        await begun.run(leaves_conflicts=True)
+        await begun.list_conflicts(print, 10)
+        return begun.pieces, foreseen, begun.conflicts

@@ -4,10 +4,10 @@ import time
 
 import pytest
 
-from tests.cluster.undo.mistakes import commit
+from tests.cluster.undo.mistakes import commit, undo
 from tests.support.cluster.backups import backing_up, planned, wait_backup, wait_uploaded
 from tests.support.cluster.bulk import insert_bulk
-from tests.support.cluster.commands import config_of, run, wolfscale
+from tests.support.cluster.commands import run
 from tests.support.cluster.comparing import assert_identical
 from tests.support.waiting import until
 from wolfscale.app.undo import open_cluster
@@ -28,12 +28,6 @@ ORDERS = (
     "INSERT INTO orders SELECT seq, 'open', CONCAT('n\x1b', seq) FROM seq_1_to_100",
 )
 SHORT_LOG = {"wal": {"segment_size_mb": 1, "max_size_mb": 6}}
-
-
-async def undo(cluster, *arguments):
-    code, told, words = await wolfscale("undo", *arguments, *config_of(cluster, 1))
-    assert "Traceback" not in words, words
-    return code, told.decode() + words
 
 
 async def test_wrong_transaction_is_found_shown_and_undone_without_the_later_changes(cluster):
@@ -89,6 +83,12 @@ async def test_wrong_arguments_get_their_cause(cluster):
     for arguments, exit_code, words in (
         (["orders"], Exit.USAGE, "is not a GTID"),
         ([""], Exit.USAGE, "is not a GTID"),
+        (["--yes"], Exit.USAGE, "no transaction is named"),
+        ([f"{gtid}.."], Exit.USAGE, "is not a GTID"),
+        ([gtid, "--table", "orders"], Exit.USAGE, "not among single GTIDs"),
+        ([gtid, "--keep", "orders.updated"], Exit.FAILED, "has the column orders.updated"),
+        ([f"{gtid}..{gtid}000"], Exit.FAILED, f"the log has no transaction {gtid}000"),
+        ([f"{gtid}..{gtid}", "--column", "nothing"], Exit.FAILED, "no transaction with changes"),
         (["0-1-0"], Exit.FAILED, "check the GTID"),
         ([f"{domain}-{term}9-{sequence}"], Exit.FAILED, "check the GTID"),
         (
@@ -127,6 +127,8 @@ async def test_store_supplies_a_transaction_that_the_log_has_dropped(tmp_path):
         config.write_text(with_store)
         _, said = await undo(cluster, "find")
         assert (said.split().count(gtid), said.count("CREATE OR REPLACE TABLE bulk")) == (1, 3), said
+        code, said = await undo(cluster, f"{gtid}..{gtid}", "--text", "DELETE", "--yes")
+        assert (code, f"the log lacks the statements of {gtid}" in said) == (Exit.FAILED, True), said
         code, said = await undo(cluster, gtid, "--yes")
         assert code == Exit.OK, said
         assert await run(cluster, 1, ["SELECT COUNT(*) FROM orders"]) == [((100,),)]
@@ -152,6 +154,8 @@ async def test_gap_in_the_log_is_told_from_a_transaction_that_the_log_lacks():
         assert code == Exit.FAILED
         assert f"no member's log has transaction {first}, and there is no [backup] target" in said
         assert f"restore-tables DATABASE.TABLE --until {first}" in said
+        code, said = await undo(cluster, "--since", "1 hour ago", "--table", "orders", "--yes")
+        assert (code, "so earlier transactions cannot be selected" in said) == (Exit.FAILED, True), said
 
 
 async def test_log_that_is_shortened_while_the_store_is_read_leaves_no_gap(tmp_path, monkeypatch):

@@ -13,11 +13,16 @@ from wolfscale.mysql.errors import ConnectionLost
 from wolfscale.undo import plan
 from wolfscale.undo.errors import Conflicts, Inexact
 from wolfscale.undo.inverse import take_steps
+from wolfscale.undo.workplace import Workplace
 
 pytestmark = pytest.mark.cluster
 
 CHILD = "CREATE TABLE c (id INT PRIMARY KEY, CONSTRAINT up FOREIGN KEY (id) REFERENCES t (id) ON {} CASCADE)"
 DELETE, ROWS = "DELETE FROM t WHERE id > 5", "SELECT * FROM t"
+
+
+def widened(kind, count):
+    return f"ALTER TABLE t {', '.join(f'ADD c{n} {kind} CHARSET latin1' for n in range(1, count + 1))}"
 
 
 async def begin(cluster, *statements):
@@ -35,6 +40,7 @@ async def begin(cluster, *statements):
         ("DO 0", DELETE, "ALTER TABLE t MODIFY a INT AFTER b", "later DDL"),
         (CHILD.format("DELETE"), "REPLACE INTO t (id) VALUES (1)", "DO 0", "cascade to demo.c"),
         ("DO 0", DELETE, "TRUNCATE t", "later DDL"),
+        ("DO 0", "UPDATE t SET a = 0", "ALTER IGNORE TABLE t ADD UNIQUE (b)", "later DDL"),
         ("DO 0", DELETE, "CREATE OR REPLACE TABLE t (id INT KEY, a INT, b INT) SELECT 1 id", "later DDL"),
         ("DO 0", DELETE, "CREATE OR REPLACE DATABASE demo", "no longer exists"),
         ("DO 0", "TRUNCATE t", "DO 0", "contains a statement"),
@@ -71,7 +77,17 @@ async def test_both_parts_of_an_xa_transaction_are_refused(cluster):
         ("ALTER TABLE t ADD g POINT DEFAULT (POINT(id, id)), ADD UNIQUE (g)", DELETE, "DO 0"),
         ("ALTER TABLE t ADD v VARCHAR(9000) DEFAULT (id), ADD UNIQUE (v(5), a)", DELETE, "DO 0"),
         ("DO 0", DELETE, "CREATE TABLE saved SELECT * FROM t"),
+        (
+            "CREATE TABLE aria ENGINE=Aria SELECT 7 id",
+            "DELETE FROM t WHERE id IN (SELECT * FROM aria)",
+            "DO 0",
+        ),
         ("CREATE SEQUENCE s NOCACHE", "UPDATE t SET a = -NEXTVAL(s)", "DO 0"),
+        ("DO 0", DELETE, "CREATE INDEX later ON t (a)"),
+        ("DO 0", DELETE, "OPTIMIZE TABLE t"),
+        ("CREATE INDEX old ON t (b)", DELETE, "ALTER TABLE t DROP KEY old, ADD UNIQUE (a, b), LOCK = NONE"),
+        (widened("CHAR(1)", 1014), "UPDATE t SET c1 = 'x', c1014 = 'y'", "DO 0"),
+        (widened("VARCHAR(3000)", 21), "REPLACE INTO t (id) VALUES (1), (99)", "DO 0"),
         ("ALTER TABLE t DROP PRIMARY KEY, ADD UNIQUE (id)", "UPDATE t SET a = 0", "DO 0"),
         ("ALTER TABLE t ADD v LONGTEXT DEFAULT (IF(id = 9, REPEAT('x', 17 << 20), ''))", DELETE, "DO 0"),
     ],
@@ -81,8 +97,99 @@ async def test_harmless_neighbour_of_a_refusal_is_undone(cluster, before, mistak
     wanted = await run(cluster, 1, ["CHECKSUM TABLE t"])
     gtid = await commit(cluster, mistake)
     await run(cluster, 1, [after])
-    await undo_all(cluster, gtid)
+    async with undoing(cluster, gtid) as undo:
+        await undo.run(leaves_conflicts=False)
     assert await run(cluster, 1, ["CHECKSUM TABLE t"]) == wanted
+
+
+async def test_rows_with_ids_from_a_sequence_go_and_the_sequence_stays(cluster):
+    await begin(
+        cluster, "CREATE SEQUENCE s START 99 NOCACHE", "ALTER TABLE t ALTER id SET DEFAULT NEXTVAL(s)"
+    )
+    wanted = await run(cluster, 1, [ROWS])
+    _, ((gtid,),) = await run(cluster, 1, ["INSERT INTO t (a) VALUES (1), (2)", "SELECT @@last_gtid"])
+    await undo_all(cluster, gtid)
+    assert await run(cluster, 1, [ROWS, "SELECT NEXTVAL(s)"]) == [*wanted, ((101,),)]
+
+
+@pytest.mark.parametrize("is_new", [True, False])
+async def test_rows_go_back_after_a_unique_key_on_a_hash_has_come_or_gone(cluster, is_new):
+    hashed = "CREATE UNIQUE INDEX h USING HASH ON t (a)"
+    await begin(cluster, *[hashed] * (not is_new))
+    wanted = await run(cluster, 1, [ROWS])
+    gtid = await commit(cluster, DELETE, "UPDATE t SET a = -a")
+    await run(cluster, 1, [hashed if is_new else "DROP INDEX h ON t"])
+    assert (await undo_all(cluster, gtid))[1:] == (0, 0)
+    assert await run(cluster, 1, [ROWS]) == wanted
+    await assert_identical(cluster)
+    for number in cluster.numbers:
+        assert [row[3] for row in await cluster.query(number, "CHECK TABLE demo.t")] == ["OK"]
+    if is_new:
+        for taken in (1, 9):
+            with pytest.raises(pymysql.IntegrityError):
+                await run(cluster, 1, [f"INSERT INTO t VALUES (99, {taken}, 0)"])
+
+
+@pytest.mark.parametrize(
+    ("later", "left"),
+    [
+        (["UPDATE t SET a = 0", "ALTER TABLE t ADD x INT AFTER a", "INSERT INTO t (id) VALUES (99)"], 0),
+        (["DELETE FROM t WHERE id = 1", "INSERT INTO t (id) VALUES (1)", "ALTER TABLE t ADD x INT"], 1),
+        (["SET foreign_key_checks = 0", "TRUNCATE t", "INSERT INTO t (id) VALUES (1), (2)"], 2),
+        (
+            ["DELETE FROM t WHERE id = 1", "INSERT INTO t (id) VALUES (1)", "ALTER TABLE t ADD x DATE FIRST"],
+            2,
+        ),
+    ],
+)
+async def test_child_returns_only_to_a_parent_that_the_log_shows_to_be_its_own(cluster, later, left):
+    await begin(cluster, CHILD.format("DELETE"), "INSERT INTO c VALUES (1), (2)")
+    gtid = await commit(cluster, "DELETE FROM c")
+    await run(cluster, 1, later)
+    assert (await undo_all(cluster, gtid))[1:] == (left, left)
+    assert await run(cluster, 1, ["SELECT COUNT(*) FROM c"]) == [((2 - left,),)]
+    assert (await undo_all(cluster, gtid, is_corrected=True))[1:] == (0, 0)
+
+
+@pytest.mark.parametrize(
+    ("mistake", "meanwhile", "left"),
+    [
+        (["UPDATE t SET a = 0"], ["UPDATE t SET a = 1 WHERE id = 1", "UPDATE t SET a = 0 WHERE id = 1"], 1),
+        (["DELETE FROM c"], ["DELETE FROM t WHERE id = 1", "INSERT INTO t (id) VALUES (1)"], 1),
+        (["DELETE FROM c", "DELETE FROM t"], ["INSERT INTO t (id) VALUES (1)"], 2),
+        (
+            ["SET foreign_key_checks = 0", "DELETE FROM t", "DELETE FROM c"],
+            ["INSERT INTO t (id) VALUES (1)"],
+            2,
+        ),
+    ],
+)
+async def test_change_just_before_the_locks_is_found_in_the_log(
+    cluster, monkeypatch, mistake, meanwhile, left
+):
+    async def outrun(*arguments):
+        monkeypatch.setattr(Workplace, "write", write)
+        await run(cluster, 1, meanwhile)
+        wanted.extend(await run(cluster, 1, first_rows))
+        return await write(*arguments)
+
+    write, wanted, first_rows = Workplace.write, [], [f"SELECT * FROM {each} WHERE id = 1" for each in "tc"]
+    await begin(cluster, CHILD.format("UPDATE"), "INSERT INTO c SELECT id FROM t")
+    gtid = await commit(cluster, *mistake)
+    monkeypatch.setattr(plan, "PIECE_STEPS", 45)
+    monkeypatch.setattr(Workplace, "write", outrun)
+    assert (await undo_all(cluster, gtid))[1:] == (0, left)
+    assert await run(cluster, 1, first_rows) == wanted
+
+
+async def test_later_change_that_is_undone_is_no_conflict(cluster):
+    await begin(cluster, "CREATE TABLE other (id INT PRIMARY KEY)")
+    wanted = await run(cluster, 1, [ROWS])
+    first = await commit(cluster, "UPDATE t SET a = -1")
+    second = await commit(cluster, "INSERT INTO other VALUES (1), (2)", "UPDATE t SET a = -2")
+    await undo_all(cluster, second)
+    assert (await undo_all(cluster, first))[1:] == (0, 0)
+    assert await run(cluster, 1, [ROWS]) == wanted
 
 
 @pytest.mark.parametrize(
@@ -106,7 +213,7 @@ async def test_rows_that_cannot_go_back_stay_as_they_are(cluster, monkeypatch, d
     gtid = await commit(cluster, *mistakes)
     _, wanted = await run(cluster, 1, [later, ROWS])
     pieces, _, left = await undo_all(cluster, gtid)
-    assert (pieces, left, await run(cluster, 1, [ROWS])) == ([], 40, [wanted])
+    assert (pieces, left, await run(cluster, 1, [ROWS])) == ([], 40 * (1 + ("INSERT" in mistakes[-1])), [wanted])
 
 
 async def test_change_between_two_mistakes_is_not_overwritten(cluster):
@@ -158,10 +265,10 @@ async def test_child_that_comes_after_the_preview_is_not_cascaded_away(cluster, 
 
 
 async def test_no_child_gets_between_the_count_of_children_and_the_deletion(cluster, monkeypatch):
-    async def beside_a_client(*arguments):
+    async def beside_a_client(*arguments, **options):
         with pytest.raises(pymysql.OperationalError, match="Lock wait timeout"):
             client.query("SET STATEMENT innodb_lock_wait_timeout = 1 FOR INSERT INTO c VALUES (-1)")
-        return await take_steps(*arguments)
+        return await take_steps(*arguments, **options)
 
     # The child's insert locks only the parent's index on `a`, which the lock on the row does not cover.
     await begin(cluster, "ALTER TABLE t ADD UNIQUE (a)", CHILD.format("DELETE").replace("t (id)", "t (a)"))
