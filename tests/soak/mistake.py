@@ -19,11 +19,19 @@ from wolfscale.mysql.binlog.gtid import parse_gtid
 
 TABLE = "{0}.mistaken"
 SCHEMA = (
-    f"CREATE OR REPLACE TABLE {TABLE} (id INT PRIMARY KEY, total INT, note INT)",
-    f"INSERT INTO {TABLE} SELECT seq, seq, 0 FROM {{0}}.seq_1_to_4000",
+    f"CREATE OR REPLACE TABLE {TABLE} (id INT PRIMARY KEY, total INT, note INT, saved INT, "
+    f"twin INT REFERENCES {TABLE} (id))",
+    f"SET STATEMENT foreign_key_checks = 0 FOR INSERT INTO {TABLE} "
+    "SELECT seq, seq, 0, 0, IF(seq % 2 AND {1}, seq ^ 2, NULL) FROM {0}.seq_1_to_4000",
 )
-MISTAKE = ("BEGIN", f"UPDATE {TABLE} SET total = 0", f"DELETE FROM {TABLE} WHERE id % 2", "COMMIT")
-LATER = f"UPDATE {TABLE} SET note = id WHERE id % 10 = 0"
+"""With cycles, the rows with odd ids refer to each other in pairs."""
+MISTAKE = (
+    "BEGIN",
+    f"UPDATE {TABLE} SET total = 0, saved = 1",
+    f"SET STATEMENT foreign_key_checks = {{2}} FOR DELETE FROM {TABLE} WHERE id % 2",
+    "COMMIT",
+)
+LATER = f"UPDATE {TABLE} SET note = id, saved = 2 WHERE id % 10 = 0"
 CHECKSUM = f"CHECKSUM TABLE {TABLE}"
 PAUSE_SECONDS = 20
 ATTEMPTS = 20
@@ -40,14 +48,18 @@ class Mistake:
         self._chance = chance
         self._has_gap_after = has_gap_after
         self._began = time.time()
+        self._has_cycles = chance.random() < 0.5
+        self._selection: list[str] = []
+        """The first undo finds the mistake by these arguments."""
         self._gtids: list[str] = []
         """These transactions are undone next; none if a fault has cost the log that this needs."""
 
     async def prepare(self) -> None:
         """Make the mistake and a later change; no fault is under way."""
-        statements = (*SCHEMA, *MISTAKE, "SELECT @@last_gtid", LATER)
-        *_, ((gtid,),), _ = await self._cluster.on_writable([each.format("demo") for each in statements])
+        statements = (*SCHEMA, *MISTAKE, "SELECT @@last_gtid", LATER, "SELECT @@last_gtid")
+        *_, ((gtid,),), _, ((later,),) = await self._cluster.on_writable(self._in("demo", statements))
         self._gtids = [gtid]
+        self._selection = [f"{gtid}..{later}", "--table", "demo.mistaken", "--column", "total"]
 
     @asynccontextmanager
     async def running(self, *, is_brief: bool) -> AsyncIterator[None]:
@@ -62,11 +74,12 @@ class Mistake:
         if not self._gtids:
             return
         statements = ("CREATE DATABASE {0}", *SCHEMA, LATER, CHECKSUM, "DROP DATABASE {0}")
-        *_, ((_, wanted),), _ = await run_on_plain(
-            self._stage.oracle, [each.format("sound") for each in statements]
-        )
+        *_, ((_, wanted),), _ = await run_on_plain(self._stage.oracle, self._in("sound", statements))
         [(_, found)] = await self._cluster.query(leader, CHECKSUM.format("demo"))
         assert found == wanted, "the undo has not given the rows of a server without the mistake"
+
+    def _in(self, database: str, statements: tuple[str, ...]) -> list[str]:
+        return [each.format(database, self._has_cycles, int(not self._has_cycles)) for each in statements]
 
     async def _go_back_and_forth(self, over: trio.Event, is_brief: bool) -> None:
         for count in itertools.count(1):
@@ -82,7 +95,13 @@ class Mistake:
         network = Path(cluster.network_namespace(cluster.node(host)))
         for attempt in range(ATTEMPTS):
             since = Period(began=time.time())
-            arguments = ("undo", *self._gtids, "--yes", *config_of(cluster, host))
+            arguments = (
+                "undo",
+                *(self._selection or self._gtids),
+                "--keep=saved",
+                "--yes",
+                *config_of(cluster, host),
+            )
             with trio.move_on_after(3 * TIMEOUT if attempt else self._chance.uniform(1, 8)) as kill:
                 code, output, errors = await run_command(*arguments, network=network)
             if kill.cancelled_caught:
@@ -92,6 +111,7 @@ class Mistake:
             )
             if code == 0:
                 self._gtids = output.decode().rpartition("wolfscale undo")[2].split()
+                self._selection = []
                 assert self._gtids, output
                 return
             assert "Traceback" not in errors, errors

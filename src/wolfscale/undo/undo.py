@@ -212,9 +212,10 @@ class Undo(trio.abc.AsyncResource):
         self._check_selection()
         if is_new := self._revision != (revision := history.revision):
             self._revision = self._workplace = None
-            self._plan = plan = Plan(
-                self._spool, await describe(catalog, history.table_maps, self._task.kept)
+            tables = await describe(
+                catalog, history.table_maps, kept=self._task.kept, altered=history.unmoved
             )
+            self._plan = plan = Plan(self._spool, tables)
             self._planner = Planner(plan, history, is_corrected=self._task.is_corrected)
             keys = (key for table in plan.tables for key in table.foreign_keys)
             history.relatives = {
