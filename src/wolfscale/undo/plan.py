@@ -23,6 +23,8 @@ _TABLES: Final = {
     "overtaken": "(row, column_number, below, PRIMARY KEY (row, column_number)) WITHOUT ROWID",
     "later_values": "(serial INTEGER PRIMARY KEY, key, value)",
 }
+"""A step has the number of its row's `newer` one. A conflict has the `below` of its time, if steps had been
+taken by then. The rows of a `family` have had one key. A column is overtaken for the steps `below`."""
 _SHARES_KEY: Final = "has had the same primary key as a row that is left"
 
 _encode, _decode = msgspec.msgpack.Encoder().encode, msgspec.msgpack.Decoder(Step).decode
@@ -38,7 +40,7 @@ class Plan:
         compared: the columns that the steps of each table change or guard.
         size: the number of all steps.
         below: the steps from this number on are taken or left.
-        is_unchecked: whether a change has moved a foreign key's value with `foreign_key_checks` off.
+        is_unchecked: whether the server's checks of foreign keys could refuse the steps in their order.
     """
 
     def __init__(self, spool: sqlite3.Connection, tables: Sequence[Table]) -> None:
@@ -121,8 +123,11 @@ class Plan:
         return {number: frozenset(map(int, columns.split(","))) for number, columns in found}
 
     def add_later_value(self, key: int, value: str) -> None:
-        """Keep a value that a later change has added to a key or taken from it; see `keys.py`."""
-        self._spool.execute("INSERT INTO later_values (key, value) VALUES (?, ?)", (key, value))
+        """Keep a value that a later change has added to a key or taken from it; see `keys.py`.
+
+        The value is a side and some literals, and gets the number of the steps so far before those.
+        """
+        self._spool.execute("INSERT INTO later_values VALUES (NULL, ?, ?)", (key, f"{self.size},{value}"))
 
     def later_values(self, after: int) -> list[tuple[int, int, str]]:
         """Return the next of those values, each after its serial number and its key."""

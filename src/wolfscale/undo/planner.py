@@ -107,8 +107,6 @@ class Planner:
         if layout.types != table.layout.types:
             raise Inexact(f"{table.name} has had a different unique key on a hash in {gtid}")
         unlogged = tuple(each for each in range(len(layout.types)) if each not in logged)
-        blind = [each for each in table.foreign_keys if each.child.table == table.name]
-        blind = [each for each in blind if each.parent in self._moved and not self._is_corrected]
         for change, (before, after) in changes:
             step = Step(
                 number=plan.size,
@@ -128,19 +126,27 @@ class Planner:
             elif after is not None:
                 table.check_insertion(unlogged)
                 step.guarded = table.ordinary
-            # Nothing cascades without the checks, and an undo deletes only rows that have no children.
-            if not is_checked:
-                plan.is_unchecked |= any(moves(before, after, columns) for columns in table.references)
-            elif step.changed:
-                table.check_update(step.changed)
-            elif after is None and gtid not in self._history.of_undos:
-                table.check_deletion()
-            # InnoDB lets a row refer to itself, but then lets nobody take its key away.
-            plan.is_unchecked |= any(_refers_to_itself(step, *ends) for ends in table.loops)
             self._add(table, step)
-            for parent, child, *_ in blind:
-                if before and moves(before, after, table.keys[child]):
-                    plan.leave([(step.number, f"refers to {parent.table}, which later DDL has changed")])
+            if table.foreign_keys:
+                self._check_references(table, step, is_checked=is_checked)
+
+    def _check_references(self, table: Table, step: Step, *, is_checked: bool) -> None:
+        plan, before, after = self._plan, step.before, step.after
+        # Nothing cascades without the checks, and an undo deletes only rows that have no children.
+        if is_checked and step.changed:
+            table.check_update(step.changed)
+        elif is_checked and after is None and step.gtid not in self._history.of_undos:
+            table.check_deletion()
+        for parent, child, *_ in table.foreign_keys:
+            moves_parent, moves_child = (
+                end.table == table.name and moves(before, after, table.keys[end]) for end in (parent, child)
+            )
+            plan.is_unchecked |= not is_checked and (moves_parent or moves_child)
+            if after and moves_parent and child.table == table.name:
+                # InnoDB lets a row refer to itself, but then lets nobody take its key away.
+                plan.is_unchecked |= table.may_be_equal(after, parent, child)
+            if before and moves_child and parent in self._moved and not self._is_corrected:
+                plan.leave([(step.number, f"refers to {parent.table}, which later DDL has changed")])
 
     def _add(self, table: Table, step: Step) -> None:
         """Make a step the next of its row, which a cascade or an undo may have changed in between."""
@@ -168,11 +174,10 @@ class Planner:
                 continue
             formats = [(n, literal_format(column, layout.metadata[n])) for n, column in columns.items()]
             for before, after in changes:
-                if (image := after or before) and (
-                    not after or (is_parent and moves(before, after, columns))
-                ):
-                    side = AFTER if after else BEFORE
-                    plan.add_later_value(number, f"{plan.size},{side},{literals(formats, image)}")
+                if before and not after:
+                    plan.add_later_value(number, f"{BEFORE},{literals(formats, before)}")
+                elif after and is_parent and moves(before, after, columns):
+                    plan.add_later_value(number, f"{AFTER},{literals(formats, after)}")
         if (place := self._places.get(name)) is not None:
             for before, after in changes:
                 if before and (step := plan.newest(self._key(place, before))) and step.after:
@@ -193,10 +198,3 @@ class Planner:
 
     def _key(self, place: int, image: Image) -> bytes:
         return _encode([place, *(image[n] for n in self._plan.tables[place].primary)])
-
-
-def _refers_to_itself(step: Step, parent: Sequence[int], child: Sequence[int]) -> bool:
-    """Return whether a change has given a row the key to which it refers."""
-    if (after := step.after) is None or not moves(step.before, after, parent):
-        return False
-    return all(after[n] is not None and after[n] == after[m] for n, m in zip(parent, child, strict=True))

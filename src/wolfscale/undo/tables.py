@@ -105,18 +105,6 @@ class Table:
         return {key: list(_key_columns(key, self.columns)) for key in own}
 
     @cached_property
-    def references(self) -> list[list[int]]:
-        """Return the columns of the table's ends of foreign keys."""
-        ends = (end for each in self.foreign_keys for end in (each.parent, each.child))
-        return [self.keys[end] for end in ends if end.table == self.name]
-
-    @cached_property
-    def loops(self) -> list[tuple[list[int], list[int]]]:
-        """Return the parent's and the child's columns of each foreign key within the table."""
-        own = (each for each in self.children if each.child.table == self.name)
-        return [(self.keys[each.parent], self.keys[each.child]) for each in own]
-
-    @cached_property
     def _groups(self) -> list[Columns]:
         """Return the sets of columns that a key, a CHECK or a generated column ties together."""
         names = [folded(identifier(column.name)) for column in self.columns]
@@ -132,6 +120,13 @@ class Table:
     def some_columns(self, numbers: Iterable[int]) -> dict[int, TableColumn]:
         """Return columns by their numbers, in the given order."""
         return {number: self.columns[number] for number in numbers}
+
+    def may_be_equal(self, image: rows.Image, one: Key, other: Key) -> bool:
+        """Return whether a row may have the same value in two keys; only the server knows a collation."""
+        return all(
+            None not in (image[n], image[m]) and (self.columns[n].collation or image[n] == image[m])
+            for n, m in zip(self.keys[one], self.keys[other], strict=True)
+        )
 
     def overwritten(self, changed: Iterable[int], guarded: Columns) -> str:
         """Return why a later change of some columns conflicts with a step, or "" if it does not."""
