@@ -89,14 +89,14 @@ class Plan:
         found = self._spool.execute(sql, (key,)).fetchone()
         return _decode(found[0]) if found else None
 
-    def batches(self, lowest: int = 0, *, left: bool = False) -> Iterator[list[Step]]:
+    def batches(self, *, left: bool = False) -> Iterator[list[Step]]:
         """Yield the steps that are not taken, the newest first: those that will be, or else the left ones."""
         is_left = (
             "EXISTS (SELECT 1 FROM conflicts WHERE row = s.row AND s.number < IFNULL(below, s.number + 1))"
         )
         sql = (
             f"SELECT step, IFNULL(newer >= {self.below}, TRUE) FROM steps s "
-            f"WHERE number BETWEEN {lowest} AND ? AND {'' if left else 'NOT'} {is_left} ORDER BY number DESC"
+            f"WHERE number <= ? AND {'' if left else 'NOT'} {is_left} ORDER BY number DESC"
         )
         highest = (self.size if left else self.below) - 1
         while batch := list(self._batch(sql, highest)):

@@ -10,7 +10,7 @@ from wolfscale.mysql.binlog.values import Format, literal_format
 from wolfscale.mysql.catalog import Catalog, IndexPart, TableColumn, is_table
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.literals import identifier, literal
-from wolfscale.mysql.names import find_name, folded, lower_case
+from wolfscale.mysql.names import find_name, folded
 from wolfscale.replication.mariadb.schema import INSTALLED_SCHEMAS, SCHEMA
 from wolfscale.undo.errors import Inexact, UndoFailed, Unlogged
 
@@ -189,14 +189,12 @@ async def of_other_engines(catalog: Catalog) -> list[TableName]:
 
 
 async def describe(
-    catalog: Catalog, table_maps: Mapping[TableName, bytes], *, kept: Sequence[str], altered: Collection[str]
+    catalog: Catalog, table_maps: Mapping[TableName, bytes], kept: Sequence[str]
 ) -> list[Table]:
     """Return the tables of some Table_map events as they are now, without sequences.
 
-    `kept` names the columns that keep a later value, and `altered` the tables with later DDL, in lower case.
-
     Raises:
-        Inexact: a table is gone, keyless, versioned or not InnoDB, or its events may lack a hash.
+        Inexact: a table is gone, keyless, versioned or not InnoDB.
         UndoFailed: none of them has a column that `kept` names.
     """
     names = list(table_maps)
@@ -217,9 +215,6 @@ async def describe(
             raise Inexact(f"{name} is a {status.type.lower()} table")
         if not any(column.is_primary for column in columns[name]):
             raise Inexact(f"{name} has no primary key")
-        # An event without the hash could make the members differ (MARIADB.md, 42.6).
-        if lower_case(str(name)) in altered and any(part.type == "HASH" for part in indexes[name]):
-            raise Inexact(f"later DDL may have changed the unique key on a hash that {name} has")
         checks = await _rows(
             catalog, "check_clause", "check_constraints", is_table(name, "constraint_schema")
         )

@@ -181,11 +181,11 @@ class Undo(trio.abc.AsyncResource):
                 await workplace.settle()
                 if not leaves_conflicts and (self.conflicts or self.kept_tables):
                     raise Conflicts
-                if (lowest := workplace.next_piece()) is None:
+                if (piece := workplace.next_piece()) is None:
                     return await self._catch_up(session)
                 await self._cluster.pace({gtid.sequence for gtid in self._written})
                 async with self._cluster.target.marked_ddl(session, [records.TABLE]):
-                    if await workplace.write(lowest):
+                    if await workplace.write(piece):
                         self._written.append(parse_gtid(await session.value("SELECT @@last_gtid") or ""))
                         self.history.own_pieces.add(str(self._written[-1]))
 
@@ -212,9 +212,7 @@ class Undo(trio.abc.AsyncResource):
         self._check_selection()
         if is_new := self._revision != (revision := history.revision):
             self._revision = self._workplace = None
-            tables = await describe(
-                catalog, history.table_maps, kept=self._task.kept, altered=history.unmoved
-            )
+            tables = await describe(catalog, history.table_maps, self._task.kept)
             self._plan = plan = Plan(self._spool, tables)
             self._planner = Planner(plan, history, is_corrected=self._task.is_corrected)
             keys = (key for table in plan.tables for key in table.foreign_keys)

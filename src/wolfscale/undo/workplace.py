@@ -1,8 +1,9 @@
 """A workplace checks and writes one plan in one session, which has the scratch tables."""
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from itertools import groupby
 from operator import attrgetter
+from typing import NamedTuple
 
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.errors import ServerError
@@ -14,6 +15,14 @@ from wolfscale.undo.keys import Keys
 from wolfscale.undo.later_changes import LaterChanges
 from wolfscale.undo.plan import Plan
 from wolfscale.undo.records import Record
+from wolfscale.undo.steps import Step
+
+
+class Piece(NamedTuple):
+    """A piece has the steps from a number on, which need not fit into memory together."""
+
+    lowest: int
+    batches: Callable[[], Iterable[Sequence[Step]]]
 
 
 class Workplace:
@@ -54,7 +63,7 @@ class Workplace:
 
     async def preview(self) -> None:
         """Leave the rows that conflict now, without writing to a table or locking a row."""
-        for steps in self._plan.batches():
+        for steps in self._plan.batches() if self._plan.compared else ():
             await self._later.compare(steps, locks=False)
         for steps in self._plan.batches():
             await self._keys.settle()
@@ -67,30 +76,32 @@ class Workplace:
         await self._keys.check_later_values()
         await self._keys.settle()
 
-    def next_piece(self) -> int | None:
-        """Return the lowest step of the next piece, or None if no step remains."""
+    def next_piece(self) -> Piece | None:
+        """Return the next piece, or None if no step remains."""
         if (steps := next(self._plan.batches(), None)) is None:
             return None
         # Between such steps foreign keys may dangle, and a client could take a missing parent's key.
-        return 0 if self._plan.is_unchecked else steps[-1].number
+        if self._plan.is_unchecked:
+            return Piece(0, self._plan.batches)
+        return Piece(steps[-1].number, lambda: [steps])
 
-    async def write(self, lowest: int) -> bool:
-        """Commit the steps from a number on, or else roll back and add their conflicts to the plan.
+    async def write(self, piece: Piece) -> bool:
+        """Commit a piece, or else roll back and add its conflicts to the plan.
 
         The plan must be settled, and the session must hold the DDL marker.
         """
-        session, plan = self._session, self._plan
+        session, plan, lowest = self._session, self._plan, piece.lowest
         known = plan.count_conflicts()
         await session.query("BEGIN")
         try:
-            await self._lock(lowest)
+            await self._lock(piece)
         except ServerError:
             await session.query("ROLLBACK")
             await self._catch_up()  # DDL may explain the error
             raise
         # The metadata locks keep further DDL away, and the log shows all changes of the locked rows.
         await self._catch_up()
-        if is_taken := not plan.has_left(known, lowest) and await self._take(lowest):
+        if is_taken := not plan.has_left(known, lowest) and await self._take(piece):
             # A new foreign key needs no lock on its parent, and restored values were not locked before.
             await self._catch_up()
             await self._keys.check_later_values()
@@ -102,17 +113,17 @@ class Workplace:
         self._tell("undone", lowest)
         return True
 
-    async def _lock(self, lowest: int) -> None:
-        for steps in self._plan.batches(lowest):
+    async def _lock(self, piece: Piece) -> None:
+        for steps in piece.batches():
             for place in {step.table for step in steps}:
                 table = quoted(self._plan.tables[place].name)
                 await self._session.query(f"SELECT 1 FROM {table} LIMIT 0 FOR UPDATE")
             await self._later.compare(steps, locks=True)
             await self._keys.check_locking(steps)
 
-    async def _take(self, lowest: int) -> bool:
+    async def _take(self, piece: Piece) -> bool:
         singly, is_taken = self._is_refused, True
-        for steps in self._plan.batches(lowest):
+        for steps in piece.batches():
             is_taken &= await take_steps(self._session, self._plan, steps, singly=singly)
             if not (is_taken or singly):
                 break

@@ -41,7 +41,6 @@ async def begin(cluster, *statements):
         ("DO 0", DELETE, "ALTER TABLE t MODIFY a INT AFTER b", "later DDL"),
         (CHILD.format("DELETE"), "REPLACE INTO t (id) VALUES (1)", "DO 0", "cascade to demo.c"),
         ("DO 0", DELETE, "TRUNCATE t", "later DDL"),
-        ("DO 0", DELETE, HASHED, "key on a hash"),
         ("DO 0", "UPDATE t SET a = 0", "ALTER IGNORE TABLE t ADD UNIQUE (b)", "later DDL"),
         ("DO 0", DELETE, "CREATE OR REPLACE TABLE t (id INT KEY, a INT, b INT) SELECT 1 id", "later DDL"),
         ("DO 0", DELETE, "CREATE OR REPLACE DATABASE demo", "no longer exists"),
@@ -114,14 +113,24 @@ async def test_rows_with_ids_from_a_sequence_go_and_the_sequence_stays(cluster):
     assert await run(cluster, 1, [ROWS, "SELECT NEXTVAL(s)"]) == [*wanted, ((101,),)]
 
 
-async def test_rows_go_back_after_a_unique_key_on_a_hash_has_gone(cluster):
-    await begin(cluster, HASHED)
-    wanted = await run(cluster, 1, [ROWS])
+async def assert_sound(cluster, rows):
+    """Compare each member's rows, since CHECKSUM TABLE varies on a table with a key on a hash."""
+    await cluster.wait_level()
+    for number in cluster.numbers:
+        found = await cluster.query(number, "SELECT * FROM demo.t ORDER BY id")
+        assert [tuple(map(int, row)) for row in found] == sorted(rows)
+        assert [row[3] for row in await cluster.query(number, "CHECK TABLE demo.t EXTENDED")] == ["OK"]
+
+
+@pytest.mark.parametrize(("before", "after"), [("DO 0", HASHED), (HASHED, "DROP INDEX h ON t")])
+async def test_rows_go_back_after_a_unique_key_on_a_hash_has_come_or_gone(cluster, before, after):
+    await begin(cluster, before)
+    [wanted] = await run(cluster, 1, [ROWS])
     gtid = await commit(cluster, DELETE, "UPDATE t SET a = -a")
-    await run(cluster, 1, ["DROP INDEX h ON t"])
+    await run(cluster, 1, [after])
     await undo_all(cluster, gtid)
-    assert await run(cluster, 1, [ROWS]) == wanted
-    await assert_identical(cluster)
+    await run(cluster, 1, ["INSERT IGNORE INTO t VALUES (98, 1, 0), (99, 9, 0)"] * (after == HASHED))
+    await assert_sound(cluster, wanted)
 
 
 @pytest.mark.parametrize(
@@ -354,5 +363,5 @@ async def test_rows_that_the_server_refuses_are_found_beside_a_trigger_on_an_ari
     gtid = await commit(cluster, DELETE)
     await run(cluster, 1, ["INSERT INTO t VALUES (98, 7, 0), (99, 30, 0)"])
     assert (await undo_all(cluster, gtid))[1:] == (0, 2)
-    assert await run(cluster, 1, ["SELECT COUNT(*) FROM t"]) == [((40,),)]
-    await assert_identical(cluster)
+    restored = [(key, key, 50) for key in range(1, 41) if key not in (7, 30)]
+    await assert_sound(cluster, [*restored, (98, 7, 0), (99, 30, 0)])
