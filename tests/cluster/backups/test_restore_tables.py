@@ -129,7 +129,9 @@ async def test_script_gives_every_member_the_original_tables_of_other_engines(tm
     later = [f"INSERT INTO shop.{name} (n) VALUES (2), (3)" for name in tables]
     state = [f"{verb} shop.{name}" for name in tables for verb in ("SHOW CREATE TABLE", "SELECT * FROM")]
     settings = backing_up(str(tmp_path), archive_every_seconds=5)
-    plain = ScratchMariaDB(arguments=["--character-set-server=utf8mb4"])
+    plain = ScratchMariaDB(
+        arguments=["--character-set-server=utf8mb4", "--collation-server=utf8mb4_general_ci"]
+    )
     async with plain, planned(3, settings) as cluster:
         await cluster.start()
         await wait_uploaded(cluster, 1)

@@ -65,7 +65,9 @@ def room():
 
 @pytest.fixture
 def plain():
-    with ScratchMariaDB(arguments=["--character-set-server=utf8mb4"]) as server:
+    with ScratchMariaDB(
+        arguments=["--character-set-server=utf8mb4", "--collation-server=utf8mb4_general_ci"]
+    ) as server:
         yield server
 
 
