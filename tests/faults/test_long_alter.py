@@ -384,6 +384,30 @@ async def test_alter_that_has_failed_on_the_follower_alone_runs_there_again():
         assert follower.database.process_id == server
 
 
+@pytest.mark.parametrize(
+    ("table", "change", "attempts"),
+    [
+        ("ENGINE = MEMORY", "ADD more INT", 2),
+        ("ENGINE = MyISAM", "ENGINE = HEAP", 2),
+        ("ENGINE = MEMORY PARTITION BY HASH (id) PARTITIONS 2", "ADD more INT", 2),
+        ("ENGINE = MEMORY", "ENGINE = MyISAM", 1),
+        ("ENGINE = MyISAM PARTITION BY HASH (id) PARTITIONS 2", "ADD more INT", 1),
+    ],
+)
+async def test_alter_that_fills_a_memory_table_is_not_committed_by_a_worker_thread(table, change, attempts):
+    """The worker thread could still reach its `max_heap_table_size` after COMMIT ALTER, and then hang."""
+    async with shop_rig() as (rig, follower):
+        create = f"CREATE OR REPLACE TABLE t (id INT PRIMARY KEY) {table}"
+        await rig.on_leader("USE shop", "DROP TABLE kid", create, "INSERT INTO t VALUES (1), (2)")
+        await rig.level()
+        before = await runs(follower)
+        async with held_alter(rig.leader.database.connect, f"ALTER TABLE t {change}") as held:
+            await until(lambda: copies(follower))
+            assert await held.finish() == 0
+        await assert_equal(rig)
+        assert await runs(follower) - before == attempts
+
+
 async def test_fact_35_alter_that_fails_on_the_follower_at_its_commit_costs_a_restart(monkeypatch):
     monkeypatch.setattr(follower_alters, "HANG_SECONDS", 1)
     async with shop_rig() as (rig, follower), altering(rig, INDEX) as held:

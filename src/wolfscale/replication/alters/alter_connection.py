@@ -6,6 +6,7 @@ without ending the ALTER. Both share the pool of worker threads and `gtid_slave_
 
 from contextlib import suppress
 from dataclasses import dataclass
+from pathlib import Path
 from typing import Final
 
 import trio
@@ -74,17 +75,19 @@ class AlterConnection:
         found = await self._database.value(f"SELECT id FROM {_ALTER}")
         return None if found is None else int(found)
 
-    async def is_alive(self, thread: int) -> bool:
-        """Return whether the ALTER of a thread is at work, or has done its work.
+    async def new_definition(self, thread: int) -> bytes | None:
+        """Return the .frm file of the table that a thread's ALTER builds, or None if the ALTER has failed.
 
         One that has failed waits for the last phase too, and reports nothing until then. But it has deleted
-        the file with the new definition.
+        that file.
 
         Raises:
             OSError: the data directory cannot be read.
         """
         files = self._database.data_directory.glob(f"*/#sql-alter-*-{thread:x}.frm")
-        return await trio.to_thread.run_sync(any, files)
+        with suppress(FileNotFoundError):
+            return await trio.to_thread.run_sync(next, map(Path.read_bytes, files), None)
+        return None
 
     async def close(self, *, interrupt: bool) -> None:
         """Remove the connection, which rolls back an ALTER whose COMMIT ALTER it has not begun.

@@ -27,6 +27,7 @@ from wolfscale.replication.binlog_server.session import ReplicaGone
 from wolfscale.replication.errors import DatabaseUnavailable
 from wolfscale.replication.log.group_reader import LoggedGroup, short_group
 from wolfscale.replication.mariadb.database import Database
+from wolfscale.replication.mariadb.frm import is_memory_table
 from wolfscale.replication.mariadb.lock_waits import backups
 from wolfscale.replication.mariadb.replica.replica_threads import BESIDE
 from wolfscale.replication.mariadb.server.process import Account
@@ -45,6 +46,7 @@ HANG_SECONDS = 5.0
 """The connection of an ALTER that has failed hangs for good if it does not stop within this time."""
 _REMEMBERED = 100
 _STOPPED = "its replication connection has stopped"
+_LIMITED = "it fills a MEMORY table, which may outgrow the max_heap_table_size of a worker thread"
 _HANGS = (
     "an ALTER has failed here that the leader has committed, which leaves a replica thread hanging; the node "
     "kills it, starts it again and repairs the table"
@@ -288,8 +290,10 @@ class FollowerAlters:
                 logged = commit.alter and commit.alter.execution
                 if not (logged and attempt.execution.covers(logged)):
                     return self._give_up(attempt.start, "it has used the session's time zone or the clock")
-                is_alive = conflicts is not None and await self._connection.is_alive(conflicts.thread)
-                return "" if is_alive else self._give_up(attempt.start, "it has failed on this server")
+                frm = await self._connection.new_definition(conflicts.thread) if conflicts else None
+                if frm is None:
+                    return self._give_up(attempt.start, "it has failed on this server")
+                return self._give_up(attempt.start, _LIMITED) if is_memory_table(frm) else ""
             if conflicts is None and trio.current_time() > attempt.began_at + HANG_SECONDS:
                 return "no worker thread runs it"  # a read lock may have ended it before it was seen
             if reason := await self._why_in_the_way(attempt.start, conflicts):

@@ -20,6 +20,10 @@ _KEY = struct.Struct("<H2xBB2x")
 _KEY_PART = struct.Struct("<H2xB2xH")
 _EXPRESSION = struct.Struct("<B2xHB")
 
+ENGINE_OF_PARTITIONS_AT = 61
+_ENGINE_AT = 3
+_MEMORY, _PARTITIONED = b"\x06", b"\x14"
+"""These engines have fixed numbers (`legacy_db_type` in sql/handler.h)."""
 _WITH_EXPRESSIONS = 11
 """From this format on, which came with MariaDB 10.2, each expression has a header that says what it is."""
 _BEFORE_EXPRESSIONS = 16
@@ -72,6 +76,12 @@ def parse_frm(data: bytes) -> Frm:
         return _parse(data)
     except (struct.error, IndexError, ValueError) as error:
         raise FrmUnreadable(f"a .frm file cannot be read: {error}") from error
+
+
+def is_memory_table(data: bytes) -> bool:
+    """Return whether a .frm file describes a table whose rows are kept by the engine MEMORY."""
+    at = ENGINE_OF_PARTITIONS_AT if data.startswith(_PARTITIONED, _ENGINE_AT) else _ENGINE_AT
+    return data.startswith(_MEMORY, at)
 
 
 def _parse(data: bytes) -> Frm:

@@ -15,11 +15,11 @@ from wolfscale import logs
 from wolfscale.mysql.lexer import LexerMode, tokenize
 from wolfscale.replication.mariadb.definition_files import file_name
 from wolfscale.replication.mariadb.filesystem import replace_servers_file
+from wolfscale.replication.mariadb.frm import ENGINE_OF_PARTITIONS_AT
 
 log = logs.logger("wolfscale.replication.recovery")
 
 _CLAUSE = re.compile(rb"(....)( PARTITION BY [^\0]*)\0", re.DOTALL)
-_ENGINE_AT = 61
 _ENGINES = {6: "MEMORY", 9: "MyISAM", 12: "InnoDB", 42: "Aria"}
 """The crash test covers partitions of these engines (`legacy_db_type` in sql/handler.h)."""
 _MAX_PARTITIONS = 8192
@@ -57,7 +57,7 @@ def listed_partitions(par: bytes) -> dict[str, str]:
 def par_file(frm: bytes) -> bytes:
     """Return the .par file that belongs to a .frm file, or nothing if that is not certain."""
     clauses = [text for size, text in _CLAUSE.findall(frm) if int.from_bytes(size, "little") == len(text)]
-    if len(clauses) != 1 or len(frm) <= _ENGINE_AT:
+    if len(clauses) != 1 or len(frm) <= ENGINE_OF_PARTITIONS_AT:
         return b""
     partitions = _partitions(clauses[0].decode(errors="replace"))
     names = [[file_name(part) for part in (name, *sub)] for name, subs in partitions.items() for sub in subs]
@@ -65,7 +65,10 @@ def par_file(frm: bytes) -> bytes:
         return b""
     text = "".join("#SP#".join(parts) + "\0" for parts in names).encode()
     body = (
-        _word(len(names)) + _padded(bytes([frm[_ENGINE_AT]]) * len(names)) + _word(len(text)) + _padded(text)
+        _word(len(names))
+        + _padded(bytes([frm[ENGINE_OF_PARTITIONS_AT]]) * len(names))
+        + _word(len(text))
+        + _padded(text)
     )
     words = 2 + len(body) // 4
     # Each partition has an empty connection string.
