@@ -8,7 +8,8 @@ from pathlib import Path
 from tests.support.mariadb import ScratchMariaDB
 from wolfscale.administration.import_target import checked_for_import
 from wolfscale.importing.records import CREATE_TABLE
-from wolfscale.importing.source import SESSION, Source
+from wolfscale.importing.source import Source
+from wolfscale.importing.target import SESSION
 from wolfscale.mysql.prepared_client import BULK_CAPABILITIES
 from wolfscale.mysql.transport import PacketStream
 

@@ -65,7 +65,7 @@ class ClusterTarget:
         self, connection: Connection, tables: Collection[TableName] | None = None
     ) -> AsyncIterator[None]:
         """Hold the leader's DDL marker; see `Target.marked_ddl`."""
-        async with self._sessions.marked(connection, tables):
+        async with self._sessions.marked(connection, tables, refusals=(ImportFailed,)):
             yield
 
     async def checked(self, connection: Connection, ddl: str) -> str:

@@ -11,8 +11,7 @@ from contextlib import asynccontextmanager, contextmanager, suppress
 import trio
 
 from wolfscale.errors import WolfScaleError
-from wolfscale.importing.errors import ImportFailed
-from wolfscale.importing.source import SESSION
+from wolfscale.importing.target import SESSION
 from wolfscale.links.followed_cluster import FollowedCluster
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.client import Connection
@@ -87,9 +86,15 @@ class LeaderSessions:
 
     @asynccontextmanager
     async def marked(
-        self, connection: Connection, tables: Collection[TableName] | None = None
+        self,
+        connection: Connection,
+        tables: Collection[TableName] | None = None,
+        *,
+        refusals: tuple[type[Exception], ...] = (),
     ) -> AsyncIterator[None]:
         """Hold the leader's DDL marker for statements that may change these tables, or any if None.
+
+        After an error of the server, or one of `refusals`, no statement is taken to be running.
 
         Raises:
             ConnectionLost: the session's leader takes no more writes.
@@ -102,8 +107,8 @@ class LeaderSessions:
         try:
             yield
             finished = True
-        except (ServerError, ImportFailed):
-            finished = True
+        except Exception as error:
+            finished = isinstance(error, (ServerError, *refusals))
             raise
         finally:
             # If this call fails, the leader sees by itself when the session has ended.

@@ -14,10 +14,9 @@ from wolfscale.backup.restore import Observer, Plan, Restored, restored_copy
 from wolfscale.config import Config, find_secret
 from wolfscale.coordination.identity import node_account, peer_dialer
 from wolfscale.importing.copy.catalog import prepare
-from wolfscale.importing.source import SESSION
 from wolfscale.importing.tables.contents import Contents, Table, read_contents, size_of
 from wolfscale.importing.tables.new_database import NewDatabase
-from wolfscale.importing.target import on_leader
+from wolfscale.importing.target import SESSION, on_leader
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.names import lower_case

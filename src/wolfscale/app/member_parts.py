@@ -39,6 +39,7 @@ from wolfscale.node.node import Node
 from wolfscale.node.storage.raft_storage import RaftStorage
 from wolfscale.observation.metrics.registry import build_registry
 from wolfscale.observation.recorder import Recorder
+from wolfscale.observation.status.imports import announced_import
 from wolfscale.observation.status.node_status import NodeStatusSource
 from wolfscale.proxy.cluster.acknowledged import Acknowledged
 from wolfscale.proxy.cluster.control_stream import Caller
@@ -122,6 +123,7 @@ class MemberParts:
             self.partitions,
             self.settings_watch,
             lambda: publisher.leases.is_cut_off,
+            announced_import,
         )
         callers: set[Caller] = set()
         self.drain = Drain(lambda: reloader.current.proxy.drain_seconds, callers)

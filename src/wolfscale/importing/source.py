@@ -14,6 +14,7 @@ import trio
 from wolfscale.errors import first_leaf
 from wolfscale.importing.errors import ImportFailed, SourceUnavailable
 from wolfscale.importing.login import log_in
+from wolfscale.importing.target import SESSION
 from wolfscale.mysql.binlog.errors import BinlogError
 from wolfscale.mysql.client import Connection, Row
 from wolfscale.mysql.error_numbers import Errno
@@ -26,13 +27,6 @@ LOGIN_SECONDS = 10.0
 SNAPSHOT_SECONDS = 0.5
 """Sessions try for this long to begin their snapshots at one position."""
 
-SESSION = (
-    "SET SESSION character_set_client=utf8mb4, character_set_results=utf8mb4, "
-    "collation_connection=utf8mb4_general_ci, sql_mode='', time_zone='+00:00', autocommit=1, "
-    "sql_select_limit=18446744073709551615, sql_big_selects=1, sql_quote_show_create=1, "
-    "completion_type=0, wait_timeout=86400, net_write_timeout=86400"
-)
-"""Sessions on the source and on the cluster begin with these settings, so that both show values alike."""
 _MARIADB = ", max_statement_time=0, idle_transaction_timeout=0, idle_readonly_transaction_timeout=0"
 _MYSQL = ", max_execution_time=0"
 _IDENTITY = "SELECT CONCAT(@@hostname, ':', @@port, ' with server_id ', @@server_id)"

@@ -1,4 +1,4 @@
-"""An import reaches the cluster through a `Target`, which `wolfscale.app` provides."""
+"""An import, a restore of tables and an undo reach the leader through a `Target`."""
 
 from collections.abc import Awaitable, Callable, Collection
 from contextlib import AbstractAsyncContextManager
@@ -12,6 +12,14 @@ from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ConnectionLost, ServerError
 
 RETRY_SECONDS = 0.2
+
+SESSION = (
+    "SET SESSION character_set_client=utf8mb4, character_set_results=utf8mb4, "
+    "collation_connection=utf8mb4_general_ci, sql_mode='', time_zone='+00:00', autocommit=1, "
+    "sql_select_limit=18446744073709551615, sql_big_selects=1, sql_quote_show_create=1, "
+    "completion_type=0, wait_timeout=86400, net_write_timeout=86400"
+)
+"""Sessions on the source and on the cluster begin with these settings, so that both show values alike."""
 
 _TRANSIENT = frozenset(
     {
@@ -30,7 +38,7 @@ class Target(Protocol):
     """A target gives sessions with all privileges on the leader's MariaDB, which end with its term."""
 
     async def connect(self) -> Connection:
-        """Wait for a leader, and open a session there with `source.SESSION` and `BULK_CAPABILITIES`.
+        """Wait for a leader, and open a session there with `SESSION` and `BULK_CAPABILITIES`.
 
         Raises:
             ConnectionLost: the leader has just changed.

@@ -18,6 +18,7 @@ from wolfscale.api.models import (
     DifferingStatus,
     FailoverStatus,
     HostStatus,
+    ImportStatus,
     LeaderStatus,
     LogStatus,
     MemberStatus,
@@ -34,7 +35,6 @@ from wolfscale.coordination.cluster import FRESH_SECONDS
 from wolfscale.coordination.partitions import Partitions
 from wolfscale.node.node import Node
 from wolfscale.observation.status.backups import backup_status
-from wolfscale.observation.status.imports import announced_import
 from wolfscale.observation.status.schema_changes import schema_changes
 from wolfscale.raft.types import NodeId, Role, Suffrage
 from wolfscale.replication.mariadb.hardening import password_rules
@@ -69,6 +69,7 @@ class NodeStatusSource:
         partitions: Partitions,
         settings: SettingsWatch,
         is_cut_off: Callable[[], bool],
+        announced_import: Callable[[MemberNotice], ImportStatus | None],
     ) -> None:
         self._node = node
         self._own_notice = own_notice
@@ -76,6 +77,7 @@ class NodeStatusSource:
         self._partitions = partitions
         self._settings = settings
         self._is_cut_off = is_cut_off
+        self._announced_import = announced_import
         self._started = time.monotonic()
 
     def status(self) -> NodeStatus:
@@ -157,7 +159,7 @@ class NodeStatusSource:
             verification=_verification(notices.values()),
             schema_changes=schema_changes(members, notices),
             backup=backup_status(own, {one.name: notices[NodeId(one.id)] for one in members if one.alive}),
-            importing=announced_import(leading),
+            importing=self._announced_import(leading),
             differing_settings=tuple(_shown(SettingStatus, each) for each in self._settings.differences),
             read_lease=seen.has_lease,
             reads_unconfirmed=self._is_cut_off(),
