@@ -183,7 +183,7 @@ fuzz: setup ## Random hostile clients against the proxy (FUZZ_SECONDS=600 SEED=r
 
 fuzz-api: setup ## Random requests against the HTTP API of a whole cluster (FUZZ_SECONDS=600 SEED=random)
 	@WOLFSCALE_API_FUZZ_SEED=$(FUZZ_SEED) WOLFSCALE_API_FUZZ_SECONDS=$${FUZZ_SECONDS:-600} \
-		$(BIN)/pytest -q tests/cluster/test_api_access.py -k schemathesis
+		$(BIN)/pytest -q tests/end_to_end/test_api_access.py -k schemathesis
 
 bench: setup ## Compare with a single MariaDB and with Galera; writes docs/performance.md
 	@$(BIN)/python -m bench

@@ -118,7 +118,7 @@ class _WithFields(logging.Formatter):
 @pytest.fixture
 def patient_with_files(monkeypatch: pytest.MonkeyPatch) -> None:
     """Let a refresh wait for changed certificates and tokens, however busy the machine is."""
-    monkeypatch.setattr("wolfscale.security.watched_files.WAIT_SECONDS", LIMIT_SECONDS)
+    monkeypatch.setattr("wolfscale.host.security.watched_files.WAIT_SECONDS", LIMIT_SECONDS)
 
 
 def pytest_sessionstart(session: pytest.Session) -> None:

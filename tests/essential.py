@@ -6,14 +6,14 @@ another time zone, so these need not.
 """
 
 PROMISES = {
-    "A newcomer installs it and takes the tour": ["cluster/test_tour.py"],
+    "A newcomer installs it and takes the tour": ["end_to_end/test_tour.py"],
     "All servers hold the same data": [
-        "cluster/test_data.py::test_rows_of_every_column_type",
-        "cluster/test_data.py::test_ddl_in_all_forms",
-        "cluster/test_data.py::test_accounts_grants",
+        "end_to_end/test_data.py::test_rows_of_every_column_type",
+        "end_to_end/test_data.py::test_ddl_in_all_forms",
+        "end_to_end/test_data.py::test_accounts_grants",
         "replication/capture/test_capture_mariadb.py",
     ],
-    "A difference is found and repaired": ["cluster/damage/test_verify.py::test_each_kind"],
+    "A difference is found and repaired": ["end_to_end/damage/test_verify.py::test_each_kind"],
     "A repair destroys no good data": ["faults/test_conflicts.py"],
     "No acknowledged commit is lost": ["faults/test_power_cuts.py::test_power_cuts_of_leader_and_follower"],
     "No crash loses what a plain MariaDB would keep": [
@@ -26,12 +26,12 @@ PROMISES = {
     "A transaction behaves as on one MariaDB": [
         "differential/test_transactions.py::test_generated_programs_run_as_on_one_mariadb[half",
         "differential/test_second_tries.py::test_read_among_commits_ddl_and_kills_runs_as_on_one_mariadb",
-        "cluster/reads/test_view_reads.py::test_views_show_the_state_of_the_session[False]",
-        "cluster/test_clients_that_leave.py",
+        "end_to_end/reads/test_view_reads.py::test_views_show_the_state_of_the_session[False]",
+        "end_to_end/test_clients_that_leave.py",
         "proxy/session/test_stalls.py::test_client_that_stalls_loses_its_session_and_its_locks[follower]",
     ],
     "A client learns what became of its commit": [
-        "cluster/failover/test_lost_commits.py::test_clients_learn_what_became_of_their_commits[autocommit]",
+        "end_to_end/failover/test_lost_commits.py::test_clients_learn_what_became_of_their_commits[autocommit]",
         "proxy/failover/test_failover.py",
         "proxy/session/test_stop.py",
     ],
@@ -39,21 +39,21 @@ PROMISES = {
         "proxy/failover/test_deadly_statements.py::test_each_statement_has_its_own_two_servers",
     ],
     "A failover takes seconds": [
-        "cluster/failover/test_quick_failover.py::test_old_leader_that_returns",
+        "end_to_end/failover/test_quick_failover.py::test_old_leader_that_returns",
     ],
-    "A reload costs no client an error": ["cluster/test_reload.py::test_reloads_under_load"],
+    "A reload costs no client an error": ["end_to_end/test_reload.py::test_reloads_under_load"],
     "A rolling restart fails no request": [
-        "cluster/test_haproxy_recipe.py::test_rolling_restart_fails_no_request"
+        "end_to_end/test_haproxy_recipe.py::test_rolling_restart_fails_no_request"
     ],
     "A long ALTER costs neither failover nor fresh reads": ["faults/test_long_alter.py::test_generated"],
     "A batch job waits for the followers, and nobody else": [
-        "cluster/failover/test_heavy_sessions.py::test_heavy_sessions_wait_without_locks_and_small_commits_pass[True]"
+        "end_to_end/failover/test_heavy_sessions.py::test_heavy_sessions_wait_without_locks_and_small_commits_pass[True]"
     ],
     "A full machine keeps no read from its KILL, and none behind a lock": [
-        "cluster/reads/test_full_machines.py::test_kill",
-        "cluster/reads/test_full_machines.py::test_reads_that_wait_for_a_lock",
+        "end_to_end/reads/test_full_machines.py::test_kill",
+        "end_to_end/reads/test_full_machines.py::test_reads_that_wait_for_a_lock",
     ],
-    "A replaced member serves nobody": ["cluster/members/test_replaced_members.py"],
+    "A replaced member serves nobody": ["end_to_end/members/test_replaced_members.py"],
     "An import applies each of the source's changes once": [
         "importing/follow/test_follower.py::test_generated"
     ],
@@ -61,7 +61,7 @@ PROMISES = {
         "importing/copy/test_interruptions.py::test_generated"
     ],
     "After an import, applications behave as before": [
-        "cluster/importing/test_import_behaviour.py::test_generated_source_behaves_as_before[79]"
+        "end_to_end/importing/test_import_behaviour.py::test_generated_source_behaves_as_before[79]"
     ],
     "The proxy behaves like MariaDB": [
         "proxy/session/test_same_packets.py",
@@ -69,22 +69,22 @@ PROMISES = {
         "proxy/execution/test_prepared.py",
     ],
     "Reads see what their level promises": [
-        "cluster/reads/test_transaction_reads.py::test_reads_and_writes_share",
-        "cluster/reads/test_transaction_reads.py::test_snapshot_has",
-        "cluster/reads/test_deferred_locks.py::test_statement_that",
-        "cluster/reads/test_fresh_reads.py::test_read_sees",
-        "cluster/reads/test_fresh_reads.py::test_other_tables_are_read",
-        "cluster/reads/test_fresh_access.py::test_login_after_an_account_statement",
-        "cluster/reads/test_fresh_access.py::test_use_and_set_role",
-        "cluster/reads/test_locked_tables.py::test_long_report",
+        "end_to_end/reads/test_transaction_reads.py::test_reads_and_writes_share",
+        "end_to_end/reads/test_transaction_reads.py::test_snapshot_has",
+        "end_to_end/reads/test_deferred_locks.py::test_statement_that",
+        "end_to_end/reads/test_fresh_reads.py::test_read_sees",
+        "end_to_end/reads/test_fresh_reads.py::test_other_tables_are_read",
+        "end_to_end/reads/test_fresh_access.py::test_login_after_an_account_statement",
+        "end_to_end/reads/test_fresh_access.py::test_use_and_set_role",
+        "end_to_end/reads/test_locked_tables.py::test_long_report",
         "faults/test_visible_commits.py::test_commit_is_not_announced",
-        "cluster/reads/test_locked_tables.py::test_read_that_was_routed",
+        "end_to_end/reads/test_locked_tables.py::test_read_that_was_routed",
         "proxy/execution/test_consistency_levels.py",
         "proxy/execution/test_sync_wait.py",
         "proxy/execution/test_read_only_transactions.py",
     ],
-    "A diagnostic runs on the node that the client chooses": ["cluster/test_chosen_node.py::test_ch"],
-    "A hardening option of MariaDB works or is named": ["cluster/test_hardening.py::test_every_proxy"],
+    "A diagnostic runs on the node that the client chooses": ["end_to_end/test_chosen_node.py::test_ch"],
+    "A hardening option of MariaDB works or is named": ["end_to_end/test_hardening.py::test_every_proxy"],
     "Nothing leaks between accounts": [
         "proxy/login/test_accounts.py",
         "proxy/login/test_client_tls.py",
@@ -97,15 +97,15 @@ PROMISES = {
     "A clone under writers continues where it was copied": [
         "replication/recovery/test_clone_mariadb.py::test_fact_15"
     ],
-    "A backup becomes a new cluster": ["cluster/backups/test_backup.py::test_backup_under_writers"],
+    "A backup becomes a new cluster": ["end_to_end/backups/test_backup.py::test_backup_under_writers"],
     "A mistake is undone, and later changes stay": [
-        "cluster/undo/test_undo_command.py::test_wrong_transaction"
+        "end_to_end/undo/test_undo_command.py::test_wrong_transaction"
     ],
     "HTTP reads and writes": [
         "api/test_writing_mariadb.py",
-        "cluster/test_http_writes.py::test_every_type",
-        "cluster/test_http_writes.py::test_same_key_is",
+        "end_to_end/test_http_writes.py::test_every_type",
+        "end_to_end/test_http_writes.py::test_same_key_is",
     ],
-    "Outside replicas follow the log": ["cluster/outside/test_outside_replicas.py::test_program_reads"],
+    "Outside replicas follow the log": ["end_to_end/outside/test_outside_replicas.py::test_program_reads"],
 }
 ESSENTIAL = tuple(f"tests/{entry}" for entries in PROMISES.values() for entry in entries)

@@ -9,7 +9,7 @@ import pytest
 
 from tests.support.paths import ROOT
 
-LIGHT_MODULES = ("wolfscale.config", "wolfscale.logs", "wolfscale.api.client", "wolfscale.cli")
+LIGHT_MODULES = ("wolfscale.config", "wolfscale.common.logs", "wolfscale.api.client", "wolfscale.cli")
 HEAVY = ("fastapi", "hypercorn", "sqlglot", "rich")
 SUSPECT = re.compile(r"^\s*(?:from|import)\s(?:[^(\n]*\([^)]*?|.*)\btest_", re.MULTILINE)
 """Only a file that matches is parsed, since parsing all takes seconds."""

@@ -22,7 +22,7 @@ from wolfscale.api.services import Services
 from wolfscale.api.serving import connection, gate
 from wolfscale.api.serving.scopes import Scope, rule_of
 from wolfscale.api.tokens import Token, TokenList
-from wolfscale.security.certificates import GivenCertificate, ServerCertificate
+from wolfscale.host.security.certificates import GivenCertificate, ServerCertificate
 
 READ, WRITE = "read-token-0123456789", "write-token-0123456789"
 LOCKED = ServerOptions(

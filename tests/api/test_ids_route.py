@@ -4,7 +4,7 @@ import pytest
 
 from tests.api.api_serving import HttpResponse, Source, exchange, serving
 from wolfscale.api.services import Services
-from wolfscale.ids import MAX_COUNT, IdsUnavailable
+from wolfscale.common.ids import MAX_COUNT, IdsUnavailable
 
 FIRST = 117_000_000_000_000_001
 

@@ -10,7 +10,7 @@ from tests.support.paths import ROOT
 from tests.support.statuses import node
 from wolfscale.api.dashboard_models import Event, HistorySeries, Severity
 from wolfscale.api.models import DatabaseState, RaftRole
-from wolfscale.observation.events import KINDS
+from wolfscale.cluster.status.events import KINDS
 from wolfscale.replication.recovery.decision import CloneReason
 
 PAGE = (ROOT / "docs" / "troubleshooting.md").read_text(encoding="utf-8")

@@ -9,8 +9,8 @@ import trio
 from wolfscale.api.data.gateway import OutcomeUnknown
 from wolfscale.api.data.writing import run_on_leader
 from wolfscale.api.problems import Problem
+from wolfscale.common.reports.deadly_statements import DeadlyStatement
 from wolfscale.mysql.errors import ConnectionLost
-from wolfscale.reports.deadly_statements import DeadlyStatement
 
 
 @pytest.mark.autojump

@@ -8,8 +8,8 @@ import pytest
 
 from wolfscale.app.proxies.tls_settings import tls_options
 from wolfscale.config import Config, parse
+from wolfscale.host.security.certificates import AUTHORITY_FILE, CertificateUnusable, ServerCertificate
 from wolfscale.proxy.login.tls_options import client_tls, prepare
-from wolfscale.security.certificates import AUTHORITY_FILE, CertificateUnusable, ServerCertificate
 
 SECRET = b"a secret of sixteen"
 

@@ -7,13 +7,13 @@ from pathlib import Path
 
 import pytest
 
-from wolfscale import logs
 from wolfscale.api.errors import TokenFileError
 from wolfscale.api.serving.scopes import Scope
 from wolfscale.api.tokens import read_tokens
 from wolfscale.app.http_access import http_options, own_names
+from wolfscale.common import logs
 from wolfscale.config import Config, parse
-from wolfscale.security.certificates import AUTHORITY_FILE, CertificateUnusable, ServerCertificate
+from wolfscale.host.security.certificates import AUTHORITY_FILE, CertificateUnusable, ServerCertificate
 
 SECRET = b"the secret of this cluster"
 

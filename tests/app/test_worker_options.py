@@ -5,8 +5,8 @@ from pathlib import Path
 import pytest
 
 from wolfscale.app.proxies.worker_options import WorkerOptions
+from wolfscale.common.logs import LogFormat
 from wolfscale.host.child_messages import decoded, encoded
-from wolfscale.logs import LogFormat
 from wolfscale.node.peers.tls import CertificateFiles
 from wolfscale.proxy.cluster.consistency import Level
 from wolfscale.proxy.cluster.settings import ProxySettings

@@ -5,9 +5,9 @@ from pathlib import Path
 
 import pytest
 
-from wolfscale.administration import as_owner
 from wolfscale.cli import main
 from wolfscale.cli.common.exits import Exit
+from wolfscale.cluster.client import as_owner
 from wolfscale.demo.plan import free_ports
 
 SECRET = "a secret of the cluster"

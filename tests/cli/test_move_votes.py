@@ -10,7 +10,7 @@ from typer.testing import CliRunner
 
 from tests.support.reports import FIVE, report
 from wolfscale.cli import move_votes
-from wolfscale.coordination.sites.move_votes import Move
+from wolfscale.cluster.sites.move_votes import Move
 from wolfscale.raft.types import Suffrage
 
 SUFFRAGES = {"v": Suffrage.VOTER, "w": Suffrage.WITNESS, "l": Suffrage.LEARNER}

@@ -11,7 +11,7 @@ from wolfscale.app.admin import admin_connection_info
 from wolfscale.demo.accounts import account_statements, database_statement
 from wolfscale.demo.cluster import DemoCluster
 from wolfscale.demo.plan import ClusterPlan
-from wolfscale.security.certificates import AUTHORITY_FILE
+from wolfscale.host.security.certificates import AUTHORITY_FILE
 
 SCHEMAS = ("test", "test_schema")
 # What a managed server is told beyond its defaults and a client can see.

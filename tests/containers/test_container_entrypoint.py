@@ -7,10 +7,10 @@ from pathlib import Path
 
 import pytest
 
+from wolfscale.cluster.bootstrap import note_path
 from wolfscale.config import load
 from wolfscale.container.entrypoint import Layout, prepare
 from wolfscale.container.errors import ContainerError
-from wolfscale.coordination.bootstrap import note_path
 from wolfscale.errors import WolfScaleError
 from wolfscale.node.membership.identity import new_identity
 

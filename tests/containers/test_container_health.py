@@ -12,7 +12,7 @@ from typing import ClassVar
 import pytest
 
 from wolfscale.container.health import check, main
-from wolfscale.security.certificates import ServerCertificate
+from wolfscale.host.security.certificates import ServerCertificate
 
 
 class Node(BaseHTTPRequestHandler):

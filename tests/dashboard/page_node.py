@@ -14,8 +14,8 @@ from wolfscale.api.models import NodeStatus
 from wolfscale.api.problems import ProblemBody
 from wolfscale.api.routes import dashboard, statements
 from wolfscale.api.services import Services
+from wolfscale.common.reports.statements import StatementReport
 from wolfscale.demo.plan import free_ports
-from wolfscale.reports.statements import StatementReport
 
 
 class FakeNode:

@@ -27,10 +27,10 @@ from wolfscale.api.routes.members import RemovalRequest
 from wolfscale.api.serving.scopes import RULES, Scope
 from wolfscale.cli.commands import COMMANDS, build_command
 from wolfscale.cli.pages.errors_page import errors_page
+from wolfscale.cluster.metrics.metric import Kind
+from wolfscale.cluster.metrics.table import METRICS
 from wolfscale.config.shape import SECTIONS
 from wolfscale.mysql.lexer import LexerMode
-from wolfscale.observation.metrics.metric import Kind
-from wolfscale.observation.metrics.table import METRICS
 from wolfscale.proxy.session.admin.proxy_statements import Hint, parse_proxy_statement
 
 PAGES = sorted(DOCS.glob("*.md"))

@@ -25,6 +25,7 @@ from tests.support.side_tasks import FatalSideTasks
 from tests.support.single_server import ACCOUNT as NODE_ACCOUNT
 from tests.support.single_server import OPTIONS, copy_new_data, scratch
 from tests.support.waiting import until
+from wolfscale.common.tasks.changes import Changes
 from wolfscale.demo.accounts import ACCOUNT, DATABASE, PASSWORD, account_statements, database_statement
 from wolfscale.errors import InvariantError, WolfScaleError
 from wolfscale.mysql.binlog.gtid import Gtid
@@ -42,7 +43,6 @@ from wolfscale.replication.recovery.clone_donor import Donor
 from wolfscale.replication.recovery.clone_frames import Request, decode
 from wolfscale.replication.recovery.durable_ddl_marker import DurableDdlMarker
 from wolfscale.replication.recovery.node_record import RecordStore
-from wolfscale.tasks.changes import Changes
 
 LIMIT_SECONDS = 180.0
 POLL_SECONDS = 0.005

@@ -13,6 +13,8 @@ from tests.support.replication.groups import client_groups
 from tests.support.replication.memory_log import MemoryLog
 from tests.support.seeds import CHAOS
 from tests.support.waiting import until
+from wolfscale.cluster.proxy_calls.split import table_sources, table_watch
+from wolfscale.cluster.proxy_calls.split.table_watch import TableWatch
 from wolfscale.errors import WolfScaleError
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.errors import ServerError
@@ -21,8 +23,6 @@ from wolfscale.proxy.cluster.shared_numbers import SharedNumbers
 from wolfscale.proxy.cluster.table_changes import TableChanges
 from wolfscale.proxy.cluster.view import View, Views
 from wolfscale.proxy.errors import ControlLost
-from wolfscale.proxy_service.split import table_sources, table_watch
-from wolfscale.proxy_service.split.table_watch import TableWatch
 from wolfscale.replication.log import recent_changes, recent_tables
 from wolfscale.replication.log.recent_changes import RecentStatements
 from wolfscale.replication.log.recent_tables import RecentTables

@@ -5,16 +5,16 @@ from unittest.mock import AsyncMock
 import pytest
 
 from wolfscale import __version__
-from wolfscale.administration import import_target as target
 from wolfscale.api.findings.imports import import_lines
 from wolfscale.cli.common.exits import CommandError
 from wolfscale.cli.import_source import choices_of
 from wolfscale.importing.check.engines import engine_findings
 from wolfscale.importing.errors import ImportFailed
 from wolfscale.importing.follow.statements import Query, Scope, Verdict, classify
+from wolfscale.importing.node import target
+from wolfscale.importing.node.status import announced_import, for_notice
 from wolfscale.importing.records import Phase, Plan, State
 from wolfscale.mysql.changed_tables import TableName
-from wolfscale.observation.status.imports import announced_import, for_notice
 from wolfscale.proxy.errors import ControlLost
 from wolfscale.replication.members.notice import MemberNotice
 

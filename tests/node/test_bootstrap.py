@@ -9,7 +9,7 @@ import pytest
 import trio
 
 from tests.node.node_cluster import Cluster, Running, cluster, committed_everywhere, propose
-from wolfscale.coordination.bootstrap import creates_first_data
+from wolfscale.cluster.bootstrap import creates_first_data
 from wolfscale.demo.plan import free_ports
 from wolfscale.node import BootstrapRefused
 from wolfscale.node.membership.admission import JOIN, JoinRequest, JoinResponse, Standing

@@ -7,9 +7,9 @@ import pytest
 import trio
 
 from tests.node.node_cluster import TIMEOUT, cluster
-from wolfscale.coordination import ids as app_ids
-from wolfscale.coordination.ids import NodeIds, NodePlace
-from wolfscale.ids import IdsUnavailable, parse_id
+from wolfscale.cluster import ids as app_ids
+from wolfscale.cluster.ids import NodeIds, NodePlace
+from wolfscale.common.ids import IdsUnavailable, parse_id
 
 
 async def test_number_is_confirmed_while_a_majority_lives(tmp_path: Path) -> None:

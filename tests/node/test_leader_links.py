@@ -9,9 +9,9 @@ import trio
 
 from tests.node.node_cluster import SECRET, cluster
 from tests.support.waiting import until
-from wolfscale.links import leader_links
-from wolfscale.links.leader_links import KIND, LOGIN_KIND, MAX_PIPELINED, LeaderLinks
-from wolfscale.net.shared_link import SharedLink
+from wolfscale.cluster.links import leader_links
+from wolfscale.cluster.links.leader_links import KIND, LOGIN_KIND, MAX_PIPELINED, LeaderLinks
+from wolfscale.host.net.shared_link import SharedLink
 from wolfscale.node import Dialer
 from wolfscale.node.peers.tls import Credentials
 from wolfscale.proxy.cluster.confirmed_socket import confirmed, heads_of

@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from tests.node.node_cluster import SECRET, cluster
-from wolfscale.links.leader_session import open_leader_session
+from wolfscale.cluster.links.leader_session import open_leader_session
 from wolfscale.node import Dialer
 from wolfscale.node.peers.tls import Credentials
 from wolfscale.proxy.cluster.confirmed_socket import Confirmer, Heads, heads_of

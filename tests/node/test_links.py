@@ -12,8 +12,8 @@ import trio
 from tests.node.node_cluster import SECRET, TIMEOUT, cluster, committed_everywhere, propose
 from tests.support.lost_packets import lose_packets
 from tests.support.waiting import until
-from wolfscale.net import dead_peers
-from wolfscale.net.streams import NonblockingStream
+from wolfscale.host.net import dead_peers
+from wolfscale.host.net.streams import NonblockingStream
 from wolfscale.node import Dialer, SecretMismatch, StreamRefused, Unreachable
 from wolfscale.node.node import Node
 from wolfscale.node.peers import acceptor, dialer

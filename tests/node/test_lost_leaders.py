@@ -9,11 +9,11 @@ import trio
 from tests.node.node_cluster import TIMEOUT, cluster
 from tests.support.lost_packets import lose_packets
 from tests.support.waiting import until
-from wolfscale.net import shared_link
-from wolfscale.net.dead_peers import is_unresponsive
-from wolfscale.net.reactor import EventLoop
-from wolfscale.net.shared_link import SharedLink
-from wolfscale.net.streams import NonblockingStream
+from wolfscale.host.net import shared_link
+from wolfscale.host.net.dead_peers import is_unresponsive
+from wolfscale.host.net.reactor import EventLoop
+from wolfscale.host.net.shared_link import SharedLink
+from wolfscale.host.net.streams import NonblockingStream
 from wolfscale.node import RpcUncertain
 from wolfscale.node.node import Node
 from wolfscale.node.peers import rpc

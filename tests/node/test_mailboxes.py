@@ -7,7 +7,7 @@ import trio.testing
 from hypothesis import given
 from hypothesis import strategies as st
 
-from wolfscale.net.frames import FrameBuffer, FrameError, build_frame, read_frame
+from wolfscale.host.net.frames import FrameBuffer, FrameError, build_frame, read_frame
 from wolfscale.node.peers import mailboxes
 from wolfscale.node.peers.hello import Hello, decode_hello, decode_response, encode_hello, encode_response
 from wolfscale.node.peers.mailboxes import CHUNK_BYTES, MAX_BULK_BYTES, MAX_KEPT, Inbox, Outbox

@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from tests.node.node_cluster import cluster
-from wolfscale.ids import NODE_NUMBERS
+from wolfscale.common.ids import NODE_NUMBERS
 from wolfscale.node.errors import JoinRefused
 from wolfscale.node.membership.admission import next_number
 from wolfscale.raft.types import Member, Membership, NodeId, Suffrage

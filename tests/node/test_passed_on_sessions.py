@@ -10,8 +10,8 @@ import trio
 
 from tests.node.node_cluster import SECRET, TIMEOUT, Cluster, Running, cluster
 from tests.support.waiting import until
-from wolfscale.links.descriptor_passing import DescriptorPassing
-from wolfscale.links.peer_sessions import serve_passed_on
+from wolfscale.cluster.links.descriptor_passing import DescriptorPassing
+from wolfscale.cluster.links.peer_sessions import serve_passed_on
 from wolfscale.node import Credentials, Dialer, Node
 from wolfscale.node.peers.acceptor import Acceptor, StreamHandler
 

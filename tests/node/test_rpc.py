@@ -12,8 +12,8 @@ import trio.testing
 
 from tests.node.node_cluster import TIMEOUT, cluster
 from wolfscale.api.switching import ClusterChangeFailed
-from wolfscale.coordination.leadership.leader_change import ask_leader
-from wolfscale.coordination.leadership.removal import Call
+from wolfscale.cluster.leadership.leader_change import ask_leader
+from wolfscale.cluster.leadership.removal import Call
 from wolfscale.errors import WolfScaleError
 from wolfscale.node import RpcFailed, RpcUnavailable, RpcUncertain
 from wolfscale.node.node import Node

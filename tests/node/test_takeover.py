@@ -9,10 +9,10 @@ import pytest
 from tests.node.node_cluster import Cluster, Running, cluster, committed_everywhere, open_storage, propose
 from tests.support.reports import report
 from tests.support.waiting import until
-from wolfscale.coordination.sites.errors import TakeoverRefused
-from wolfscale.coordination.sites.survey import REPORT, Report, Survey
-from wolfscale.coordination.sites.takeover_plan import plan_takeover
-from wolfscale.coordination.sites.takeover_watch import TakeoverWatch
+from wolfscale.cluster.sites.errors import TakeoverRefused
+from wolfscale.cluster.sites.survey import REPORT, Report, Survey
+from wolfscale.cluster.sites.takeover_plan import plan_takeover
+from wolfscale.cluster.sites.takeover_watch import TakeoverWatch
 from wolfscale.node import Node
 from wolfscale.node.membership.admission import JoinRequest, JoinResponse, Standing
 from wolfscale.node.membership.identity import load_or_create_identity

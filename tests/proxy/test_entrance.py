@@ -7,8 +7,8 @@ import socket
 import pytest
 import trio
 
-from wolfscale import logs
-from wolfscale.net.streams import NonblockingStream
+from wolfscale.common import logs
+from wolfscale.host.net.streams import NonblockingStream
 from wolfscale.proxy import entrance
 from wolfscale.proxy.cluster.view import View, Views
 from wolfscale.proxy.entrance import accept_clients

@@ -6,8 +6,8 @@ import msgspec
 import pytest
 
 from tests.support.proxy.fast_path_session import PLAIN_WRITE, READ_ONLY_QUERY
+from wolfscale.common.orders.throttled_sessions import ThrottledSessions
 from wolfscale.mysql.lexer import LexerMode
-from wolfscale.orders.throttled_sessions import ThrottledSessions
 from wolfscale.proxy.cluster.consistency import Level, SessionConsistency
 from wolfscale.proxy.cluster.limits import SessionLimits
 from wolfscale.proxy.cluster.view import View, Views

@@ -10,9 +10,9 @@ import trio
 from tests.support.proxy.pair import Cluster, Pair, cluster, rows
 from tests.support.proxy.raw_client import raw_client
 from tests.support.waiting import until
-from wolfscale import logs
 from wolfscale.app.proxies import worker
 from wolfscale.app.proxies.worker_options import WorkerOptions
+from wolfscale.common import logs
 from wolfscale.proxy.cluster.consistency import Level
 from wolfscale.proxy.cluster.control_stream import serve_control
 from wolfscale.proxy.cluster.node_backends import open_local_socket

@@ -3,9 +3,9 @@
 It imports nothing of the tests, so that it also runs an earlier release.
 """
 
+from wolfscale.backup.node import uploads as duty
 from wolfscale.cli import main
-from wolfscale.coordination import retention
-from wolfscale.duties import backups as duty
+from wolfscale.cluster import retention
 from wolfscale.replication.members import slowness
 
 BACKUP_SECONDS = 30.0

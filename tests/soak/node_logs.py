@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator
 from tests.soak import damage
 from tests.soak.injections import Harm, Injections, Period
 from tests.soak.timeline import Event
-from wolfscale.tasks import side_tasks
+from wolfscale.common.tasks import side_tasks
 
 _NEEDS = (
     "no data",

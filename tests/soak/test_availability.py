@@ -21,7 +21,7 @@ from tests.soak.injections import Harm, LeaderChange, Period, Stall
 from tests.soak.made_up import FOLLOWER, LEADER, OTHER, faults_of
 from tests.soak.slow_members import SlowMembers
 from tests.soak.timeline import Event, Timeline
-from wolfscale.tasks import side_tasks
+from wolfscale.common.tasks import side_tasks
 
 ERRORS = NOT_RUN | IN_DOUBT
 TIMEOUTS = {1043, 1053, 1205, 1290}

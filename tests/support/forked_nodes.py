@@ -17,11 +17,11 @@ from pathlib import Path
 from tests.support.forked_worker import PR_SET_PDEATHSIG, keep_workers_ready
 from wolfscale.app.admin import admin_connection_info
 from wolfscale.cli import main
-from wolfscale.coordination import retention
+from wolfscale.cluster import retention
+from wolfscale.common.tasks import side_tasks
 from wolfscale.demo.cluster import DemoCluster
 from wolfscale.demo.plan import ClusterPlan, NodePlan
 from wolfscale.demo.processes import is_alive, wait_ended
-from wolfscale.tasks import side_tasks
 
 CHECK_SECONDS = 5.0
 """So often such a node looks for what its log no longer needs; a test cannot wait for the usual minute."""

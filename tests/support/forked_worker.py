@@ -15,8 +15,8 @@ import traceback
 from collections.abc import Sequence
 from typing import Any, NoReturn, cast
 
-from wolfscale import logs
 from wolfscale.app.proxies import worker
+from wolfscale.common import logs
 from wolfscale.host.children import Child, spawn
 from wolfscale.host.watchdog import children
 

@@ -10,14 +10,14 @@ from enum import Enum
 
 import trio
 
+from wolfscale.common.tasks.changes import Changes
 from wolfscale.errors import WolfScaleError
+from wolfscale.host.net.streams import NonblockingStream
 from wolfscale.mysql.client import Connection
-from wolfscale.net.streams import NonblockingStream
 from wolfscale.replication.log.fragments import decode_fragment, sequence_of
 from wolfscale.replication.log.interface import EVENTS
 from wolfscale.replication.mariadb.database import Database
 from wolfscale.replication.mariadb.server.process import Server
-from wolfscale.tasks.changes import Changes
 
 NOOP = 0
 """The kind of the entry that begins a leader's term."""

@@ -6,10 +6,10 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 
 from tests.support.mariadb import ScratchMariaDB
-from wolfscale.administration.import_target import checked_for_import
+from wolfscale.cluster.client.target import SESSION
+from wolfscale.importing.node.target import checked_for_import
 from wolfscale.importing.records import CREATE_TABLE
 from wolfscale.importing.source import Source
-from wolfscale.importing.target import SESSION
 from wolfscale.mysql.prepared_client import BULK_CAPABILITIES
 from wolfscale.mysql.transport import PacketStream
 

@@ -2,7 +2,7 @@
 
 import msgspec
 
-from wolfscale.coordination.sites.survey import Report
+from wolfscale.cluster.sites.survey import Report
 from wolfscale.raft.history import History, TermStart
 from wolfscale.raft.types import Index, Member, Membership, NodeId, Suffrage, Term
 

@@ -4,7 +4,7 @@ from collections.abc import Awaitable, Callable
 
 import trio
 
-from wolfscale.tasks.side_tasks import SideTasks
+from wolfscale.common.tasks.side_tasks import SideTasks
 
 
 class FatalSideTasks(SideTasks):

@@ -13,6 +13,7 @@ import trio
 
 from tests.support.places import roomy_place
 from tests.support.waiting import until
+from wolfscale.common.tasks.changes import Changes
 from wolfscale.errors import WolfScaleError
 from wolfscale.mysql.binlog.gtid import Gtid
 from wolfscale.mysql.client import Connection
@@ -34,7 +35,6 @@ from wolfscale.replication.recovery.decision import Outcome, Position, Recovery,
 from wolfscale.replication.recovery.durable_ddl_marker import DurableDdlMarker
 from wolfscale.replication.recovery.log_evidence import CommittedLog
 from wolfscale.replication.recovery.node_record import CheckpointedPosition, RecordStore
-from wolfscale.tasks.changes import Changes
 
 ACCOUNT = Account(password='a node\'s "password"')
 OPTIONS = ServerOptions(

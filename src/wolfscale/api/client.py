@@ -28,8 +28,8 @@ from wolfscale.api.models import ClusterStatus, NodeStatus, Shown
 from wolfscale.api.removal import MemberRemoved, RemovalFailed
 from wolfscale.api.switching import ClusterChangeFailed, SwitchedOver, SwitchOverFailed
 from wolfscale.api.verification import VerifyFailed
+from wolfscale.common.reports.statements import StatementOrder, StatementReport
 from wolfscale.errors import first_leaf
-from wolfscale.reports.statements import StatementOrder, StatementReport
 
 _STATEMENTS_SECONDS = 10.0
 _MAXIMUM_BODY_BYTES = 4 * 1024 * 1024

@@ -6,7 +6,7 @@ from time import monotonic
 
 from wolfscale.api.health import MAX_LAG_SECONDS, RecentPast, why_no_writes_through
 from wolfscale.api.models import NodeStatus
-from wolfscale.tasks.timers import sleep_aligned
+from wolfscale.common.tasks.timers import sleep_aligned
 
 GRACE_SECONDS = 5.0
 """A member stays healthy this long after it loses writes, which outlasts a failover or a switchover."""

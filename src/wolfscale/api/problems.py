@@ -11,7 +11,7 @@ from starlette.exceptions import HTTPException
 
 from wolfscale.api.errors import ApiError
 from wolfscale.api.switching import ClusterChangeFailed
-from wolfscale.reports.wording import counted
+from wolfscale.common.reports.wording import counted
 
 _WANTED: Final[Mapping[str, str]] = {
     "string": "a string",

@@ -6,8 +6,8 @@ from typing import Final
 
 import trio
 
-from wolfscale import logs
 from wolfscale.api.access import Asked, Refused
+from wolfscale.common import logs
 
 log = logs.logger("wolfscale.api.refusals")
 

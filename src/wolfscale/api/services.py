@@ -16,8 +16,8 @@ from wolfscale.api.serving.data_requests import DataRequests
 from wolfscale.api.serving.requests import RequestCounts
 from wolfscale.api.switching import LeaderSwitch
 from wolfscale.api.verification import DataVerifier
-from wolfscale.reports.statements import StatementSource
-from wolfscale.tasks.side_tasks import SideTasks
+from wolfscale.common.reports.statements import StatementSource
+from wolfscale.common.tasks.side_tasks import SideTasks
 
 
 class StatusSource(Protocol):

@@ -16,13 +16,13 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 
-from wolfscale import logs
 from wolfscale.api.errors import TokenFileError
 from wolfscale.api.serving.scopes import Scope
+from wolfscale.common import logs
 from wolfscale.host.durability import replace_file
+from wolfscale.host.security.keys import derived_key
+from wolfscale.host.security.watched_files import WatchedFiles
 from wolfscale.host.text_files import OtherEncoding, read_typed
-from wolfscale.security.keys import derived_key
-from wolfscale.security.watched_files import WatchedFiles
 
 log = logs.logger("wolfscale.api.tokens")
 

@@ -22,7 +22,7 @@ from wolfscale.api.verification import (
     VerifyReport,
     VerifyRequest,
 )
-from wolfscale.reports.wording import counted
+from wolfscale.common.reports.wording import counted
 
 _POLL_SECONDS = 0.2
 _SWITCH_SECONDS = 60.0

@@ -5,13 +5,13 @@ import secrets
 from dataclasses import dataclass
 
 from wolfscale.app.node.database import build_server
+from wolfscale.cluster.announcement import Announcement
+from wolfscale.cluster.bootstrap import creates_first_data
+from wolfscale.cluster.cluster import NodeCluster
+from wolfscale.cluster.http_sql.api_account import USER as API_USER
 from wolfscale.config import Config
 from wolfscale.config.reloader import Reloader
 from wolfscale.config.sizes import Sizes
-from wolfscale.coordination.announcement import Announcement
-from wolfscale.coordination.bootstrap import creates_first_data
-from wolfscale.coordination.cluster import NodeCluster
-from wolfscale.gateway.api_account import USER as API_USER
 from wolfscale.mysql.binlog.gtid import Gtid
 from wolfscale.mysql.mariadb_versions import is_newer
 from wolfscale.node.node import Node

@@ -5,17 +5,17 @@ from contextlib import AbstractContextManager, suppress
 
 import trio
 
-from wolfscale import logs
 from wolfscale.api.services import Services
 from wolfscale.app.database_parts import DatabaseParts
 from wolfscale.app.proxies.workers import Workers
+from wolfscale.common import logs
+from wolfscale.common.tasks.changes import Changes
 from wolfscale.errors import WolfScaleError
 from wolfscale.proxy.cluster.control_stream import Caller
 from wolfscale.proxy.cluster.limits import DRAIN_SECONDS
 from wolfscale.proxy.errors import ControlLost
 from wolfscale.proxy.session.draining import END_SECONDS
 from wolfscale.replication.lifecycle.promotion import end_transactions
-from wolfscale.tasks.changes import Changes
 
 log = logs.logger("wolfscale.app.drain")
 

@@ -4,13 +4,13 @@ import socket
 import ssl
 from pathlib import Path
 
-from wolfscale import logs
 from wolfscale.api.access import AccessPolicy, TokenBook
 from wolfscale.api.server import ServerOptions
 from wolfscale.api.serving.origins import is_loopback
 from wolfscale.api.tokens import FILE_NAME, TokenFile, TokenList, made_tokens, write_tokens
+from wolfscale.common import logs
 from wolfscale.config import Config, outward_addresses, parse_address
-from wolfscale.security.certificates import CertificateUnusable, GivenCertificate, ServerCertificate
+from wolfscale.host.security.certificates import CertificateUnusable, GivenCertificate, ServerCertificate
 
 log = logs.logger("wolfscale.app.http_access")
 

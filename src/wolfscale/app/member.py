@@ -10,7 +10,7 @@ from pathlib import Path
 
 import trio
 
-from wolfscale import __version__, logs
+from wolfscale import __version__
 from wolfscale.api.server import bind_http, serve_http
 from wolfscale.api.services import Services
 from wolfscale.app.database_parts import DatabaseParts, build_database_parts
@@ -18,21 +18,22 @@ from wolfscale.app.member_parts import MemberParts
 from wolfscale.app.node.database import allow_connections
 from wolfscale.app.proxies.workers import Workers
 from wolfscale.app.side_tasks import start_database_side_tasks, start_side_tasks
-from wolfscale.config import Config, parse_address
-from wolfscale.config.reloader import Reloader, ignore_hangups
-from wolfscale.config.sizes import sizes_of
-from wolfscale.coordination.announcement import Announcement
-from wolfscale.coordination.bootstrap import check_not_bootstrapped_before
-from wolfscale.coordination.cluster import NodeCluster
-from wolfscale.coordination.identity import (
+from wolfscale.cluster.announcement import Announcement
+from wolfscale.cluster.bootstrap import check_not_bootstrapped_before
+from wolfscale.cluster.cluster import NodeCluster
+from wolfscale.cluster.identity import (
     certificate_files,
     cluster_secret,
     lock_data_directory,
     node_account,
 )
-from wolfscale.coordination.leadership.removal import RemovedFromCluster
-from wolfscale.coordination.older_leader import hold_for_older_leaders
-from wolfscale.coordination.sites.calls import RestartNeeded
+from wolfscale.cluster.leadership.removal import RemovedFromCluster
+from wolfscale.cluster.older_leader import hold_for_older_leaders
+from wolfscale.cluster.sites.calls import RestartNeeded
+from wolfscale.common import logs
+from wolfscale.config import Config, parse_address
+from wolfscale.config.reloader import Reloader, ignore_hangups
+from wolfscale.config.sizes import sizes_of
 from wolfscale.host.priority import raise_priority
 from wolfscale.host.watchdog.service import as_service
 from wolfscale.node.node import Node
@@ -61,7 +62,7 @@ def run(config: Config, *, bootstrap: bool, note: Path, source: Path | None = No
     Args:
         config: the node's configuration.
         bootstrap: whether the node may bootstrap a new cluster.
-        note: the file that guards against a second bootstrap; see `wolfscale.coordination.bootstrap`.
+        note: the file that guards against a second bootstrap; see `wolfscale.cluster.bootstrap`.
         source: the file that the configuration was read from, which a reload reads again.
 
     Raises:

@@ -7,17 +7,17 @@ import trio
 from wolfscale.app.database_parts import DatabaseParts
 from wolfscale.app.member_parts import MemberParts
 from wolfscale.app.node.database_access import keep_database_access
-from wolfscale.coordination.bootstrap import keep_note
-from wolfscale.coordination.cluster import NodeCluster
-from wolfscale.coordination.leadership.preferred_leader import keep_preferred_leader
-from wolfscale.coordination.leadership.slow_member import SlowMember
-from wolfscale.coordination.retention import Retention
-from wolfscale.duties.helper_columns import HelperColumns
-from wolfscale.duties.stored_programs import watch_programs
-from wolfscale.gateway.api_account import keep_account
+from wolfscale.cluster.bootstrap import keep_note
+from wolfscale.cluster.cluster import NodeCluster
+from wolfscale.cluster.http_sql.api_account import keep_account
+from wolfscale.cluster.leadership.preferred_leader import keep_preferred_leader
+from wolfscale.cluster.leadership.slow_member import SlowMember
+from wolfscale.cluster.proxy_calls.full_machine import watch_fullness
+from wolfscale.cluster.retention import Retention
+from wolfscale.cluster.scans.helper_columns import HelperColumns
+from wolfscale.cluster.scans.stored_programs import watch_programs
+from wolfscale.cluster.status.delays import DelayMeter
 from wolfscale.host.processors import ProcessorMeter
-from wolfscale.observation.delays import DelayMeter
-from wolfscale.proxy_service.full_machine import watch_fullness
 from wolfscale.replication.lifecycle.witness import run_witness
 from wolfscale.replication.mariadb.server.error_log import keep_error_log_short
 

@@ -4,15 +4,15 @@ from collections.abc import AsyncIterator, Collection
 from contextlib import asynccontextmanager
 from functools import partial
 
-from wolfscale.administration.as_owner import known_addresses
-from wolfscale.administration.import_target import ClusterTarget
-from wolfscale.administration.leader_sessions import open_leader_sessions
 from wolfscale.backup.store.rclone import Remote
+from wolfscale.backup.undo.log import LogReader
+from wolfscale.backup.undo.undo import Cluster
+from wolfscale.cluster.client.as_owner import known_addresses
+from wolfscale.cluster.client.leader_sessions import open_leader_sessions
+from wolfscale.cluster.identity import node_account, peer_dialer
+from wolfscale.cluster.links.leader_session import open_log
 from wolfscale.config import Config, find_secret
-from wolfscale.coordination.identity import node_account, peer_dialer
-from wolfscale.links.leader_session import open_log
-from wolfscale.undo.log import LogReader
-from wolfscale.undo.undo import Cluster
+from wolfscale.importing.node.target import ClusterTarget
 
 NAME = "undo"
 

@@ -9,7 +9,6 @@ from typing import BinaryIO, Final, Protocol
 
 import trio
 
-from wolfscale import logs
 from wolfscale.backup.errors import ArchiveUnusable, LogBroken, RestoreRefused, first_error
 from wolfscale.backup.format import Header
 from wolfscale.backup.reader import BackupReader
@@ -17,6 +16,7 @@ from wolfscale.backup.restored_server import RestoredServer
 from wolfscale.backup.selection import Selection, Until
 from wolfscale.backup.surprises import surprises
 from wolfscale.backup.times import shown_time
+from wolfscale.common import logs
 from wolfscale.host.durability import sync_directory
 from wolfscale.mysql.binlog.gtid import Gtid, parse_gtid
 from wolfscale.mysql.literals import identifier

@@ -10,13 +10,13 @@ from typing import Final
 
 import msgspec
 
+from wolfscale.common.tasks.changes import Changes
 from wolfscale.errors import InvariantError
 from wolfscale.mysql.binlog.format import BinlogFormat
 from wolfscale.mysql.binlog.gtid import Gtid
 from wolfscale.replication.binlog_server.session import BINLOG_SERVER_VERSION
 from wolfscale.replication.log.fragments import Fragment, encode_fragment, sequence_of
 from wolfscale.replication.log.interface import EVENTS
-from wolfscale.tasks.changes import Changes
 
 SEGMENT_BYTES: Final = 8 << 20
 WINDOW_BYTES: Final = 64 << 20

@@ -4,7 +4,7 @@ from typing import Annotated
 
 import typer
 
-from wolfscale.administration.accounts import change_password, create_account
+from wolfscale.cli.common.accounts import change_password, create_account
 from wolfscale.cli.common.as_owner import read_with_secret, run_as_owner
 from wolfscale.cli.common.configuration import ConfigOption
 from wolfscale.cli.common.exits import CommandError, Exit

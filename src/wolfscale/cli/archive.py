@@ -11,23 +11,23 @@ import msgspec
 import trio
 import typer
 
-from wolfscale import logs
 from wolfscale.backup.archive import SERVER_ID, ArchiveWriter, events_of, open_archive, reading
 from wolfscale.backup.errors import ArchiveUnusable
+from wolfscale.backup.undo.search import Search
 from wolfscale.cli.common.configuration import ConfigOption, read
 from wolfscale.cli.common.default_command import DefaultCommandGroup
 from wolfscale.cli.common.exits import CommandError
 from wolfscale.cli.common.searching import FoundLines, unix_time
 from wolfscale.cli.common.store import is_store, only_cluster, open_store
+from wolfscale.cluster.identity import peer_dialer
+from wolfscale.cluster.links.leader_session import open_log
+from wolfscale.common import logs
 from wolfscale.config import Config, ConfigError, find_secret
-from wolfscale.coordination.identity import peer_dialer
-from wolfscale.links.leader_session import open_log
 from wolfscale.mysql.binlog.dump import DumpDecoder
 from wolfscale.mysql.binlog.errors import BinlogError
 from wolfscale.mysql.binlog.log_request import LogRequest
 from wolfscale.mysql.errors import ServerError
 from wolfscale.node.peers.dialer import Dialer
-from wolfscale.undo.search import Search
 
 log = logs.logger("wolfscale.cli.archive")
 

@@ -15,6 +15,7 @@ from wolfscale.app.admin import admin_connection_info
 from wolfscale.backup.take import ServerResponse, ask
 from wolfscale.cli.common.endpoint import target
 from wolfscale.cli.common.exits import CommandError, Exit
+from wolfscale.common.reports.wording import counted
 from wolfscale.config import Config, DatabaseMode
 from wolfscale.host.children import data_owner
 from wolfscale.mysql.errors import ConnectionLost
@@ -24,7 +25,6 @@ from wolfscale.replication.members.damage import soundness
 from wolfscale.replication.members.notice import Soundness, Verification
 from wolfscale.replication.recovery.backup_programs import RunningServer
 from wolfscale.replication.recovery.node_record import RECORD_FILE, RecordStore
-from wolfscale.reports.wording import counted
 
 _RESPONSE_SECONDS = 10.0
 

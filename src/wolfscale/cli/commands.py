@@ -15,8 +15,9 @@ import typer
 import typer.core
 import typer.main
 
-from wolfscale import __version__, logs
+from wolfscale import __version__
 from wolfscale.cli.common.exits import Exit, expected_errors, is_interrupt, leave
+from wolfscale.common import logs
 from wolfscale.errors import WolfScaleError
 
 GROUPS: Final = {

@@ -14,13 +14,13 @@ from rich.live import Live
 from wolfscale.app.admin import admin_connection_info
 from wolfscale.cli.common.exits import CommandError, Exit
 from wolfscale.cli.common.tables import node_table, wide_console
+from wolfscale.common.reports.wording import counted
 from wolfscale.demo.accounts import ACCOUNT, DATABASE, PASSWORD
 from wolfscale.demo.cluster import DemoCluster
 from wolfscale.demo.errors import DemoError
 from wolfscale.demo.plan import HTTP_PORT, LOOPBACK, MYSQL_PORT, PEER_PORT, ClusterPlan, taken_ports
 from wolfscale.demo.restarts import keep_running
 from wolfscale.demo.tour import Tour
-from wolfscale.reports.wording import counted
 
 _REFRESH_SECONDS = 0.5
 _TOUR_NODES = 3

@@ -8,10 +8,8 @@ from typing import Annotated, Final
 import trio
 import typer
 
-from wolfscale import logs
-from wolfscale.administration.as_owner import known_addresses
-from wolfscale.administration.drill import reaching_leader
 from wolfscale.backup.drill.drill import CUT_SHORT, DrillRun, Result, record
+from wolfscale.backup.drill.leader import reaching_leader
 from wolfscale.backup.drill.leader_comparison import OpenLeader
 from wolfscale.backup.drill.scratch import scratch_in
 from wolfscale.backup.errors import StoreFailed
@@ -38,9 +36,11 @@ from wolfscale.cli.common.store import (
 )
 from wolfscale.cli.common.transfer import Steps, headed, printable, shown_duration
 from wolfscale.cli.restore import become_owner
+from wolfscale.cluster.client.as_owner import known_addresses
+from wolfscale.cluster.identity import peer_dialer
+from wolfscale.common import logs
 from wolfscale.config import Config, ConfigError, find_secret
 from wolfscale.config.models import BackupConfig, DatabaseConfig
-from wolfscale.coordination.identity import peer_dialer
 from wolfscale.replication.mariadb.server.managed import ManagedServer
 from wolfscale.replication.mariadb.server.process import Account
 

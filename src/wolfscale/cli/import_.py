@@ -29,6 +29,7 @@ from wolfscale.cli.import_source import (
     source_of,
 )
 from wolfscale.cli.import_status import show_losses, show_status
+from wolfscale.common.reports.wording import counted
 from wolfscale.config import Config
 from wolfscale.errors import WolfScaleError
 from wolfscale.importing.check.dump import choices_for, databases_of
@@ -41,7 +42,6 @@ from wolfscale.importing.commands.without_source import finish_without_source
 from wolfscale.importing.errors import DUMP_AGAIN, ImportFailed
 from wolfscale.importing.records import NO_CHOICES, Choices, Copying, Phase, Plan
 from wolfscale.importing.source import Source
-from wolfscale.reports.wording import counted
 
 JOBS = 4
 

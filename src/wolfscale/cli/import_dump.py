@@ -12,11 +12,12 @@ from pathlib import Path
 import trio
 import typer
 
-from wolfscale import logs
 from wolfscale.backup.drill.scratch import require_room, scratch_in, watch_room
 from wolfscale.cli.common.exits import CommandError, Exit
 from wolfscale.cli.common.scratch import interrupt_on_signals, scratch_options
 from wolfscale.cli.common.transfer import Steps, headed, printable
+from wolfscale.cluster.client.target import on_leader
+from wolfscale.common import logs
 from wolfscale.config import Config
 from wolfscale.importing.check.check import SYSTEM
 from wolfscale.importing.check.dump import databases_of
@@ -28,7 +29,6 @@ from wolfscale.importing.dump.server import DumpServer, dump_server
 from wolfscale.importing.dump.settings import read_settings
 from wolfscale.importing.keys import USER
 from wolfscale.importing.source import Source
-from wolfscale.importing.target import on_leader
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.errors import ServerError
 from wolfscale.mysql.literals import literal

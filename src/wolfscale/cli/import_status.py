@@ -9,6 +9,7 @@ from msgspec.structs import replace
 from wolfscale.api.findings.imports import RESUME_COPY, import_lines
 from wolfscale.api.findings.wording import duration, printable
 from wolfscale.cli.common.exits import CommandError
+from wolfscale.cluster.client.target import on_leader
 from wolfscale.config import Config, parse_address
 from wolfscale.importing.commands import way_back
 from wolfscale.importing.commands.cluster import Cluster
@@ -17,10 +18,9 @@ from wolfscale.importing.commands.without_source import possible_losses
 from wolfscale.importing.errors import DUMP_AGAIN, SourceUnavailable
 from wolfscale.importing.events import event_notes
 from wolfscale.importing.keys import unsealed
+from wolfscale.importing.node.status import import_status
 from wolfscale.importing.records import Phase, Plan, State
-from wolfscale.importing.target import on_leader
 from wolfscale.importing.upstream import own_lag
-from wolfscale.observation.status.imports import import_status
 
 READY_SECONDS = 5.0
 """An import that lags more than this is not ready, since `finish` would wait for it without writers."""

@@ -10,7 +10,7 @@ from wolfscale.cli.common.as_owner import read_with_secret
 from wolfscale.cli.common.configuration import ConfigOption
 from wolfscale.cli.common.exits import CommandError
 from wolfscale.cli.common.members import on_members
-from wolfscale.coordination.sites.move_votes import move_votes, plan_move
+from wolfscale.cluster.sites.move_votes import move_votes, plan_move
 
 
 def command(

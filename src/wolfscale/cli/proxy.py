@@ -4,11 +4,11 @@ from typing import Annotated
 
 import typer
 
-from wolfscale import logs
 from wolfscale.app.standalone_proxy.run import run_proxy
 from wolfscale.cli.common.configuration import ConfigOption, as_command_error, locate, read
 from wolfscale.cli.common.events import LogFormatOption, LogLevel, LogLevelOption, configure_logs
 from wolfscale.cli.common.exits import CommandError, Exit
+from wolfscale.common import logs
 from wolfscale.config import ConfigError, parse_address
 
 

@@ -7,8 +7,8 @@ import typer
 
 from wolfscale.cli.pages.errors_page import errors_page
 from wolfscale.cli.pages.page import command_line_page
+from wolfscale.cluster.metrics.page import metrics_page
 from wolfscale.config import configuration_reference
-from wolfscale.observation.metrics.page import metrics_page
 
 
 class Page(StrEnum):

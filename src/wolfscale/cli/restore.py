@@ -13,7 +13,6 @@ from typing import Annotated, BinaryIO, Final
 import trio
 import typer
 
-from wolfscale import logs
 from wolfscale.app.node.database import build_external_server
 from wolfscale.backup import places
 from wolfscale.backup.archive import open_archive
@@ -30,9 +29,10 @@ from wolfscale.cli.common.configuration import ConfigOption, locate, read
 from wolfscale.cli.common.exits import CommandError, Exit
 from wolfscale.cli.common.store import BackupNameOption, is_store, only_cluster, open_store, read_time
 from wolfscale.cli.common.transfer import Steps, headed, printable, shown_size
+from wolfscale.cluster.identity import lock_data_directory, node_account
+from wolfscale.common import logs
 from wolfscale.config import Config, DatabaseMode, secret_path
 from wolfscale.config.sizes import sizes_of
-from wolfscale.coordination.identity import lock_data_directory, node_account
 from wolfscale.mysql.binlog.errors import BinlogError
 from wolfscale.mysql.binlog.gtid import Gtid, parse_gtid
 from wolfscale.replication.mariadb.server.managed import ManagedServer

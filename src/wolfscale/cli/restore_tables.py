@@ -13,12 +13,11 @@ from typing import Annotated, Final
 import trio
 import typer
 
-from wolfscale import logs
-from wolfscale.administration.restored_tables import Request, TablesRestore, checked_request
 from wolfscale.api import member_guard
 from wolfscale.api.client import fetch_status
 from wolfscale.backup.drill.scratch import require_room, scratch_in
 from wolfscale.backup.restore import Restored
+from wolfscale.backup.restored_tables import Request, TablesRestore, checked_request
 from wolfscale.backup.selection import Until
 from wolfscale.backup.store.clusters import read_catalog
 from wolfscale.backup.store.stored_cluster import StoredCluster
@@ -51,6 +50,8 @@ from wolfscale.cli.restore import (
     parse_until,
     plan_of_files,
 )
+from wolfscale.common import logs
+from wolfscale.common.reports.wording import counted
 from wolfscale.config import Config
 from wolfscale.importing.tables.contents import Contents
 from wolfscale.mysql.changed_tables import TableName
@@ -58,7 +59,6 @@ from wolfscale.mysql.names import lower_case
 from wolfscale.mysql.privileges import SHIELDED
 from wolfscale.replication.mariadb.server.managed import ManagedServer
 from wolfscale.replication.mariadb.server.process import Account
-from wolfscale.reports.wording import counted
 
 _SYSTEM: Final = (*SHIELDED, "information_schema", "performance_schema")
 _UPLOAD_SECONDS: Final = 60.0

@@ -8,15 +8,15 @@ from typing import Annotated, Final
 
 import typer
 
-from wolfscale import logs
 from wolfscale.app.member import run
 from wolfscale.cli.common.configuration import ConfigOption, as_command_error, locate, read
 from wolfscale.cli.common.events import LogFormatOption, LogLevel, LogLevelOption, configure_logs
 from wolfscale.cli.common.exits import CommandError, Exit
+from wolfscale.cluster.bootstrap import note_path
+from wolfscale.cluster.leadership.removal import RemovedFromCluster
+from wolfscale.cluster.sites.calls import RestartNeeded
+from wolfscale.common import logs
 from wolfscale.config import ConfigError, misleading_address
-from wolfscale.coordination.bootstrap import note_path
-from wolfscale.coordination.leadership.removal import RemovedFromCluster
-from wolfscale.coordination.sites.calls import RestartNeeded
 
 _OF_THE_DISK: Final = frozenset({errno.ENOSPC, errno.EDQUOT, errno.EIO, errno.EROFS})
 

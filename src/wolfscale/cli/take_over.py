@@ -14,9 +14,9 @@ from wolfscale.cli.common.configuration import ConfigOption
 from wolfscale.cli.common.confirmation import confirm
 from wolfscale.cli.common.members import on_members
 from wolfscale.cli.common.tables import wide_console
-from wolfscale.coordination.sites.survey import Survey
-from wolfscale.coordination.sites.take_over import take_over, wait_for_members
-from wolfscale.coordination.sites.takeover_plan import Plan, plan_takeover
+from wolfscale.cluster.sites.survey import Survey
+from wolfscale.cluster.sites.take_over import take_over, wait_for_members
+from wolfscale.cluster.sites.takeover_plan import Plan, plan_takeover
 
 
 def command(

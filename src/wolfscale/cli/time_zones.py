@@ -5,10 +5,10 @@ from typing import Annotated
 
 import typer
 
-from wolfscale.administration.time_zones import load, read_zones
 from wolfscale.cli.common.as_owner import read_with_secret, run_as_owner
 from wolfscale.cli.common.configuration import ConfigOption
-from wolfscale.reports.wording import counted
+from wolfscale.cli.common.zone_tables import load, read_zones
+from wolfscale.common.reports.wording import counted
 
 
 def command(

@@ -26,7 +26,7 @@ from wolfscale.cli.common.endpoint import (
 )
 from wolfscale.cli.common.exits import is_interrupt
 from wolfscale.cli.common.tables import wide_console
-from wolfscale.reports.statements import MAX_ROWS, StatementOrder, StatementReport, StatementRow
+from wolfscale.common.reports.statements import MAX_ROWS, StatementOrder, StatementReport, StatementRow
 
 _REFRESH_SECONDS = 1.0
 _LIVE_CHARACTERS = 160

@@ -11,6 +11,11 @@ import typer
 
 from wolfscale.app.undo import open_cluster
 from wolfscale.backup.times import shown_time
+from wolfscale.backup.undo.errors import Conflicts, Inexact
+from wolfscale.backup.undo.search import ColumnNames, Search, Wanted, column_names
+from wolfscale.backup.undo.selection import Selection
+from wolfscale.backup.undo.spool import open_spool
+from wolfscale.backup.undo.undo import Cluster, Task, Undo
 from wolfscale.cli import undo_report as report
 from wolfscale.cli.common.as_owner import read_with_secret, run_as_owner
 from wolfscale.cli.common.configuration import ConfigOption
@@ -25,11 +30,6 @@ from wolfscale.mysql.binlog.errors import BinlogError
 from wolfscale.mysql.binlog.gtid import parse_gtid, parse_gtid_position
 from wolfscale.mysql.catalog import Catalog
 from wolfscale.mysql.errors import ServerError
-from wolfscale.undo.errors import Conflicts, Inexact
-from wolfscale.undo.search import ColumnNames, Search, Wanted, column_names
-from wolfscale.undo.selection import Selection
-from wolfscale.undo.spool import open_spool
-from wolfscale.undo.undo import Cluster, Task, Undo
 
 RECENT_SECONDS: Final = 3600
 _LEADER_SECONDS: Final = 5

@@ -8,19 +8,19 @@ from typing import Final
 import typer
 
 from wolfscale.backup.times import shown_time
+from wolfscale.backup.undo.display import SETTINGS
+from wolfscale.backup.undo.errors import Inexact, NotInLog, Unlogged
+from wolfscale.backup.undo.selection import Selection
+from wolfscale.backup.undo.spool import spool_directory
+from wolfscale.backup.undo.undo import Undo, Work
 from wolfscale.cli.common.searching import FoundLines
 from wolfscale.cli.common.transfer import printable
+from wolfscale.common.reports.wording import counted
 from wolfscale.config import Config
 from wolfscale.mysql.binlog.gtid import Gtid, parse_gtid
 from wolfscale.mysql.binlog.header import EventType
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.replication.mariadb.schema import SCHEMA
-from wolfscale.reports.wording import counted
-from wolfscale.undo.display import SETTINGS
-from wolfscale.undo.errors import Inexact, NotInLog, Unlogged
-from wolfscale.undo.selection import Selection
-from wolfscale.undo.spool import spool_directory
-from wolfscale.undo.undo import Undo, Work
 
 SHOWN_LINES: Final = 20
 _VERBS: Final = {

@@ -7,17 +7,19 @@ from pathlib import Path
 import trio
 import typer
 
-from wolfscale.administration.clear_files import clear_files
 from wolfscale.app.node.database import build_external_server
 from wolfscale.backup.errors import StoreFailed
 from wolfscale.backup.store.rclone import Remote
+from wolfscale.cli.common.clear_files import clear_files
 from wolfscale.cli.common.configuration import ConfigOption, locate, read
 from wolfscale.cli.common.exits import CommandError, Exit
+from wolfscale.cluster.configured_options import configured_effects
+from wolfscale.cluster.identity import certificate_files, given_certificates, node_account
 from wolfscale.config import Config, DatabaseMode
 from wolfscale.config.sizes import sizes_of
-from wolfscale.coordination.configured_options import configured_effects
-from wolfscale.coordination.identity import certificate_files, given_certificates, node_account
 from wolfscale.errors import WolfScaleError
+from wolfscale.host.security.certificates import GivenCertificate
+from wolfscale.host.security.expiry import expiries, shown_time
 from wolfscale.node.peers.tls import Credentials
 from wolfscale.replication.mariadb.hardening import encryption_option, hardening_of
 from wolfscale.replication.mariadb.server.adoption import Obstacle
@@ -26,8 +28,6 @@ from wolfscale.replication.mariadb.server.server_files import ServerFiles, read_
 from wolfscale.replication.mariadb.settings import Boot, ServerOptions, boot_arguments, managed_arguments
 from wolfscale.replication.recovery.node_record import RECORD_FILE, DataState, RecordStore
 from wolfscale.replication.server_errors import OptionsRejected, RecordDamaged
-from wolfscale.security.certificates import GivenCertificate
-from wolfscale.security.expiry import expiries, shown_time
 
 
 def command(config: ConfigOption = None) -> None:

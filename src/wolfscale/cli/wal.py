@@ -9,11 +9,11 @@ import typer
 
 from wolfscale.cli.common.configuration import ConfigOption, read
 from wolfscale.cli.common.exits import CommandError
+from wolfscale.common.reports.wording import counted
 from wolfscale.errors import WolfScaleError
 from wolfscale.raft.codec import decode_membership
 from wolfscale.raft.types import EntryKind
 from wolfscale.replication.log.fragments import decode_fragment
-from wolfscale.reports.wording import counted
 from wolfscale.wal.inspect import InspectedEntry, iterate_entries, read_base
 from wolfscale.wal.layout import BASE_NAME
 

@@ -15,13 +15,13 @@ from typing import Any
 
 from pydantic import SecretStr, ValidationError
 
+from wolfscale.common.reports.wording import counted
 from wolfscale.config.errors import ConfigError, InvalidConfigError
 from wolfscale.config.expand import as_scalar, expand, is_reference, wants_scalar
 from wolfscale.config.models import MINIMUM_SECRET_CHARACTERS, Config, Section
 from wolfscale.config.relations import Key, conflicts
 from wolfscale.config.shape import SECTIONS, describe, unknown_key, unknown_section
 from wolfscale.host.text_files import OtherEncoding, read_typed
-from wolfscale.reports.wording import counted
 
 SYSTEM_CONFIG = Path("/etc/wolfscale/wolfscale.toml")
 CONFIG_VARIABLE = "WOLFSCALE_CONFIG"

@@ -8,7 +8,7 @@ from pathlib import Path
 import msgspec
 import trio
 
-from wolfscale import logs
+from wolfscale.common import logs
 from wolfscale.config.errors import ConfigError
 from wolfscale.config.models import Config
 from wolfscale.config.reading import load

@@ -11,9 +11,9 @@ import sys
 import time
 from pathlib import Path
 
+from wolfscale.cluster.bootstrap import begins_empty, note_path
 from wolfscale.config import Config, secret_path
 from wolfscale.container.errors import ContainerError
-from wolfscale.coordination.bootstrap import begins_empty, note_path
 from wolfscale.host.durability import create_file, replace_file
 from wolfscale.node.membership.identity import IDENTITY_FILE
 

@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import Final
 
 from wolfscale.cli.commands import COMMANDS
+from wolfscale.cluster.bootstrap import note_path
 from wolfscale.config import Config, InvalidConfigError, load, parse, parse_address
 from wolfscale.container.cluster_directory import ClusterDirectory, may_found, unusable
 from wolfscale.container.errors import ContainerError
@@ -30,7 +31,6 @@ from wolfscale.container.variables import (
     in_words_of_variables,
     truth,
 )
-from wolfscale.coordination.bootstrap import note_path
 from wolfscale.errors import WolfScaleError
 
 CONFIGURATION: Final = "wolfscale.toml"

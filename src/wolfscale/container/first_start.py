@@ -10,7 +10,7 @@ from typing import Final
 
 import trio
 
-from wolfscale.administration.peer_client import with_peer_client
+from wolfscale.cluster.client.peer_client import with_peer_client
 from wolfscale.config import Config
 from wolfscale.node.errors import RpcError
 from wolfscale.node.membership.admission import JoinRequest, JoinResponse, Standing

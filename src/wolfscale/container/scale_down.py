@@ -14,11 +14,11 @@ from typing import Final
 
 import msgspec
 
-from wolfscale.administration.peer_client import with_peer_client
 from wolfscale.cli.remove import TIMEOUT_SECONDS
+from wolfscale.cluster.client.peer_client import with_peer_client
+from wolfscale.cluster.leadership.removal import REQUEST_REMOVAL, Call, Outcome
 from wolfscale.config import parse
 from wolfscale.container.variables import document
-from wolfscale.coordination.leadership.removal import REQUEST_REMOVAL, Call, Outcome
 from wolfscale.errors import WolfScaleError
 from wolfscale.node.errors import RpcError
 from wolfscale.node.peers.rpc import RpcClient

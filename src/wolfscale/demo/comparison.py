@@ -5,9 +5,9 @@ from dataclasses import dataclass
 
 import trio
 
+from wolfscale.common.reports.wording import counted
 from wolfscale.demo.cluster import DemoCluster
 from wolfscale.demo.writers import TABLE, Record, WriteKey
-from wolfscale.reports.wording import counted
 
 _SYSTEM_SCHEMAS = "'mysql', 'information_schema', 'performance_schema', 'sys'"
 _TABLES = (

@@ -1,1 +1,1 @@
-"""This package deals with the machine: durable files, processes, and text files that people edit."""
+"""This package deals with the machine: files, processes, the network, keys and certificates."""

@@ -7,6 +7,7 @@ had before only gets grants, and only these are ever taken from it.
 from collections.abc import Awaitable, Callable, Collection, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 
+from wolfscale.cluster.client.target import Target, on_leader
 from wolfscale.importing.account_notes import account_notes
 from wolfscale.importing.account_survey import (
     NO_PASSWORD_FITS,
@@ -27,7 +28,6 @@ from wolfscale.importing.grant_tables import (
     read_accounts,
     without,
 )
-from wolfscale.importing.target import Target, on_leader
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.literals import literal
 from wolfscale.replication.mariadb.server.password_rules import query_unchecked

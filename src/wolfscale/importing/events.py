@@ -10,12 +10,12 @@ from dataclasses import dataclass, field, replace
 
 import trio
 
+from wolfscale.cluster.client.target import SESSION, Target, is_transient, on_leader
 from wolfscale.importing.errors import ImportFailed
 from wolfscale.importing.from_mysql import COLLATIONS, sql_mode_of, translated
 from wolfscale.importing.grant_tables import account_of, named
 from wolfscale.importing.records import Events, locked, storing
 from wolfscale.importing.source import is_mysql
-from wolfscale.importing.target import SESSION, Target, is_transient, on_leader
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.error_numbers import Errno

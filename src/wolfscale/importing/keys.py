@@ -6,10 +6,10 @@ import msgspec
 from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
+from wolfscale.host.security.keys import derived_key
 from wolfscale.importing.errors import ImportFailed
 from wolfscale.importing.source import Source
 from wolfscale.replication.mariadb.server.process import Account
-from wolfscale.security.keys import derived_key
 
 USER = "wolfscale_import"
 """The import writes with this account at localhost, which exists only while the import does."""

@@ -2,9 +2,9 @@
 
 from collections.abc import Sequence
 
+from wolfscale.cluster.client.target import Target, on_leader
 from wolfscale.importing.errors import ImportFailed
 from wolfscale.importing.source import is_mysql
-from wolfscale.importing.target import Target, on_leader
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.error_numbers import Errno

@@ -11,10 +11,10 @@ from enum import Enum
 import msgspec
 import trio
 
+from wolfscale.cluster.client.target import SESSION
 from wolfscale.errors import first_leaf
 from wolfscale.importing.errors import ImportFailed, SourceUnavailable
 from wolfscale.importing.login import log_in
-from wolfscale.importing.target import SESSION
 from wolfscale.mysql.binlog.errors import BinlogError
 from wolfscale.mysql.client import Connection, Row
 from wolfscale.mysql.error_numbers import Errno

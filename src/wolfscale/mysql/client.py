@@ -10,6 +10,7 @@ from dataclasses import dataclass
 
 import trio
 
+from wolfscale.host.net.streams import open_unix_stream
 from wolfscale.mysql.auth import scramble, sha1_of_password
 from wolfscale.mysql.buffer import PacketBuffer
 from wolfscale.mysql.client_login import finish_login
@@ -34,7 +35,6 @@ from wolfscale.mysql.results import (
     parse_text_row,
 )
 from wolfscale.mysql.transport import PacketStream
-from wolfscale.net.streams import open_unix_stream
 
 DEFAULT_CAPABILITIES = (
     Capability.MYSQL

@@ -4,12 +4,12 @@ from collections.abc import Callable
 
 import trio
 
+from wolfscale.host.net.streams import NonblockingStream
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.constants import Capability, Command
 from wolfscale.mysql.errors import ConnectionLost, RemoteProtocolError
 from wolfscale.mysql.framing import PacketReader, packet
 from wolfscale.mysql.results import EOF_HEADER, ERROR_HEADER, Rows, parse_error, parse_text_row
-from wolfscale.net.streams import NonblockingStream
 
 _QUERY = bytes((Command.QUERY,))
 _MAX_PAYLOAD_BYTES = 1 << 16

@@ -9,6 +9,7 @@ from dataclasses import dataclass
 
 import trio
 
+from wolfscale.common.reports.wording import counted
 from wolfscale.mysql.binary import (
     Parameter,
     Prepared,
@@ -39,7 +40,6 @@ from wolfscale.mysql.results import (
     parse_ok,
     parse_result_end,
 )
-from wolfscale.reports.wording import counted
 
 BULK_CAPABILITIES = int(DEFAULT_CAPABILITIES | Capability.MARIADB_STMT_BULK_OPERATIONS) & ~int(
     Capability.MYSQL

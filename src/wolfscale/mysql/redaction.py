@@ -7,7 +7,7 @@ name. An unknown message, or one in another language, loses too much rather than
 
 import re
 
-from wolfscale.logs import HIDDEN
+from wolfscale.common.logs import HIDDEN
 
 MAX_CHARACTERS = 600
 """MariaDB's own messages have at most 512 bytes (`MYSQL_ERRMSG_SIZE`), to which a log adds its prefix."""

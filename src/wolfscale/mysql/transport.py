@@ -5,10 +5,10 @@ from contextlib import suppress
 
 import trio
 
+from wolfscale.host.net.streams import NonblockingStream
 from wolfscale.mysql.constants import MAX_PACKET_PAYLOAD
 from wolfscale.mysql.errors import ConnectionLost
 from wolfscale.mysql.framing import DEFAULT_MAX_PAYLOAD_BYTES, PacketReader, header, packet_count, pieces
-from wolfscale.net.streams import NonblockingStream
 
 RECEIVE_BYTES = 1 << 18
 

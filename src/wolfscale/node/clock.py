@@ -2,7 +2,7 @@
 
 import math
 
-from wolfscale import logs
+from wolfscale.common import logs
 
 log = logs.logger("wolfscale.node.clock")
 

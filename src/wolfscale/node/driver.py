@@ -15,10 +15,11 @@ from time import monotonic
 
 import trio
 
-from wolfscale import logs
+from wolfscale.common import logs
+from wolfscale.common.tasks.changes import Changes
 from wolfscale.errors import InvariantError, WolfScaleError
 from wolfscale.host.clock import boot_seconds
-from wolfscale.net.reactor import EventLoop
+from wolfscale.host.net.reactor import EventLoop
 from wolfscale.node.clock import Ticker
 from wolfscale.node.errors import NodeStopped
 from wolfscale.node.statistics import Elections, PendingCommits, RaftStatistics
@@ -34,7 +35,6 @@ from wolfscale.raft.history_guard import HistoryGuard
 from wolfscale.raft.messages import Message
 from wolfscale.raft.ready import Ready
 from wolfscale.raft.types import Index, LogBase, Membership, NodeId, RaftConfig, Term
-from wolfscale.tasks.changes import Changes
 
 log = logs.logger("wolfscale.node.driver")
 

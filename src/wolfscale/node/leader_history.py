@@ -14,7 +14,7 @@ from typing import Final
 import msgspec
 import trio
 
-from wolfscale import logs
+from wolfscale.common import logs
 from wolfscale.host.durability import replace_file
 from wolfscale.node.driver import Driver
 from wolfscale.node.errors import NodeError

@@ -2,10 +2,10 @@
 
 from collections.abc import Sequence
 
+from wolfscale.common.tasks.changes import Changes
 from wolfscale.node.driver import Driver
 from wolfscale.raft.errors import LogCompacted
 from wolfscale.raft.types import Entry, Index, Term
-from wolfscale.tasks.changes import Changes
 
 
 class CommittedLog:

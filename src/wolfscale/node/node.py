@@ -8,8 +8,9 @@ from types import MappingProxyType
 import msgspec
 import trio
 
-from wolfscale import logs
-from wolfscale.net.reactor import EventLoop
+from wolfscale.common import logs
+from wolfscale.common.tasks.changes import Changes
+from wolfscale.host.net.reactor import EventLoop
 from wolfscale.node.driver import Driver
 from wolfscale.node.errors import NodeError, only_error
 from wolfscale.node.leader_history import EXCHANGE, LeaderHistory
@@ -47,7 +48,6 @@ from wolfscale.raft.errors import NotLeader, TransferRefused
 from wolfscale.raft.history import History
 from wolfscale.raft.messages import Message
 from wolfscale.raft.types import Index, Member, Membership, NodeId, RaftConfig, Role, Suffrage, Term
-from wolfscale.tasks.changes import Changes
 
 log = logs.logger("wolfscale.node.node")
 

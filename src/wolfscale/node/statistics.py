@@ -5,10 +5,10 @@ from collections import deque
 from dataclasses import dataclass, field
 from time import monotonic
 
-from wolfscale import logs
+from wolfscale.common import logs
+from wolfscale.common.reports.histogram import Histogram
 from wolfscale.raft.core import Raft
 from wolfscale.raft.types import NodeId, Role, Term
-from wolfscale.reports.histogram import Histogram
 
 log = logs.logger("wolfscale.node.elections")
 

@@ -8,8 +8,8 @@ from select import EPOLLIN
 
 import trio
 
-from wolfscale import logs
-from wolfscale.net.streams import NonblockingStream
+from wolfscale.common import logs
+from wolfscale.host.net.streams import NonblockingStream
 from wolfscale.proxy.relay.relay import Relay
 
 log = logs.logger("wolfscale.proxy.entrance")

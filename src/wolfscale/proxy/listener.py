@@ -12,14 +12,14 @@ from typing import Any
 import msgspec
 import trio
 
-from wolfscale import logs
+from wolfscale.common import logs
 from wolfscale.errors import WolfScaleError
+from wolfscale.host.net.hangups import Hangups
+from wolfscale.host.net.streams import NonblockingStream
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ConnectionLost, RemoteProtocolError, ServerError
 from wolfscale.mysql.results import build_error
 from wolfscale.mysql.transport import PacketStream
-from wolfscale.net.hangups import Hangups
-from wolfscale.net.streams import NonblockingStream
 from wolfscale.proxy.backend.connection import BackendConnection
 from wolfscale.proxy.backend.pool import ConnectionPool
 from wolfscale.proxy.cluster.acknowledged import Acknowledged

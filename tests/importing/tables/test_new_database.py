@@ -11,12 +11,12 @@ import trio
 from tests.importing.pair import running_pair
 from tests.support.contents import contents
 from tests.support.importing import PlainTarget, watched
+from wolfscale.cluster.client.target import SESSION
 from wolfscale.importing.copy.catalog import prepare
 from wolfscale.importing.errors import ImportFailed
 from wolfscale.importing.tables.contents import new_names, read_contents
 from wolfscale.importing.tables.detached import detached
 from wolfscale.importing.tables.new_database import UNFINISHED, USER_PREFIX, NewDatabase
-from wolfscale.importing.target import SESSION
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.errors import ConnectionLost
 from wolfscale.mysql.literals import identifier, literal

@@ -1,4 +1,4 @@
-"""Any bytes give a row, a single literal or a `BinlogError`; tests/cluster/undo checks the values."""
+"""Any bytes give a row, a single literal or a `BinlogError`; tests/end_to_end/undo checks the values."""
 
 import re
 from contextlib import suppress

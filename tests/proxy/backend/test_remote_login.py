@@ -11,10 +11,10 @@ import trio
 from tests.support.proxy.pair import Cluster, Pair, cluster
 from tests.support.proxy.raw_client import RawClient, raw_client
 from tests.support.waiting import until
+from wolfscale.host.net.streams import NonblockingStream
 from wolfscale.mysql.constants import Command
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.results import parse_error
-from wolfscale.net.streams import NonblockingStream
 from wolfscale.proxy.backend import remote_login
 from wolfscale.proxy.execution.leader_opening import LOGGING_IN
 

@@ -9,9 +9,9 @@ from pathlib import Path
 import pytest
 import trio
 
-from wolfscale.net.reactor import EventLoop
-from wolfscale.net.shared_link import SharedLink
-from wolfscale.net.streams import NonblockingStream, over_tls
+from wolfscale.host.net.reactor import EventLoop
+from wolfscale.host.net.shared_link import SharedLink
+from wolfscale.host.net.streams import NonblockingStream, over_tls
 from wolfscale.node import Credentials
 from wolfscale.node.peers.tls import HOSTNAME
 from wolfscale.proxy.backend.session_relay import relay_session

@@ -2,9 +2,9 @@
 
 import pytest
 
+from wolfscale.common.orders.locked_slots import STILL_LOCKED, LockedSlots
 from wolfscale.mysql.lexer import LexerMode
 from wolfscale.mysql.table_locks import table_locks
-from wolfscale.orders.locked_slots import STILL_LOCKED, LockedSlots
 from wolfscale.proxy.cluster.progress import Progress
 from wolfscale.proxy.cluster.reader_choice import reader_view
 from wolfscale.proxy.cluster.view import View, Views

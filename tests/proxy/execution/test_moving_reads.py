@@ -11,7 +11,7 @@ import trio
 
 from tests.support.proxy.pair import LIMITS, Cluster, Pair, cluster, rows
 from tests.support.waiting import until
-from wolfscale.net.streams import NonblockingStream
+from wolfscale.host.net.streams import NonblockingStream
 from wolfscale.proxy.cluster.limits import SessionLimits
 
 pytestmark = pytest.mark.mariadb

@@ -15,12 +15,12 @@ from tests.support.process_list import AS_SENT
 from tests.support.proxy.pair import NO_REPLAY, PASSWORD, Cluster, Pair, cluster, rows
 from tests.support.proxy.raw_client import MODERN_CLIENT, OLD_CLIENT, raw_client
 from tests.support.waiting import until
+from wolfscale.host.net import dead_peers
+from wolfscale.host.net.streams import NonblockingStream
 from wolfscale.mysql.buffer import lenenc_bytes
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.framing import packet
 from wolfscale.mysql.results import parse_error, parse_ok
-from wolfscale.net import dead_peers
-from wolfscale.net.streams import NonblockingStream
 from wolfscale.proxy.backend.connection import BackendConnection
 from wolfscale.proxy.cluster.limits import SessionLimits
 from wolfscale.proxy.execution.connections import Connections

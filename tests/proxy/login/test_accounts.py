@@ -15,8 +15,8 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from tests.support.proxy.logins import command_line, refusal
 from tests.support.proxy.pair import PASSWORD, Pair, cluster, rows
+from wolfscale.host.security.certificates import ServerCertificate
 from wolfscale.proxy.login.client_tls import ClientTls
-from wolfscale.security.certificates import ServerCertificate
 
 pytestmark = pytest.mark.mariadb
 

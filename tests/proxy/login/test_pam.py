@@ -11,8 +11,8 @@ from tests.support.mariadb import scratch_directory
 from tests.support.proxy.logins import command_line, refusal
 from tests.support.proxy.pair import PASSWORD, Pair, cluster, rows
 from tests.support.requirements import Requirement
+from wolfscale.host.security.certificates import ServerCertificate
 from wolfscale.proxy.login.client_tls import ClientTls
-from wolfscale.security.certificates import ServerCertificate
 
 pytestmark = [pytest.mark.mariadb, pytest.mark.faults, pytest.mark.requires(Requirement.ROOT)]
 

@@ -12,12 +12,12 @@ from tests.support.proxy.logins import command_line, offered, refusal
 from tests.support.proxy.pair import PASSWORD, Cluster, Pair, cluster, rows
 from tests.support.proxy.raw_client import MODERN_CLIENT, OLD_CLIENT, RawClient, raw_client
 from tests.support.waiting import until
+from wolfscale.host.net.streams import NonblockingStream
 from wolfscale.mysql.auth import scramble, sha1_of_password
 from wolfscale.mysql.constants import Capability
 from wolfscale.mysql.handshake import HandshakeResponse, build_handshake_response, parse_greeting
 from wolfscale.mysql.results import Ok, parse_error, parse_ok
 from wolfscale.mysql.transport import PacketStream
-from wolfscale.net.streams import NonblockingStream
 from wolfscale.proxy.backend import pool
 from wolfscale.proxy.login import login, recent_accounts
 

@@ -14,6 +14,7 @@ from tests.support.proxy.logins import command_line, offered, refusal
 from tests.support.proxy.pair import PASSWORD, Cluster, Pair, cluster, rows
 from tests.support.proxy.raw_client import OLD_CLIENT, raw_client
 from tests.support.waiting import until
+from wolfscale.host.security.certificates import ServerCertificate
 from wolfscale.mysql.commands import ChangeUser
 from wolfscale.mysql.constants import NATIVE_PASSWORD, Command
 from wolfscale.mysql.handshake import (
@@ -26,7 +27,6 @@ from wolfscale.mysql.transport import PacketStream
 from wolfscale.proxy.backend.server_tls import begin_tls
 from wolfscale.proxy.login.client_tls import ClientTls
 from wolfscale.proxy.session.commands import HOSTS
-from wolfscale.security.certificates import ServerCertificate
 
 pytestmark = pytest.mark.mariadb
 

@@ -12,12 +12,12 @@ from tests.support.process_list import AS_SENT
 from tests.support.proxy.pair import PASSWORD, Cluster, Pair, cluster, rows
 from tests.support.proxy.raw_client import MODERN_CLIENT, OLD_CLIENT, RawClient, execution, raw_client
 from tests.support.waiting import until
+from wolfscale.host.net.streams import NonblockingStream, start_tls
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.constants import Command
 from wolfscale.mysql.errors import ConnectionLost
 from wolfscale.mysql.framing import packet
 from wolfscale.mysql.results import parse_error
-from wolfscale.net.streams import NonblockingStream, start_tls
 from wolfscale.node import Credentials
 from wolfscale.node.peers.tls import HOSTNAME
 

@@ -19,11 +19,11 @@ from tests.support.proxy.scripted_relay import (
     ScriptedSocket,
     lane_rig,
 )
+from wolfscale.host.net.streams import NonblockingStream
 from wolfscale.mysql.framing import packet
 from wolfscale.mysql.results import Ok, build_ok
 from wolfscale.mysql.session_track import SessionChanges, build_session_changes
 from wolfscale.mysql.transport import PacketStream
-from wolfscale.net.streams import NonblockingStream
 from wolfscale.proxy.relay.relay import Arrival
 from wolfscale.proxy.relay.relayed_session import RelayedSession
 

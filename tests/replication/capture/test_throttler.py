@@ -6,7 +6,7 @@ from dataclasses import replace
 import pytest
 
 from tests.replication.capture.flow_model import LIMIT_SECONDS, Model, Replica, Transaction
-from wolfscale.orders.throttled_sessions import ThrottledSessions
+from wolfscale.common.orders.throttled_sessions import ThrottledSessions
 from wolfscale.replication.capture.flow_control import FlowControl
 from wolfscale.replication.capture.throttler import (
     MAX_DDL_WAIT_SECONDS,

@@ -5,11 +5,11 @@ from dataclasses import replace
 import pytest
 import trio
 
+from wolfscale.common.tasks.changes import Changes
 from wolfscale.replication.lifecycle.leadership_transfer import LeadershipTransfer
 from wolfscale.replication.members.cluster import Peer
 from wolfscale.replication.members.notice import MemberNotice
 from wolfscale.replication.members.steps import DatabaseState
-from wolfscale.tasks.changes import Changes
 
 
 class LedCluster:

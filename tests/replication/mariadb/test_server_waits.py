@@ -4,8 +4,8 @@ import pytest
 import trio
 
 from tests.support.waiting import until
-from wolfscale import logs
-from wolfscale.logs import LoggedEvent
+from wolfscale.common import logs
+from wolfscale.common.logs import LoggedEvent
 from wolfscale.replication.mariadb.waits import SHOWN_AFTER_SECONDS, Waits
 
 

@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 
 from tests.support.mariadb import ScratchMariaDB
 from tests.support.proxy.pair import Pair
-from wolfscale.duties.zoned_programs import zoned_programs
+from wolfscale.cluster.scans.zoned_programs import zoned_programs
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.lexer import LexerMode, tokenize
 from wolfscale.mysql.mariadb_versions import COMPUTES_ALL_COLUMNS, parse_version

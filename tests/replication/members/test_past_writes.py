@@ -8,11 +8,11 @@ import trio.testing
 
 from tests.support.replication.logged_groups import append_group
 from tests.support.replication.memory_log import MemoryLog
+from wolfscale.common.tasks.changes import Changes
 from wolfscale.errors import WolfScaleError
 from wolfscale.replication.members.notice import MemberNotice
 from wolfscale.replication.members.past_writes import PastWrites
 from wolfscale.replication.members.steps import DatabaseState
-from wolfscale.tasks.changes import Changes
 
 pytestmark = pytest.mark.autojump
 

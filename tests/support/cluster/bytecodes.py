@@ -11,7 +11,7 @@ from functools import cache
 from pathlib import Path
 from types import FrameType
 
-from wolfscale.net.reactor import Poller
+from wolfscale.host.net.reactor import Poller
 from wolfscale.proxy.execution import freshness
 from wolfscale.raft import lease_grants
 from wolfscale.replication.binlog_server import binlog_server

@@ -5,7 +5,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from wolfscale.app.admin import admin_connection_info
-from wolfscale.gateway.api_account import api_account
+from wolfscale.cluster.http_sql.api_account import api_account
 
 if TYPE_CHECKING:
     from tests.support.cluster.under_test import ClusterUnderTest

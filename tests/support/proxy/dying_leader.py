@@ -16,11 +16,11 @@ from tests.support.proxy.raw_client import RawClient
 from tests.support.replication.logged_groups import append_events
 from tests.support.replication.memory_log import MemoryLog
 from tests.support.waiting import until
+from wolfscale.host.net.streams import NonblockingStream
 from wolfscale.mysql.binlog.rows import WrittenGroup
 from wolfscale.mysql.binlog.selection import split_events
 from wolfscale.mysql.framing import packet
 from wolfscale.mysql.results import parse_error, parse_ok
-from wolfscale.net.streams import NonblockingStream
 from wolfscale.proxy.cluster.limits import SessionLimits
 from wolfscale.proxy.failover.commit_markers import MARKER_COMMAND
 from wolfscale.replication.log.group_writers import Writer

@@ -7,11 +7,11 @@ import msgspec
 import pytest
 import trio
 
+from wolfscale.host.net.streams import NonblockingStream
 from wolfscale.mysql.constants import Command
 from wolfscale.mysql.framing import packet
 from wolfscale.mysql.handshake import HandshakeResponse
 from wolfscale.mysql.transport import PacketStream
-from wolfscale.net.streams import NonblockingStream
 from wolfscale.proxy.backend.connection import BackendConnection
 from wolfscale.proxy.backend.credentials import Credentials
 from wolfscale.proxy.backend.pool import ConnectionPool

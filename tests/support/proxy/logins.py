@@ -7,8 +7,8 @@ import pymysql
 import pytest
 
 from tests.support.proxy.pair import PASSWORD, Cluster
+from wolfscale.host.security.certificates import ServerCertificate
 from wolfscale.proxy.login.client_tls import ClientTls
-from wolfscale.security.certificates import ServerCertificate
 
 CERTIFICATE = ServerCertificate.from_secret(b"a secret of sixteen", "n", ("127.0.0.1", "localhost"))
 

@@ -18,6 +18,12 @@ import trio
 
 from tests.support.mariadb import SCHEMAS_AND_ACCOUNTS, ScratchMariaDB
 from tests.support.waiting import until
+from wolfscale.cluster.proxy_calls.name_lookup import NameLookup
+from wolfscale.common.reports.deadly_statements import DeadlyStatement
+from wolfscale.common.reports.statements import StatementReport
+from wolfscale.host.net.reactor import EventLoop
+from wolfscale.host.net.shared_link import SharedLink
+from wolfscale.host.net.streams import NonblockingStream, open_unix_stream
 from wolfscale.mysql.binlog.events import thread_of_group
 from wolfscale.mysql.binlog.files import MAGIC, scan_file
 from wolfscale.mysql.binlog.header import EventType, parse_header
@@ -30,9 +36,6 @@ from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.mysql.literals import literal
 from wolfscale.mysql.mariadb_versions import Version, parse_version
 from wolfscale.mysql.results import parse_ok
-from wolfscale.net.reactor import EventLoop
-from wolfscale.net.shared_link import SharedLink
-from wolfscale.net.streams import NonblockingStream, open_unix_stream
 from wolfscale.proxy.backend.session_relay import log_in_and_relay
 from wolfscale.proxy.cluster.accounts import Account, parse_accounts
 from wolfscale.proxy.cluster.confirmed_socket import ConfirmedChannel
@@ -50,11 +53,8 @@ from wolfscale.proxy.cluster.view import View, Views
 from wolfscale.proxy.errors import ControlLost
 from wolfscale.proxy.listener import Listener
 from wolfscale.proxy.login.client_tls import ClientTls
-from wolfscale.proxy_service.name_lookup import NameLookup
 from wolfscale.replication.log.recent_changes import Rebindings
 from wolfscale.replication.mariadb.client_sessions import ClientSessions
-from wolfscale.reports.deadly_statements import DeadlyStatement
-from wolfscale.reports.statements import StatementReport
 
 PASSWORD = "secret"
 FIRST_ID = 117_000_000_000_000_000

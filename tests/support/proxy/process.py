@@ -10,10 +10,11 @@ from collections.abc import Mapping, Sequence
 import trio
 
 from tests.support.proxy.pair import PASSWORD
+from wolfscale.host.net.streams import open_unix_stream
+from wolfscale.host.security.certificates import ServerCertificate
 from wolfscale.mysql.auth import double_sha1, sha1_of_password, stored_hash
 from wolfscale.mysql.binlog.log_request import LogRequest
 from wolfscale.mysql.constants import NATIVE_PASSWORD
-from wolfscale.net.streams import open_unix_stream
 from wolfscale.proxy.cluster.accounts import Account, Method
 from wolfscale.proxy.cluster.kill_calls import KillCall, Killed
 from wolfscale.proxy.cluster.limits import SessionLimits
@@ -23,7 +24,6 @@ from wolfscale.proxy.cluster.settings import ProxySettings
 from wolfscale.proxy.cluster.view import View, Views
 from wolfscale.proxy.listener import Listener
 from wolfscale.proxy.login.client_tls import ClientTls
-from wolfscale.security.certificates import ServerCertificate
 
 
 class OneServer:

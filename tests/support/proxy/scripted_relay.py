@@ -10,14 +10,14 @@ import trio
 import trio.testing
 
 from tests.support.proxy.fast_path_session import READ, WRITE, Following, following
+from wolfscale.host.net.channels import Handler
+from wolfscale.host.net.streams import NonblockingStream
 from wolfscale.mysql.client import DEFAULT_CAPABILITIES
 from wolfscale.mysql.constants import Capability, Command
 from wolfscale.mysql.framing import packet
 from wolfscale.mysql.mimic import build_text_result
 from wolfscale.mysql.results import Column
 from wolfscale.mysql.transport import PacketStream
-from wolfscale.net.channels import Handler
-from wolfscale.net.streams import NonblockingStream
 from wolfscale.proxy.relay.relay import Arrival, Relay
 from wolfscale.proxy.relay.relayed_session import RelayedSession
 

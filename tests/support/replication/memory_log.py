@@ -3,11 +3,11 @@
 from collections.abc import Sequence
 from dataclasses import dataclass
 
+from wolfscale.common.tasks.changes import Changes
 from wolfscale.errors import WolfScaleError
 from wolfscale.raft.errors import LogCompacted
 from wolfscale.replication.log.fragments import sequence_of
 from wolfscale.replication.log.interface import EVENTS
-from wolfscale.tasks.changes import Changes
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -5,8 +5,8 @@ from contextlib import AbstractAsyncContextManager
 from typing import Protocol
 
 from wolfscale.api.errors import ApiError
+from wolfscale.common.reports.deadly_statements import DeadlyStatement
 from wolfscale.mysql.client import Connection
-from wolfscale.reports.deadly_statements import DeadlyStatement
 
 
 class NoLeaderError(ApiError):

@@ -5,8 +5,8 @@ from contextlib import contextmanager
 
 from wolfscale.api.data.gateway import OutcomeUnknown, SqlGateway
 from wolfscale.api.problems import Problem
+from wolfscale.common.reports.deadly_statements import MAX_LOST_SERVERS
 from wolfscale.mysql.errors import ConnectionLost
-from wolfscale.reports.deadly_statements import MAX_LOST_SERVERS
 
 REPLICA = 0
 """This number stands for the node's own replica among the terms of leaders."""

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from wolfscale.api.dashboard_models import Finding
 from wolfscale.api.findings.seen import Seen
 from wolfscale.api.findings.wording import duration, error, info, listed, warning
-from wolfscale.security.expiry import shown_time
+from wolfscale.host.security.expiry import shown_time
 
 _LOOK = "check the store, and read the messages of the member that uploads"
 

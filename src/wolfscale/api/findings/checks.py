@@ -16,7 +16,7 @@ from wolfscale.api.findings import (
 from wolfscale.api.findings.seen import Seen
 from wolfscale.api.health import cluster_summary
 from wolfscale.api.models import NodeStatus
-from wolfscale.reports.statements import Author
+from wolfscale.common.reports.statements import Author
 
 _LESSER_BACKUP_CHECKS = (
     backups.failing_uploads,

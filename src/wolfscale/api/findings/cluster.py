@@ -8,7 +8,7 @@ from wolfscale.api.findings.seen import RECENT_SECONDS, Seen
 from wolfscale.api.findings.wording import duration, error, info, names, warning
 from wolfscale.api.health import blocked_voters, spare_voters
 from wolfscale.api.models import ClusterStatus, DatabaseState, RaftRole
-from wolfscale.reports.wording import counted
+from wolfscale.common.reports.wording import counted
 
 SLOW_COMMIT_MS = 250.0
 SLOW_SAMPLES = 30

@@ -16,8 +16,8 @@ from wolfscale.api.findings.wording import (
     warning,
 )
 from wolfscale.api.models import DatabaseState, MemberStatus
+from wolfscale.common.reports.wording import counted
 from wolfscale.mysql.mariadb_versions import series_name
-from wolfscale.reports.wording import counted
 
 LAG_GROUPS = 1000
 LAG_SECONDS = 10.0

@@ -6,8 +6,8 @@ from wolfscale.api.dashboard_models import Finding
 from wolfscale.api.findings.seen import Seen
 from wolfscale.api.findings.wording import duration, error, warning
 from wolfscale.api.models import NodeStatus
-from wolfscale.reports.deadly_statements import DEADLY
-from wolfscale.reports.statements import Author
+from wolfscale.common.reports.deadly_statements import DEADLY
+from wolfscale.common.reports.statements import Author
 
 SLOW_FAILOVER_SECONDS = 10.0
 MAX_TEXT_CHARACTERS = 120

@@ -5,6 +5,7 @@ from collections.abc import Iterator
 from wolfscale.api.dashboard_models import Finding, Severity
 from wolfscale.api.findings.seen import Seen
 from wolfscale.api.findings.wording import duration, error, info, listed, names, warning
+from wolfscale.host.security.expiry import shown_time
 from wolfscale.mysql.mariadb_versions import (
     NEWEST_TRIED,
     Feature,
@@ -13,7 +14,6 @@ from wolfscale.mysql.mariadb_versions import (
     parse_version,
     shown,
 )
-from wolfscale.security.expiry import shown_time
 
 CLOCK_SECONDS = 2.0
 """A clock offset up to this is ignored, since a member's notice can take a second to arrive."""

@@ -6,7 +6,7 @@ from wolfscale.api.dashboard_models import Finding
 from wolfscale.api.findings.seen import Seen
 from wolfscale.api.findings.wording import warning
 from wolfscale.api.models import LoadStatus
-from wolfscale.reports.wording import counted
+from wolfscale.common.reports.wording import counted
 
 SATURATED_SHARE = 0.9
 WAITING_SHARE = 0.3

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from wolfscale.api.dashboard_models import Event, History
 from wolfscale.api.findings.wording import names
 from wolfscale.api.models import ClusterStatus, MemberStatus, NodeStatus
-from wolfscale.reports.statements import Author
+from wolfscale.common.reports.statements import Author
 
 RECENT_SECONDS = 600.0
 """The checks count events that are at most this old."""

@@ -8,8 +8,8 @@ from pydantic import BaseModel
 
 from wolfscale.api.problems import Problem, ProblemBody
 from wolfscale.api.services import Services
+from wolfscale.common.ids import MAX_COUNT, IdsUnavailable
 from wolfscale.errors import WolfScaleError
-from wolfscale.ids import MAX_COUNT, IdsUnavailable
 
 Count = Annotated[int, Query(ge=1, le=MAX_COUNT, description="The number of ids.")]
 

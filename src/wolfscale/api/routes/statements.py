@@ -6,7 +6,7 @@ from fastapi import APIRouter, Query
 
 from wolfscale.api.problems import Problem, ProblemBody
 from wolfscale.api.services import Services
-from wolfscale.reports.statements import MAX_ROWS, StatementOrder, StatementReport
+from wolfscale.common.reports.statements import MAX_ROWS, StatementOrder, StatementReport
 
 
 def router(services: Services) -> APIRouter:

@@ -28,7 +28,7 @@ from hypercorn.trio.worker_context import WorkerContext
 from hypercorn.typing import AppWrapper, ConnectionState
 from hypercorn.utils import parse_socket_addr
 
-from wolfscale import logs
+from wolfscale.common import logs
 from wolfscale.errors import first_leaf
 
 log = logs.logger("wolfscale.api.connection")

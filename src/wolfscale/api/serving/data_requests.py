@@ -3,7 +3,7 @@
 import trio
 
 from wolfscale.api.serving.gate import App, Message, Receive, Scope, Send
-from wolfscale.tasks.changes import Changes
+from wolfscale.common.tasks.changes import Changes
 
 _PATHS = ("/query", "/write/", "/ids")
 """A stop does not wait for the operator's requests, since one of them may wait for the stop."""

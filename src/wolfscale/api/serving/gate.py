@@ -11,11 +11,11 @@ from typing import Any, Final
 
 import trio
 
-from wolfscale import logs
 from wolfscale.api.access import AccessPolicy, Asked, Granted, Preflight, Refused, decide
 from wolfscale.api.refusals import RefusalLog
 from wolfscale.api.serving.origins import Headers
 from wolfscale.api.serving.scopes import is_safe, rule_of
+from wolfscale.common import logs
 
 Scope = MutableMapping[str, Any]
 Message = MutableMapping[str, Any]

@@ -5,7 +5,7 @@ from collections import Counter
 
 from wolfscale.api.serving.gate import App, Message, Receive, Scope, Send
 from wolfscale.api.serving.scopes import rule_of
-from wolfscale.reports.histogram import Histogram
+from wolfscale.common.reports.histogram import Histogram
 
 OTHER = "other"
 """This label replaces any path or method without a route, so that callers cannot invent labels."""

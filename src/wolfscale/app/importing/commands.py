@@ -3,13 +3,13 @@
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
-from wolfscale.administration.as_owner import known_addresses
-from wolfscale.administration.import_target import open_target
+from wolfscale.cluster.client.as_owner import known_addresses
+from wolfscale.cluster.http_sql import api_account
+from wolfscale.cluster.identity import node_account, peer_dialer
 from wolfscale.config import Config, find_secret
-from wolfscale.coordination.identity import node_account, peer_dialer
-from wolfscale.gateway import api_account
 from wolfscale.importing import keys
 from wolfscale.importing.commands.cluster import Cluster
+from wolfscale.importing.node.target import open_target
 
 NAME = "import"
 

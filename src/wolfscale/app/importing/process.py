@@ -11,14 +11,14 @@ from contextlib import aclosing
 
 import trio
 
-from wolfscale import logs
-from wolfscale.administration.import_target import open_target
-from wolfscale.duties.child_process import lines_of, set_up_child
-from wolfscale.duties.import_options import ImportOptions
+from wolfscale.cluster.child_process import lines_of, set_up_child
+from wolfscale.common import logs
 from wolfscale.host.child_messages import decoded
 from wolfscale.host.watchdog.beating import as_child, ignore_interrupts
 from wolfscale.importing.follow.follower import follow
 from wolfscale.importing.keys import import_account
+from wolfscale.importing.node.options import ImportOptions
+from wolfscale.importing.node.target import open_target
 
 
 def main() -> None:

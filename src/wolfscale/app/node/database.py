@@ -2,11 +2,12 @@
 
 from pathlib import Path
 
-from wolfscale import logs
+from wolfscale.common import logs
 from wolfscale.config import Config, DatabaseMode, is_elsewhere
 from wolfscale.config import Durability as ConfiguredDurability
 from wolfscale.config.sizes import Sizes
 from wolfscale.host.process import allow_open_files
+from wolfscale.host.security.certificates import ServerCertificate
 from wolfscale.replication.mariadb.server.external import ExternalServer
 from wolfscale.replication.mariadb.server.managed import ManagedServer, find_program
 from wolfscale.replication.mariadb.server.process import Account, Server
@@ -14,7 +15,6 @@ from wolfscale.replication.mariadb.server.server_files import read_server_files
 from wolfscale.replication.mariadb.server.service import shell_commands, systemd_commands
 from wolfscale.replication.mariadb.settings import Durability, ServerOptions, overruled
 from wolfscale.replication.server_errors import ServerFilesRefused
-from wolfscale.security.certificates import ServerCertificate
 
 log = logs.logger("wolfscale.app.database")
 

@@ -7,9 +7,9 @@ import msgspec
 import trio
 
 from wolfscale.app.admin import FILE_NAME, DatabaseAccess, admin_connection_info
+from wolfscale.common.tasks.changes import Changes
 from wolfscale.host.durability import replace_file
 from wolfscale.replication.mariadb.database import Database
-from wolfscale.tasks.changes import Changes
 
 __all__ = ["admin_connection_info", "keep_database_access", "save_database_access"]
 

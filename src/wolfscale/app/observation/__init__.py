@@ -1,1 +1,1 @@
-"""This package keeps two public names of `wolfscale.observation` at their documented places."""
+"""This package keeps two public names of `wolfscale.cluster` at their documented places."""

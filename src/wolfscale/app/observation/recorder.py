@@ -1,5 +1,5 @@
 """This module exports `Recorder`."""
 
-from wolfscale.observation.recorder import Recorder
+from wolfscale.cluster.status.recorder import Recorder
 
 __all__ = ["Recorder"]

@@ -1,24 +1,24 @@
 """This module names the node's handler for each call that `NodeCalls` declares."""
 
-from wolfscale.coordination.ids import NodeIds
+from wolfscale.cluster.ids import NodeIds
+from wolfscale.cluster.proxy_calls.account_lookup import AccountLookup
+from wolfscale.cluster.proxy_calls.ddl_marker_calls import DdlMarkerCalls
+from wolfscale.cluster.proxy_calls.error_calls import ErrorCalls
+from wolfscale.cluster.proxy_calls.global_settings import GlobalSettingCalls
+from wolfscale.cluster.proxy_calls.name_lookup import NameLookup
+from wolfscale.cluster.proxy_calls.node_queries import NodeQueries
+from wolfscale.cluster.proxy_calls.procedure_calls import ProcedureCalls
+from wolfscale.cluster.proxy_calls.session_calls import SessionCalls
+from wolfscale.cluster.proxy_calls.split.lock_calls import LockCalls
+from wolfscale.cluster.proxy_calls.split.table_watch import TableWatch
+from wolfscale.cluster.proxy_calls.write_locks import WriteLockCalls
+from wolfscale.cluster.proxy_calls.zone_calls import ZoneCalls
+from wolfscale.common.reports.deadly_statements import DeadlyStatements
+from wolfscale.common.reports.statements import StatementSource
 from wolfscale.proxy.cluster.declared_calls import Handlers
 from wolfscale.proxy.cluster.node_calls import NodeCalls
 from wolfscale.proxy.cluster.view import Views
-from wolfscale.proxy_service.account_lookup import AccountLookup
-from wolfscale.proxy_service.ddl_marker_calls import DdlMarkerCalls
-from wolfscale.proxy_service.error_calls import ErrorCalls
-from wolfscale.proxy_service.global_settings import GlobalSettingCalls
-from wolfscale.proxy_service.name_lookup import NameLookup
-from wolfscale.proxy_service.node_queries import NodeQueries
-from wolfscale.proxy_service.procedure_calls import ProcedureCalls
-from wolfscale.proxy_service.session_calls import SessionCalls
-from wolfscale.proxy_service.split.lock_calls import LockCalls
-from wolfscale.proxy_service.split.table_watch import TableWatch
-from wolfscale.proxy_service.write_locks import WriteLockCalls
-from wolfscale.proxy_service.zone_calls import ZoneCalls
 from wolfscale.replication.members.past_writes import PastWrites
-from wolfscale.reports.deadly_statements import DeadlyStatements
-from wolfscale.reports.statements import StatementSource
 
 
 def call_handlers(

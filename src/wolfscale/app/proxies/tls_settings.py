@@ -2,7 +2,7 @@
 
 import socket
 
-from wolfscale import logs
+from wolfscale.common import logs
 from wolfscale.config import Config, outward_addresses, parse_address
 from wolfscale.proxy.login.tls_options import TlsOptions
 

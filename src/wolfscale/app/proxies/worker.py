@@ -11,17 +11,18 @@ from functools import partial
 
 import trio
 
-from wolfscale import logs
 from wolfscale.app.proxies.worker_options import WorkerOptions
+from wolfscale.cluster.links.leader_links import LeaderLinks
+from wolfscale.cluster.links.leader_session import open_log, open_read_session
+from wolfscale.cluster.links.peer_sessions import PeerSessions, serve_passed_on
+from wolfscale.common import logs
+from wolfscale.common.tasks.timers import sleep_aligned
 from wolfscale.host.child_messages import decoded
+from wolfscale.host.net.bell import Bell
+from wolfscale.host.net.host_names import HostNames
+from wolfscale.host.net.reactor import EventLoop
 from wolfscale.host.priority import raise_priority
 from wolfscale.host.watchdog.beating import as_child, ignore_interrupts
-from wolfscale.links.leader_links import LeaderLinks
-from wolfscale.links.leader_session import open_log, open_read_session
-from wolfscale.links.peer_sessions import PeerSessions, serve_passed_on
-from wolfscale.net.bell import Bell
-from wolfscale.net.host_names import HostNames
-from wolfscale.net.reactor import EventLoop
 from wolfscale.node.peers.acceptor import Acceptor
 from wolfscale.node.peers.dialer import Dialer
 from wolfscale.node.peers.tls import Credentials
@@ -36,7 +37,6 @@ from wolfscale.proxy.errors import ControlLost
 from wolfscale.proxy.listener import Listener
 from wolfscale.proxy.login.tls_options import client_tls
 from wolfscale.proxy.statistics import Statistics
-from wolfscale.tasks.timers import sleep_aligned
 
 log = logs.logger("wolfscale.app.worker")
 

@@ -2,7 +2,7 @@
 
 import msgspec
 
-from wolfscale.logs import LogFormat
+from wolfscale.common.logs import LogFormat
 from wolfscale.node.peers.tls import CertificateFiles
 from wolfscale.proxy.cluster.settings import ProxySettings
 from wolfscale.proxy.login.tls_options import TlsOptions

@@ -13,17 +13,20 @@ from functools import partial
 
 import trio
 
-from wolfscale import logs
 from wolfscale.api.models import ProxyStatus
 from wolfscale.app.proxies.tls_settings import tls_options
 from wolfscale.app.proxies.worker_options import WorkerOptions
+from wolfscale.cluster.identity import certificate_files
+from wolfscale.cluster.links.descriptor_passing import DescriptorPassing
+from wolfscale.cluster.proxy_calls.split.table_watch import TableWatch
+from wolfscale.cluster.proxy_calls.views import ViewPublisher
+from wolfscale.common import logs
+from wolfscale.common.tasks.changes import Changes
 from wolfscale.config import Config, parse_address
-from wolfscale.coordination.identity import certificate_files
 from wolfscale.errors import first_leaf
 from wolfscale.host.child_messages import encoded
 from wolfscale.host.children import Child
 from wolfscale.host.watchdog.children import watched_child
-from wolfscale.links.descriptor_passing import DescriptorPassing
 from wolfscale.proxy.cluster.control_stream import Caller, serve_control
 from wolfscale.proxy.cluster.declared_calls import Handlers
 from wolfscale.proxy.cluster.node_calls import NodeCalls
@@ -32,9 +35,6 @@ from wolfscale.proxy.cluster.worker_settings import WorkerSettings
 from wolfscale.proxy.errors import ControlLost
 from wolfscale.proxy.login.tls_options import prepare
 from wolfscale.proxy.session.ids import WORKERS
-from wolfscale.proxy_service.split.table_watch import TableWatch
-from wolfscale.proxy_service.views import ViewPublisher
-from wolfscale.tasks.changes import Changes
 
 log = logs.logger("wolfscale.app.workers")
 

@@ -10,16 +10,17 @@ from pathlib import Path
 
 import trio
 
-from wolfscale import logs
 from wolfscale.app.node.database import allow_connections
 from wolfscale.app.proxies.tls_settings import tls_options
 from wolfscale.app.proxies.workers import bind_clients
+from wolfscale.cluster.identity import given_certificates, peer_dialer
+from wolfscale.cluster.links.followed_cluster import FollowedCluster
+from wolfscale.cluster.links.session_backends import SessionBackends, session_backends
+from wolfscale.common import logs
 from wolfscale.config import Config, find_secret
 from wolfscale.config.reloader import Reloader, ignore_hangups
-from wolfscale.coordination.identity import given_certificates, peer_dialer
+from wolfscale.host.security.expiry import ExpiryWatch
 from wolfscale.host.watchdog.service import as_service
-from wolfscale.links.followed_cluster import FollowedCluster
-from wolfscale.links.session_backends import SessionBackends, session_backends
 from wolfscale.proxy.cluster.acknowledged import Acknowledged
 from wolfscale.proxy.cluster.consistency import Level
 from wolfscale.proxy.cluster.limits import DRAIN_SECONDS
@@ -28,7 +29,6 @@ from wolfscale.proxy.cluster.settings import ProxySettings
 from wolfscale.proxy.listener import Listener
 from wolfscale.proxy.login.tls_options import client_tls, prepare
 from wolfscale.proxy.session.draining import END_SECONDS
-from wolfscale.security.expiry import ExpiryWatch
 
 log = logs.logger("wolfscale.app.standalone")
 

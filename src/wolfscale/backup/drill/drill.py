@@ -22,6 +22,7 @@ from wolfscale.backup.store.choice import Choice
 from wolfscale.backup.store.clusters import read_catalog
 from wolfscale.backup.store.names import Suspicion, as_line, drill_name
 from wolfscale.backup.store.stored_cluster import StoredCluster
+from wolfscale.common.reports.wording import counted
 from wolfscale.errors import InvariantError, WolfScaleError
 from wolfscale.mysql.binlog.gtid import Gtid
 from wolfscale.mysql.changed_tables import TableName
@@ -32,7 +33,6 @@ from wolfscale.replication.mariadb.database import Database
 from wolfscale.replication.mariadb.server.managed import ManagedServer
 from wolfscale.replication.members.backups import ComparisonRequest, Drill, Outcome
 from wolfscale.replication.recovery.backup_programs import beside
-from wolfscale.reports.wording import counted
 
 UPLOAD_SECONDS: Final = 30.0
 """The store gets this long beyond the time between two uploads, for the upload itself or a new uploader."""

@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from contextlib import suppress
 
-from wolfscale import logs
+from wolfscale.common import logs
 from wolfscale.replication.members.backups import ComparisonRequest
 from wolfscale.replication.members.notice import Cause, Soundness
 from wolfscale.replication.repair.concerns import Concerns

@@ -10,7 +10,6 @@ from typing import Final
 
 import trio
 
-from wolfscale import logs
 from wolfscale.backup.errors import BackupNotWritten, StoreFailed, first_error
 from wolfscale.backup.format import Settings
 from wolfscale.backup.server_settings import differences
@@ -27,6 +26,8 @@ from wolfscale.backup.uploader.parts import uploading
 from wolfscale.backup.uploader.spool import scratch_directory
 from wolfscale.backup.uploader.summary import summary
 from wolfscale.backup.writer import BackupWriter
+from wolfscale.common import logs
+from wolfscale.common.tasks.changes import Changes
 from wolfscale.errors import InvariantError, WolfScaleError
 from wolfscale.host.children import data_owner
 from wolfscale.mysql.binlog.errors import BinlogError
@@ -36,7 +37,6 @@ from wolfscale.replication.mariadb.server.process import Account
 from wolfscale.replication.members.backups import Restorable, UploaderReport, WrongData
 from wolfscale.replication.recovery.backup_programs import RunningServer
 from wolfscale.replication.recovery.node_record import RECORD_FILE
-from wolfscale.tasks.changes import Changes
 
 log = logs.logger("wolfscale.backup.keeper")
 

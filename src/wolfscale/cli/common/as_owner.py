@@ -5,9 +5,9 @@ from pathlib import Path
 
 import trio
 
-from wolfscale.administration.leader_sessions import NoLeader
 from wolfscale.cli.common.configuration import as_command_error, read
 from wolfscale.cli.common.exits import CommandError, Exit
+from wolfscale.cluster.client.leader_sessions import NoLeader
 from wolfscale.config import Config, ConfigError, find_secret
 from wolfscale.errors import first_leaf
 

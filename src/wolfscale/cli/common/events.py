@@ -6,7 +6,7 @@ from typing import Annotated
 
 import typer
 
-from wolfscale import logs
+from wolfscale.common import logs
 from wolfscale.config import Config
 
 

@@ -3,11 +3,11 @@
 from collections.abc import Awaitable, Callable
 from typing import TypeVar
 
-from wolfscale.administration.as_owner import own_address
-from wolfscale.administration.peer_client import with_peer_client
 from wolfscale.cli.common.exits import CommandError, Exit
+from wolfscale.cluster.client.as_owner import own_address
+from wolfscale.cluster.client.peer_client import with_peer_client
+from wolfscale.cluster.sites.errors import ChangeFailed, SurveyFailed
 from wolfscale.config import Config
-from wolfscale.coordination.sites.errors import ChangeFailed, SurveyFailed
 from wolfscale.node.peers.rpc import RpcClient
 
 _Result = TypeVar("_Result")

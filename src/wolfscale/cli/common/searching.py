@@ -5,10 +5,10 @@ from typing import Final
 import typer
 
 from wolfscale.backup.times import shown_time
+from wolfscale.backup.undo.search import Found
 from wolfscale.cli.common.exits import CommandError, Exit
 from wolfscale.cli.common.store import read_time
 from wolfscale.cli.common.transfer import printable
-from wolfscale.undo.search import Found
 
 _SHOWN_CHARACTERS: Final = 200
 

@@ -9,9 +9,9 @@ from collections.abc import Awaitable, Callable
 
 import trio
 
+from wolfscale.common.tasks.timers import sleep_aligned
 from wolfscale.host.hangs import STEP_SECONDS
 from wolfscale.host.heartbeat import STACK_SIGNAL, Heartbeat
-from wolfscale.tasks.timers import sleep_aligned
 
 
 async def beat(heartbeat: Heartbeat, stack_descriptor: int) -> None:

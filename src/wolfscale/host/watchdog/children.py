@@ -9,11 +9,11 @@ from contextlib import asynccontextmanager, closing
 
 import trio
 
-from wolfscale import logs
+from wolfscale.common import logs
+from wolfscale.common.tasks.timers import sleep_aligned
 from wolfscale.host.children import Child, spawn
 from wolfscale.host.hangs import STEP_SECONDS, Silence, activity_of
 from wolfscale.host.heartbeat import OF_CHILD, STACK_SIGNAL, Heartbeat
-from wolfscale.tasks.timers import sleep_aligned
 
 log = logs.logger("wolfscale.app.watchdog")
 

@@ -8,7 +8,7 @@ from typing import TypeVarTuple
 
 import trio
 
-from wolfscale import logs
+from wolfscale.common import logs
 from wolfscale.host.children import spawn
 from wolfscale.host.heartbeat import OF_SERVICE, Heartbeat
 from wolfscale.host.watchdog.beating import beat

@@ -3,6 +3,7 @@
 from collections.abc import Iterator, Sequence
 from functools import partial
 
+from wolfscale.cluster.client.target import Target, on_leader
 from wolfscale.importing.check import binary_log
 from wolfscale.importing.check.definitions import Definition, definition_findings, read_definitions
 from wolfscale.importing.check.differences import (
@@ -20,7 +21,6 @@ from wolfscale.importing.copy.catalog import objects_in
 from wolfscale.importing.errors import SourceUnavailable
 from wolfscale.importing.records import NO_CHOICES, Choices
 from wolfscale.importing.source import Source
-from wolfscale.importing.target import Target, on_leader
 from wolfscale.importing.upstream import read_upstream
 from wolfscale.mysql.catalog import Catalog
 from wolfscale.mysql.client import Connection

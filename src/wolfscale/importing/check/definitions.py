@@ -4,12 +4,12 @@ from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, replace
 from itertools import pairwise
 
+from wolfscale.cluster.client.target import Target, is_transient
 from wolfscale.importing.check.finding import Finding
 from wolfscale.importing.check.servers import Server, rows_of
 from wolfscale.importing.copy.catalog import Kind, Name, objects_in, show_create
 from wolfscale.importing.errors import ImportFailed
 from wolfscale.importing.from_mysql import sql_mode_of, translated
-from wolfscale.importing.target import Target, is_transient
 from wolfscale.mysql.catalog import Catalog, TableStatus
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.error_numbers import Errno

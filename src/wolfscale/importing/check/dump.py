@@ -3,6 +3,7 @@
 from collections.abc import Sequence
 from dataclasses import replace
 
+from wolfscale.cluster.client.target import Target, on_leader
 from wolfscale.importing.account_survey import survey_source
 from wolfscale.importing.check.check import SYSTEM
 from wolfscale.importing.check.definitions import definition_findings, read_definitions
@@ -14,7 +15,6 @@ from wolfscale.importing.copy.catalog import objects_in
 from wolfscale.importing.grant_tables import Name, account_of, named
 from wolfscale.importing.records import Choices
 from wolfscale.importing.source import Source
-from wolfscale.importing.target import Target, on_leader
 from wolfscale.mysql.catalog import Catalog
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.literals import identifier

@@ -2,9 +2,9 @@
 
 from collections.abc import Sequence
 
+from wolfscale.cluster.client.target import Target, on_leader
 from wolfscale.importing.check.finding import Finding
 from wolfscale.importing.generated import settings_used
-from wolfscale.importing.target import Target, on_leader
 from wolfscale.mysql.catalog import Catalog
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.client import Connection

@@ -10,6 +10,7 @@ from dataclasses import replace
 
 import msgspec
 
+from wolfscale.cluster.client.target import on_leader
 from wolfscale.importing.account_survey import NO_PASSWORD_FITS
 from wolfscale.importing.accounts import History, changing, granting_role, identified, setting_default
 from wolfscale.importing.commands.cluster import Cluster
@@ -26,7 +27,6 @@ from wolfscale.importing.grant_tables import (
 )
 from wolfscale.importing.keys import decrypted, encrypted
 from wolfscale.importing.records import Accounts, Phase, Plan, storing
-from wolfscale.importing.target import on_leader
 from wolfscale.mysql.client import Connection
 
 _OPTIONS = ("has another REQUIRE", "has other limits", "is locked", "has another password lifetime")

@@ -12,7 +12,9 @@ from contextlib import suppress
 import trio
 from msgspec.structs import replace
 
+from wolfscale.cluster.client.target import Target, is_transient, on_leader
 from wolfscale.errors import WolfScaleError, first_leaf
+from wolfscale.host.security.keys import derived_key
 from wolfscale.importing.check.engines import COPIED_ENGINES
 from wolfscale.importing.commands.cluster import Cluster, following, same
 from wolfscale.importing.copy import catalog, loaders
@@ -23,11 +25,9 @@ from wolfscale.importing.errors import ImportFailed
 from wolfscale.importing.keys import unsealed
 from wolfscale.importing.records import Plan, State, read_state, storing
 from wolfscale.importing.source import is_mysql
-from wolfscale.importing.target import Target, is_transient, on_leader
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.literals import literal
-from wolfscale.security.keys import derived_key
 
 _STATUS = (
     "SELECT engine, GREATEST(@@max_heap_table_size, 2 * (data_length + index_length)) "

@@ -6,6 +6,7 @@ from dataclasses import dataclass, replace
 
 import trio
 
+from wolfscale.cluster.client.target import RETRY_SECONDS, Target, on_leader
 from wolfscale.importing.errors import DUMP_AGAIN, ImportFailed
 from wolfscale.importing.generated import RESTORE_ZONE
 from wolfscale.importing.keys import USER, import_account
@@ -19,7 +20,6 @@ from wolfscale.importing.records import (
     read_state,
     state_of,
 )
-from wolfscale.importing.target import RETRY_SECONDS, Target, on_leader
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.errors import ServerError
 from wolfscale.mysql.literals import identifier, literal

@@ -11,6 +11,7 @@ from functools import partial
 import trio
 from msgspec.structs import replace
 
+from wolfscale.cluster.client.target import on_leader
 from wolfscale.errors import first_leaf
 from wolfscale.importing.commands.at_finish import copy_unfollowed
 from wolfscale.importing.commands.cluster import Cluster, define, drop_databases, same
@@ -38,7 +39,6 @@ from wolfscale.importing.records import (
 )
 from wolfscale.importing.sequences import advance_sequences
 from wolfscale.importing.source import Position, end_of_binlog
-from wolfscale.importing.target import on_leader
 from wolfscale.mysql.client import Connection
 
 REPORT_SECONDS = 1.0

@@ -9,6 +9,7 @@ from contextlib import asynccontextmanager, suppress
 import trio
 from msgspec.structs import replace
 
+from wolfscale.cluster.client.target import on_leader
 from wolfscale.errors import first_leaf
 from wolfscale.importing.commands.account_history import name_restrictions
 from wolfscale.importing.commands.at_finish import copy_at_finish
@@ -20,7 +21,6 @@ from wolfscale.importing.keys import unsealed
 from wolfscale.importing.records import Applied, Phase, Plan, State, Trouble, deleting, read_state, storing
 from wolfscale.importing.sequences import advance_sequences
 from wolfscale.importing.source import Source, end_of_binlog
-from wolfscale.importing.target import on_leader
 from wolfscale.importing.upstream import own_lag
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.errors import ConnectionLost, ProtocolError, ServerError

@@ -7,6 +7,7 @@ from functools import partial
 
 from msgspec.structs import replace
 
+from wolfscale.cluster.client.target import on_leader
 from wolfscale.importing.accounts import History, account_findings, copy_accounts, new_accounts
 from wolfscale.importing.check.check import check
 from wolfscale.importing.check.dump import check_dump
@@ -28,7 +29,6 @@ from wolfscale.importing.records import (
     storing,
 )
 from wolfscale.importing.source import Source, identity_of, is_mysql
-from wolfscale.importing.target import on_leader
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.errors import ServerError
 from wolfscale.mysql.privileges import SHIELDED

@@ -6,6 +6,7 @@ from contextlib import suppress
 
 from msgspec.structs import replace
 
+from wolfscale.cluster.client.target import on_leader
 from wolfscale.importing.commands.account_history import name_restrictions
 from wolfscale.importing.commands.cluster import Cluster, same
 from wolfscale.importing.commands.finish import finishable
@@ -13,7 +14,6 @@ from wolfscale.importing.errors import ImportFailed, SourceUnavailable
 from wolfscale.importing.keys import unsealed
 from wolfscale.importing.records import Applied, Phase, Plan, State, Trouble, deleting, storing
 from wolfscale.importing.sequences import sequence_notes
-from wolfscale.importing.target import on_leader
 
 
 async def possible_losses(cluster: Cluster, state: State, duration: Callable[[float], str]) -> list[str]:

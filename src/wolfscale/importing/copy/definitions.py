@@ -4,10 +4,10 @@ from collections.abc import Sequence
 from dataclasses import replace
 from functools import partial
 
+from wolfscale.cluster.client.target import Target, on_leader
 from wolfscale.importing.copy.catalog import Definition, Kind, Name
 from wolfscale.importing.errors import ImportFailed
 from wolfscale.importing.from_mysql import COLLATIONS, sql_mode_of, translated
-from wolfscale.importing.target import Target, on_leader
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ServerError

@@ -10,12 +10,12 @@ from dataclasses import dataclass
 
 import trio
 
+from wolfscale.cluster.client.target import Target, on_leader
 from wolfscale.importing.copy.catalog import Name
 from wolfscale.importing.copy.columns import Transfer
 from wolfscale.importing.copy.definitions import LENIENT_MODE
 from wolfscale.importing.errors import ImportFailed
 from wolfscale.importing.records import TABLE
-from wolfscale.importing.target import Target, on_leader
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.errors import ProtocolError, ServerError
 from wolfscale.mysql.prepared_client import execute_bulk

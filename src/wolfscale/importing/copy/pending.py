@@ -6,9 +6,9 @@ The children of a pending table are pending too, and all of them are empty whene
 from collections.abc import Collection
 from dataclasses import dataclass
 
+from wolfscale.cluster.client.target import Target, on_leader
 from wolfscale.importing.copy.pieces import Links, reachable
 from wolfscale.importing.records import Pending, Plan, storing
-from wolfscale.importing.target import Target, on_leader
 from wolfscale.mysql.catalog import Catalog
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.client import Connection

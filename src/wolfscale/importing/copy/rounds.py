@@ -7,6 +7,7 @@ from functools import partial
 
 import trio
 
+from wolfscale.cluster.client.target import Target
 from wolfscale.importing.copy.loaders import Insert, open_loaders
 from wolfscale.importing.copy.pending import PendingTables
 from wolfscale.importing.copy.pieces import Piece, pieces_of
@@ -15,7 +16,6 @@ from wolfscale.importing.copy.snapshots import Snapshot, snapshots_of
 from wolfscale.importing.errors import SourceUnavailable
 from wolfscale.importing.records import Copying, Plan
 from wolfscale.importing.source import Position, Source, end_of_binlog
-from wolfscale.importing.target import Target
 from wolfscale.mysql.catalog import Catalog, TableStatus
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.errors import ProtocolError, ServerError

@@ -4,6 +4,7 @@ from collections.abc import Awaitable, Callable
 
 import trio
 
+from wolfscale.common.tasks.changes import Changes
 from wolfscale.importing.copy.catalog import Kind, Name
 from wolfscale.importing.copy.columns import Transfer, transfer_of
 from wolfscale.importing.copy.loaders import Insert
@@ -12,7 +13,6 @@ from wolfscale.mysql.client import Connection
 from wolfscale.mysql.constants import Capability, Command
 from wolfscale.mysql.errors import RemoteProtocolError
 from wolfscale.mysql.results import EOF_HEADER, ERROR_HEADER, parse_error
-from wolfscale.tasks.changes import Changes
 
 STATEMENT_BYTES = 1 << 20
 

@@ -5,6 +5,7 @@ import time
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
 
+from wolfscale.common.tasks.changes import Changes
 from wolfscale.importing.copy.pending import PendingTables
 from wolfscale.importing.errors import StatementStop
 from wolfscale.importing.follow.ddl import DdlRunner
@@ -25,7 +26,6 @@ from wolfscale.mysql.catalog import Catalog
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.lexer import words_of
 from wolfscale.mysql.literals import literal
-from wolfscale.tasks.changes import Changes
 
 SHOWN_CHARACTERS = 10_000
 

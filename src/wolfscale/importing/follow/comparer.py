@@ -8,7 +8,8 @@ import time
 
 import trio
 
-from wolfscale import logs
+from wolfscale.cluster.client.target import Target, is_transient
+from wolfscale.common import logs
 from wolfscale.importing.compare import Outdated, compare_some
 from wolfscale.importing.errors import SourceUnavailable
 from wolfscale.importing.follow.applier import Applier
@@ -20,7 +21,6 @@ from wolfscale.importing.source import (
     open_snapshots,
     release_locks_early,
 )
-from wolfscale.importing.target import Target, is_transient
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.errors import ProtocolError, ServerError
 

@@ -6,13 +6,13 @@ run it, and after a change of leader the cluster's log shows whether that sessio
 
 import struct
 
+from wolfscale.cluster.client.target import Target, is_transient
 from wolfscale.importing import from_mysql
 from wolfscale.importing.copy.definitions import Definer
 from wolfscale.importing.errors import ImportFailed, StatementStop
 from wolfscale.importing.follow.statements import Query, created_routine
 from wolfscale.importing.follow.transactions import Transactions
 from wolfscale.importing.records import Attempt
-from wolfscale.importing.target import Target, is_transient
 from wolfscale.mysql.binlog.gtid import parse_gtid_position
 from wolfscale.mysql.binlog.status_variables import Variable
 from wolfscale.mysql.changed_tables import changed_tables

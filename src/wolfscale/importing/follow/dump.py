@@ -1,5 +1,6 @@
 """This module asks the source for its binary log, and reads a bounded part of it ahead."""
 
+from wolfscale.common.tasks.changes import Changes
 from wolfscale.importing.errors import ImportFailed, SourceUnavailable
 from wolfscale.importing.source import Position
 from wolfscale.mysql.binlog.header import HEADER_POSITIONS
@@ -9,7 +10,6 @@ from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ProtocolError, ServerError
 from wolfscale.mysql.results import ERROR_HEADER, OK_HEADER, parse_error
 from wolfscale.replication.capture.dump_commands import FIRST_POSITION, MARIADB_CAPABILITY_GTID
-from wolfscale.tasks.changes import Changes
 
 AHEAD_BYTES = 1 << 20
 HEARTBEAT_NANOSECONDS = 200_000_000

@@ -7,8 +7,10 @@ from contextlib import asynccontextmanager
 
 import trio
 
-from wolfscale import logs
+from wolfscale.cluster.client.target import Target, is_transient, on_leader
+from wolfscale.common import logs
 from wolfscale.errors import WolfScaleError, first_leaf
+from wolfscale.host.security.keys import derived_key
 from wolfscale.importing.copy.pending import PendingTables
 from wolfscale.importing.errors import ImportFailed, SourceUnavailable, Superseded
 from wolfscale.importing.follow.applier import Applier, StoppedAt
@@ -20,12 +22,10 @@ from wolfscale.importing.follow.transactions import Transactions
 from wolfscale.importing.keys import unsealed
 from wolfscale.importing.records import Applied, Phase, State, Trouble, locked, read_state, storing
 from wolfscale.importing.source import Position, Source, is_mysql
-from wolfscale.importing.target import Target, is_transient, on_leader
 from wolfscale.mysql.binlog.errors import BinlogError
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.errors import ProtocolError, RemoteProtocolError, ServerError
 from wolfscale.mysql.literals import literal
-from wolfscale.security.keys import derived_key
 
 log = logs.logger("wolfscale.import")
 

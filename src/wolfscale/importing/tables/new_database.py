@@ -7,6 +7,7 @@ from functools import partial
 
 import trio
 
+from wolfscale.cluster.client.target import Target, on_leader
 from wolfscale.errors import WolfScaleError
 from wolfscale.importing.copy.catalog import Kind, Name, objects_in
 from wolfscale.importing.copy.columns import transfer_of
@@ -18,7 +19,6 @@ from wolfscale.importing.generated import RESTORE_ZONE
 from wolfscale.importing.grant_patterns import escaped
 from wolfscale.importing.tables.contents import MAX_NAME_CHARACTERS, Table
 from wolfscale.importing.tables.exposure import gaining_accounts
-from wolfscale.importing.target import Target, on_leader
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.literals import identifier, literal

@@ -12,8 +12,8 @@ from typing import TypeVar
 import msgspec
 import trio
 
-from wolfscale import logs
-from wolfscale.ids import NODE_NUMBERS
+from wolfscale.common import logs
+from wolfscale.common.ids import NODE_NUMBERS
 from wolfscale.node.driver import Driver
 from wolfscale.node.errors import JoinRefused
 from wolfscale.raft.errors import NotLeader

@@ -5,7 +5,8 @@ from dataclasses import replace
 
 import trio
 
-from wolfscale import logs
+from wolfscale.common import logs
+from wolfscale.common.tasks.changes import Changes
 from wolfscale.errors import WolfScaleError
 from wolfscale.node.driver import Driver
 from wolfscale.node.errors import JoinRefused, RpcError
@@ -16,7 +17,6 @@ from wolfscale.node.options import NodeOptions
 from wolfscale.node.peers.rpc import RpcClient
 from wolfscale.raft.errors import RaftError
 from wolfscale.raft.types import LogBase, Member, Membership, NodeId, Suffrage
-from wolfscale.tasks.changes import Changes
 
 log = logs.logger("wolfscale.node.residence")
 

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import msgspec
 
-from wolfscale import logs
+from wolfscale.common import logs
 from wolfscale.host.durability import replace_file, sync_directory
 from wolfscale.node.errors import IdentityError
 from wolfscale.node.membership.identity import Identity, save_identity

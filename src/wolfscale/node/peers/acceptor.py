@@ -6,15 +6,15 @@ from dataclasses import dataclass
 
 import trio
 
-from wolfscale import logs
+from wolfscale.common import logs
+from wolfscale.common.tasks.timers import sleep_aligned
 from wolfscale.errors import InvariantError
-from wolfscale.net.dead_peers import POLL_SECONDS, end_if_unresponsive
-from wolfscale.net.frames import FrameError, build_frame, read_frame
-from wolfscale.net.streams import NonblockingStream, over_tls
+from wolfscale.host.net.dead_peers import POLL_SECONDS, end_if_unresponsive
+from wolfscale.host.net.frames import FrameError, build_frame, read_frame
+from wolfscale.host.net.streams import NonblockingStream, over_tls
 from wolfscale.node.peers.dialer import SESSION_NAME, describe, format_address, is_secret_mismatch, tune
 from wolfscale.node.peers.hello import decode_hello, encode_response
 from wolfscale.node.peers.tls import Credentials
-from wolfscale.tasks.timers import sleep_aligned
 
 log = logs.logger("wolfscale.node.listener")
 

@@ -12,10 +12,10 @@ from typing import TypeVar
 import trio
 
 from wolfscale.errors import first_leaf
+from wolfscale.host.net.frames import FrameError, build_frame, read_frame
+from wolfscale.host.net.host_names import HostNames
+from wolfscale.host.net.streams import NonblockingStream, over_tls
 from wolfscale.host.system_calls import TCP_USER_TIMEOUT
-from wolfscale.net.frames import FrameError, build_frame, read_frame
-from wolfscale.net.host_names import HostNames
-from wolfscale.net.streams import NonblockingStream, over_tls
 from wolfscale.node.errors import SecretMismatch, StreamRefused, Unreachable
 from wolfscale.node.peers.hello import Hello, decode_response, encode_hello
 from wolfscale.node.peers.tls import HOSTNAME, Credentials

@@ -7,7 +7,7 @@ refusal, the reason in UTF-8.
 
 from dataclasses import dataclass
 
-from wolfscale.net.frames import FrameError
+from wolfscale.host.net.frames import FrameError
 
 VERSION = 1
 MAX_REASON_BYTES = 1024

@@ -4,12 +4,12 @@ import enum
 
 import trio
 
+from wolfscale.common.tasks.changes import Changes
 from wolfscale.node.driver import Driver
 from wolfscale.node.errors import RpcFailed, RpcUnavailable, RpcUncertain
 from wolfscale.node.peers.rpc import RpcClient, RpcServer
 from wolfscale.raft.errors import NotLeader
 from wolfscale.raft.types import Index
-from wolfscale.tasks.changes import Changes
 
 RETRY = 0.05
 """After a failed attempt, an RPC to the leader is retried within this many seconds."""

@@ -13,12 +13,13 @@ from select import EPOLLIN, EPOLLOUT
 import msgspec
 import trio
 
-from wolfscale import logs
-from wolfscale.net.channels import Handler
-from wolfscale.net.dead_peers import unheard_ms
-from wolfscale.net.frames import FrameError
-from wolfscale.net.reactor import EventLoop
-from wolfscale.net.streams import NOT_NOW, RECORD_BYTES, RECORDS, NonblockingStream
+from wolfscale.common import logs
+from wolfscale.common.tasks.changes import Changes
+from wolfscale.host.net.channels import Handler
+from wolfscale.host.net.dead_peers import unheard_ms
+from wolfscale.host.net.frames import FrameError
+from wolfscale.host.net.reactor import EventLoop
+from wolfscale.host.net.streams import NOT_NOW, RECORD_BYTES, RECORDS, NonblockingStream
 from wolfscale.node.errors import LinkError, StreamRefused
 from wolfscale.node.peers.dialer import USER_TIMEOUTS_MS, Dialer, describe
 from wolfscale.node.peers.mailboxes import MAX_NOTICE_BYTES, Inbox, Outbox, SharedEncoder
@@ -26,7 +27,6 @@ from wolfscale.raft.errors import RaftError
 from wolfscale.raft.history import History
 from wolfscale.raft.messages import LEASE_MESSAGES, Message
 from wolfscale.raft.types import Member, NodeId
-from wolfscale.tasks.changes import Changes
 
 log = logs.logger("wolfscale.node.links")
 

@@ -8,7 +8,7 @@ its followers. A full queue drops the newest message, which Raft later resends.
 from collections import deque
 from collections.abc import Callable, Iterator
 
-from wolfscale.net.frames import HEADER, FrameBuffer, FrameError
+from wolfscale.host.net.frames import HEADER, FrameBuffer, FrameError
 from wolfscale.raft.codec import decode_message, encode_message
 from wolfscale.raft.history import History, decode_history, encode_history
 from wolfscale.raft.messages import Append, InstallBase, Message

@@ -5,11 +5,11 @@ from collections.abc import Awaitable, Callable
 import msgspec
 import trio
 
-from wolfscale import logs
+from wolfscale.common import logs
 from wolfscale.errors import InvariantError, WolfScaleError
-from wolfscale.net.dead_peers import STALLED_MS, is_unresponsive
-from wolfscale.net.frames import FrameError
-from wolfscale.net.rpc import CallStream, PendingCalls
+from wolfscale.host.net.dead_peers import STALLED_MS, is_unresponsive
+from wolfscale.host.net.frames import FrameError
+from wolfscale.host.net.rpc import CallStream, PendingCalls
 from wolfscale.node.errors import LinkError, RpcFailed, RpcUnavailable, RpcUncertain
 from wolfscale.node.peers.dialer import Dialer
 

@@ -23,11 +23,11 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
-from wolfscale import logs
+from wolfscale.common import logs
+from wolfscale.host.security.certificates import no_password, why_unusable
+from wolfscale.host.security.watched_files import WatchedFiles
 from wolfscale.host.system_calls import memfd_create
 from wolfscale.node.errors import NodeError
-from wolfscale.security.certificates import no_password, why_unusable
-from wolfscale.security.watched_files import WatchedFiles
 
 log = logs.logger("wolfscale.node.tls")
 

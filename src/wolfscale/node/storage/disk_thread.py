@@ -15,8 +15,8 @@ from typing import Any, TypeVar
 
 import trio
 
+from wolfscale.host.net.reactor import EventLoop
 from wolfscale.host.priority import raise_priority
-from wolfscale.net.reactor import EventLoop
 
 _Result = TypeVar("_Result")
 

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import trio
 
-from wolfscale import logs
+from wolfscale.common import logs
 from wolfscale.raft.errors import BadMessage
 from wolfscale.raft.history import History, decode_history, encode_history
 from wolfscale.wal import Files, StableFile, WalError

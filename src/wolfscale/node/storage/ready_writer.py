@@ -9,7 +9,7 @@ from time import monotonic
 
 import trio
 
-from wolfscale import logs
+from wolfscale.common import logs
 from wolfscale.errors import InvariantError, WolfScaleError
 from wolfscale.node.storage.disk_thread import DiskThread
 from wolfscale.node.storage.raft_storage import RaftStorage

@@ -7,6 +7,7 @@ from functools import cached_property
 
 import trio
 
+from wolfscale.host.net.streams import NOT_NOW, NonblockingStream
 from wolfscale.mysql.binlog.statement_tag import new_tag
 from wolfscale.mysql.constants import Command, Status
 from wolfscale.mysql.error_numbers import Errno
@@ -18,7 +19,6 @@ from wolfscale.mysql.results import Column, Rows, text_rows
 from wolfscale.mysql.session_reset import identity_check
 from wolfscale.mysql.tracker import ResponseTracker
 from wolfscale.mysql.transport import PacketStream
-from wolfscale.net.streams import NOT_NOW, NonblockingStream
 from wolfscale.proxy.backend.timeouts import TIMEOUT_VARIABLES, Timeouts
 from wolfscale.proxy.backend.tracked_variables import (
     ASK_MISREPORTED,

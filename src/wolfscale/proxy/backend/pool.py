@@ -20,17 +20,17 @@ from collections import defaultdict, deque
 import msgspec
 import trio
 
+from wolfscale.common.tasks.timers import sleep_aligned
+from wolfscale.host.net.streams import NonblockingStream
 from wolfscale.mysql.constants import Capability
 from wolfscale.mysql.errors import ConnectionLost, RemoteProtocolError, ServerError
 from wolfscale.mysql.handshake import HandshakeResponse
 from wolfscale.mysql.proxy_protocol import client_address
 from wolfscale.mysql.session_reset import END_SESSION, parse_ended
-from wolfscale.net.streams import NonblockingStream
 from wolfscale.proxy.backend.connection import BackendConnection
 from wolfscale.proxy.backend.credentials import Credentials
 from wolfscale.proxy.cluster.processes import POOLED
 from wolfscale.proxy.cluster.view import View
-from wolfscale.tasks.timers import sleep_aligned
 
 MAX_ENTRIES = 64
 """A worker pools at most this many connections."""

@@ -4,12 +4,12 @@ import ssl
 
 import trio
 
+from wolfscale.host.net.streams import NonblockingStream, start_tls
+from wolfscale.host.net.tls import TlsSocket
 from wolfscale.mysql.constants import Capability
 from wolfscale.mysql.errors import ConnectionLost
 from wolfscale.mysql.handshake import Greeting, HandshakeResponse, build_tls_request
 from wolfscale.mysql.transport import PacketStream
-from wolfscale.net.streams import NonblockingStream, start_tls
-from wolfscale.net.tls import TlsSocket
 
 
 def _unverified() -> ssl.SSLContext:

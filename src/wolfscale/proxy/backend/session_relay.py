@@ -13,11 +13,11 @@ from select import EPOLLIN, EPOLLOUT
 
 import trio
 
+from wolfscale.host.net.channels import Channel
+from wolfscale.host.net.reactor import EventLoop
+from wolfscale.host.net.streams import NOT_NOW, NonblockingStream, open_unix_stream
 from wolfscale.mysql.errors import ConnectionLost, RemoteProtocolError
 from wolfscale.mysql.transport import PacketStream
-from wolfscale.net.channels import Channel
-from wolfscale.net.reactor import EventLoop
-from wolfscale.net.streams import NOT_NOW, NonblockingStream, open_unix_stream
 from wolfscale.proxy.backend.remote_login import serve_login
 from wolfscale.proxy.cluster.confirmed_socket import Confirmer, confirmed
 from wolfscale.proxy.cluster.node_backends import StreamOpener

@@ -11,8 +11,8 @@ another one with the highest bit set tells each new `Progress.definitions_versio
 import struct
 import weakref
 
-from wolfscale.net.channels import Carrier, Channel
-from wolfscale.net.streams import NonblockingStream
+from wolfscale.host.net.channels import Carrier, Channel
+from wolfscale.host.net.streams import NonblockingStream
 from wolfscale.proxy.cluster.progress import Progress
 
 _HEAD = struct.Struct(">QI")

@@ -13,8 +13,8 @@ import msgspec
 import trio
 
 from wolfscale.errors import WolfScaleError
-from wolfscale.net.frames import FrameError
-from wolfscale.net.rpc import CallStream, PendingCalls
+from wolfscale.host.net.frames import FrameError
+from wolfscale.host.net.rpc import CallStream, PendingCalls
 from wolfscale.proxy.cluster.declared_calls import DECLARATIONS
 from wolfscale.proxy.cluster.follow_requests import FollowRequests
 from wolfscale.proxy.cluster.node_link import NodeLink

@@ -8,8 +8,8 @@ from collections.abc import Awaitable, Callable
 
 import trio
 
+from wolfscale.common.tasks.changes import Changes
 from wolfscale.proxy.errors import ControlLost
-from wolfscale.tasks.changes import Changes
 
 AGAIN_SECONDS = 0.25
 """The request is repeated this often while sessions need it; the node honours it for longer than that."""

@@ -7,8 +7,8 @@ behind.
 
 from time import monotonic
 
+from wolfscale.common.tasks.changes import Changes
 from wolfscale.proxy.cluster.write_locks import WriteLocks
-from wolfscale.tasks.changes import Changes
 
 RENEW_SECONDS = 0.5
 """The leader repeats its demand this often."""

@@ -11,8 +11,8 @@ from typing import TypeVar
 import msgspec
 import trio
 
+from wolfscale.host.net.streams import open_unix_stream
 from wolfscale.mysql.binlog.log_request import LogRequest
-from wolfscale.net.streams import open_unix_stream
 from wolfscale.proxy.cluster.control_stream import ControlClient
 from wolfscale.proxy.cluster.view import View, Views
 

@@ -6,6 +6,8 @@ from typing import Any
 
 import msgspec
 
+from wolfscale.common.reports.deadly_statements import DeadlyStatement
+from wolfscale.common.reports.statements import StatementOrder, StatementReport
 from wolfscale.mysql.binlog.rows import WrittenGroup
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.table_locks import TableLock
@@ -15,8 +17,6 @@ from wolfscale.proxy.cluster.error_reports import ErrorReport
 from wolfscale.proxy.cluster.kill_calls import KillCall, Killed
 from wolfscale.proxy.cluster.processes import Processes
 from wolfscale.proxy.cluster.replica_safe_names import ReplicaSafety
-from wolfscale.reports.deadly_statements import DeadlyStatement
-from wolfscale.reports.statements import StatementOrder, StatementReport
 
 Ask = Callable[..., Awaitable[Any]]
 """This function sends a request to the node, as `Caller.request` does."""

@@ -8,7 +8,7 @@ notified.
 from collections.abc import Iterable
 from time import monotonic_ns
 
-from wolfscale.orders.locked_slots import ANY_TABLE, STILL_LOCKED, LockedSlots
+from wolfscale.common.orders.locked_slots import ANY_TABLE, STILL_LOCKED, LockedSlots
 from wolfscale.proxy.cluster.shared_numbers import TERMS, SharedNumbers
 
 _MISSED = ANY_TABLE - 1

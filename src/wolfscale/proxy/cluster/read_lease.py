@@ -13,11 +13,11 @@ from enum import Enum, auto
 
 import trio
 
+from wolfscale.common.tasks.changes import Changes
 from wolfscale.host.clock import boot_seconds
-from wolfscale.net.reactor import serve
+from wolfscale.host.net.reactor import serve
 from wolfscale.proxy.cluster.shared_numbers import SharedNumbers
 from wolfscale.proxy.cluster.table_changes import TableChanges
-from wolfscale.tasks.changes import Changes
 
 REQUEST = b"?"
 RESPONSE = struct.Struct("Q?")

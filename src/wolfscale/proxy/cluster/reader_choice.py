@@ -14,7 +14,7 @@ from typing import TypeVar
 
 import msgspec
 
-from wolfscale.orders.locked_slots import LockedSlots
+from wolfscale.common.orders.locked_slots import LockedSlots
 from wolfscale.proxy.cluster.view import View
 
 DELAY_SECONDS = 2.0

@@ -12,8 +12,8 @@ from time import monotonic
 
 import trio
 
+from wolfscale.common.tasks.changes import Changes
 from wolfscale.errors import WolfScaleError
-from wolfscale.tasks.changes import Changes
 
 QUERIES = 10
 """The proxy polls this many times per staleness limit, so data may count as stale one interval early."""

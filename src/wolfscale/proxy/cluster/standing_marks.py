@@ -11,10 +11,10 @@ from functools import partial
 
 import trio
 
+from wolfscale.common.tasks.changes import Changes
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.proxy.cluster.node_calls import NodeCalls
 from wolfscale.proxy.errors import ControlLost
-from wolfscale.tasks.changes import Changes
 
 STANDING_SECONDS = 0.05
 """A DDL marker stays this long after its statement.

@@ -6,10 +6,10 @@ node is asked in the background, so no statement waits for it.
 
 import trio
 
+from wolfscale.common.tasks.changes import Changes
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.proxy.cluster.node_calls import NodeCalls
 from wolfscale.proxy.errors import ControlLost
-from wolfscale.tasks.changes import Changes
 
 MAX_PROCEDURES = 1 << 14
 PAUSE_FACTOR = 9

@@ -3,8 +3,8 @@
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator
 
+from wolfscale.common.reports.statements import Author, Share, StatementRow
 from wolfscale.proxy.cluster.statement_totals import Entry, Totals
-from wolfscale.reports.statements import Author, Share, StatementRow
 
 MAX_SERVERS = 10
 MAX_REASONS = 5

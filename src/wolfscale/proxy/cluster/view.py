@@ -6,13 +6,13 @@ from contextlib import AbstractContextManager
 import msgspec
 import trio
 
-from wolfscale.net.host_names import Hosts
-from wolfscale.orders.locked_slots import LockedSlots
-from wolfscale.orders.throttled_sessions import ThrottledSessions
+from wolfscale.common.orders.locked_slots import LockedSlots
+from wolfscale.common.orders.throttled_sessions import ThrottledSessions
+from wolfscale.common.tasks.changes import Changes
+from wolfscale.host.net.host_names import Hosts
 from wolfscale.proxy.cluster.progress import Progress
 from wolfscale.proxy.cluster.read_lease import ReadLease
 from wolfscale.proxy.cluster.replica_safe_names import ReplicaSafeNames
-from wolfscale.tasks.changes import Changes
 
 
 class View(msgspec.Struct, frozen=True, kw_only=True):

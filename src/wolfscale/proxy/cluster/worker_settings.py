@@ -3,11 +3,11 @@
 import msgspec
 import trio
 
+from wolfscale.common.tasks.changes import Changes
 from wolfscale.errors import WolfScaleError
 from wolfscale.proxy.cluster.control_stream import Caller
 from wolfscale.proxy.cluster.settings import ProxySettings
 from wolfscale.proxy.errors import ControlLost
-from wolfscale.tasks.changes import Changes
 
 RETRY_SECONDS = 0.1
 TIMEOUT_SECONDS = 20.0

@@ -10,9 +10,9 @@ from contextlib import contextmanager, suppress
 
 import trio
 
+from wolfscale.common.tasks.changes import Changes
 from wolfscale.proxy.cluster.backends import Backends
 from wolfscale.proxy.errors import ControlLost
-from wolfscale.tasks.changes import Changes
 
 POLL_SECONDS = 0.05
 """A worker looks this often whether its sessions have released their locks."""

@@ -9,11 +9,11 @@ import msgspec
 import trio
 from msgspec.structs import replace
 
+from wolfscale.host.net.dead_peers import end_if_unresponsive
+from wolfscale.host.net.streams import NonblockingStream
 from wolfscale.mysql.constants import Capability, Command
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ConnectionLost, RemoteProtocolError, ServerError
-from wolfscale.net.dead_peers import end_if_unresponsive
-from wolfscale.net.streams import NonblockingStream
 from wolfscale.proxy.backend.connection import ROLLBACK, BackendConnection
 from wolfscale.proxy.backend.credentials import Credentials
 from wolfscale.proxy.backend.login import log_in

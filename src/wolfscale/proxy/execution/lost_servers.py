@@ -4,13 +4,13 @@ from contextlib import suppress
 
 import trio
 
-from wolfscale import logs
+from wolfscale.common import logs
+from wolfscale.common.reports.deadly_statements import DEADLY, MAX_LOST_SERVERS, DeadlyStatement
 from wolfscale.proxy.backend.connection import BackendConnection
 from wolfscale.proxy.errors import ControlLost, NotRetried, ProxyError, TransactionLost
 from wolfscale.proxy.execution.connections import Connections
 from wolfscale.proxy.rules.statement import Statement
 from wolfscale.proxy.sql.digest_text import DigestText
-from wolfscale.reports.deadly_statements import DEADLY, MAX_LOST_SERVERS, DeadlyStatement
 
 log = logs.logger("wolfscale.proxy.execution")
 

@@ -7,7 +7,7 @@ after the Raft log has committed the statement's GTID.
 
 from msgspec.structs import replace
 
-from wolfscale import logs
+from wolfscale.common import logs
 from wolfscale.mysql.constants import Command
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ConnectionLost, ServerError

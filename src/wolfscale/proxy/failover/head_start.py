@@ -4,9 +4,9 @@ A new leader's AUTO_INCREMENT counters stand after the committed rows. So its fi
 very ids that open transactions have shown to their clients. A replay that loses this race only fails.
 """
 
+from wolfscale.common.tasks.changes import Changes
 from wolfscale.proxy.rules.statement import RUNS_PROGRAMS, Statement, Trait
 from wolfscale.proxy.state.facts import RoutingFacts
-from wolfscale.tasks.changes import Changes
 
 
 class HeadStart:

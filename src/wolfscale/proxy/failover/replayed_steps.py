@@ -9,6 +9,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 from time import monotonic
 
+from wolfscale.common.reports.deadly_statements import DEADLY, MAX_LOST_SERVERS
 from wolfscale.mysql.constants import Command, Status
 from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.mysql.lexer import Token, decode_sql, tokenize
@@ -29,7 +30,6 @@ from wolfscale.proxy.state.settings_journal import SettingsJournal
 from wolfscale.proxy.state.transaction.record import Record, Step
 from wolfscale.proxy.state.transaction.response import MAY_ROLL_BACK
 from wolfscale.proxy.state.user_variables import UserVariables
-from wolfscale.reports.deadly_statements import DEADLY, MAX_LOST_SERVERS
 
 MAX_RUNS = 5
 """The steps of a transaction run this often at most on one leader."""

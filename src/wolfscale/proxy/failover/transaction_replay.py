@@ -7,7 +7,7 @@ was lost while its leader stays may have been killed on purpose, and the log of 
 
 import trio
 
-from wolfscale import logs
+from wolfscale.common import logs
 from wolfscale.mysql.errors import ConnectionLost, RemoteProtocolError, ServerError
 from wolfscale.proxy.cluster.consistency import sequence_of
 from wolfscale.proxy.consequences import Decline, decline_of

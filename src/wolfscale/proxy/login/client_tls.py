@@ -6,10 +6,10 @@ from dataclasses import dataclass
 
 import trio
 
+from wolfscale.host.net.streams import NonblockingStream, start_tls
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ConnectionLost
 from wolfscale.mysql.transport import PacketStream
-from wolfscale.net.streams import NonblockingStream, start_tls
 from wolfscale.proxy.errors import ProxyError
 from wolfscale.proxy.login.compression import CompressedStream
 

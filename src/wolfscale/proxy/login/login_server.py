@@ -6,7 +6,7 @@ from dataclasses import dataclass
 import trio
 from msgspec.structs import replace
 
-from wolfscale import logs
+from wolfscale.common import logs
 from wolfscale.mysql.errors import ConnectionLost, RemoteProtocolError, ServerError
 from wolfscale.mysql.handshake import Greeting, HandshakeResponse, build_handshake_response, parse_greeting
 from wolfscale.mysql.transport import PacketStream

@@ -9,7 +9,7 @@ from collections.abc import Iterable
 
 import trio
 
-from wolfscale import logs
+from wolfscale.common import logs
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import RemoteProtocolError
 from wolfscale.mysql.proxy_protocol import HEADER_AS_LENGTHS, build_v1, parse_header

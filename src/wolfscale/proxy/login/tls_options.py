@@ -8,9 +8,9 @@ from pathlib import Path
 
 import msgspec
 
-from wolfscale import logs
+from wolfscale.common import logs
+from wolfscale.host.security.certificates import CertificateUnusable, GivenCertificate, ServerCertificate
 from wolfscale.proxy.login.client_tls import ClientTls
-from wolfscale.security.certificates import CertificateUnusable, GivenCertificate, ServerCertificate
 
 log = logs.logger("wolfscale.app.client_tls")
 

@@ -10,7 +10,7 @@ could not take yet; the sender is not read meanwhile. Each pass of the loop give
 one with many small results.
 
 The relay needs `recv`, `send` and `fileno` of the socket itself, which
-`wolfscale.net.streams.NonblockingStream` exposes. That may be a plain socket, a TLS socket, whose
+`wolfscale.host.net.streams.NonblockingStream` exposes. That may be a plain socket, a TLS socket, whose
 `SSLWantReadError` stands for `BlockingIOError`, or a `Channel` of a shared link. A session on any other
 stream (memory, trio's TLS, compression) is served by its task alone.
 """
@@ -21,9 +21,9 @@ from functools import partial
 from time import monotonic
 from typing import Protocol
 
-from wolfscale.net.channels import Handler
-from wolfscale.net.reactor import Descriptor, EventLoop
-from wolfscale.net.streams import NonblockingStream
+from wolfscale.host.net.channels import Handler
+from wolfscale.host.net.reactor import Descriptor, EventLoop
+from wolfscale.host.net.streams import NonblockingStream
 from wolfscale.proxy.backend.connection import BackendConnection
 from wolfscale.proxy.cluster.fallback import seconds_left
 from wolfscale.proxy.cluster.view import View, Views

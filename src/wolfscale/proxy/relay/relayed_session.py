@@ -17,10 +17,10 @@ from time import monotonic
 
 import trio
 
+from wolfscale.host.net.streams import NOT_NOW, NonblockingStream
 from wolfscale.mysql.errors import ConnectionLost, RemoteProtocolError
 from wolfscale.mysql.framing import read_header
 from wolfscale.mysql.transport import PacketStream
-from wolfscale.net.streams import NOT_NOW, NonblockingStream
 from wolfscale.proxy.backend.connection import BackendConnection
 from wolfscale.proxy.cluster.read_lease import Confirmation
 from wolfscale.proxy.execution.freshness import CATCHING_UP, CONFIRMATION

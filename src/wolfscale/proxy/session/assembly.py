@@ -2,9 +2,9 @@
 
 import msgspec
 
+from wolfscale.host.net.hangups import Hangups
+from wolfscale.host.net.streams import NonblockingStream
 from wolfscale.mysql.transport import PacketStream
-from wolfscale.net.hangups import Hangups
-from wolfscale.net.streams import NonblockingStream
 from wolfscale.proxy.backend.pool import ConnectionPool
 from wolfscale.proxy.cluster.acknowledged import Acknowledged
 from wolfscale.proxy.cluster.backends import Backends

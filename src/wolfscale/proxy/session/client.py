@@ -3,9 +3,9 @@
 import contextlib
 import socket
 
+from wolfscale.host.net.streams import NonblockingStream
 from wolfscale.mysql.proxy_protocol import build_local, build_v1
 from wolfscale.mysql.transport import PacketStream
-from wolfscale.net.streams import NonblockingStream
 from wolfscale.proxy.backend.connection import RECEIVE_BYTES
 from wolfscale.proxy.login.origin import Origin, TrustedNetworks
 

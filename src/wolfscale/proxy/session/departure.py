@@ -7,9 +7,9 @@ cannot force a commit. The response still arrives, for the DDL marker and for a 
 
 import time
 
+from wolfscale.host.net.dead_peers import has_undelivered
+from wolfscale.host.net.streams import NonblockingStream
 from wolfscale.mysql.transport import PacketStream
-from wolfscale.net.dead_peers import has_undelivered
-from wolfscale.net.streams import NonblockingStream
 from wolfscale.proxy.execution.connections import Connections, Phase
 from wolfscale.proxy.execution.waits import RECEIVING
 from wolfscale.proxy.login.compression import CompressedStream

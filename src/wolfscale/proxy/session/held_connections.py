@@ -8,7 +8,7 @@ import time
 from collections.abc import Callable
 from typing import Protocol
 
-from wolfscale.tasks.timers import sleep_aligned
+from wolfscale.common.tasks.timers import sleep_aligned
 
 STEP_SECONDS = 0.25
 """The worker checks the number of held connections this often."""

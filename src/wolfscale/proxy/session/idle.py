@@ -14,9 +14,9 @@ from typing import Protocol
 
 import trio
 
+from wolfscale.common.tasks.timers import sleep_aligned
 from wolfscale.proxy.execution.context import SessionContext
 from wolfscale.proxy.session.admin.activity import Activity
-from wolfscale.tasks.timers import sleep_aligned
 
 STEP_SECONDS = 0.25
 """Idle sessions are checked this often, so MariaDB's timeout fires at most this much earlier."""

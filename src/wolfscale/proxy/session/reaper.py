@@ -9,12 +9,12 @@ from collections.abc import Callable, Sequence
 
 import trio
 
-from wolfscale.net.dead_peers import POLL_SECONDS
+from wolfscale.common.tasks.timers import sleep_aligned
+from wolfscale.host.net.dead_peers import POLL_SECONDS
 from wolfscale.proxy.cluster.limits import SessionLimits
 from wolfscale.proxy.cluster.view import Views
 from wolfscale.proxy.errors import ControlLost
 from wolfscale.proxy.session.session import Session
-from wolfscale.tasks.timers import sleep_aligned
 
 
 class Reaper:

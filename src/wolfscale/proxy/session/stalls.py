@@ -7,7 +7,7 @@ connections would keep their locks, and so would that one if the rest of its res
 import math
 import re
 
-from wolfscale.net.streams import NonblockingStream
+from wolfscale.host.net.streams import NonblockingStream
 from wolfscale.proxy.execution.context import SessionContext
 from wolfscale.proxy.relay.relayed_session import RelayedSession
 

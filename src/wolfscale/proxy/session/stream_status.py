@@ -10,8 +10,8 @@ import re
 
 import trio
 
-from wolfscale.net.streams import NonblockingStream
-from wolfscale.net.tls import TlsSocket
+from wolfscale.host.net.streams import NonblockingStream
+from wolfscale.host.net.tls import TlsSocket
 from wolfscale.proxy.login.compression import CompressedStream
 
 _MAX_BYTES = 160

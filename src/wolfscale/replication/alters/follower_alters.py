@@ -14,7 +14,8 @@ from dataclasses import dataclass, field
 
 import trio
 
-from wolfscale import logs
+from wolfscale.common import logs
+from wolfscale.common.tasks.changes import Changes
 from wolfscale.errors import first_leaf
 from wolfscale.mysql.binlog.gtid import Gtid
 from wolfscale.mysql.binlog.two_phase_alter import Execution, Phase, build_phase, build_phase_gtid
@@ -33,7 +34,6 @@ from wolfscale.replication.mariadb.replica.replica_threads import BESIDE
 from wolfscale.replication.mariadb.server.process import Account
 from wolfscale.replication.members.cluster import Cluster, primary_of
 from wolfscale.replication.members.notice import MemberFacts
-from wolfscale.tasks.changes import Changes
 
 log = logs.logger("wolfscale.replication.alter")
 

@@ -2,8 +2,8 @@
 
 import trio
 
+from wolfscale.common.tasks.changes import Changes
 from wolfscale.mysql.binlog.two_phase_alter import LoggedAlter, Phase
-from wolfscale.tasks.changes import Changes
 
 LONG_SECONDS = 0.5
 """An ALTER is announced when it has run this long; a shorter one is not worth a replication connection."""

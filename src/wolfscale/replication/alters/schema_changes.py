@@ -11,13 +11,13 @@ from dataclasses import dataclass
 
 import trio
 
+from wolfscale.common.tasks.timers import sleep_aligned
 from wolfscale.mysql.altered_tables import altered_tables
 from wolfscale.mysql.catalog import Query
 from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.replication.mariadb.lock_waits import waits_for_session
 from wolfscale.replication.members.notice import SchemaChange, SchemaPhase
 from wolfscale.replication.members.steps import DatabaseState
-from wolfscale.tasks.timers import sleep_aligned
 
 POLL_SECONDS = 1.0
 MIN_SECONDS = 1.0

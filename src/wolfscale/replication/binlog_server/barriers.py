@@ -6,13 +6,13 @@ from typing import Protocol
 
 import trio
 
-from wolfscale import logs
+from wolfscale.common import logs
+from wolfscale.common.tasks.changes import Changes
 from wolfscale.mysql.binlog.gtid import Gtid
 from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.replication.binlog_server.session import ReplicaGone
 from wolfscale.replication.errors import WritebackLost
 from wolfscale.replication.mariadb.filesystem import describe_fault
-from wolfscale.tasks.changes import Changes
 
 log = logs.logger("wolfscale.replication.served_groups")
 

@@ -15,8 +15,10 @@ from contextlib import contextmanager, suppress
 
 import trio
 
-from wolfscale import logs
+from wolfscale.common import logs
+from wolfscale.common.tasks.changes import Changes
 from wolfscale.errors import WolfScaleError, first_leaf
+from wolfscale.host.net.streams import NonblockingStream
 from wolfscale.host.system_calls import TCP_NOTSENT_LOWAT
 from wolfscale.mysql.auth import double_sha1, sha1_of_password
 from wolfscale.mysql.binlog.errors import BinlogError
@@ -24,7 +26,6 @@ from wolfscale.mysql.binlog.gtid import Gtid, parse_gtid_position
 from wolfscale.mysql.commands import BinlogDump
 from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.mysql.transport import PacketStream
-from wolfscale.net.streams import NonblockingStream
 from wolfscale.replication.binlog_server.batches import unread_pause_seconds
 from wolfscale.replication.binlog_server.dump import (
     BinlogServerDump,
@@ -41,7 +42,6 @@ from wolfscale.replication.log.interface import ReplicatedLog
 from wolfscale.replication.log.pace import READERS_SECONDS, Pace
 from wolfscale.replication.log.start_position import POSITION_ERRNO, find_start
 from wolfscale.replication.mariadb.replica.demand import Demand
-from wolfscale.tasks.changes import Changes
 
 log = logs.logger("wolfscale.replication.feed")
 

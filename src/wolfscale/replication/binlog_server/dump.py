@@ -10,6 +10,7 @@ from typing import TypeVar
 import msgspec
 import trio
 
+from wolfscale.common.tasks.changes import Changes
 from wolfscale.errors import InvariantError
 from wolfscale.mysql.binlog.dump import DumpEncoder
 from wolfscale.mysql.binlog.events import build_gtid_list
@@ -31,7 +32,6 @@ from wolfscale.replication.binlog_server.until import UntilCondition
 from wolfscale.replication.log.group_reader import GroupSource, LoggedGroup
 from wolfscale.replication.mariadb.replica.applier import Applier
 from wolfscale.replication.recovery.node_record import Resumption
-from wolfscale.tasks.changes import Changes
 
 HEARTBEAT_SECONDS = 10.0
 """The binlog server sends an idle replica a heartbeat this often, unless the replica sets its own period."""

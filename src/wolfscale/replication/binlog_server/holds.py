@@ -4,8 +4,8 @@ from bisect import bisect_right
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 
+from wolfscale.common.tasks.changes import Changes
 from wolfscale.replication.log.group_reader import LoggedGroup
-from wolfscale.tasks.changes import Changes
 
 
 class Hold:

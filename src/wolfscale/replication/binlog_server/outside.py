@@ -17,7 +17,7 @@ from math import inf
 
 import trio
 
-from wolfscale import logs
+from wolfscale.common import logs
 from wolfscale.errors import WolfScaleError
 from wolfscale.mysql.binlog.errors import BinlogError
 from wolfscale.mysql.binlog.header import parse_header

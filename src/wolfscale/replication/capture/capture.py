@@ -19,7 +19,8 @@ from functools import partial
 
 import trio
 
-from wolfscale import logs
+from wolfscale.common import logs
+from wolfscale.common.tasks.changes import Changes
 from wolfscale.errors import WolfScaleError, first_leaf
 from wolfscale.mysql.binlog.errors import BinlogError
 from wolfscale.mysql.binlog.groups import GroupAssembler, GroupEnd, GroupSlice
@@ -40,7 +41,6 @@ from wolfscale.replication.log.fragments import (
     fragment_of,
 )
 from wolfscale.replication.log.interface import ReplicatedLog
-from wolfscale.tasks.changes import Changes
 
 log = logs.logger("wolfscale.replication.capture")
 

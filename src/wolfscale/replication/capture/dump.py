@@ -6,10 +6,10 @@ from collections.abc import Callable
 import trio
 
 from wolfscale.errors import WolfScaleError
+from wolfscale.host.net.streams import NonblockingStream
 from wolfscale.mysql.binlog.groups import GroupEnd
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.errors import ConnectionLost
-from wolfscale.net.streams import NonblockingStream
 from wolfscale.replication.capture.dump_commands import acknowledgement
 from wolfscale.replication.capture.groups import CapturedGroup
 

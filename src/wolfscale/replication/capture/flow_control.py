@@ -19,12 +19,12 @@ from collections.abc import Awaitable, Callable
 
 import trio
 
+from wolfscale.common.orders.throttled_sessions import ThrottledSessions
 from wolfscale.mysql.binlog.events import is_statement
 from wolfscale.mysql.binlog.groups import GroupSlice
 from wolfscale.mysql.binlog.gtid import Gtid
 from wolfscale.mysql.binlog.primary_dump import Checkpoint
 from wolfscale.mysql.binlog.rows import main_table
-from wolfscale.orders.throttled_sessions import ThrottledSessions
 from wolfscale.replication.capture.groups import CaptureStatistics
 from wolfscale.replication.capture.throttler import Throttler
 from wolfscale.replication.capture.work_history import GROUP_WORK, LARGE_BYTES, WorkHistory

@@ -4,10 +4,10 @@ from dataclasses import dataclass, field
 
 import msgspec
 
+from wolfscale.common.reports.histogram import Histogram
 from wolfscale.mysql.binlog.events import GroupFlag, Statement
 from wolfscale.mysql.binlog.groups import GroupEnd, GroupSlice
 from wolfscale.mysql.binlog.gtid import Gtid
-from wolfscale.reports.histogram import Histogram
 
 
 class CapturedGroup(msgspec.Struct, frozen=True, kw_only=True, gc=False):

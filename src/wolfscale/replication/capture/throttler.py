@@ -11,7 +11,7 @@ from collections import Counter, deque
 from collections.abc import Callable
 from typing import NamedTuple
 
-from wolfscale.orders.throttled_sessions import ThrottledSessions
+from wolfscale.common.orders.throttled_sessions import ThrottledSessions
 from wolfscale.replication.capture.work_history import WorkHistory
 from wolfscale.replication.members.notice import MemberFacts
 

@@ -11,6 +11,7 @@ from functools import partial
 
 import trio
 
+from wolfscale.common.tasks.timers import sleep_aligned
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.replication.comparison.definitions import STATEMENT_TABLES
 from wolfscale.replication.comparison.findings import Findings
@@ -20,7 +21,6 @@ from wolfscale.replication.comparison.report import Report
 from wolfscale.replication.members.cluster import Cluster
 from wolfscale.replication.members.damage import DEFINITIONS
 from wolfscale.replication.members.notice import Cause
-from wolfscale.tasks.timers import sleep_aligned
 
 SHARE = 0.5
 """The servers are read for this share of the time while there is news."""

@@ -15,6 +15,8 @@ import msgspec
 import trio
 from msgspec.structs import replace
 
+from wolfscale.common.tasks.changes import Changes
+from wolfscale.common.tasks.timers import next_aligned
 from wolfscale.host.durability import replace_file
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.replication.log.positions import CommittedSequence
@@ -22,8 +24,6 @@ from wolfscale.replication.log.table_history import later_names
 from wolfscale.replication.members.backups import WrongData
 from wolfscale.replication.members.cluster import Cluster
 from wolfscale.replication.members.notice import Cause, Concern, Differing, Verification
-from wolfscale.tasks.changes import Changes
-from wolfscale.tasks.timers import next_aligned
 
 VERIFICATION_FILE = "verification"
 MAX_VERDICT_BYTES = 24 << 10

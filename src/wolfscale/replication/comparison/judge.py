@@ -5,7 +5,7 @@ from collections.abc import Collection, Sequence, Set
 
 from msgspec.structs import replace
 
-from wolfscale import logs
+from wolfscale.common import logs
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.replication.comparison.findings import Findings
 from wolfscale.replication.comparison.report import Difference

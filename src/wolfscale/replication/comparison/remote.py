@@ -15,11 +15,11 @@ import msgspec
 import trio
 
 from wolfscale.errors import WolfScaleError
+from wolfscale.host.net.frames import FrameError, build_frame, read_frame
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.client import ROWS_A_TURN, Row, TakeRow
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ServerError
-from wolfscale.net.frames import FrameError, build_frame, read_frame
 from wolfscale.replication.binlog_server.binlog_server import BinlogServer
 from wolfscale.replication.comparison.definitions import may_be_inexact
 from wolfscale.replication.comparison.reader import LocalReader, Reader, ReaderLost, rows_of

@@ -8,13 +8,13 @@ from functools import partial
 
 import trio
 
-from wolfscale import logs
+from wolfscale.common import logs
+from wolfscale.common.tasks.changes import Changes
+from wolfscale.common.tasks.timers import sleep_aligned
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.replication.comparison.comparison import Bookmarks
 from wolfscale.replication.comparison.panel import Panel, Panels, VerifyRefused
 from wolfscale.replication.comparison.report import Report
-from wolfscale.tasks.changes import Changes
-from wolfscale.tasks.timers import sleep_aligned
 
 log = logs.logger("wolfscale.replication.verify")
 

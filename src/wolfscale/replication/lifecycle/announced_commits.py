@@ -12,6 +12,7 @@ from contextlib import suppress
 import msgspec
 import trio
 
+from wolfscale.common.tasks.changes import Changes
 from wolfscale.mysql.client import Row
 from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.mysql.polling import Poll
@@ -24,7 +25,6 @@ from wolfscale.replication.mariadb.binlog_files import BinlogPosition
 from wolfscale.replication.mariadb.database import Database
 from wolfscale.replication.mariadb.primary_position import SHOW_POSITION, EngineCommits
 from wolfscale.replication.members.cluster import Cluster
-from wolfscale.tasks.changes import Changes
 
 PAUSE_SECONDS = 0.02
 """While nobody waits for a replica, the commits of this long share one query and one message."""

@@ -8,7 +8,7 @@ from pathlib import Path
 import msgspec
 import trio
 
-from wolfscale import logs
+from wolfscale.common import logs
 from wolfscale.errors import InvariantError, WolfScaleError
 from wolfscale.replication.lifecycle.context import DatabaseContext
 from wolfscale.replication.log.positions import CommittedSequence

@@ -1,6 +1,7 @@
 """The node tracks its MariaDB's state, the reason for that state and its lag, and reports them to peers."""
 
-from wolfscale.orders.throttled_sessions import ThrottledSessions
+from wolfscale.common.orders.throttled_sessions import ThrottledSessions
+from wolfscale.common.tasks.changes import Changes
 from wolfscale.replication.capture.throttler import REPORT_ENTRIES
 from wolfscale.replication.lifecycle.clone_need import Cloning
 from wolfscale.replication.lifecycle.context import DatabaseContext
@@ -12,7 +13,6 @@ from wolfscale.replication.mariadb.replica.applied import AppliedTracker
 from wolfscale.replication.members.notice import MemberNotice
 from wolfscale.replication.members.steps import SERVING, DatabaseState
 from wolfscale.replication.recovery.decision import CloneNeeded
-from wolfscale.tasks.changes import Changes
 
 DEPOSED = "its term is over"
 

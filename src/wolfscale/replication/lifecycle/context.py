@@ -3,6 +3,8 @@
 from collections.abc import Callable
 from dataclasses import dataclass
 
+from wolfscale.common.tasks.changes import Changes
+from wolfscale.common.tasks.side_tasks import SideTasks
 from wolfscale.replication.alters.open_alters import OpenAlters
 from wolfscale.replication.alters.schema_changes import SchemaChanges
 from wolfscale.replication.binlog_server.barriers import BinlogServerBarriers
@@ -17,8 +19,6 @@ from wolfscale.replication.recovery.durable_ddl_marker import DurableDdlMarker
 from wolfscale.replication.recovery.marked_sessions import MarkedSessions
 from wolfscale.replication.repair.context import ConflictContext, RepairContext
 from wolfscale.replication.repair.lost_rows import EmptiedTables
-from wolfscale.tasks.changes import Changes
-from wolfscale.tasks.side_tasks import SideTasks
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

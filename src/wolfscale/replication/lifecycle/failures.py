@@ -7,7 +7,7 @@ from typing import Self
 
 import trio
 
-from wolfscale import logs
+from wolfscale.common import logs
 from wolfscale.errors import leaves
 from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.replication.errors import DatabaseUnavailable, Superseded, WritebackLost

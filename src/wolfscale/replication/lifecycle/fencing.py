@@ -2,7 +2,7 @@
 
 import trio
 
-from wolfscale import logs
+from wolfscale.common import logs
 from wolfscale.replication.lifecycle.condition import Condition
 from wolfscale.replication.lifecycle.context import DatabaseContext
 from wolfscale.replication.members.steps import DatabaseState

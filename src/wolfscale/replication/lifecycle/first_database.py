@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass, field
 
-from wolfscale import logs
+from wolfscale.common import logs
 from wolfscale.mysql.auth import double_sha1, sha1_of_password, stored_hash
 from wolfscale.mysql.errors import ServerError
 from wolfscale.mysql.literals import identifier, literal

@@ -17,7 +17,8 @@ from dataclasses import dataclass
 
 import trio
 
-from wolfscale import logs
+from wolfscale.common import logs
+from wolfscale.common.tasks.changes import Changes
 from wolfscale.host.resources import machine_memory_bytes
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.error_numbers import Errno
@@ -31,7 +32,6 @@ from wolfscale.replication.mariadb.schema import GLOBAL_SETTINGS, SCHEMA
 from wolfscale.replication.mariadb.settings import SNAPSHOT_ISOLATION, TWO_PHASE_ALTER
 from wolfscale.replication.members.settings import ServerVariables, must_agree
 from wolfscale.replication.recovery.marked_sessions import MarkedSessions
-from wolfscale.tasks.changes import Changes
 
 log = logs.logger("wolfscale.replication.global_settings")
 

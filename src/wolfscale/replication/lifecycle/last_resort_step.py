@@ -5,7 +5,7 @@ from dataclasses import replace
 
 import trio
 
-from wolfscale import logs
+from wolfscale.common import logs
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.replication.errors import DatabaseUnavailable
 from wolfscale.replication.lifecycle.condition import Condition

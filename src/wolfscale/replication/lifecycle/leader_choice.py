@@ -9,14 +9,14 @@ from dataclasses import replace
 import msgspec
 import trio
 
-from wolfscale import logs
+from wolfscale.common import logs
+from wolfscale.common.tasks.timers import next_aligned
 from wolfscale.replication.lifecycle.condition import Condition
 from wolfscale.replication.lifecycle.context import DatabaseContext
 from wolfscale.replication.lifecycle.leadership_transfer import LeadershipTransfer
 from wolfscale.replication.lifecycle.version_rules import VersionRules
 from wolfscale.replication.members.notice import Soundness
 from wolfscale.replication.members.succession import Outlook, Succession
-from wolfscale.tasks.timers import next_aligned
 
 log = logs.logger("wolfscale.replication.lifecycle")
 

@@ -2,11 +2,11 @@
 
 import trio
 
-from wolfscale import logs
+from wolfscale.common import logs
+from wolfscale.common.tasks.changes import Changes
 from wolfscale.replication.members.cluster import Cluster
 from wolfscale.replication.members.notice import Soundness
 from wolfscale.replication.members.ranking import best_successor
-from wolfscale.tasks.changes import Changes
 
 log = logs.logger("wolfscale.replication.lifecycle")
 

@@ -9,9 +9,11 @@ from collections.abc import Awaitable, Callable
 
 import trio
 
-from wolfscale import logs
+from wolfscale.common import logs
+from wolfscale.common.orders.throttled_sessions import ThrottledSessions
+from wolfscale.common.tasks.changes import Changes
+from wolfscale.common.tasks.side_tasks import SideTasks
 from wolfscale.errors import InvariantError, WolfScaleError
-from wolfscale.orders.throttled_sessions import ThrottledSessions
 from wolfscale.replication.alters.open_alters import OpenAlters
 from wolfscale.replication.alters.schema_changes import SchemaChanges
 from wolfscale.replication.binlog_server.barriers import BinlogServerBarriers
@@ -58,8 +60,6 @@ from wolfscale.replication.recovery.node_record import RecordStore
 from wolfscale.replication.repair.concerns import Concerns
 from wolfscale.replication.repair.corruption import CorruptionChecks
 from wolfscale.replication.repair.lost_rows import EmptiedTables
-from wolfscale.tasks.changes import Changes
-from wolfscale.tasks.side_tasks import SideTasks
 
 log = logs.logger("wolfscale.replication.lifecycle")
 

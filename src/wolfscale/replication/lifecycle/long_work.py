@@ -9,7 +9,7 @@ from dataclasses import dataclass
 
 import trio
 
-from wolfscale import logs
+from wolfscale.common import logs
 from wolfscale.mysql.altered_tables import altered_tables
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.errors import ConnectionLost, ServerError

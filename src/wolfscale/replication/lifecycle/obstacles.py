@@ -11,7 +11,7 @@ from contextlib import asynccontextmanager
 
 import trio
 
-from wolfscale import logs
+from wolfscale.common import logs
 from wolfscale.replication.mariadb.database import Database
 from wolfscale.replication.mariadb.lock_waits import LockHolder, backups, is_backup_awaited, lock_holders
 

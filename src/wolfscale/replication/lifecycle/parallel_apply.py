@@ -12,7 +12,7 @@ from statistics import fmean
 
 import trio
 
-from wolfscale import logs
+from wolfscale.common import logs
 from wolfscale.mysql.mariadb_versions import can_apply_in_parallel
 from wolfscale.replication.binlog_server.binlog_server import BinlogServer
 from wolfscale.replication.mariadb.database import Database

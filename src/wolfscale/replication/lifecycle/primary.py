@@ -11,11 +11,12 @@ from functools import partial
 
 import trio
 
+from wolfscale.common.orders.throttled_sessions import ThrottledSessions
+from wolfscale.common.tasks.changes import Changes
 from wolfscale.errors import WolfScaleError
 from wolfscale.mysql.binlog.gtid import Gtid
 from wolfscale.mysql.binlog.two_phase_alter import Phase
 from wolfscale.mysql.errors import ConnectionLost, ServerError
-from wolfscale.orders.throttled_sessions import ThrottledSessions
 from wolfscale.replication.capture.capture import Capture
 from wolfscale.replication.capture.flow_control import FlowControl
 from wolfscale.replication.capture.groups import CapturedGroup
@@ -41,7 +42,6 @@ from wolfscale.replication.recovery.boot import end_primary_term
 from wolfscale.replication.recovery.checkpointer import Checkpointer, primary_position
 from wolfscale.replication.recovery.decision import Position
 from wolfscale.replication.recovery.node_record import CheckpointedPosition
-from wolfscale.tasks.changes import Changes
 
 BURST_SECONDS = 0.25
 """A burst of non-transactional groups is checkpointed at most this often; groups in between share a round."""

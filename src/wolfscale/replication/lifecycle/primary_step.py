@@ -5,7 +5,7 @@ from collections.abc import Awaitable, Callable
 
 import trio
 
-from wolfscale import logs
+from wolfscale.common import logs
 from wolfscale.replication.lifecycle.condition import Condition
 from wolfscale.replication.lifecycle.context import DatabaseContext
 from wolfscale.replication.lifecycle.fencing import fence

@@ -9,7 +9,7 @@ from functools import partial
 
 import trio
 
-from wolfscale import logs
+from wolfscale.common import logs
 from wolfscale.mysql.binlog.gtid import Gtid
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ServerError

@@ -5,7 +5,7 @@ from dataclasses import replace
 
 import trio
 
-from wolfscale import logs
+from wolfscale.common import logs
 from wolfscale.mysql.mariadb_versions import series_of
 from wolfscale.replication.lifecycle.condition import Condition
 from wolfscale.replication.lifecycle.context import DatabaseContext

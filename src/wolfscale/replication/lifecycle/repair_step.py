@@ -12,7 +12,7 @@ from dataclasses import replace
 import msgspec
 import trio
 
-from wolfscale import logs
+from wolfscale.common import logs
 from wolfscale.errors import WolfScaleError
 from wolfscale.mysql.binlog.gtid import Gtid
 from wolfscale.mysql.changed_tables import TableName

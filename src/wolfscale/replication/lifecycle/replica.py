@@ -6,7 +6,9 @@ from functools import partial
 
 import trio
 
-from wolfscale import logs
+from wolfscale.common import logs
+from wolfscale.common.tasks.changes import Changes
+from wolfscale.common.tasks.timers import sleep_aligned
 from wolfscale.errors import WolfScaleError
 from wolfscale.replication.alters.follower_alters import FollowerAlters
 from wolfscale.replication.errors import Superseded
@@ -23,8 +25,6 @@ from wolfscale.replication.members.candidates import newest_lineage
 from wolfscale.replication.members.notice import Soundness
 from wolfscale.replication.members.steps import DatabaseState
 from wolfscale.replication.recovery.checkpointer import Checkpointer, replica_position
-from wolfscale.tasks.changes import Changes
-from wolfscale.tasks.timers import sleep_aligned
 
 log = logs.logger("wolfscale.replication.replica_role")
 

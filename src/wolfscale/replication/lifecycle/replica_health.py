@@ -6,7 +6,8 @@ from contextlib import suppress
 
 import trio
 
-from wolfscale import logs
+from wolfscale.common import logs
+from wolfscale.common.tasks.timers import next_aligned, sleep_aligned
 from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.replication.errors import DatabaseUnavailable
 from wolfscale.replication.mariadb.database import Database
@@ -14,7 +15,6 @@ from wolfscale.replication.mariadb.replica.applied import AppliedTracker
 from wolfscale.replication.mariadb.replica.replica_errors import ReplicaBroken, Retries, passes
 from wolfscale.replication.mariadb.replica.replica_threads import failure
 from wolfscale.replication.repair.lost_rows import pass_lost_rows
-from wolfscale.tasks.timers import next_aligned, sleep_aligned
 
 log = logs.logger("wolfscale.replication.replica")
 

@@ -7,6 +7,7 @@ from contextlib import suppress
 
 import trio
 
+from wolfscale.common.tasks.timers import sleep_aligned
 from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.replication.alters.alter_pace import AlterPace
 from wolfscale.replication.lifecycle.context import DatabaseContext
@@ -16,7 +17,6 @@ from wolfscale.replication.log.positions import CommittedSequence
 from wolfscale.replication.mariadb.replica.applied_rows import RowCounters, row_counters
 from wolfscale.replication.members.backlog import Backlog, Estimate
 from wolfscale.replication.members.cluster import primary_of
-from wolfscale.tasks.timers import sleep_aligned
 
 POLL_SECONDS = 0.5
 RATE_POLLS = 240

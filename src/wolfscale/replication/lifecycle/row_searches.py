@@ -16,7 +16,8 @@ from typing import Final
 
 import trio
 
-from wolfscale import logs
+from wolfscale.common import logs
+from wolfscale.common.tasks.timers import sleep_aligned
 from wolfscale.mysql.catalog import Catalog, TableColumn, is_table
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.errors import ServerError
@@ -26,7 +27,6 @@ from wolfscale.replication.mariadb.database import Database
 from wolfscale.replication.mariadb.lock_waits import used_tables
 from wolfscale.replication.mariadb.replica.local_changes import alter_locally, query_locally
 from wolfscale.replication.mariadb.schema import MARKER_TABLE, SCHEMA
-from wolfscale.tasks.timers import sleep_aligned
 
 log = logs.logger("wolfscale.replication.row_searches")
 

@@ -15,14 +15,14 @@ from dataclasses import dataclass
 
 import trio
 
-from wolfscale import logs
+from wolfscale.common import logs
+from wolfscale.common.tasks.changes import Changes
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.mysql.literals import identifier, literal
 from wolfscale.replication.mariadb.database import Database
 from wolfscale.replication.mariadb.schema import SCHEMA, SEQUENCE_VALUES
 from wolfscale.replication.recovery.marked_sessions import MarkedSessions
-from wolfscale.tasks.changes import Changes
 
 log = logs.logger("wolfscale.replication.sequences")
 

@@ -4,12 +4,12 @@ import contextlib
 
 import trio
 
+from wolfscale.common.tasks.timers import sleep_aligned
 from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.replication.lifecycle.condition import Condition
 from wolfscale.replication.lifecycle.global_settings import GlobalSettings
 from wolfscale.replication.lifecycle.version_rules import VersionRules
 from wolfscale.replication.members.steps import SERVING
-from wolfscale.tasks.timers import sleep_aligned
 
 POLL_SECONDS = 1.0
 REFRESH_SECONDS = 5.0

@@ -15,7 +15,7 @@ SET GLOBAL nothing is sent until the server has the new settings, so the zone ch
 
 import trio
 
-from wolfscale import logs
+from wolfscale.common import logs
 from wolfscale.mysql.binlog.gtid import Gtid
 from wolfscale.mysql.binlog.row_estimates import RowEstimates
 from wolfscale.mysql.binlog.selection import Slices, split_events

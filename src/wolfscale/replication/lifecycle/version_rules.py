@@ -7,7 +7,7 @@ servers wait until their packages are upgraded.
 
 from collections.abc import Callable, Sequence
 
-from wolfscale import logs
+from wolfscale.common import logs
 from wolfscale.mysql.mariadb_versions import is_newer, series_name
 from wolfscale.replication.binlog_server.binlog_server import BinlogServer
 from wolfscale.replication.log.positions import newest_writer

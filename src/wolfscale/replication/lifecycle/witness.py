@@ -4,12 +4,12 @@ from collections.abc import Callable
 
 import trio
 
-from wolfscale import logs
+from wolfscale.common import logs
+from wolfscale.common.tasks.timers import sleep_aligned
 from wolfscale.errors import WolfScaleError
 from wolfscale.replication.lifecycle.leader_choice import PUBLISH_SECONDS
 from wolfscale.replication.mariadb.waits import Waits
 from wolfscale.replication.members.cluster import Cluster
-from wolfscale.tasks.timers import sleep_aligned
 
 log = logs.logger("wolfscale.app.member")
 

@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 from typing import Protocol
 
-from wolfscale.tasks.changes import Changes
+from wolfscale.common.tasks.changes import Changes
 
 EVENTS = 2
 """Log entries of this kind carry event groups; all other kinds are internal to Raft."""

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from math import inf
 from time import monotonic
 
-from wolfscale.net.reactor import EventLoop
+from wolfscale.host.net.reactor import EventLoop
 from wolfscale.replication.log.interface import ReplicatedLog
 
 READERS_SECONDS = 0.02

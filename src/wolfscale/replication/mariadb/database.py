@@ -10,7 +10,8 @@ from pathlib import Path
 
 import trio
 
-from wolfscale import logs
+from wolfscale.common import logs
+from wolfscale.common.tasks.changes import Changes
 from wolfscale.mysql.binlog.gtid import Gtid
 from wolfscale.mysql.catalog import Catalog
 from wolfscale.mysql.changed_tables import TableName
@@ -42,7 +43,6 @@ from wolfscale.replication.mariadb.server.password_rules import exempt_from_expi
 from wolfscale.replication.mariadb.server.process import Account, Server, open_connection, program_version
 from wolfscale.replication.mariadb.settings import Boot
 from wolfscale.replication.mariadb.waits import Waits
-from wolfscale.tasks.changes import Changes
 
 log = logs.logger("wolfscale.replication.database")
 

@@ -4,7 +4,7 @@ from collections.abc import Sequence
 
 import trio
 
-from wolfscale import logs
+from wolfscale.common import logs
 from wolfscale.replication.mariadb.lock_waits import LockHolder
 from wolfscale.replication.members.notice import LockNotice
 

@@ -11,7 +11,7 @@ from functools import reduce
 from itertools import pairwise
 from pathlib import Path
 
-from wolfscale import logs
+from wolfscale.common import logs
 from wolfscale.mysql.lexer import LexerMode, tokenize
 from wolfscale.replication.mariadb.definition_files import file_name
 from wolfscale.replication.mariadb.filesystem import replace_servers_file

@@ -4,7 +4,7 @@ import re
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 
-from wolfscale import logs
+from wolfscale.common import logs
 from wolfscale.mysql.client import Connection, Result
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ServerError

@@ -6,8 +6,8 @@ from contextlib import contextmanager
 
 import trio
 
-from wolfscale import logs
-from wolfscale.tasks.timers import sleep_aligned
+from wolfscale.common import logs
+from wolfscale.common.tasks.timers import sleep_aligned
 
 log = logs.logger("wolfscale.replication.waits")
 

@@ -17,7 +17,9 @@ from contextlib import suppress
 
 import trio
 
-from wolfscale import logs
+from wolfscale.common import logs
+from wolfscale.common.tasks.changes import Changes
+from wolfscale.common.tasks.timers import sleep_aligned
 from wolfscale.errors import WolfScaleError
 from wolfscale.mysql.client import Connection, Result
 from wolfscale.mysql.errors import ConnectionLost, ServerError
@@ -27,8 +29,6 @@ from wolfscale.replication.mariadb.filesystem import write_unnamed_file
 from wolfscale.replication.mariadb.held_up import HeldUp
 from wolfscale.replication.mariadb.lock_waits import is_disk_space_awaited, lock_holders
 from wolfscale.replication.mariadb.schema import MARKER_TABLE, SCHEMA
-from wolfscale.tasks.changes import Changes
-from wolfscale.tasks.timers import sleep_aligned
 
 log = logs.logger("wolfscale.replication.progress")
 

@@ -6,10 +6,10 @@ from typing import Protocol
 
 import trio
 
+from wolfscale.common.tasks.changes import Changes
 from wolfscale.replication.log.interface import ReplicatedLog
 from wolfscale.replication.members.last_resorts import LastResorts, merged
 from wolfscale.replication.members.notice import MemberFacts, MemberNotice
-from wolfscale.tasks.changes import Changes
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

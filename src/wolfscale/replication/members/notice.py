@@ -5,6 +5,8 @@ from enum import IntEnum, StrEnum
 
 import msgspec
 
+from wolfscale.common.reports.deadly_statements import DeadlyStatement
+from wolfscale.common.tasks.side_tasks import FailedTask
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.redaction import shorten
 from wolfscale.replication.members.backups import BackupNotice, WrongData
@@ -12,8 +14,6 @@ from wolfscale.replication.members.last_resorts import LastResorts
 from wolfscale.replication.members.orders import Orders
 from wolfscale.replication.members.slowness import SlownessNotice
 from wolfscale.replication.members.steps import DatabaseState
-from wolfscale.reports.deadly_statements import DeadlyStatement
-from wolfscale.tasks.side_tasks import FailedTask
 
 
 class CloneProgress(msgspec.Struct, frozen=True, kw_only=True):

@@ -2,8 +2,8 @@
 
 import msgspec
 
-from wolfscale.orders.locked_slots import LockedSlots
-from wolfscale.orders.throttled_sessions import ThrottledSessions
+from wolfscale.common.orders.locked_slots import LockedSlots
+from wolfscale.common.orders.throttled_sessions import ThrottledSessions
 
 
 class Orders(msgspec.Struct, frozen=True, kw_only=True):

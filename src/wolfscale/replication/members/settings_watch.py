@@ -10,6 +10,7 @@ from collections.abc import Awaitable, Callable, Mapping
 
 import msgspec
 
+from wolfscale.common.tasks.timers import sleep_aligned
 from wolfscale.errors import WolfScaleError
 from wolfscale.replication.members.settings import (
     Difference,
@@ -18,7 +19,6 @@ from wolfscale.replication.members.settings import (
     differences,
     without_secrets,
 )
-from wolfscale.tasks.timers import sleep_aligned
 
 RPC = "settings.show"
 POLL_SECONDS = 1.0

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import trio
 
-from wolfscale import logs
+from wolfscale.common import logs
 from wolfscale.mysql.errors import ServerError
 from wolfscale.mysql.literals import identifier, literal
 from wolfscale.replication.mariadb.database import Database

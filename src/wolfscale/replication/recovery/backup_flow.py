@@ -10,10 +10,10 @@ from collections.abc import Awaitable, Callable
 
 import trio
 
+from wolfscale.common.tasks.changes import Changes
 from wolfscale.mysql.client import Connection
 from wolfscale.replication.recovery.backup_messages import Messages
 from wolfscale.replication.recovery.backup_spool import Spool
-from wolfscale.tasks.changes import Changes
 
 PIPE_BYTES = 1 << 20
 DISK_SECONDS = 0.1

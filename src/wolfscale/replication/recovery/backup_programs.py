@@ -15,6 +15,7 @@ from typing import IO
 
 import trio
 
+from wolfscale.common.tasks.threads import in_thread
 from wolfscale.host.children import Owner, in_own_thread, run_to_end, spawn
 from wolfscale.host.system_calls import F_SETPIPE_SZ
 from wolfscale.mysql.client import Connection
@@ -30,7 +31,6 @@ from wolfscale.replication.recovery.backup_spool import Spool
 from wolfscale.replication.recovery.backup_stages import joined_stages
 from wolfscale.replication.recovery.clone_files import BACKUP_OPTIONS, private_options_file
 from wolfscale.replication.server_errors import CloneFailed
-from wolfscale.tasks.threads import in_thread
 
 CHUNK_BYTES = 256 * 1024
 _POSITION = re.compile(r"GTID of the last change '([^']*)'")

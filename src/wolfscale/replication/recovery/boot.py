@@ -24,7 +24,7 @@ from functools import partial
 import msgspec
 import trio
 
-from wolfscale import logs
+from wolfscale.common import logs
 from wolfscale.mysql.binlog.gtid import Gtid
 from wolfscale.replication.log.file_names import first_file
 from wolfscale.replication.log.file_positions import newest_position

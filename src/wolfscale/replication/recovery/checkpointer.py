@@ -16,6 +16,7 @@ from collections.abc import Awaitable, Callable
 
 import trio
 
+from wolfscale.common.tasks.timers import sleep_aligned
 from wolfscale.mysql.binlog.events import Statement
 from wolfscale.mysql.binlog.gtid import Gtid
 from wolfscale.replication.errors import WritebackLost
@@ -27,7 +28,6 @@ from wolfscale.replication.recovery.durable_ddl_marker import DurableDdlMarker
 from wolfscale.replication.recovery.fingerprint import fingerprint
 from wolfscale.replication.recovery.node_record import CheckpointedPosition, RecordStore, UncheckpointedMark
 from wolfscale.replication.recovery.running_statements import RunningStatements
-from wolfscale.tasks.timers import sleep_aligned
 
 ROUND_SECONDS = 1.0
 FIRST_POLL_SECONDS, LAST_POLL_SECONDS = 0.005, 0.05

@@ -13,7 +13,7 @@ from pathlib import Path
 
 import trio
 
-from wolfscale import logs
+from wolfscale.common import logs
 from wolfscale.replication.mariadb.database import Database
 from wolfscale.replication.mariadb.server.managed import find_program
 from wolfscale.replication.recovery.backup_programs import (

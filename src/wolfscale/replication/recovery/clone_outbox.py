@@ -5,8 +5,8 @@ from contextlib import suppress
 
 import trio
 
+from wolfscale.common.tasks.changes import Changes
 from wolfscale.replication.recovery.clone_frames import ACKNOWLEDGEMENT, STOP, Frame
-from wolfscale.tasks.changes import Changes
 
 HEARTBEAT_SECONDS = 1.0
 

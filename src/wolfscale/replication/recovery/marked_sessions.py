@@ -6,13 +6,13 @@ in MariaDB may still be executing. So a session stays marked until the server no
 
 from collections.abc import Collection
 
+from wolfscale.common.tasks.changes import Changes
+from wolfscale.common.tasks.timers import sleep_aligned
 from wolfscale.mysql.changed_tables import TableName, changed_tables
 from wolfscale.mysql.errors import ServerError
 from wolfscale.replication.mariadb.database import Database
 from wolfscale.replication.mariadb.filesystem import check_room_for_ddl
 from wolfscale.replication.recovery.durable_ddl_marker import DurableDdlMarker
-from wolfscale.tasks.changes import Changes
-from wolfscale.tasks.timers import sleep_aligned
 
 SWEEP_SECONDS = 2.0
 

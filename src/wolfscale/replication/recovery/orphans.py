@@ -11,7 +11,7 @@ from pathlib import Path
 
 import trio
 
-from wolfscale import logs
+from wolfscale.common import logs
 from wolfscale.replication.mariadb.database import Database
 from wolfscale.replication.recovery.node_record import InterruptedDdl
 from wolfscale.replication.recovery.torn_tables import stem_of

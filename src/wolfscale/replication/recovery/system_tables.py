@@ -9,7 +9,7 @@ from pathlib import Path
 
 import trio
 
-from wolfscale import logs
+from wolfscale.common import logs
 from wolfscale.host.children import run_to_end
 from wolfscale.mysql.mariadb_versions import is_newer, series_name, series_of
 from wolfscale.replication.mariadb.database import Database

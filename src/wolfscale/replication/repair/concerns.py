@@ -7,6 +7,8 @@ from contextlib import suppress
 import trio
 from msgspec.structs import replace
 
+from wolfscale.common.tasks.changes import Changes
+from wolfscale.common.tasks.timers import sleep_aligned
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.replication.comparison.findings import Findings
 from wolfscale.replication.log.positions import CommittedSequence
@@ -16,8 +18,6 @@ from wolfscale.replication.members.damage import soundness, undecided
 from wolfscale.replication.members.notice import Cause, Concern, Soundness
 from wolfscale.replication.recovery.node_record import RecordStore
 from wolfscale.replication.repair.last_resort_store import LastResortStore
-from wolfscale.tasks.changes import Changes
-from wolfscale.tasks.timers import sleep_aligned
 
 MAX_REPORTED = 30
 """A notice names no more concerns than this; the others follow when these are cleared."""

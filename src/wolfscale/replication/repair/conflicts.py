@@ -11,7 +11,7 @@ from itertools import takewhile
 
 import trio
 
-from wolfscale import logs
+from wolfscale.common import logs
 from wolfscale.mysql.binlog.events import query_text
 from wolfscale.mysql.binlog.format import build_format_description
 from wolfscale.mysql.binlog.header import CHECKSUM_BYTES, EventType

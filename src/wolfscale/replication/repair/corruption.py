@@ -10,7 +10,8 @@ from contextlib import suppress
 
 import trio
 
-from wolfscale import logs
+from wolfscale.common import logs
+from wolfscale.common.tasks.timers import sleep_aligned
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.error_numbers import is_corruption
 from wolfscale.mysql.errors import ConnectionLost, ServerError
@@ -27,7 +28,6 @@ from wolfscale.replication.comparison.reader import (
 from wolfscale.replication.comparison.rows import describe
 from wolfscale.replication.members.notice import Cause
 from wolfscale.replication.repair.context import RepairContext
-from wolfscale.tasks.timers import sleep_aligned
 
 log = logs.logger("wolfscale.replication.repair")
 

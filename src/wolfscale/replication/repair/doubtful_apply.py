@@ -16,7 +16,7 @@ from collections.abc import Awaitable, Callable
 from contextlib import AsyncExitStack, ExitStack
 from functools import partial
 
-from wolfscale import logs
+from wolfscale.common import logs
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.replication.comparison.reader import quoted
 from wolfscale.replication.errors import BeyondRepair

@@ -9,7 +9,7 @@ import msgspec
 import trio
 from msgspec.structs import replace
 
-from wolfscale import logs
+from wolfscale.common import logs
 from wolfscale.host.durability import replace_file
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.replication.comparison.findings import Findings

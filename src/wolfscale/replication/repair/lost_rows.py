@@ -10,7 +10,7 @@ from typing import Final
 
 import trio
 
-from wolfscale import logs
+from wolfscale.common import logs
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.client import Result
 from wolfscale.mysql.error_numbers import Errno

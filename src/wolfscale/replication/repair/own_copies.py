@@ -6,7 +6,7 @@ The object then gets a concern, so that the leader's comparison or an operator d
 from collections.abc import Collection, Sequence
 from functools import partial
 
-from wolfscale import logs
+from wolfscale.common import logs
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.errors import ServerError
 from wolfscale.mysql.mariadb_versions import series_of

@@ -14,13 +14,14 @@ from typing import IO
 
 import trio
 
+from wolfscale.common.tasks.threads import in_thread
+from wolfscale.host.net.frames import HEADER
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.client import Connection, Row
 from wolfscale.mysql.error_numbers import is_corruption
 from wolfscale.mysql.errors import ServerError
 from wolfscale.mysql.generated_columns import IN_GLOBAL_ZONE, staging
 from wolfscale.mysql.literals import identifier
-from wolfscale.net.frames import HEADER
 from wolfscale.replication.comparison.comparison import TRANSIENT_ERRNOS
 from wolfscale.replication.comparison.definitions import (
     Definition,
@@ -42,7 +43,6 @@ from wolfscale.replication.repair.redefinition import Redefinition
 from wolfscale.replication.repair.saved_rows import SavedRows, append_with_room, as_inserts
 from wolfscale.replication.repair.wrong_indexes import REBUILD, has_misplaced_rows, has_wrong_index
 from wolfscale.replication.repair.zoned_indexes import wrong_in_utc
-from wolfscale.tasks.threads import in_thread
 
 BUCKETS = 4096
 """A chunk that differs is cut into this many parts by a hash of its rows, and only parts are fetched."""

@@ -12,7 +12,7 @@ from itertools import chain, groupby, pairwise
 
 import trio
 
-from wolfscale import logs
+from wolfscale.common import logs
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.errors import ServerError
 from wolfscale.replication.comparison.comparison import TRANSIENT_ERRNOS, is_redefined

@@ -11,7 +11,7 @@ from typing import IO, Self
 
 import trio
 
-from wolfscale import logs
+from wolfscale.common import logs
 from wolfscale.host.durability import sync_directory
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.client import Row

@@ -22,6 +22,7 @@ from tests.support.single_server import (
 )
 from tests.support.waiting import until
 from wolfscale.host.children import servers_on
+from wolfscale.host.security.certificates import ServerCertificate
 from wolfscale.host.system_calls import pidfd_open
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.errors import ConnectionLost, ServerError
@@ -37,7 +38,6 @@ from wolfscale.replication.mariadb.server.process import (
 )
 from wolfscale.replication.mariadb.settings import Boot, Durability, statements_for
 from wolfscale.replication.server_errors import DataDirectoryUnusable, ServerStartFailed, ServerUnsupported
-from wolfscale.security.certificates import ServerCertificate
 
 
 @pytest.mark.parametrize(

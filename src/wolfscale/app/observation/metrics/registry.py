@@ -1,5 +1,5 @@
 """This module exports `build_registry`."""
 
-from wolfscale.observation.metrics.registry import build_registry
+from wolfscale.cluster.metrics.registry import build_registry
 
 __all__ = ["build_registry"]

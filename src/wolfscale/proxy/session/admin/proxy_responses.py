@@ -2,6 +2,7 @@
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 
+from wolfscale.common.reports.wording import counted
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.proxy.cluster.backends import Backends
 from wolfscale.proxy.cluster.node_link import NodeLink
@@ -30,7 +31,6 @@ from wolfscale.proxy.session.admin.proxy_statements import (
 )
 from wolfscale.proxy.session.admin.session_list import SESSION_COLUMNS
 from wolfscale.proxy.statistics import Statistics
-from wolfscale.reports.wording import counted
 
 Rows = tuple[Sequence[str], list[Sequence[str]]]
 """A result consists of column names, and of rows with one value per column."""

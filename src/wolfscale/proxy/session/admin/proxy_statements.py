@@ -19,13 +19,13 @@ import re
 from collections.abc import Sequence
 from dataclasses import dataclass
 
+from wolfscale.common.reports.statements import MAX_ROWS, StatementOrder
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.lexer import LexerMode, Token, TokenKind, starts_with, tokenize
 from wolfscale.proxy.cluster.consistency import Level
 from wolfscale.proxy.errors import ProxyError
 from wolfscale.proxy.sql.node_choice import checked_node
 from wolfscale.proxy.sql.set_statement import Assignment, Scope, parse_assignments
-from wolfscale.reports.statements import MAX_ROWS, StatementOrder
 
 _LEVEL, _SPLITS, _NODE = _VARIABLES = (
     "WOLFSCALE_CONSISTENCY",

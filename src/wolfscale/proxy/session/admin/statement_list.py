@@ -2,6 +2,7 @@
 
 import time
 
+from wolfscale.common.reports.statements import StatementOrder, StatementReport, StatementRow
 from wolfscale.mysql.constants import ColumnType
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.results import Column
@@ -9,7 +10,6 @@ from wolfscale.proxy.errors import ControlLost, ProxyError
 from wolfscale.proxy.execution.context import SessionContext
 from wolfscale.proxy.session.admin.kill import account_user, may_see_others
 from wolfscale.proxy.session.admin.process_lists import number_column
-from wolfscale.reports.statements import StatementOrder, StatementReport, StatementRow
 
 STATEMENT_COLUMNS = (
     Column(name=b"Digest", length=48),

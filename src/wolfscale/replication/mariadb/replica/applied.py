@@ -7,7 +7,8 @@ is up to date the tracker sends no query, and otherwise about one for each batch
 
 import trio
 
-from wolfscale import logs
+from wolfscale.common import logs
+from wolfscale.common.tasks.changes import Changes
 from wolfscale.mysql.binlog.gtid import Gtid
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.errors import ConnectionLost, ServerError
@@ -18,7 +19,6 @@ from wolfscale.replication.log.gtid_position import parse_position
 from wolfscale.replication.log.interface import ReplicatedLog
 from wolfscale.replication.log.positions import CommittedSequence
 from wolfscale.replication.mariadb.replica.demand import Demand
-from wolfscale.tasks.changes import Changes
 
 log = logs.logger("wolfscale.replication.applied")
 

@@ -11,6 +11,7 @@ from dataclasses import replace
 
 import trio
 
+from wolfscale.common.tasks.changes import Changes
 from wolfscale.errors import InvariantError, WolfScaleError
 from wolfscale.mysql.errors import ConnectionLost
 from wolfscale.replication.mariadb.replica.applier_state import Action, ApplierState
@@ -21,7 +22,6 @@ from wolfscale.replication.mariadb.replica.replica_threads import (
     Source,
     failure,
 )
-from wolfscale.tasks.changes import Changes
 
 RETRY_SECONDS = 1.0
 STRICT_SECONDS = 10.0

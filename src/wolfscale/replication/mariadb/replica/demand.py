@@ -4,7 +4,7 @@ import math
 
 import trio
 
-from wolfscale.tasks.changes import Changes
+from wolfscale.common.tasks.changes import Changes
 
 DEMAND_SECONDS = 1.0
 """After a task has waited for the replica, another one is expected for this long."""

@@ -4,7 +4,7 @@ import re
 
 import trio
 
-from wolfscale import logs
+from wolfscale.common import logs
 from wolfscale.errors import WolfScaleError
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.replication.mariadb.database import Database

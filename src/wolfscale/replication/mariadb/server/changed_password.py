@@ -9,7 +9,7 @@ from pathlib import Path
 
 import trio
 
-from wolfscale import logs
+from wolfscale.common import logs
 from wolfscale.replication.mariadb.binlog_files import BINLOG_FILES, delete_files
 from wolfscale.replication.mariadb.schema import own_account_statements
 from wolfscale.replication.mariadb.server.data_directory import password_hash

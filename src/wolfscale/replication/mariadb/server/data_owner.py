@@ -3,7 +3,7 @@
 import os
 from pathlib import Path
 
-from wolfscale import logs
+from wolfscale.common import logs
 from wolfscale.host.children import Owner
 from wolfscale.replication.mariadb.filesystem import give_tree
 from wolfscale.replication.server_errors import DataDirectoryUnusable

@@ -5,12 +5,12 @@ from pathlib import Path
 
 import trio
 
-from wolfscale import logs
+from wolfscale.common import logs
+from wolfscale.common.tasks.timers import sleep_aligned
 from wolfscale.errors import WolfScaleError
 from wolfscale.replication.mariadb.database import Database
 from wolfscale.replication.mariadb.server.managed import ManagedServer
 from wolfscale.replication.mariadb.server.process import rotated
-from wolfscale.tasks.timers import sleep_aligned
 
 log = logs.logger("wolfscale.replication.database")
 

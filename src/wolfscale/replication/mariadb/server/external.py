@@ -14,7 +14,7 @@ from pathlib import Path
 
 import trio
 
-from wolfscale import logs
+from wolfscale.common import logs
 from wolfscale.errors import InvariantError
 from wolfscale.host.children import Owner, data_owner, kill_servers_on, servers_on
 from wolfscale.host.system_calls import pidfd_open

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import trio
 
-from wolfscale import logs
+from wolfscale.common import logs
 from wolfscale.host.children import (
     Child,
     Owner,

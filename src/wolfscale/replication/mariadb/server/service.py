@@ -9,12 +9,12 @@ from pathlib import Path
 
 import trio
 
-from wolfscale import logs
+from wolfscale.common import logs
+from wolfscale.common.tasks.threads import in_thread
 from wolfscale.host.children import in_own_thread, spawn
 from wolfscale.replication.mariadb.server.process import excerpt
 from wolfscale.replication.mariadb.waits import Waits
 from wolfscale.replication.server_errors import ServerCommandFailed, SettingsRefused
-from wolfscale.tasks.threads import in_thread
 
 log = logs.logger("wolfscale.replication.external")
 

@@ -1,0 +1,1 @@
+"""This package joins Raft, the databases, the proxies and HTTP into one cluster."""

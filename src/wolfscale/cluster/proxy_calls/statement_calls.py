@@ -1,0 +1,134 @@
+"""A node collects the statistics by digest from its proxy workers and from all other nodes.
+
+This shares an event loop with Raft, so it works in short steps, and reuses a large collection for a while.
+"""
+
+import contextlib
+import heapq
+import time
+from collections.abc import Collection
+from dataclasses import dataclass, field
+from operator import attrgetter
+
+import msgspec
+import trio
+
+from wolfscale.cluster.proxy_calls.member_calls import ask_others
+from wolfscale.common.reports.statements import Author, StatementOrder, StatementReport, StatementRow
+from wolfscale.node.node import Node
+from wolfscale.proxy.cluster.control_stream import Caller
+from wolfscale.proxy.cluster.node_names import node_name
+from wolfscale.proxy.cluster.statement_rows import author_of, statement_rows
+from wolfscale.proxy.cluster.statement_totals import Entry, StatementTable
+from wolfscale.proxy.errors import ControlLost
+
+STATEMENTS = "sessions.statements"
+WORKER_SECONDS = 1.5
+NODE_SECONDS = 2.5
+ENTRIES_PER_SECOND = 1000
+"""A collection is reused for one second for each full thousand of its entries."""
+AUTHOR_SECONDS = 10.0
+"""An author that no proxy knew is not searched for again within this time."""
+_STEP = 100
+"""Other tasks run after this many entries or rows."""
+
+
+class NodeStatements(msgspec.Struct, frozen=True, kw_only=True):
+    """A node reports the merged entries of the proxies that follow it."""
+
+    node: str
+    entries: list[Entry]
+
+
+@dataclass(slots=True)
+class _Collection:
+    """A collection holds the entries of all nodes, and the rows that were made of them, by user."""
+
+    entries: list[Entry]
+    missing: list[str]
+    valid_until: float
+    rows: dict[str | None, list[StatementRow]] = field(default_factory=dict)
+
+
+class StatementCalls:
+    """This class implements `StatementSource`, and responds to the RPC of other nodes.
+
+    It registers the RPC handler, so it must be created before the node runs.
+
+    Args:
+        node: this node.
+        workers: the proxy workers that follow this node at any time.
+    """
+
+    def __init__(self, node: Node, workers: Collection[Caller]) -> None:
+        self._node = node
+        self._workers = workers
+        self._collection = _Collection([], [], 0.0)
+        self._collecting = trio.Lock()
+        self._author: Author | None = None
+        self._author_of, self._author_until = 0, 0.0
+        node.handle_rpc(STATEMENTS, self._on_statements)
+
+    async def statements(self, order: StatementOrder, limit: int, user: str | None) -> StatementReport:
+        """Return the first rows in this order, of one user's statements or with None of everybody's."""
+        asked = time.monotonic()
+        async with self._collecting:
+            collection = await self._valid_at(asked)
+            if user not in collection.rows:
+                collection.rows[user] = await _rows(collection.entries, user)
+        first = heapq.nlargest(limit, collection.rows[user], key=attrgetter(order.value, "total_seconds"))
+        return StatementReport(statements=first, missing=collection.missing)
+
+    async def author(self, sequence: int) -> Author | None:
+        """Return the author of the heavy commit with this GTID sequence number, or None if it is unknown."""
+        asked = time.monotonic()
+        if sequence != self._author_of or (self._author is None and self._author_until < asked):
+            async with self._collecting:
+                self._author = author_of((await self._valid_at(asked)).entries, sequence)
+                self._author_of, self._author_until = sequence, asked + AUTHOR_SECONDS
+        return self._author
+
+    async def _valid_at(self, asked: float) -> _Collection:
+        if self._collection.valid_until < asked:
+            self._collection = await self._collect()
+        return self._collection
+
+    async def _collect(self) -> _Collection:
+        began = time.monotonic()
+        reports = [await self._here()]
+        reports += await ask_others(self._node, STATEMENTS, b"", NodeStatements, timeout=NODE_SECONDS)
+        known = {report.node for report in reports}
+        missing = [node_name(member.id) for member in self._node.membership.members if member.id not in known]
+        entries = [entry for report in reports for entry in report.entries]
+        return _Collection(entries, missing, began + len(entries) // ENTRIES_PER_SECOND)
+
+    async def _here(self) -> NodeStatements:
+        responses: list[object] = []
+
+        async def ask(worker: Caller) -> None:
+            with trio.move_on_after(WORKER_SECONDS), contextlib.suppress(ControlLost):
+                responses.append(await worker.request("statements"))
+
+        async with trio.open_nursery() as nursery:
+            for worker in self._workers:
+                nursery.start_soon(ask, worker)
+        table = StatementTable()
+        # A standalone proxy reports to one node only, and responds to the others with an empty result.
+        for encoded in (response for response in responses if isinstance(response, bytes)):
+            entries = msgspec.msgpack.decode(encoded, type=list[Entry])
+            for start in range(0, len(entries), _STEP):
+                table.merge(entries[start : start + _STEP])
+                await trio.lowlevel.checkpoint()
+        return NodeStatements(node=self._node.id, entries=list(table.entries.values()))
+
+    async def _on_statements(self, _payload: bytes) -> bytes:
+        return msgspec.msgpack.encode(await self._here())
+
+
+async def _rows(entries: list[Entry], user: str | None) -> list[StatementRow]:
+    rows = []
+    for row in statement_rows(entries, user, time.time()):
+        rows.append(row)
+        if len(rows) % _STEP == 0:
+            await trio.lowlevel.checkpoint()
+    return rows

@@ -1,0 +1,137 @@
+"""Proxies and the HTTP API ask the leader's node whether writes in another time zone would diverge."""
+
+from collections.abc import AsyncIterator, Sequence
+from contextlib import AsyncExitStack, asynccontextmanager
+from functools import partial
+
+import msgspec
+import trio
+
+from wolfscale.common import logs
+from wolfscale.errors import WolfScaleError
+from wolfscale.mysql.client import Connection, Result
+from wolfscale.mysql.mariadb_versions import COMPUTES_ALL_COLUMNS, parse_version
+from wolfscale.mysql.writes import COMPUTED_ZONE, Write
+from wolfscale.node.errors import RpcFailed
+from wolfscale.node.node import Node
+from wolfscale.node.peers.rpc import UNKNOWN_CALL
+from wolfscale.proxy.cluster.node_calls import ZoneVerdict
+from wolfscale.proxy.cluster.progress import Progress
+from wolfscale.proxy.cluster.zone_verdicts import unchecked
+from wolfscale.replication.errors import DatabaseUnavailable
+from wolfscale.replication.lifecycle.lifecycle import Lifecycle
+from wolfscale.replication.mariadb.database import Database
+from wolfscale.replication.mariadb.zone_search import ZoneSearch
+
+log = logs.logger("wolfscale.app.time_zones")
+
+CHECK_ZONES = "zones.check"
+CALL_SECONDS = 30.0
+MAX_CONNECTIONS = 4
+MAX_RESULTS = 1 << 13
+
+
+class ZoneCall(msgspec.Struct, frozen=True, kw_only=True):
+    """This RPC request asks the leader of a term about the writes of one statement."""
+
+    term: int
+    writes: Sequence[Write]
+
+
+class ZoneCalls:
+    """This class is both client and server of the RPC, so it must be created before the node runs."""
+
+    def __init__(self, node: Node, progress: Progress, server: tuple[Database, Lifecycle] | None) -> None:
+        self._node = node
+        self._progress = progress
+        self._server = server
+        self._connections = trio.CapacityLimiter(MAX_CONNECTIONS)
+        self._as_of = (0, 0)
+        """The cached definitions are those of this term and this version."""
+        self._definitions: dict[str, Result] = {}
+        self._distances: dict[str, Result] = {}
+        self._repetition = logs.Repetition()
+        node.handle_rpc(CHECK_ZONES, self._on_call)
+
+    async def check(self, *, term: int, writes: Sequence[Write]) -> ZoneVerdict:
+        """Ask the leader whether replicas would apply some writes with another result.
+
+        Raises:
+            RpcUnavailable, RpcUncertain, RpcFailed: the leader cannot tell now.
+        """
+        call = msgspec.msgpack.encode(ZoneCall(term=term, writes=writes))
+        try:
+            reply = await self._node.call(None, CHECK_ZONES, call, timeout=CALL_SECONDS)
+        except RpcFailed as error:
+            if error.kind != UNKNOWN_CALL:
+                raise
+            return unchecked(writes)
+        return msgspec.msgpack.decode(reply, type=ZoneVerdict)
+
+    async def _on_call(self, payload: bytes) -> bytes:
+        call = msgspec.msgpack.decode(payload, type=ZoneCall)
+        with trio.move_on_after(CALL_SECONDS):
+            async with self.search() as search:
+                if call.term != self._node.term:
+                    raise DatabaseUnavailable("its term has ended")
+                same = [zone for zone in {each.zone for each in call.writes} if await search.is_global(zone)]
+                found = await search.diverging(each for each in call.writes if each.zone not in same)
+                refusal = "" if found is None else self._refusal(found, call, search.global_zone)
+                return msgspec.msgpack.encode(ZoneVerdict(global_zones=same, refusal=refusal))
+        raise WolfScaleError(f"the definitions of its tables were not read in {CALL_SECONDS:g} s")
+
+    def _refusal(self, found: Write, call: ZoneCall, global_zone: str) -> str:
+        """Return the client's message, which names no table behind another account's view or program."""
+        if any(each.name == found.name for each in call.writes):
+            return explained(found, global_zone)
+        if times := self._repetition.times(found.name):
+            log.info("a write in another time zone is refused", table=str(found.name), times=times)
+        return explained(found, global_zone, "a table that the leader's log names")
+
+    @asynccontextmanager
+    async def search(self) -> AsyncIterator[ZoneSearch]:
+        """Yield a search of the primary's present definitions, which connects only for what is not cached."""
+        if self._server is None or not self._node.is_leader:
+            raise DatabaseUnavailable("it is not the primary")
+        database, lifecycle = self._server
+        as_of = self._node.term, self._progress.definitions_version
+        if as_of[0] != self._as_of[0] or len(self._distances) > MAX_RESULTS:
+            self._distances = {}
+        if as_of != self._as_of or len(self._definitions) > MAX_RESULTS:
+            self._as_of, self._definitions = as_of, {}
+        connection: Connection | None = None
+
+        async def query(cache: dict[str, Result], sql: str) -> Result:
+            nonlocal connection
+            if (result := cache.get(sql)) is None:
+                if connection is None:
+                    await stack.enter_async_context(self._connections)
+                    connection = await stack.enter_async_context(await database.connect())
+                    # After a timeout of its own, information_schema would leave a locked table out.
+                    await connection.query(f"SET SESSION lock_wait_timeout={2 * CALL_SECONDS:.0f}")
+                # After a failover many sessions ask the same, and another may have been served meanwhile.
+                result = cache.get(sql) or await connection.query(sql)
+                if result.rows != [(None, None)]:  # an unknown zone may be loaded later
+                    cache[sql] = result
+            return result
+
+        async with AsyncExitStack() as stack:
+            yield ZoneSearch(
+                query=partial(query, self._definitions),
+                query_zones=partial(query, self._distances),
+                global_zone=database.time_zone_name,
+                computes_all={
+                    COMPUTES_ALL_COLUMNS.is_in(parse_version(each) or ())
+                    for each in lifecycle.server_versions
+                },
+            )
+
+
+def explained(write: Write, global_zone: str, table: str = "") -> str:
+    """Return why a write would diverge, and what to do; `table` stands in for the name of its table."""
+    zone = "a time zone that an expression sets" if write.zone == COMPUTED_ZONE else f"'{write.zone}'"
+    return (
+        f"a generated column of {table or write.name} depends on the time zone, and the other servers would "
+        f"compute it in '{global_zone}' instead of {zone}. SET GLOBAL time_zone to the zone of the table's "
+        "writers. Or SET time_zone = DEFAULT in all of them, and first rebuild the table in that zone"
+    )

@@ -1,0 +1,166 @@
+"""Any node passes a request for a comparison to the leader, and one for a repair to the member it names."""
+
+from contextlib import suppress
+from typing import TypeVar
+
+import msgspec
+
+from wolfscale.api.verification import (
+    AcceptReport,
+    AcceptRequest,
+    RepairReport,
+    RepairRequest,
+    VerifyFailed,
+    VerifyReport,
+    VerifyRequest,
+)
+from wolfscale.cluster.leadership.leader_change import ask_leader, named_member
+from wolfscale.mysql.changed_tables import TableName
+from wolfscale.node.errors import RpcFailed, RpcUnavailable, RpcUncertain
+from wolfscale.node.node import Node
+from wolfscale.replication.comparison.judge import overrule
+from wolfscale.replication.errors import DatabaseUnavailable, ReplicationError
+from wolfscale.replication.lifecycle.lifecycle import Lifecycle
+
+VERIFY = "data.verify"
+OVERRULE = "data.overrule"
+ACCEPT = "data.accept"
+CALL_SECONDS = 15.0
+
+_Report = TypeVar("_Report", VerifyReport, RepairReport, AcceptReport)
+
+
+class _Start(msgspec.Struct, frozen=True, tag="start"):
+    only: TableName | None
+    share: float
+
+
+class _Ask(msgspec.Struct, frozen=True, tag="ask"):
+    job: str
+
+
+class _Repair(msgspec.Struct, frozen=True, tag="repair"):
+    """This call asks for the outcome of the newest repair; with tables, it begins one."""
+
+    source: str = ""
+    tables: tuple[TableName, ...] = ()
+
+
+class _Accept(msgspec.Struct, frozen=True):
+    ids: list[str]
+
+
+class Verifications:
+    """This class is both client and server of the RPC, and must be created before the node runs.
+
+    The response is a report, or a string that says why the call was refused. See `DataVerifier`.
+    """
+
+    def __init__(self, node: Node, lifecycle: Lifecycle | None) -> None:
+        self._node = node
+        self._lifecycle = lifecycle
+        node.handle_rpc(VERIFY, self._on_call)
+        node.handle_rpc(OVERRULE, self._on_overrule)
+        node.handle_rpc(ACCEPT, self._on_accept)
+
+    async def start(self, request: VerifyRequest) -> VerifyReport:
+        """Have the leader begin a comparison."""
+        name = TableName(request.database, request.table)
+        return await self._ask_leader(_Start(name if any(name) else None, request.percent / 100))
+
+    async def report(self, job: str) -> VerifyReport:
+        """Return the report of the comparison with this id."""
+        return await self._ask_leader(_Ask(job))
+
+    async def repair(self, request: RepairRequest) -> RepairReport:
+        """Have a follower begin a repair."""
+        tables = tuple(TableName(each.database, each.table) for each in request.tables)
+        return await self._ask_member(request.member, _Repair(request.source, tables))
+
+    async def repair_report(self, member: str) -> RepairReport:
+        """Return the report of a member's newest repair."""
+        return await self._ask_member(member, _Repair())
+
+    async def accept(self, request: AcceptRequest) -> AcceptReport:
+        """Have the leader clear the errors about what last resorts have skipped."""
+        response = await ask_leader(
+            self._node,
+            ACCEPT,
+            _Accept(request.ids),
+            timeout=CALL_SECONDS,
+            failure=VerifyFailed,
+            uncertain="the leader did not respond: try again",
+        )
+        return _decoded(AcceptReport, response)
+
+    async def _ask_leader(self, call: _Start | _Ask) -> VerifyReport:
+        response = await ask_leader(
+            self._node,
+            VERIFY,
+            call,
+            timeout=CALL_SECONDS,
+            failure=VerifyFailed,
+            uncertain="the leader did not respond: start the comparison again",
+        )
+        return _decoded(VerifyReport, response)
+
+    async def _ask_member(self, name: str, call: _Repair) -> RepairReport:
+        member = named_member(self._node, name, VerifyFailed)
+        if not self._node.connected(member.id):
+            # The node at its address may belong to another cluster by now.
+            raise VerifyFailed("unreachable", 503, f"{name} cannot be reached: it is not connected")
+        try:
+            response = await self._node.call(
+                member.address, VERIFY, msgspec.msgpack.encode(call), timeout=CALL_SECONDS
+            )
+        except (RpcUnavailable, RpcUncertain, RpcFailed) as error:
+            raise VerifyFailed("unreachable", 503, f"{name} cannot be reached: {error}") from error
+        return _decoded(RepairReport, response)
+
+    async def _on_call(self, payload: bytes) -> bytes:
+        try:
+            response = await self._respond(msgspec.msgpack.decode(payload, type=_Start | _Ask | _Repair))
+        except ReplicationError as error:
+            return msgspec.msgpack.encode(f"{self._node.name}: {error}")
+        return msgspec.msgpack.encode(response)
+
+    async def _on_overrule(self, payload: bytes) -> bytes:
+        call = msgspec.msgpack.decode(payload, type=_Repair)
+        if self._lifecycle is not None and call.source == self._node.name:
+            overrule(self._lifecycle.findings, call.source, call.tables)
+        return b""
+
+    async def _on_accept(self, payload: bytes) -> bytes:
+        lifecycle, call = self._lifecycle, msgspec.msgpack.decode(payload, type=_Accept)
+        if lifecycle is None:
+            return msgspec.msgpack.encode("the leader is a witness at the moment: try again")
+        try:
+            ended = await lifecycle.concerns.last_resorts.accept(call.ids)
+        except OSError as error:
+            return msgspec.msgpack.encode(f"{self._node.name} cannot record it, so check its disk: {error}")
+        lifecycle.notify_peers()
+        return msgspec.msgpack.encode({"accepted": [each.id for each in ended]})
+
+    async def _respond(self, call: _Start | _Ask | _Repair) -> msgspec.Struct:
+        lifecycle = self._lifecycle
+        if lifecycle is None:
+            raise DatabaseUnavailable("a witness has no MariaDB")
+        match call:
+            case _Start():
+                return lifecycle.verifier.start(call.only, call.share)
+            case _Ask():
+                return lifecycle.verifier.report(call.job)
+            case _Repair():
+                if call.tables:
+                    await lifecycle.repair.request(call.tables, call.source)
+                    with suppress(RpcUnavailable, RpcUncertain, RpcFailed):  # an old leader keeps no verdicts
+                        payload = msgspec.msgpack.encode(call)
+                        await self._node.call(None, OVERRULE, payload, timeout=CALL_SECONDS / 3)
+                return lifecycle.repair.outcome
+
+
+def _decoded(model: type[_Report], response: bytes) -> _Report:
+    value = msgspec.msgpack.decode(response)
+    if isinstance(value, str):
+        raise VerifyFailed("refused", 409, value)
+    return model.model_validate(value)

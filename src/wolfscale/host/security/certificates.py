@@ -1,0 +1,303 @@
+"""This module makes the certificates that clients see: a CA from the cluster's secret, and one per node.
+
+An operator either has the company's own certificates or has none. In the latter case every node issues itself
+a certificate under a CA that all nodes share. A client that trusts this CA (one file, copied once) can verify
+each node by each of its names, including nodes that are added later. Nothing expires. Everything in the
+certificates is derived, so a node has the very same certificate after a restart, a lost disk or a clone, and
+no private key is stored on disk. Clients are browsers, drivers and tools of any age, so the keys use P-256,
+which all of them support.
+
+The links between nodes use a different CA (`wolfscale.node.peers.tls`), so trusting this CA does not make a
+client a member of the cluster.
+"""
+
+import contextlib
+import datetime
+import hashlib
+import ipaddress
+import os
+import re
+import ssl
+from collections.abc import Iterable
+from dataclasses import dataclass
+from pathlib import Path
+
+from cryptography import x509
+from cryptography.hazmat.primitives import hashes, serialization
+from cryptography.hazmat.primitives.asymmetric import ec
+from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
+
+from wolfscale.errors import WolfScaleError
+from wolfscale.host.security.keys import derived_key
+from wolfscale.host.security.watched_files import WatchedFiles
+from wolfscale.host.system_calls import memfd_create
+
+AUTHORITY_FILE = "tls-authority.pem"
+"""This file in a node's data directory holds the CA that clients must trust; it is the same on every node."""
+
+# As in `wolfscale.node.peers.tls`: a wrong clock must lock nobody out. Some systems refuse certificates that
+# are valid for long only when they begin after 2019.
+_NOT_BEFORE = datetime.datetime(2000, 1, 1)
+_NOT_AFTER = datetime.datetime(9999, 12, 31, 23, 59, 59)
+_P256_ORDER = 0xFFFFFFFF00000000FFFFFFFFFFFFFFFFBCE6FAADA7179E84F3B9CAC2FC632551
+_DNS_NAME = re.compile(r"(?!-)[A-Za-z0-9_-]{1,63}(?<!-)(\.(?!-)[A-Za-z0-9_-]{1,63}(?<!-))*")
+_CIPHERS = "ECDHE+AESGCM:ECDHE+CHACHA20"
+
+
+class CertificateUnusable(WolfScaleError):
+    """A certificate that the operator gave cannot be used.
+
+    Attributes:
+        certificate: the certificate's file.
+        key: the private key's file.
+    """
+
+    def __init__(self, certificate: Path, key: Path, why: str) -> None:
+        self.certificate = certificate
+        self.key = key
+        super().__init__(
+            f"the certificate {certificate} with the key {key} cannot be used: {why}. Give a PEM certificate "
+            "and its unencrypted PEM key"
+        )
+
+
+@dataclass(frozen=True, slots=True)
+class ServerCertificate:
+    """This record holds a node's certificate, issued by the cluster's CA, and its private key.
+
+    Attributes:
+        chain_pem: the certificate and its private key, to be kept in memory.
+        authority_pem: the CA certificate that clients must trust.
+        names: the host names and addresses that the certificate is valid for.
+        fingerprint: the SHA-256 of the certificate.
+    """
+
+    chain_pem: bytes
+    authority_pem: bytes
+    names: tuple[str, ...]
+    fingerprint: bytes
+
+    @classmethod
+    def from_secret(cls, secret: bytes, node: str, names: Iterable[str]) -> "ServerCertificate":
+        """Derive a node's certificate from the cluster's secret; equal arguments give the same certificate.
+
+        Args:
+            secret: the cluster's secret.
+            node: the node's name.
+            names: the host names and addresses by which clients reach the node. Names that a certificate
+                cannot hold are left out.
+        """
+        ca_key = _key(derived_key(secret, "wolfscale client authority"))
+        authority = _ca_certificate(ca_key)
+        wanted = tuple(dict.fromkeys(name.lower().rstrip(".") for name in names))
+        described = [(name, general) for name in wanted if (general := _general_name(name)) is not None]
+        purpose = "\0".join(("wolfscale node certificate", node))
+        key = _key(derived_key(secret, purpose))
+        certificate = _leaf(key, ca_key, authority, node, [general for _, general in described])
+        private = key.private_bytes(
+            serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
+        )
+        return cls(
+            private + certificate.public_bytes(serialization.Encoding.PEM),
+            authority.public_bytes(serialization.Encoding.PEM),
+            tuple(name for name, _ in described),
+            certificate.fingerprint(hashes.SHA256()),
+        )
+
+    def context(self) -> ssl.SSLContext:
+        """Create a TLS server context with this certificate."""
+        # The CA is sent too, so that a client can distinguish an untrusted certificate from an incomplete
+        # chain. It accepts the former from a server that authenticates itself by the password.
+        return _load(_server_context(), self.chain_pem + self.authority_pem, self.chain_pem)
+
+    def write_authority(self, data_dir: Path) -> Path:
+        """Write the CA certificate into the data directory for people to copy, and return its path.
+
+        Raises:
+            OSError: the file cannot be written.
+        """
+        path = data_dir / AUTHORITY_FILE
+        with contextlib.suppress(FileNotFoundError):
+            if path.read_bytes() == self.authority_pem:
+                return path
+        draft = path.with_name(f".{path.name}.new")
+        draft.write_bytes(self.authority_pem)
+        draft.chmod(0o644)
+        draft.rename(path)
+        return path
+
+
+class GivenCertificate:
+    """This class serves an operator's certificate from its files, so it can be renewed without a restart.
+
+    Attributes:
+        context: the TLS server context; the object stays the same when its certificate changes.
+        fingerprint: the SHA-256 of the current certificate; empty if it cannot be determined.
+    """
+
+    def __init__(self, certificate: Path, key: Path) -> None:
+        """Load the certificate and its key from their files.
+
+        Raises:
+            CertificateUnusable: the files cannot be used.
+        """
+        self._files = WatchedFiles((certificate, key), lambda: _read(certificate, key))
+        self.context = _server_context()
+        self._serve(*self._files.content)
+
+    async def refresh(self) -> bool:
+        """Reload the certificate and its key if their files have changed, and return whether they had.
+
+        Raises:
+            CertificateUnusable: the files cannot be used; the previous certificate stays in force.
+        """
+        if has_changed := await self._files.refresh():
+            self._serve(*self._files.content)
+        return has_changed
+
+    def _serve(self, chain: bytes, key: bytes) -> None:
+        # Only the thread that runs the handshakes may change their context.
+        _load(self.context, chain, key)
+        self.fingerprint = _fingerprint(chain)
+
+
+def _fingerprint(chain: bytes) -> bytes:
+    """Return the SHA-256 of the first certificate in a file, which is the server's own certificate."""
+    try:
+        return x509.load_pem_x509_certificates(chain)[0].fingerprint(hashes.SHA256())
+    except ValueError:
+        return b""
+
+
+def _read(certificate: Path, key: Path) -> tuple[bytes, bytes]:
+    """Return the content of an operator's certificate and key files.
+
+    Raises:
+        CertificateUnusable: a file cannot be read, or the key does not match the certificate.
+    """
+    try:
+        content = certificate.read_bytes(), key.read_bytes()
+        # A certificate with the wrong key would leave the context that is in use with neither.
+        _load(_server_context(), *content)
+    except (OSError, ValueError) as error:
+        raise CertificateUnusable(certificate, key, why_unusable(error)) from error
+    return content
+
+
+def _load(context: ssl.SSLContext, chain: bytes, key: bytes) -> ssl.SSLContext:
+    # ssl loads a key only from a file name; these files are in memory and never have a name on a disk.
+    with contextlib.ExitStack() as stack:
+        paths = []
+        for content in (chain, key):
+            descriptor = memfd_create("wolfscale-client-key")
+            stack.callback(os.close, descriptor)
+            os.write(descriptor, content)
+            paths.append(f"/proc/self/fd/{descriptor}")
+        context.load_cert_chain(paths[0], paths[1], password=no_password)
+    return context
+
+
+def no_password() -> str:
+    """Refuse an encrypted key in `load_cert_chain`, where OpenSSL would otherwise prompt on the terminal."""
+    raise ValueError("the key is encrypted")
+
+
+def why_unusable(error: OSError | ValueError) -> str:
+    """Explain why `ssl` refused a certificate file or a key file."""
+    if isinstance(error, ssl.SSLError):
+        if error.reason == "KEY_VALUES_MISMATCH":
+            return "the key belongs to another certificate"
+        return error.reason or "they are not PEM files, or do not belong together"
+    return error.strerror if isinstance(error, OSError) and error.strerror else str(error)
+
+
+def _server_context() -> ssl.SSLContext:
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.minimum_version = ssl.TLSVersion.TLSv1_2
+    context.set_ciphers(_CIPHERS)
+    context.options |= ssl.OP_NO_COMPRESSION | ssl.OP_NO_RENEGOTIATION
+    return context
+
+
+def _key(seed: bytes) -> ec.EllipticCurvePrivateKey:
+    # This maps 256 bits onto 1..order-1; the modulo bias is below 2**-32 and cannot be exploited.
+    return ec.derive_private_key(int.from_bytes(seed) % (_P256_ORDER - 1) + 1, ec.SECP256R1())
+
+
+def _common_name(text: str) -> x509.Name:
+    return x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, text[:64])])
+
+
+def _ca_certificate(key: ec.EllipticCurvePrivateKey) -> x509.Certificate:
+    name = _common_name("WolfScale cluster, for clients")
+    return (
+        x509.CertificateBuilder()
+        .subject_name(name)
+        .issuer_name(name)
+        .public_key(key.public_key())
+        .serial_number(_serial(key, b"authority"))
+        .not_valid_before(_NOT_BEFORE)
+        .not_valid_after(_NOT_AFTER)
+        .add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
+        .add_extension(_key_usage(authority=True), critical=True)
+        .add_extension(x509.SubjectKeyIdentifier.from_public_key(key.public_key()), critical=False)
+        .sign(key, hashes.SHA256(), ecdsa_deterministic=True)
+    )
+
+
+def _leaf(
+    key: ec.EllipticCurvePrivateKey,
+    ca_key: ec.EllipticCurvePrivateKey,
+    authority: x509.Certificate,
+    node: str,
+    names: list[x509.GeneralName],
+) -> x509.Certificate:
+    issuer = ca_key.public_key()
+    alternative = x509.SubjectAlternativeName(names)
+    # Two certificates of one issuer must not share a serial number, and a certificate changes with its names.
+    serial = _serial(key, alternative.public_bytes())
+    return (
+        x509.CertificateBuilder()
+        .subject_name(_common_name(node))
+        .issuer_name(authority.subject)
+        .public_key(key.public_key())
+        .serial_number(serial)
+        .not_valid_before(_NOT_BEFORE)
+        .not_valid_after(_NOT_AFTER)
+        .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
+        .add_extension(_key_usage(authority=False), critical=True)
+        .add_extension(x509.ExtendedKeyUsage([ExtendedKeyUsageOID.SERVER_AUTH]), critical=False)
+        .add_extension(alternative, critical=False)
+        .add_extension(x509.SubjectKeyIdentifier.from_public_key(key.public_key()), critical=False)
+        .add_extension(x509.AuthorityKeyIdentifier.from_issuer_public_key(issuer), critical=False)
+        .sign(ca_key, hashes.SHA256(), ecdsa_deterministic=True)
+    )
+
+
+def _serial(key: ec.EllipticCurvePrivateKey, content: bytes) -> int:
+    public = key.public_key().public_bytes(
+        serialization.Encoding.DER, serialization.PublicFormat.SubjectPublicKeyInfo
+    )
+    # Positive and at most 20 octets (RFC 5280, 4.1.2.2).
+    return int.from_bytes(hashlib.sha256(public + content).digest()[:16]) | 1
+
+
+def _general_name(name: str) -> x509.GeneralName | None:
+    try:
+        return x509.IPAddress(ipaddress.ip_address(name))
+    except ValueError:
+        return x509.DNSName(name) if len(name) <= 253 and _DNS_NAME.fullmatch(name) else None
+
+
+def _key_usage(*, authority: bool) -> x509.KeyUsage:
+    return x509.KeyUsage(
+        digital_signature=not authority,
+        key_cert_sign=authority,
+        crl_sign=authority,
+        content_commitment=False,
+        key_encipherment=False,
+        data_encipherment=False,
+        key_agreement=False,
+        encipher_only=False,
+        decipher_only=False,
+    )

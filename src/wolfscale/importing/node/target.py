@@ -1,0 +1,150 @@
+"""An import writes to the leader's MariaDB, and closes its databases to clients, through this target."""
+
+import copy
+from collections.abc import AsyncIterator, Collection, Sequence
+from contextlib import asynccontextmanager
+
+import trio
+
+from wolfscale.api.problems import Problem
+from wolfscale.cluster.client.as_owner import WAIT_SECONDS
+from wolfscale.cluster.client.leader_sessions import (
+    LeaderSessions,
+    as_lost,
+    leader_address,
+    open_leader_sessions,
+)
+from wolfscale.cluster.http_sql.ddl_checks import checked_ddl
+from wolfscale.errors import WolfScaleError
+from wolfscale.importing.errors import ImportFailed
+from wolfscale.mysql.changed_tables import TableName
+from wolfscale.mysql.client import Connection
+from wolfscale.node.peers.dialer import Dialer
+from wolfscale.proxy.cluster.declared_calls import UNKNOWN_REQUEST
+from wolfscale.replication.mariadb.server.process import Account
+
+OUTAGE_SECONDS = 1800.0
+"""Work that has begun waits this long for a leader, since a copy that stops loses its tables in progress."""
+POLL_SECONDS = 0.02
+MAX_NAME_BYTES = 16 << 10
+"""The names of the closed databases travel in the leader's notice, whose length is limited."""
+
+_WITHOUT_IMPORTS = ("0.0.", "0.1.", "0.2.", "0.3.")
+_WITHOUT_CHOICES = (*_WITHOUT_IMPORTS, "0.4.")
+
+
+class ClusterTarget:
+    """This is the `Target` of a real import.
+
+    Args:
+        sessions: opens the sessions on the leader.
+        account: the account of the sessions.
+    """
+
+    def __init__(self, sessions: LeaderSessions, account: Account) -> None:
+        self._sessions = sessions
+        self._cluster = sessions.cluster
+        self._account = account
+        self._has_connected = False
+
+    def with_account(self, account: Account) -> "ClusterTarget":
+        """Return a target for the same cluster whose sessions have another account."""
+        other = copy.copy(self)
+        other._account = account
+        return other
+
+    async def connect(self) -> Connection:
+        """Open a session on the leader; see `Target.connect`."""
+        seconds = OUTAGE_SECONDS if self._has_connected else WAIT_SECONDS
+        connection = await self._sessions.connect(self._account, seconds)
+        self._has_connected = True
+        return connection
+
+    @asynccontextmanager
+    async def marked_ddl(
+        self, connection: Connection, tables: Collection[TableName] | None = None
+    ) -> AsyncIterator[None]:
+        """Hold the leader's DDL marker; see `Target.marked_ddl`."""
+        async with self._sessions.marked(connection, tables, refusals=(ImportFailed,)):
+            yield
+
+    async def checked(self, connection: Connection, ddl: str) -> str:
+        """Apply the proxy's refusals and rewrites; see `Target.checked`."""
+        return await checked_for_import(connection, ddl, self._cluster.views.current.node_account)
+
+    async def has_defined(self, *, term: int, connection_id: int, after: int) -> bool | None:
+        """Ask the log about a session's DDL; see `Target.has_defined`."""
+        with as_lost():
+            groups = await self._cluster.control.groups_written(
+                term=term, thread_id=connection_id, after=after, definition=True, marked=False
+            )
+        return None if groups is None else any(not group.plain for group in groups)
+
+    async def check_closable(self, databases: Collection[str]) -> None:
+        """Check that every member would keep its clients from writing to these databases.
+
+        Raises:
+            ImportFailed: a member runs an older release, or the databases are too many.
+            WolfScaleError: no leader has appeared in time.
+        """
+        if sum(len(name.encode()) + 2 for name in databases) > MAX_NAME_BYTES:
+            raise ImportFailed(
+                f"{len(databases)} databases are too many for one import; import them in turns"
+            )
+        await self._refuse(_WITHOUT_IMPORTS, "would let clients write during an import")
+
+    async def check_choices(self) -> None:
+        """Check that every member, once it leads, would leave out the rows that the operator has chosen.
+
+        Raises:
+            ImportFailed: a member runs an older release.
+            WolfScaleError: no leader has appeared in time.
+        """
+        await self._refuse(_WITHOUT_CHOICES, "knows neither --without-rows nor --at-finish")
+
+    async def _refuse(self, series: tuple[str, ...], reason: str) -> None:
+        await leader_address(self._cluster, WAIT_SECONDS)
+        advice = "upgrade all members and standalone proxies first"
+        try:
+            releases = await self._cluster.control.releases()
+        except WolfScaleError as error:
+            advice = advice if UNKNOWN_REQUEST in str(error) else "try again"
+            raise ImportFailed(f"the members' releases are not known ({error}); {advice}") from error
+        if older := sorted(name for name, release in releases.items() if release.startswith(series)):
+            raise ImportFailed(f"the older release on {', '.join(older)} {reason}; {advice}")
+
+    async def wait_closed(self, databases: Collection[str]) -> None:
+        """Wait until exactly these databases are closed on each node that has a writable leader.
+
+        Any other node takes no writes, and gets the list with the news of its next leader.
+
+        Raises:
+            WolfScaleError: no leader has appeared in time.
+        """
+        while True:
+            await leader_address(self._cluster, WAIT_SECONDS)
+            shown = {frozenset(view.closed) for view in self._cluster.node_views if view.writable}
+            if shown == {frozenset(databases)}:
+                return
+            await trio.sleep(POLL_SECONDS)
+
+
+@asynccontextmanager
+async def open_target(
+    dialer: Dialer, addresses: Sequence[str], account: Account
+) -> AsyncIterator[ClusterTarget]:
+    """Yield the target for the cluster that has nodes at these peer addresses."""
+    async with open_leader_sessions(dialer, addresses) as sessions:
+        yield ClusterTarget(sessions, account)
+
+
+async def checked_for_import(connection: Connection, ddl: str, node_account: str) -> str:
+    """Check DDL as if it came over HTTP, and return the SQL to send.
+
+    Raises:
+        ImportFailed: the cluster refuses the statement.
+    """
+    try:
+        return await checked_ddl(connection, ddl, node_account)
+    except Problem as problem:
+        raise ImportFailed(problem.body.message) from problem
