@@ -45,6 +45,7 @@ VOLUME /var/lib/wolfscale
 # MySQL clients, HTTP, the other nodes.
 EXPOSE 3307 8080 7400
 STOPSIGNAL SIGTERM
+# A check takes 40 ms of processor time. A witness is healthy if it responds.
 HEALTHCHECK --interval=10s --timeout=6s --start-period=120s --retries=3 \
   CMD ["/opt/wolfscale/bin/python", "-I", "-m", "wolfscale.container.health"]
 # tini is process 1: it hands signals on, also those that come before the node listens, and reaps what is left over.

@@ -8,7 +8,7 @@
 #   mariadb -h 127.0.0.1 -P 3307 -u app -psecret demo
 #
 # Between each other the nodes use port 7400, which is not published. Real clusters have a machine for each node:
-# docs/containers.md shows how, and what each variable means.
+# docs/containers.md shows how, and docs/configuration.md says what each variable means.
 
 x-node: &node
   image: wolfscale

@@ -1,5 +1,5 @@
 # This file restores a backup into the first volume of a cluster that is not installed yet.
-# Change the marked lines; docs/kubernetes.md has the steps.
+# Change the marked lines; docs/containers.md has the steps.
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata:

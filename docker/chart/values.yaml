@@ -1,4 +1,4 @@
-# docs/kubernetes.md explains these values.
+# These are all values of the chart, which refuses unknown ones. docs/containers.md shows how to use it.
 
 # The image that you built from docker/Dockerfile, with its tag or digest. Required.
 image: ""
@@ -9,31 +9,40 @@ imagePullSecrets: []
 name: ""
 clusterDomain: cluster.local
 
-# 3 to 9. Change it with `helm upgrade`, which removes members before their pods are deleted.
+# The number of nodes, 3 to 9; an odd number is best. Change it with `helm upgrade`, which removes
+# members before their pods are deleted. New nodes clone the data, and the others do not restart.
 replicas: 3
 
-# The first account is created once, with the cluster. An empty password is generated.
+# The first account is created once, with the cluster. An empty password is generated; quote one that
+# looks like a number. Later, change the account with `wolfscale account`, not here.
 account:
   database: app
   user: app
   password: ""
 
-# A Secret of your own with the keys cluster-secret, password, api-tokens and read-token.
+# A Secret of your own, instead of the immutable one that the chart generates. It has these keys:
+#   cluster-secret   16 characters or more, as from `openssl rand -hex 32`
+#   password         the first account's password
+#   api-tokens       a file of HTTP tokens, as in docs/http.md
+#   read-token       one `read` token of that file; only for the ServiceMonitor
 existingSecret: ""
-# A Secret whose keys appear as files in /etc/wolfscale/files, such as a certificate for clients.
+# A Secret whose keys appear as files in /etc/wolfscale/files, such as a certificate for clients
+# (WOLFSCALE_PROXY_TLS_CERT).
 filesSecret: ""
 
-# Each node needs twice the size of the data, and room for the log.
+# Each node needs twice the size of the data, and room for the log. Helm cannot change these values
+# later: enlarge the claims themselves. An empty className is the default class.
 storage:
   size: 20Gi
   className: ""
 
-# Further variables of the image, as in docs/containers.md. A change restarts the nodes one by one.
+# Further variables of the image, as in docs/configuration.md. A change restarts the nodes one by one.
+# A pod has 150 s to stop, so do not set WOLFSCALE_PROXY_DRAIN_SECONDS above 60.
 settings:
   WOLFSCALE_DATABASE_BUFFER_POOL_MB: auto
   WOLFSCALE_PROXY_WORKERS: auto
 
-# "auto" counts on what is requested here.
+# The requests and limits of each node. "auto" counts on the requests, not on the machine.
 resources:
   requests:
     cpu: 500m
@@ -47,12 +56,14 @@ service:
 antiAffinity:
   # With false, nodes may share a machine, whose loss can then stop the cluster.
   required: true
+  # topology.kubernetes.io/zone puts each node in another zone.
   topologyKey: kubernetes.io/hostname
 nodeSelector: {}
 tolerations: []
 priorityClassName: ""
 podAnnotations: {}
-# On machines with SELinux, the pod of the backup's CronJob needs the same level as the node whose volume it reads.
+# On machines with SELinux, the pod of the backup's CronJob needs the same level as the node whose volume it reads:
+# set `level` here.
 seLinuxOptions: {}
 
 # The nodes upload backups and the log themselves once target or sharedClaim is set.
@@ -66,7 +77,8 @@ backup:
   atUtc: "03:00"
   keepDays: 14
 
-  # With enabled, a CronJob writes backups without the log to a claim. Prefer the keys above.
+  # With enabled, a CronJob writes backups without the log to NAME/TIME in a claim. It reads the volume
+  # of the pod NAME-2, so it fails while that pod is down. Prefer the keys above.
   enabled: false
   claim: ""
   schedule: "0 3 * * *"
@@ -74,6 +86,7 @@ backup:
   timeoutHours: 20
   resources: {}
 
+# With enabled, the Prometheus Operator scrapes each node's metrics.
 serviceMonitor:
   enabled: false
   interval: 30s

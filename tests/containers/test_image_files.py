@@ -161,12 +161,13 @@ def test_compose_holds_no_secret_of_the_cluster(services: dict[str, Any]) -> Non
 
 
 def test_documentation_names_every_short_variable() -> None:
-    page = (ROOT / "docs" / "containers.md").read_text()
+    page = (ROOT / "docs" / "configuration.md").read_text()
     missing = [name for name in (*SHORT_NAMES, *OTHERS, "WOLFSCALE_NODE_ID") if f"`{name}`" not in page]
     assert not missing
 
 
-def test_documentation_names_no_variable_that_there_is_not() -> None:
-    page = (ROOT / "docs" / "containers.md").read_text()
+@pytest.mark.parametrize("name", ["containers.md", "configuration.md"])
+def test_documentation_names_no_variable_that_there_is_not(name: str) -> None:
+    page = (ROOT / "docs" / name).read_text()
     named = set(re.findall(r"\bWOLFSCALE_[A-Z0-9_]*[A-Z0-9]\b", page))
     assert named <= {*variable_names(), *OTHERS}

@@ -2,7 +2,9 @@
 {{- $replicas := int .Values.replicas }}
 {{- $running := lookup "apps/v1" "StatefulSet" .Release.Namespace $name | dig "spec" "replicas" 0 | int }}
 # This Job removes the members that will have no pod. It runs before every upgrade, because a
-# rollback and `helm template` cannot look up how many there are.
+# rollback and `helm template` cannot look up how many there are. For the same reason they may
+# continue when no leader responds; the next upgrade then removes the members. A removed node stops
+# some seconds before the Service drops it, and refuses connections meanwhile.
 apiVersion: batch/v1
 kind: Job
 metadata:

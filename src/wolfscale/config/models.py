@@ -202,7 +202,7 @@ class NodeConfig(Section):
     voter: bool = Field(
         default=True,
         description="`false`: the node serves reads, but never leads, and no commit waits for it. Set it "
-        "before the node joins; the first node always votes. See docs/second-site.md.",
+        "before the node joins; the first node always votes. See docs/operations.md.",
     )
     priority: int = Field(
         default=1,
@@ -233,7 +233,7 @@ class DatabaseConfig(Section):
     host: Text | None = Field(
         default=None,
         description="Absent: the node runs its own MariaDB server (managed). Given: the address of a server "
-        "on this machine that has its own service (external); see docs/existing-server.md.",
+        "on this machine that has its own service (external); see docs/import.md.",
     )
     port: Port | None = Field(
         default=None,
@@ -300,7 +300,7 @@ class DatabaseConfig(Section):
     buffer_pool_mb: Annotated[int | Literal["auto"], _auto_or_between(8, 16 * 1024 * 1024)] = Field(
         default=128,
         description='Managed: InnoDB\'s buffer pool in MiB. `"auto"`: up to three quarters of the memory '
-        "that the node may use; see docs/sizing.md.",
+        "that the node may use; see docs/configuration.md#automatic-sizes.",
     )
     options: Annotated[tuple[Text, ...], Field(strict=False)] = Field(
         default=(),
@@ -317,7 +317,7 @@ class DatabaseConfig(Section):
         ge=1,
         le=256,
         description="How many threads of MariaDB apply transactions while this node is behind; 1: never in "
-        "parallel. See docs/sizing.md.",
+        "parallel. See docs/configuration.md#parallel-apply.",
     )
     two_phase_alter: bool = Field(
         default=True,
@@ -327,7 +327,7 @@ class DatabaseConfig(Section):
     snapshot_isolation: bool | None = Field(
         default=None,
         description="`true`: a transaction gets error 1020 when it changes a row that has changed since its "
-        "first read; see docs/upgrades.md. The same on all nodes. Default: as in the members' oldest "
+        "first read; see docs/connecting.md. The same on all nodes. Default: as in the members' oldest "
         "MariaDB.",
     )
 
@@ -447,7 +447,7 @@ class ProxyConfig(Section):
     workers: Annotated[int | Literal["auto"], _auto_or_between(1, 256)] = Field(
         default=1,
         description='Processes that share the port. `"auto"`: one for every two cores that the node may use; '
-        "see docs/sizing.md. `wolfscale proxy` is always one process.",
+        "see docs/configuration.md#automatic-sizes. `wolfscale proxy` is always one process.",
     )
     max_connections: int = Field(
         default=2000,
@@ -461,7 +461,7 @@ class ProxyConfig(Section):
         ge=0,
         le=1_000_000,
         description="Connections to MariaDB that the node's clients may hold. Beyond that, those who are "
-        "idle for longest give theirs back until they need one; see docs/sizing.md. 0: any number.",
+        "idle for longest give theirs back until they need one; see docs/differences.md. 0: any number.",
     )
     reuse_connections: bool = Field(
         default=True,
@@ -471,7 +471,7 @@ class ProxyConfig(Section):
     proxy_protocol_networks: Annotated[tuple[NetworkText, ...], Field(strict=False)] = Field(
         default=(),
         description="The load balancers that may send a client's address by the PROXY protocol, as in "
-        '`["10.0.0.5", "10.0.1.0/24"]`. They can claim any address; see docs/security.md.',
+        '`["10.0.0.5", "10.0.1.0/24"]`. They can claim any address; see docs/differences.md.',
     )
     write_wait_ms: int = Field(
         default=15_000,
@@ -490,7 +490,7 @@ class ProxyConfig(Section):
     transaction_replay: bool = Field(
         default=True,
         description="Whether a transaction that is open when the leader changes is replayed on the new one; "
-        "see docs/transaction-replay.md. Without, it gets error 1213.",
+        "see docs/consistency.md. Without, it gets error 1213.",
     )
     read_wait_ms: int = Field(
         default=20,
@@ -516,7 +516,7 @@ class ProxyConfig(Section):
     local_transaction_reads: bool = Field(
         default=True,
         description="Whether the reads before a transaction's first write may run on the local server; see "
-        "docs/transaction-reads.md. A session can choose otherwise.",
+        "docs/consistency.md. A session can choose otherwise.",
     )
     max_lag: int = Field(
         default=0,
@@ -535,7 +535,7 @@ class ProxyConfig(Section):
     tls: bool = Field(
         default=True,
         description="Whether clients are offered TLS: with `tls_cert`, or with a certificate that the "
-        "cluster makes; see docs/accounts.md. Without it, clients of MariaDB 11.4 and later need `skip-ssl`.",
+        "cluster makes; see docs/security.md. Without it, clients of MariaDB 11.4 and later need `skip-ssl`.",
     )
     require_tls: bool = Field(
         default=False, description="Whether clients that do not use TLS are refused, with error 3159."
