@@ -1,4 +1,4 @@
-"""This program runs all benchmarks and writes docs/performance.md."""
+"""This program runs all benchmarks and writes bench/RESULTS.md."""
 
 import argparse
 import shutil

@@ -13,13 +13,18 @@ CLUSTERS = (WOLFSCALE, GALERA_FRESH, GALERA)
 PARTS = ("proxy", "node", "MariaDB")
 
 
-def of(saved: page.Values) -> page.Values:
-    """Return the chart, the summary's figures and all tables, from what `capacity.measure` has returned."""
-    full = saved["full"]
-    capacities = {
+def capacities_of(full: Mapping[str, Turns]) -> dict[str, dict[str, ratios.Ratio]]:
+    """Return each cluster's capacity in each workload."""
+    return {
         name: {work: ratios.capacity(turns[name], turns[SINGLE]) for work, turns in full.items()}
         for name in CLUSTERS
     }
+
+
+def of(saved: page.Values) -> page.Values:
+    """Return the chart, the summary's figures and all tables, from what `capacity.measure` has returned."""
+    full = saved["full"]
+    capacities = capacities_of(full)
     rows = {name: list(row.values()) for name, row in capacities.items()}
     single = (f"{median(ratios.rates(turns[SINGLE])):,.0f}" for turns in full.values())
     local = (ratios.local_share(turns[WOLFSCALE]) for turns in full.values())
@@ -27,10 +32,6 @@ def of(saved: page.Values) -> page.Values:
         "chart": chart.draw(list(full), rows),
         "ours": capacities[WOLFSCALE],
         "galera": capacities[GALERA_FRESH],
-        "readme": page.table(
-            ["three machines", *full],
-            ([name, *(f"{each.value:.2f}" for each in row)] for name, row in rows.items()),
-        ),
         "capacities": page.table(["capacity", *full], ([name, *row] for name, row in rows.items())),
         "details": page.table(
             ["in the same rounds", *full],

@@ -161,7 +161,7 @@ async def _short(clusters: list[ClusterUnderTest]) -> float:
 
 
 async def main(seconds: float, only: list[str]) -> None:
-    """Print the figures for "A long ALTER" in docs/performance.md."""
+    """Print the figures for "A long ALTER" in bench/RESULTS.md."""
     async with _cluster(two_phases=True) as beside, _cluster(two_phases=False) as afterwards:
         if "short" in only:
             print(

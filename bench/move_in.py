@@ -115,7 +115,7 @@ async def _assert_equal(cluster: ClusterUnderTest, galera: list[servers.Server])
 
 
 async def main() -> None:
-    """Print the table "An import" of docs/performance.md."""
+    """Print the table "An import" of bench/RESULTS.md."""
     await trio.run_process([ROOT / "docker/install-packages", "galera-4", "rsync"], stdin=subprocess.DEVNULL)
     cluster = ClusterUnderTest(settings={"cluster": {"verify_percent": 0}})
     galera = servers.plan_galera(cluster.plan.directory / "galera", iter(free_ports(12)))

@@ -50,6 +50,12 @@ def rows(table: Iterable[Sequence[object]]) -> str:
     return "\n".join(f"| {' | '.join(map(str, cells))} |" for cells in table)
 
 
+def cells_of(text: str) -> list[list[str]]:
+    """Return the cells of each row of the tables in a text."""
+    lines = (line for line in text.splitlines() if line.startswith("| "))
+    return [[cell.strip() for cell in line[1:-1].split("|")] for line in lines]
+
+
 def table(head: Sequence[str], body: Iterable[Sequence[object]]) -> str:
     """Return a table in Markdown, whose first column names the rows and whose others hold figures."""
     return f"{rows([head])}\n|---|{'--:|' * (len(head) - 1)}\n{rows(body)}"

@@ -49,7 +49,7 @@ async def _measure(cluster: ClusterUnderTest) -> list[str]:
 
 
 async def main() -> None:
-    """Print the table "Repairs" of docs/performance.md."""
+    """Print the table "Repairs" of bench/RESULTS.md."""
     cluster = ClusterUnderTest(settings={"cluster": {"verify_percent": 0}})
     try:
         await cluster.start()

@@ -128,7 +128,7 @@ async def _measure(cluster: ClusterUnderTest, store: Path, transactions: int, st
 
 
 async def main() -> None:
-    """Print the table "A restore" of docs/performance.md."""
+    """Print the table "A restore" of bench/RESULTS.md."""
     with tempfile.TemporaryDirectory() as directory:
         store = Path(directory, "store")
         own = {1: backing_up(str(store), archive_every_seconds=10), 2: {"node": {"voter": False}}}

@@ -1,15 +1,19 @@
 """This module saves what the benchmarks have measured, and renders the page and its chart from that."""
 
 import json
-import re
 from pathlib import Path
 
-from bench import capacity_figures, page
+from bench import capacity_figures, headlines, page
 
-SAVED, PAGE, CHART = "bench/results.json", "docs/performance.md", "docs/images/capacity.svg"
-README = "README.md"
-README_TABLE = re.compile(r"^\| three machines \|.*\n(?:\|.*\n)+", re.MULTILINE)
-SET_UP, CAPACITY = "Set-up", "Capacity"
+SAVED, PAGE, CHART = "bench/results.json", "bench/RESULTS.md", "docs/images/capacity.svg"
+README, COMPARISON = "README.md", "docs/comparison.md"
+SET_UP, CAPACITY, COMMITS, PAUSES = "Set-up", "Capacity", "Commits", "Seconds without an acknowledged write"
+
+HEADLINES = {
+    README: {CAPACITY: headlines.main_capacities},
+    COMPARISON: {CAPACITY: headlines.capacities, COMMITS: headlines.commits, PAUSES: headlines.pauses},
+}
+"""These pages are written by hand, but for a rounded table of each of these sections."""
 
 Results = dict[str, page.Values]
 """These are the values of each section by its heading. Each names its date and version as `run`."""
@@ -40,15 +44,16 @@ def text_of(heading: str, results: Results) -> str:
 
 
 def render(root: Path) -> None:
-    """Write the page, the chart and the README's table from the results saved below a directory."""
+    """Write the page, the chart and the other pages' tables from the results saved below a directory."""
     results = load(root)
     summary = None
     if CAPACITY in results:
         summary = results[SET_UP] | capacity_figures.of(results[CAPACITY])
         _write(root / CHART, summary["chart"])
-        readme = (page.ROOT / README).read_text(encoding="utf-8")
-        _write(root / README, README_TABLE.sub(f"{summary['readme']}\n", readme))
     _write(root / PAGE, page.whole(summary, {heading: text_of(heading, results) for heading in results}))
+    for name, makers in HEADLINES.items():
+        tables = [make(results[heading]) for heading, make in makers.items() if heading in results]
+        _write(root / name, headlines.with_tables((page.ROOT / name).read_text(encoding="utf-8"), tables))
 
 
 def _write(path: Path, text: str) -> None:

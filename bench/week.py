@@ -184,7 +184,7 @@ async def _week(gigabytes: float) -> dict[str, Figures]:
 
 
 async def main(sizes: list[float]) -> None:
-    """Print the table "A week" of docs/performance.md."""
+    """Print the table "A week" of bench/RESULTS.md."""
     weeks = [await _week(gigabytes) for gigabytes in sizes]
     print("| seconds |", " ".join(f"{size:g} GB | no write |" for size in sizes))
     print("|---|" + "--:|--:|" * len(sizes))

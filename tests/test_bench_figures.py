@@ -1,12 +1,13 @@
 """The benchmarks' page is rendered from saved results, and its figures agree with each other."""
 
 import re
+from collections.abc import Iterable
 from pathlib import Path
 
 import pytest
 
-from bench import against, capacity_figures, ratios, results, rounds
-from bench.contenders import SINGLE
+from bench import against, capacity_figures, headlines, page, ratios, results, rounds
+from bench.contenders import GALERA_FRESH, SINGLE, WOLFSCALE
 from bench.turns import Turn
 from tests.support.paths import ROOT
 
@@ -84,15 +85,108 @@ def test_comparison_with_a_bad_argument_names_it(
     assert message in capsys.readouterr().err
 
 
+@pytest.mark.parametrize(
+    ("value", "lowest", "highest", "shown"),
+    [(1.32, 0.94, 1.82, "1.3 (0.9 to 1.8)"), (1.8, 1.74, 1.86, "1.8"), (0.3, 0.26, 0.34, "0.3")],
+)
+def test_rounded_figure_has_its_range_only_if_the_rounds_differ_much(
+    value: float, lowest: float, highest: float, shown: str
+) -> None:
+    assert headlines.rounded(ratios.Ratio(value=value, lowest=lowest, highest=highest)) == shown
+
+
+@pytest.mark.parametrize("text", ["| other | b |\n|---|---|\n", "| a | b |\n|---|---|\n\n" * 2])
+def test_page_without_one_place_for_a_table_is_refused(text: str) -> None:
+    with pytest.raises(ValueError, match="begins with 'a'"):
+        headlines.with_tables(text, [page.table(["a", "b"], [[1, 2]])])
+
+
+def rows_of(heading: str) -> list[list[str]]:
+    """The rows of a section's tables on the page of results, with their heads."""
+    return page.cells_of((ROOT / results.PAGE).read_text().partition(f"\n## {heading}\n")[2].split("\n#")[0])
+
+
+def named_rows_of(heading: str) -> dict[str, list[str]]:
+    return {name: cells for name, *cells in rows_of(heading)}
+
+
 def test_readme_has_the_capacities_of_the_page() -> None:
-    page = re.sub(r" \([\d.]+ to [\d.]+\)", "", (ROOT / results.PAGE).read_text())
-    rows = re.findall(r"(?m)^\|.* [\d.]+ \|$", (ROOT / "README.md").read_text())
-    assert rows
-    assert set(rows) <= set(page.splitlines())
+    exact = named_rows_of(results.CAPACITY)
+    shown = {name: cells for name, *cells in page.cells_of((ROOT / results.README).read_text())}
+    assert headlines.MAIN_WORKLOADS
+    for work, description in headlines.MAIN_WORKLOADS.items():
+        for name, cell in zip((WOLFSCALE, GALERA_FRESH), shown[description], strict=True):
+            figure = exact[name][exact["capacity"].index(work)]
+            assert float(cell.split()[0]) == pytest.approx(float(figure.split()[0]), abs=0.056)
 
 
-def test_page_chart_and_readme_are_those_of_the_saved_results(tmp_path: Path) -> None:
+def span(cells: Iterable[str], form: str) -> str:
+    found = [headlines.in_brackets(cell) for cell in cells]
+    return f"{min(found):{form}} to {max(found):{form}}"
+
+
+def spans_of_applications() -> dict[str, str]:
+    cells: dict[str, list[str]] = {}
+    application = ""
+    for name, _, _, through_follower, *_ in rows_of("Real applications")[1:]:
+        application = name or application
+        cells.setdefault(application, []).append(through_follower)
+    return {name: span(each, ".1f") for name, each in cells.items()}
+
+
+def quotations() -> dict[str, list[str]]:
+    """The words in which each page must give the figures that its sentences repeat."""
+    saved, applications = results.load(ROOT), spans_of_applications()
+    commits = span((row[2] for row in rows_of(results.COMMITS)[1:]), ".0%")
+    reads, writes = (
+        [headlines.in_brackets(cell) for cell in row[2:]] for row in rows_of("Reads beside writers")[1:]
+    )
+    killed, stopped = (float(named_rows_of(results.PAUSES)[harm][0]) for harm in ("killed", "stopped"))
+    week = named_rows_of("A week")
+    size = week["seconds"][-2]
+    update, failover = (
+        float(week[step][-1]) for step in ("`UPDATE` of a tenth", "then the leader is killed again")
+    )
+    delay = saved["Slower disks"]["delays"][-1]
+    slow = min(headlines.in_brackets(row[-1]) for row in rows_of("Slower disks") if "oltp_insert" in row[0])
+    return {
+        results.README: [
+            f"reached {commits} of that server's rate",
+            f"they reached {max(writes):.0%} or less",
+            f"about {killed:.0f} s if the leader's process is killed",
+            f"about {stopped:.0f} s if its machine stops responding",
+            f"{failover:.0f} s after an `UPDATE` of a tenth of a {size} table",
+        ],
+        results.COMPARISON: [
+            f"took {delay} ms longer, WolfScale reached about {round(slow, 1):.0%}",
+            f"an estimated {round(saved[results.COMMITS]['commit_rate'], -3):,.0f} commits a second",
+            f"`node`, reads reached {reads[0]:.0%} of the single server's rate",
+            f"and writes only {writes[0]:.0%}",
+            f"`session`, reads reached {reads[1]:.0%} and writes {writes[1]:.0%}",
+            f"a tenth of a {size} table stopped other writers for {update:.0f} s",
+            f"right after it, writes stopped for {failover:.0f} s",
+            f"WordPress took {applications['WordPress']} times",
+            f"Django's admin site took {applications['Django']} times",
+            f"MediaWiki {applications['MediaWiki']} times",
+        ],
+    }
+
+
+@pytest.mark.parametrize("name", results.HEADLINES)
+def test_sentences_of_a_page_have_the_figures_of_the_results(name: str) -> None:
+    text = re.sub(r"\s+", " ", (ROOT / name).read_text())
+    assert [words for words in quotations()[name] if words not in text] == []
+
+
+def test_page_chart_and_rounded_tables_are_those_of_the_saved_results(tmp_path: Path) -> None:
     results.save(tmp_path, results.load(ROOT))
     results.render(tmp_path)
-    for name in (results.PAGE, results.CHART, results.README):
+    for name in (results.PAGE, results.CHART, *results.HEADLINES):
         assert (tmp_path / name).read_bytes() == (ROOT / name).read_bytes(), "run: python -m bench --render"
+
+
+def test_results_without_a_section_leave_its_rounded_table_as_it_is(tmp_path: Path) -> None:
+    results.save(tmp_path, {results.SET_UP: results.load(ROOT)[results.SET_UP]})
+    results.render(tmp_path)
+    for name in results.HEADLINES:
+        assert (tmp_path / name).read_bytes() == (ROOT / name).read_bytes()

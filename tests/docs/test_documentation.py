@@ -36,6 +36,7 @@ from wolfscale.proxy.session.admin.proxy_statements import Hint, parse_proxy_sta
 PAGES = sorted(DOCS.glob("*.md"))
 ALL_PAGES = [
     *(ROOT / name for name in ("README.md", "CONTRIBUTING.md", "CHANGELOG.md", "tests/compat/README.md")),
+    ROOT / "bench/RESULTS.md",
     ROOT / "src/wolfscale/replication/MARIADB.md",
     *PAGES,
 ]
