@@ -209,7 +209,7 @@ docs: .venv/docs-installed ## Build the manual as a site in build/site; a dead l
 	@sed -i 's|](\.\./|](|g' build/docs/*.md
 	@$(BIN)/zensical build --strict --clean
 
-reference: .venv/installed ## Write the pages of docs/ that come from the code: configuration, metrics, command-line, errors
-	@for page in configuration metrics command-line errors; do \
+reference: .venv/installed ## Write the pages of docs/ that come from the code: configuration, metrics, command-line, errors, alerts
+	@for page in configuration metrics command-line errors alerts; do \
 		$(BIN)/wolfscale reference $$page > docs/$$page.md.new && mv docs/$$page.md.new docs/$$page.md || exit 1; \
 	done

@@ -28,6 +28,7 @@ from wolfscale.api.models import (
     DifferingStatus,
     HostStatus,
     LogStatus,
+    OptionStatus,
     VerificationStatus,
 )
 
@@ -55,6 +56,34 @@ ROWS: list[Row] = [
         "--repair",
     ),
     (
+        "data differs on a minority",
+        node().model_copy(
+            update={
+                "verification": VerificationStatus(
+                    differing=(DifferingStatus(name="a.b", members=("node-2",), sound=("node-1", "node-3")),)
+                )
+            }
+        ),
+        ERROR,
+        "a.b differs on node-2",
+        "to see the rows",
+    ),
+    (
+        "a harmless option",
+        with_member(
+            2,
+            database=DatabaseStatus(
+                state=DatabaseState.REPLICA,
+                option_effects=(
+                    OptionStatus(option="x", effect="it is idle", remedy="unset it", harmful=False),
+                ),
+            ),
+        ),
+        INFO,
+        "the option x is set on node-2: it is idle",
+        "unset it",
+    ),
+    (
         "a table is corrupt",
         with_member(
             2,
@@ -75,14 +104,14 @@ ROWS: list[Row] = [
             ),
         ),
         ERROR,
-        "a change of a.b did not fit the data on node-2",
+        "node-2 could not apply a change of a.b, since its data differs from the leader's",
         "compares",
     ),
     (
         "renames are not synced",
         with_member(2, database=DatabaseStatus(state=DatabaseState.REPLICA, unsynced_file_system="xfs")),
         INFO,
-        "MariaDB's data is on xfs on node-2, where a power cut during DDL can damage",
+        "MariaDB on node-2 keeps its data on xfs, where a power cut during DDL can damage",
         "dirsync",
     ),
     (
@@ -98,14 +127,14 @@ ROWS: list[Row] = [
         "--from MEMBER",
     ),
     (
-        "a last resort has skipped changes",
+        "a forced recovery has skipped changes",
         node().model_copy(
             update={
                 "verification": VerificationStatus(skipped=[{"id": "a", "member": "node-2", "sequence": 7}])
             }
         ),
         ERROR,
-        "a last resort on node-2 may have skipped changes of any table, from sequence 7 on",
+        "a forced recovery on node-2 may have skipped changes of any table, from sequence 7 on",
         "wolfscale accept-skipped",
     ),
     (
@@ -137,7 +166,7 @@ ROWS: list[Row] = [
         with_member(1, writable=False, database=database(DatabaseState.STOPPED, "it crashed")),
         ERROR,
         "node-1 leads, but its MariaDB is in state 'stopped'",
-        "transfers leadership",
+        "transfer leadership",
     ),
     (
         "leader silent",

@@ -38,6 +38,13 @@ WARNING_ROWS: list[Row] = [
     ("failing upload", backed_up(problem="full"), WARNING, "fail on node-2: full", "tried again"),
     ("suspect", suspect_until(NOW - 900), WARNING, "any time since", "next backup"),
     (
+        "suspect on a single node",
+        suspect_until(NOW - 900).model_copy(update={"members": HEALTHY[:1]}),
+        WARNING,
+        "any time since",
+        "wolfscale accept-data",
+    ),
+    (
         "failed drill",
         backed_up(failed_drill=DrillStatus(at=NOW - 900, seconds=9, outcome="failed")),
         WARNING,
@@ -211,7 +218,7 @@ WARNING_ROWS: list[Row] = [
         "slow failover",
         node().model_copy(update={"failover": FailoverStatus(spare_leaders=2, successor="b", seconds=71.0)}),
         WARNING,
-        "a failover would take about 71 s now: b is the least behind",
+        "a failover would take about 71 s now, since even the best follower, b, lags that far",
         "long statement",
     ),
     (
@@ -232,7 +239,7 @@ WARNING_ROWS: list[Row] = [
         "held log",
         with_member(2, host=HostStatus(log_held_for=("node-3",))),
         WARNING,
-        "node-3 holds the log beyond its limits on node-2",
+        "the log on node-2 exceeds its limits, because node-3 still needs its oldest transactions",
         "remove the member",
     ),
     (
@@ -253,8 +260,8 @@ WARNING_ROWS: list[Row] = [
             ),
         ),
         WARNING,
-        "a statement was in flight on two servers that were lost: digest 0123, of the user shop through "
-        "node-2: DO ?",
+        "a statement was in flight on two servers that were lost: digest 0123, sent by the user shop "
+        "through node-2: DO ?",
         "takes all memory",
     ),
     (
@@ -263,6 +270,20 @@ WARNING_ROWS: list[Row] = [
         WARNING,
         "node-2 is slow because of its disk; a sync now takes 300 ms on node-2",
         "throttled disk",
+    ),
+    (
+        "starved member",
+        with_member(2, slow="processor", delay_seconds={"processor": 0.2}),
+        WARNING,
+        "node-2 is slow because of its processor; the scheduling delay is now 200 ms on node-2",
+        "swapping",
+    ),
+    (
+        "process without a core",
+        with_member(2, host=HostStatus(process_load=LoadStatus(busy=1.0, waiting=0.5))),
+        WARNING,
+        "the process of node-2 is saturated: it is busy for 100% of the time, and waiting for a core",
+        "raise its CPU limit",
     ),
     (
         "saturated process",
@@ -335,7 +356,7 @@ WARNING_ROWS: list[Row] = [
         "outdated follower",
         with_member(3, database=outdated()),
         WARNING,
-        "node-3 runs MariaDB 10.11 and cannot follow node-1's 11.8",
+        "node-3 runs MariaDB 10.11 and cannot apply what MariaDB 11.8 wrote",
         "upgrade the packages of node-3",
     ),
     (

@@ -361,6 +361,12 @@ class DifferingStatus(Shown):
     sound: tuple[str, ...] = ()
 
 
+SKIPPED_CHANGES = (
+    "a forced recovery on {node} may have skipped changes of {tables}, from sequence {sequence} on"
+)
+"""The alert and `wolfscale accept-skipped` describe a `SkippedStatus` with these words."""
+
+
 class SkippedStatus(Shown):
     """A last resort has skipped changes, or cannot show that it has made them exactly once.
 
@@ -378,12 +384,13 @@ class SkippedStatus(Shown):
     tables: tuple[str, ...] | None = None
     definitions: bool = False
 
-    def __str__(self) -> str:
+    def shown_tables(self) -> str:
+        """Return what may be wrong, in words."""
         named = [*(self.tables or ()), *(["definitions or accounts"] if self.definitions else [])]
-        return (
-            f"a last resort on {self.member} may have skipped changes of {', '.join(named) or 'any table'}, "
-            f"from sequence {self.sequence} on"
-        )
+        return ", ".join(named) or "any table"
+
+    def __str__(self) -> str:
+        return SKIPPED_CHANGES.format(node=self.member, tables=self.shown_tables(), sequence=self.sequence)
 
 
 class VerificationStatus(Shown):

@@ -5,6 +5,7 @@ from typing import Annotated
 
 import typer
 
+from wolfscale.cli.pages.alerts_page import alerts_page
 from wolfscale.cli.pages.errors_page import errors_page
 from wolfscale.cli.pages.page import command_line_page
 from wolfscale.cluster.metrics.page import metrics_page
@@ -18,6 +19,7 @@ class Page(StrEnum):
     METRICS = "metrics"
     COMMAND_LINE = "command-line"
     ERRORS = "errors"
+    ALERTS = "alerts"
 
 
 _PAGES = {
@@ -25,9 +27,10 @@ _PAGES = {
     Page.METRICS: metrics_page,
     Page.COMMAND_LINE: command_line_page,
     Page.ERRORS: errors_page,
+    Page.ALERTS: alerts_page,
 }
 
 
 def command(page: Annotated[Page, typer.Argument(help="Which page.")] = Page.CONFIGURATION) -> None:
-    """Print a page of the documentation as Markdown: all configuration keys, metrics, commands or errors."""
+    """Print a page of the manual as Markdown: all configuration keys, metrics, commands, errors or alerts."""
     typer.echo(_PAGES[page](), nl=False)

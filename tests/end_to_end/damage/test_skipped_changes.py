@@ -14,7 +14,7 @@ from wolfscale.replication.repair.last_resort_store import LAST_RESORTS_FILE
 pytestmark = pytest.mark.cluster
 
 SETTINGS = {"cluster": {"verify_percent": 0}}
-ERROR = "a last resort on node-1 may have skipped changes of demo.t, from sequence 7 on"
+ERROR = "a forced recovery on node-1 may have skipped changes of demo.t, from sequence 7 on"
 COUNT = "SELECT COUNT(*) FROM t"
 
 

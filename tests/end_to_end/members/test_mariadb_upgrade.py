@@ -150,8 +150,7 @@ async def test_newer_server_leads_only_when_no_older_one_can_and_those_wait_for_
                 "the older server to wait for its upgrade",
             )
             diagnosis = await fetch_diagnosis(cluster.node(successor).endpoint)
-            name = cluster.node(successor).name
-            expected = f"node-{last} runs MariaDB 10.11 and cannot follow {name}'s 11.8"
+            expected = f"node-{last} runs MariaDB 10.11 and cannot apply what MariaDB 11.8 wrote"
             await writers.wait_acknowledged()
             assert await cluster.wait_writable() == successor
             assert expected in [finding.what for finding in diagnosis.findings]

@@ -4,10 +4,9 @@ from collections.abc import Iterator
 
 from wolfscale.api.dashboard_models import Finding
 from wolfscale.api.findings.seen import Seen
-from wolfscale.api.findings.wording import duration, error, info, listed, warning
+from wolfscale.api.findings.texts.backups import Backups
+from wolfscale.api.findings.wording import duration, listed
 from wolfscale.host.security.expiry import shown_time
-
-_LOOK = "check the store, and read the messages of the member that uploads"
 
 
 def unrestorable(seen: Seen) -> Iterator[Finding]:
@@ -17,39 +16,25 @@ def unrestorable(seen: Seen) -> Iterator[Finding]:
         return
     if backup.restorable_to is None:
         if backup.problem:
-            yield error("no backup is known, so all data may be lost if all machines are", _LOOK)
+            yield Backups.NONE.finding()
         else:
-            yield info("no backup is known yet", "wait: a sound member takes the first one at once")
+            yield Backups.NONE_YET.finding()
     elif now > backup.log_stale_at:
-        yield error(
-            f"the store lacks the last {duration(now - backup.restorable_to)} of the log, so a restore would "
-            "lack these commits",
-            _LOOK,
-        )
+        yield Backups.STALE_LOG.finding(time=duration(now - backup.restorable_to))
     if backup.backup_at is not None and now > backup.backup_stale_at:
-        yield warning(
-            f"the newest backup is {duration(now - backup.backup_at)} old, so a restore would take longer",
-            f"{_LOOK}. A backup needs a member with sound data that no other is cloning",
-        )
+        yield Backups.STALE_BACKUP.finding(time=duration(now - backup.backup_at))
 
 
 def failing_uploads(seen: Seen) -> Iterator[Finding]:
     """Report why the uploader's last upload has failed."""
     if (backup := seen.status.backup) is not None and backup.problem:
-        yield warning(
-            f"backups fail on {backup.keeper}: {backup.problem}",
-            "remove the cause. The upload is tried again, also by other followers",
-        )
+        yield Backups.UPLOADS_FAIL.finding(node=backup.keeper, reason=backup.problem)
 
 
 def gaps(seen: Seen) -> Iterator[Finding]:
     """Report that some times between the oldest backup and now cannot be restored."""
     if (backup := seen.status.backup) is not None and backup.gaps:
-        yield info(
-            "the archive of the log has a gap, since the members had purged their logs before an upload",
-            "run `wolfscale backup list` to see which times are restorable. Raise retention_hours in [wal] "
-            "to outlast a longer outage of the store",
-        )
+        yield Backups.GAP.finding()
 
 
 def suspect_times(seen: Seen) -> Iterator[Finding]:
@@ -57,49 +42,32 @@ def suspect_times(seen: Seen) -> Iterator[Finding]:
     if (backup := seen.status.backup) is None:
         return
     is_alone = sum(member.suffrage != "witness" for member in seen.status.members) == 1
-    after_drill = (
-        "check these tables, and run `wolfscale accept-data`"
-        if is_alone
-        else "the members are compared first"
-    )
+    current = Backups.SUSPECT_ON_SINGLE_NODE if is_alone else Backups.SUSPECT
     for each in backup.suspect:
-        what = f"may differ in {', '.join(each.tables) or 'any table'}: {each.reason}"
+        start, tables = shown_time(each.first), ", ".join(each.tables) or "any table"
         if backup.reaches_the_end(each):
-            yield warning(
-                f"a restore to any time since {shown_time(each.first)} {what}",
-                f"wait for the next backup by a sound member. After a drill, {after_drill}",
-            )
+            yield current.finding(start=start, tables=tables, reason=each.reason)
         else:
-            yield info(
-                f"a restore to a time from {shown_time(each.first)} to {shown_time(each.last)} {what}",
-                "restore to another time, or check these tables afterwards",
-            )
+            end = shown_time(each.last)
+            yield Backups.ONCE_SUSPECT.finding(start=start, end=end, tables=tables, reason=each.reason)
 
 
 def failed_drill(seen: Seen) -> Iterator[Finding]:
     """Report that the last drill has failed."""
     if (backup := seen.status.backup) is not None and backup.failed_drill is not None:
-        yield warning(
-            f"the drill of a restore failed {duration(max(0.0, seen.now - backup.failed_drill.at))} ago",
-            f"read its report in {backup.place}/drills, remove the cause, and repeat the drill",
+        yield Backups.DRILL_FAILED.finding(
+            time=duration(max(0.0, seen.now - backup.failed_drill.at)), store=backup.place
         )
 
 
 def undeleted(seen: Seen) -> Iterator[Finding]:
     """Report that the store keeps expired files."""
     if (backup := seen.status.backup) is not None and backup.undeleted:
-        yield info(
-            f"expired backups are not deleted: {backup.undeleted}",
-            "allow the nodes' key to delete, or let the store's own rules delete old files. See "
-            "docs/backup.md",
-        )
+        yield Backups.UNDELETED.finding(reason=backup.undeleted)
 
 
 def mixed_targets(seen: Seen) -> Iterator[Finding]:
     """Report that the members do not all have the same target."""
     if (backup := seen.status.backup) is not None and len(set(backup.targets.values())) > 1:
         targets = {name: target or "none" for name, target in backup.targets.items()}
-        yield warning(
-            f"the members have different targets for backups: {listed(targets)}",
-            "give all nodes the same [backup] section, since uploading passes from one member to another",
-        )
+        yield Backups.TARGETS_DIFFER.finding(targets=listed(targets))

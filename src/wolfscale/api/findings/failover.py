@@ -4,9 +4,11 @@ from collections.abc import Iterator
 
 from wolfscale.api.dashboard_models import Finding
 from wolfscale.api.findings.seen import Seen
-from wolfscale.api.findings.wording import duration, error, warning
+from wolfscale.api.findings.texts.cluster import Members
+from wolfscale.api.findings.texts.databases import Databases
+from wolfscale.api.findings.texts.machines import Machines
+from wolfscale.api.findings.wording import duration
 from wolfscale.api.models import NodeStatus
-from wolfscale.common.reports.deadly_statements import DEADLY
 from wolfscale.common.reports.statements import Author
 
 SLOW_FAILOVER_SECONDS = 10.0
@@ -23,22 +25,15 @@ def no_successor(seen: Seen) -> Iterator[Finding]:
     grows = any(member.suffrage == "learner" and member.wants_vote and member.alive for member in others)
     if not has_had_one and (grows or seen.cluster.voters == 1):
         return  # a single node, or a cluster in bootstrap: `cluster.few_or_even_voters` reports it
-    yield error(
-        f"no other member could take over from {leader.name}, so writes would stop if it failed",
-        "start another voter that has a MariaDB, or let one finish its recovery or clone. Do not stop "
-        f"{leader.name} until then",
-    )
+    yield Members.NO_SUCCESSOR.finding(leader=leader.name)
 
 
 def slow_failover(seen: Seen) -> Iterator[Finding]:
     """Report that even the best follower would need a long time to catch up in a failover."""
     failover = seen.status.failover
     if failover is not None and failover.seconds is not None and failover.seconds > SLOW_FAILOVER_SECONDS:
-        yield warning(
-            f"a failover would take about {duration(failover.seconds)} now: {failover.successor} is the "
-            f"least behind{_cause(seen.author)}",
-            "wait if the followers are applying a long statement. Otherwise check their disks and load. Do "
-            "not stop the leader until they have caught up",
+        yield Members.SLOW_FAILOVER.finding(
+            time=duration(failover.seconds), node=failover.successor, more=_cause(seen.author)
         )
 
 
@@ -52,7 +47,7 @@ def _cause(author: Author | None) -> str:
     if author is None:
         return ""
     text = author.text[:MAX_TEXT_CHARACTERS] + " ..." * (len(author.text) > MAX_TEXT_CHARACTERS)
-    cause = f", and needs longest for a commit of the account {author.user}, digest {author.digest}: {text}"
+    cause = f"; the slowest to apply is a commit of the account {author.user}, digest {author.digest}: {text}"
     # A quoted name may hold characters that would control the operator's terminal.
     return "".join(character if character.isprintable() else " " for character in cause)
 
@@ -60,11 +55,7 @@ def _cause(author: Author | None) -> str:
 def slowed_commits(seen: Seen) -> Iterator[Finding]:
     """Report that flow control is throttling commits."""
     if share := seen.status.flow_control_share:
-        yield warning(
-            f"flow control delays commits for {share:.0%} of the time, since every follower is behind",
-            "the followers apply more slowly than clients write. Check their disks and load, or write "
-            "less. flow_control_lag_ms in [cluster] sets the limit",
-        )
+        yield Databases.FLOW_CONTROL.finding(share=f"{share:.0%}")
 
 
 def deadly_statement(seen: Seen) -> Iterator[Finding]:
@@ -72,9 +63,6 @@ def deadly_statement(seen: Seen) -> Iterator[Finding]:
     for member in seen.alive:
         for statement in member.host.deadly_statements:
             client = f"the user {statement.user}" if statement.user else "an HTTP request"
-            yield warning(
-                f"{DEADLY}: digest {statement.digest}, of {client} through {member.name}: {statement.text}",
-                "it was not sent to a third server, but its client may send it again. Look for the cause in "
-                "MariaDB's error logs and the kernel's messages, and correct a statement that crashes "
-                "MariaDB or takes all memory",
+            yield Machines.DEADLY_STATEMENT.finding(
+                digest=statement.digest, client=client, node=member.name, statement=statement.text
             )

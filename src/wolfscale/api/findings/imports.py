@@ -4,13 +4,14 @@ from collections.abc import Iterator
 
 from wolfscale.api.dashboard_models import Finding
 from wolfscale.api.findings.seen import Seen
-from wolfscale.api.findings.wording import duration, error, names, printable, warning
+from wolfscale.api.findings.texts.imports import Imports
+from wolfscale.api.findings.wording import duration, names, printable
 from wolfscale.api.models import ImportStatus
 
 CURRENT_SECONDS = 2.0
 """The lag is measured about once a second, so a smaller one says no more than this."""
 UNRESPONSIVE_SECONDS = 60.0
-RESUME_COPY = "if its command has ended, run `wolfscale import resume`"
+RESUME_COPY = Imports.COPY_NOT_RESPONDING.text.next_step
 SHOWN_TABLES = 5
 
 
@@ -45,25 +46,12 @@ def troubled_import(seen: Seen) -> Iterator[Finding]:
     if status is None:
         return
     if status.stopped:
-        yield error(
-            f"the import has stopped: {printable(status.problem)}",
-            "see `wolfscale import status`, then run `wolfscale import resume` or `wolfscale import cancel`",
-        )
+        yield Imports.STOPPED.finding(reason=printable(status.problem))
     elif status.problem and status.phase == "copying":
-        yield warning(
-            f"the import's copy is interrupted: {printable(status.problem)}",
-            f"remove the cause; {RESUME_COPY}",
-        )
+        yield Imports.COPY_INTERRUPTED.finding(reason=printable(status.problem))
     elif status.problem:
-        yield warning(
-            f"the import cannot follow {status.source}: {printable(status.problem)}",
-            "remove the cause. The import keeps trying",
-        )
+        yield Imports.CANNOT_FOLLOW.finding(source=status.source, reason=printable(status.problem))
     if status.differing:
-        yield error(
-            f"the imported data differs from the source: {printable(status.differing[0])}",
-            "run `wolfscale import compare`. If the difference stays, run `wolfscale import cancel` and "
-            "start again",
-        )
+        yield Imports.DIFFERS.finding(difference=printable(status.differing[0]))
     if (silent := status.copy_silent_seconds or 0) > UNRESPONSIVE_SECONDS and not status.problem:
-        yield warning(f"the import's copy has not reported for {duration(silent)}", RESUME_COPY)
+        yield Imports.COPY_NOT_RESPONDING.finding(time=duration(silent))

@@ -2,9 +2,12 @@
 
 from collections.abc import Iterator
 
-from wolfscale.api.dashboard_models import Finding, Severity
+from wolfscale.api.dashboard_models import Finding
 from wolfscale.api.findings.seen import Seen
-from wolfscale.api.findings.wording import duration, error, info, listed, names, warning
+from wolfscale.api.findings.texts.cluster import Members
+from wolfscale.api.findings.texts.machines import Machines
+from wolfscale.api.findings.texts.settings import Settings
+from wolfscale.api.findings.wording import duration, listed, names
 from wolfscale.host.security.expiry import shown_time
 from wolfscale.mysql.mariadb_versions import (
     NEWEST_TRIED,
@@ -41,11 +44,7 @@ def log_cannot_be_written(seen: Seen) -> Iterator[Finding]:
         problems[status.name] = status.log.problem  # this value is newer, and is known before the node joins
     for name, problem in problems.items():
         if problem:
-            yield error(
-                f"{name} cannot write its log: {problem}",
-                "make room on that disk, or repair it. The member acknowledges no commit until then, and "
-                "tries again every second",
-            )
+            yield Machines.LOG_UNWRITABLE.finding(node=name, reason=problem)
 
 
 def slow_members(seen: Seen) -> Iterator[Finding]:
@@ -58,20 +57,8 @@ def slow_members(seen: Seen) -> Iterator[Finding]:
             for one in seen.alive
             if cause in one.delay_seconds
         }
-        what, suspects = (
-            ("a sync now takes", "a failing or throttled disk, or other programs that use it")
-            if cause == "disk"
-            else ("a process now runs late by", "swapping, a CPU limit, or other programs on the machine")
-        )
-        yield warning(
-            f"{member.name} is slow because of its {cause}; {what} {listed(delays)}",
-            f"look for {suspects}"
-            + (
-                ". If it keeps leading, its messages say why; then run `wolfscale switch-over`"
-                if member.writable
-                else ". The cluster avoids the member until it has recovered"
-            ),
-        )
+        alert = Members.SLOW_DISK if cause == "disk" else Members.SLOW_PROCESSOR
+        yield alert.finding(node=member.name, delays=listed(delays))
 
 
 def full_disks(seen: Seen) -> Iterator[Finding]:
@@ -80,25 +67,15 @@ def full_disks(seen: Seen) -> Iterator[Finding]:
         total, free = member.host.disk_total_bytes, member.host.disk_free_bytes
         if not total or free >= DISK_LOW_SHARE * total:
             continue
-        severity = Severity.ERROR if free < DISK_FULL_SHARE * total else Severity.WARNING
-        yield Finding(
-            severity=severity,
-            what=f"the disk of {member.name} is nearly full: {free // _MEBIBYTE} MiB of "
-            f"{total // _MEBIBYTE} MiB are left",
-            next_step="make room, enlarge the disk, or lower retention_hours or max_size_mb in [wal]. With "
-            "a full disk this member would store no commits",
-        )
+        alert = Machines.DISK_FULL if free < DISK_FULL_SHARE * total else Machines.DISK_LOW
+        yield alert.finding(node=member.name, free=free // _MEBIBYTE, total=total // _MEBIBYTE)
 
 
 def held_logs(seen: Seen) -> Iterator[Finding]:
     """Report each member for which a log is kept beyond its limits."""
     for holder in sorted({name for member in seen.alive for name in member.host.log_held_for}):
         where = [member.name for member in seen.alive if holder in member.host.log_held_for]
-        yield warning(
-            f"{holder} holds the log beyond its limits on {names(where)}",
-            f"wait if {holder} is being cloned or repaired, or catches up. Otherwise get its MariaDB to "
-            "apply the log, or remove the member. Lower limits in [wal] free nothing meanwhile",
-        )
+        yield Machines.LOG_HELD.finding(node=holder, nodes=names(where))
 
 
 def no_room_for_clone(seen: Seen) -> Iterator[Finding]:
@@ -106,32 +83,21 @@ def no_room_for_clone(seen: Seen) -> Iterator[Finding]:
     for member in seen.alive:
         # A running clone already occupies the space that it needs.
         if (missing := member.host.clone_missing_bytes) and member.database.clone is None:
-            yield warning(
-                f"the disk of {member.name} has no room for a clone: it lacks {missing // _MEBIBYTE + 1} MiB",
-                "make room, enlarge the disk, or set max_size_mb in [wal]. A member that needs a clone keeps "
-                "its old data until the clone is complete",
-            )
+            yield Machines.NO_ROOM_FOR_CLONE.finding(node=member.name, amount=missing // _MEBIBYTE + 1)
 
 
 def unsynced_logs(seen: Seen) -> Iterator[Finding]:
     """Report the members that do not sync their log to disk."""
     unsynced = [member.name for member in seen.alive if not member.host.fsync]
     if unsynced:
-        yield warning(
-            f"the log is not synced on {names(unsynced)}, so a power cut can lose acknowledged commits",
-            "set fsync = true in [wal], and restart these nodes one at a time",
-        )
+        yield Machines.LOG_UNSYNCED.finding(nodes=names(unsynced))
 
 
 def unsynced_renames(seen: Seen) -> Iterator[Finding]:
     """Report the members whose file system cannot be made to sync the renames of MariaDB's files."""
     for kind in sorted({member.database.unsynced_file_system for member in seen.alive} - {""}):
         members = [member.name for member in seen.alive if member.database.unsynced_file_system == kind]
-        yield info(
-            f"MariaDB's data is on {kind} on {names(members)}, where a power cut during DDL can damage that "
-            "statement's tables",
-            "keep MariaDB's data on ext4, or on XFS with the mount option dirsync",
-        )
+        yield Machines.RENAMES_UNSYNCED.finding(nodes=names(members), file_system=kind)
 
 
 def failed_tasks(seen: Seen) -> Iterator[Finding]:
@@ -139,10 +105,8 @@ def failed_tasks(seen: Seen) -> Iterator[Finding]:
     for member in seen.alive:
         for task in member.host.failed_tasks:
             times = "once" if task.times == 1 else f"{task.times} times"
-            yield warning(
-                f"a task of {member.name} has failed {times}: {task.name} ({task.error})",
-                "the task starts again by itself, and its work waits meanwhile. Find the traceback in the "
-                "node's messages, and remove the cause or report a bug",
+            yield Machines.TASK_FAILED.finding(
+                node=member.name, times=times, task=task.name, error=task.error
             )
 
 
@@ -153,43 +117,28 @@ def expiring_certificates(seen: Seen) -> Iterator[Finding]:
         due = member.host.certificate_due or ends - CERTIFICATE_SECONDS
         if not ends or not seen.now or seen.now < due:
             continue
+        which = f"{file}, {shown_time(ends)}" if file else shown_time(ends)
         if seen.now >= ends:
-            what, severity = f"a certificate of {member.name} has expired", Severity.ERROR
+            yield Machines.CERTIFICATE_EXPIRED.finding(node=member.name, file_and_date=which)
         else:
             left = duration(ends - seen.now)
-            what, severity = f"a certificate of {member.name} expires in {left}", Severity.WARNING
-        yield Finding(
-            severity=severity,
-            what=f"{what}: {file}, {shown_time(ends)}" if file else f"{what}: {shown_time(ends)}",
-            next_step="replace that file, which tls_cert or tls_ca names, and its key. The node reads them "
-            "without a restart",
-        )
+            yield Machines.CERTIFICATE_EXPIRES.finding(node=member.name, time=left, file_and_date=which)
 
 
 def mixed_versions(seen: Seen) -> Iterator[Finding]:
     """Report differing versions of WolfScale or MariaDB among the members, and untested MariaDB versions."""
     ours = {member.name: member.host.version for member in seen.alive if member.host.version}
     if len(set(ours.values())) > 1:
-        yield warning(
-            f"the members run different versions of WolfScale: {listed(ours)}",
-            "upgrade the remaining nodes one at a time, and the leader last",
-        )
+        yield Settings.RELEASES_DIFFER.finding(versions=listed(ours))
     servers = {
         member.name: member.database.version.removesuffix("-log")  # only a running server adds "-log"
         for member in seen.alive
         if member.database.version
     }
     if len(set(servers.values())) > 1:
-        yield warning(
-            f"the members run different versions of MariaDB: {listed(servers)}",
-            "upgrade the remaining machines one at a time, and the leader last. See docs/upgrades.md",
-        )
+        yield Settings.SERVERS_DIFFER.finding(versions=listed(servers))
     if untried := {name: version for name, version in servers.items() if is_untried(version)}:
-        yield info(
-            f"MariaDB is newer than {shown(NEWEST_TRIED)}, the newest that WolfScale was tried with: "
-            f"{listed(untried)}",
-            "read in docs/upgrades.md what is known of that version, and look for a newer WolfScale",
-        )
+        yield Settings.UNTRIED_SERVER.finding(series=shown(NEWEST_TRIED), versions=listed(untried))
 
 
 def older_servers(seen: Seen) -> Iterator[Finding]:
@@ -200,9 +149,12 @@ def older_servers(seen: Seen) -> Iterator[Finding]:
     for version, where in members.items():
         if missing := missing_features(version):
             features, effects = zip(*(_FEATURES[feature] for feature in missing), strict=True)
-            yield info(
-                f"MariaDB {version} on {names(where)} is too old for {names(features)}",
-                f"upgrade it to {shown(max(missing.values()))} or later. {' '.join(effects)}".rstrip("."),
+            yield Settings.OLD_SERVER.finding(
+                version=version,
+                nodes=names(where),
+                features=names(features),
+                newer=shown(max(missing.values())),
+                more=f". {' '.join(effects)}".rstrip("."),
             )
 
 
@@ -210,11 +162,7 @@ def mixed_time_zones(seen: Seen) -> Iterator[Finding]:
     """Report that the members' MariaDB servers are in different time zones."""
     zones = {member.name: member.database.time_zone for member in seen.alive if member.database.time_zone}
     if len(set(zones.values())) > 1:
-        yield warning(
-            f"the members' MariaDB servers are in different time zones: {listed(zones)}",
-            "NOW(), generated columns and ALTER TABLE may give other times on each. As a superuser, "
-            "SET GLOBAL time_zone to the leader's zone, and then run `wolfscale verify`",
-        )
+        yield Settings.TIME_ZONES_DIFFER.finding(zones=listed(zones))
 
 
 def differing_clocks(seen: Seen) -> Iterator[Finding]:
@@ -223,9 +171,9 @@ def differing_clocks(seen: Seen) -> Iterator[Finding]:
         offset = member.host.clock_offset_seconds
         if member.id != seen.status.id and abs(offset) > CLOCK_SECONDS:
             direction = "ahead of" if offset > 0 else "behind"
-            yield warning(
-                f"the clock of {member.name} is {duration(abs(offset))} {direction} that of "
-                f"{seen.status.name}",
-                "run chrony or systemd-timesyncd on every machine. NOW() follows the leader's clock, so it "
-                "would jump at a failover",
+            yield Machines.CLOCKS_DIFFER.finding(
+                node=member.name,
+                time=duration(abs(offset)),
+                ahead_of_or_behind=direction,
+                other=seen.status.name,
             )

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 from wolfscale.api.dashboard_models import Finding
 from wolfscale.api.findings.seen import Seen
-from wolfscale.api.findings.wording import warning
+from wolfscale.api.findings.texts.machines import Machines
 from wolfscale.api.models import LoadStatus
 from wolfscale.common.reports.wording import counted
 
@@ -12,20 +12,14 @@ SATURATED_SHARE = 0.9
 WAITING_SHARE = 0.3
 """A process that waits for a core for this share of the time lacks a core, and another process would too."""
 
-_MORE_CORES = "give the node more cores, raise its CPU limit, or move other programs off the machine"
-
 
 def saturated_processes(seen: Seen) -> Iterator[Finding]:
     """Report each member whose own process is saturated."""
     for member in seen.alive:
         if (load := member.host.process_load).busy >= SATURATED_SHARE:
-            yield warning(
-                f"the process of {member.name} is saturated: it is {_shown(load)}",
-                _MORE_CORES
-                if load.waiting >= WAITING_SHARE
-                else "it handles every commit and HTTP request on one core. Write more rows in each "
-                "transaction, send HTTP requests to other nodes, or use faster cores",
-            )
+            lacks_core = load.waiting >= WAITING_SHARE
+            alert = Machines.PROCESS_WITHOUT_CORE if lacks_core else Machines.PROCESS_SATURATED
+            yield alert.finding(node=member.name, load=_shown(load))
 
 
 def saturated_workers(seen: Seen) -> Iterator[Finding]:
@@ -37,18 +31,16 @@ def saturated_workers(seen: Seen) -> Iterator[Finding]:
             continue
         busiest = max(saturated, key=lambda load: load.busy)
         if busiest.waiting >= WAITING_SHARE:
-            next_step = _MORE_CORES
+            alert = Machines.WORKER_WITHOUT_CORE
         elif 2 * len(saturated) < len(loads):
-            next_step = "let the busiest clients use more connections, since a session stays with its worker"
+            alert = Machines.FEW_WORKERS_SATURATED
         else:
-            next_step = (
-                "if the machine has idle cores, raise workers in [proxy] and restart the node. Otherwise "
-                "give it more cores, or send clients to other nodes"
-            )
-        yield warning(
-            f"{member.name} has {counted(len(saturated), 'saturated proxy worker')} out of {len(loads)}, so "
-            f"statements queue: the busiest is {_shown(busiest)}",
-            next_step,
+            alert = Machines.WORKERS_SATURATED
+        yield alert.finding(
+            node=member.name,
+            saturated_workers=counted(len(saturated), "saturated proxy worker"),
+            number=len(loads),
+            load=_shown(busiest),
         )
 
 

@@ -1,24 +1,8 @@
-"""These helpers build findings, and format the lists and durations in their messages."""
+"""These helpers format the lists and durations in the messages of findings."""
 
 from collections.abc import Sequence
 
-from wolfscale.api.dashboard_models import Finding, Severity
 from wolfscale.api.models import CloneStatus, SchemaChangeStatus, SchemaProgressStatus
-
-
-def error(what: str, next_step: str) -> Finding:
-    """Return an error finding, for something that does not work."""
-    return Finding(severity=Severity.ERROR, what=what, next_step=next_step)
-
-
-def warning(what: str, next_step: str) -> Finding:
-    """Return a warning finding, for something that is worse than it should be, or soon will be."""
-    return Finding(severity=Severity.WARNING, what=what, next_step=next_step)
-
-
-def info(what: str, next_step: str) -> Finding:
-    """Return an informational finding, for something that is worth knowing."""
-    return Finding(severity=Severity.INFO, what=what, next_step=next_step)
 
 
 def names(members: Sequence[str]) -> str:

@@ -7,15 +7,9 @@ _INTRODUCTION = """\
 
 For whoever monitors the cluster with Prometheus.
 
-Every node answers `GET /metrics` on its HTTP address, in Prometheus' text format, or in OpenMetrics
-if the scraper accepts it. Scrape all nodes: each shows what it knows itself. From other machines
-they need [a `read` token](http.md#tokens):
-
-    scrape_configs:
-      - job_name: wolfscale
-        authorization: { credentials_file: /etc/prometheus/wolfscale-token }
-        static_configs:
-          - targets: ["10.0.0.1:8080", "10.0.0.2:8080", "10.0.0.3:8080"]
+Every node responds to `GET /metrics` on its HTTP address, in Prometheus' text format, or in
+OpenMetrics if the scraper accepts it. [Monitoring](monitoring.md#prometheus-and-grafana) shows how
+to scrape the nodes, and where the alerting rules and the Grafana dashboard are.
 
 Counters begin at 0 when the node's process starts. Only the leader has current values of
 `wolfscale_peer_match_index`, `wolfscale_raft_commit_seconds` and `wolfscale_capture_*`. An idle
@@ -24,18 +18,17 @@ quite zero.
 
 This page is written by `make reference`; change `src/wolfscale/cluster/metrics/` instead.
 
-## Alerts worth having
-[alerts.yml](../docker/monitoring/alerts.yml) has rules for lost nodes and leaders, lag, differing
-data, disks, backups and certificates. They expect one cluster, scraped as the job
-`wolfscale`. Copy the file to Prometheus' machine, and name it in prometheus.yml:
-
-    rule_files:
-      - /etc/prometheus/alerts.yml
-
-## Grafana
-Import [grafana.json](../docker/monitoring/grafana.json) as a dashboard, and choose the data source
-and the cluster's job at its top. It shows health, clients, commits, replication and resources.
-Its queries were checked with Prometheus; the file has not been tried in Grafana itself.
+## Terms
+| term | meaning |
+|---|---|
+| group | One transaction or one DDL statement, as MariaDB writes it to its binary log. Its id is a *GTID*. |
+| `not_plain` | A group that a crash does not undo as a whole: DDL, account statements, XA and changes of \
+MyISAM tables. |
+| WAL | The node's log. |
+| checkpointed, settled | Applied, and safe in MariaDB's own files through a power cut. |
+| capture | The part of the leader that reads its MariaDB's binary log, as a semi-synchronous replica does. |
+| binlog server, feed | The part of a node from which its MariaDB replicates the committed groups. |
+| last resort | A [forced recovery](troubleshooting.md#all-members-need-a-clone). |
 """
 
 

@@ -1,0 +1,80 @@
+"""These alerts concern the members' settings and versions."""
+
+from wolfscale.api.dashboard_models import Severity
+from wolfscale.api.findings.texts.alert import Alert, info, warning
+
+_DEPENDS = "the cluster's behaviour depends on which member leads or serves a client"
+
+
+class Settings(Alert):
+    """These alerts say that members differ in a setting or version, or that one is unsuitable."""
+
+    KEY_DIFFERS = warning(
+        "the members differ in {setting}",
+        f"{_DEPENDS}. Give the key one value in every node's wolfscale.toml, and run `wolfscale reload` "
+        "there",
+        note="See [the settings that must agree](operations.md#settings-that-must-agree). Restart the nodes "
+        "in turn if the reload asks for that.",
+    )
+    VARIABLE_DIFFERS = KEY_DIFFERS.with_step(
+        f"{_DEPENDS}. Give the variable one value in [database] options of every node, or in the option "
+        "files of external servers, and restart the nodes in turn. SET GLOBAL through a node sets most "
+        "variables on all members at once",
+        case="For a variable of MariaDB",
+    )
+    VARIABLES_MISSING = warning(
+        "MariaDB on {nodes} lacks variables that other members have: {variables}",
+        "a plugin is probably loaded on some members only, and statements that use it fail on the others. "
+        "Load the same plugins on every member",
+        note="Compare `SHOW PLUGINS`, and see [how to load a plugin](accounts.md#load-a-plugin).",
+    )
+    DEFAULTS_DIFFER = info(
+        "the members with different versions of MariaDB differ in {variables}",
+        "the versions may have different defaults. If applications rely on a value, set it in [database] "
+        "options of every node; then finish the upgrade",
+    )
+    PASSWORD_RULES_DIFFER = warning(
+        "the members have different rules for passwords, such as {variable}: {values}",
+        "give all servers the same plugins and values. A follower needs a repair if it refuses a password "
+        "that the leader has accepted",
+        note="`wolfscale verify` shows whether accounts differ already.",
+    )
+    TIME_ZONES_DIFFER = warning(
+        "the members' MariaDB servers are in different time zones: {zones}",
+        "NOW(), generated columns and ALTER TABLE may give different times on each. As a superuser, "
+        "SET GLOBAL time_zone to the leader's zone, and then run `wolfscale verify`",
+        note="A [superuser](accounts.md#superusers) can give the zone by its offset or "
+        "[its name](first-cluster.md#time-zones-by-name). Change a machine's own zone only after that "
+        "statement.",
+    )
+    HARMFUL_OPTION = warning(
+        "the option {option} is set on {nodes}: {effect}",
+        "{remedy}",
+        note="This option of MariaDB [acts differently in a cluster]"
+        "(security.md#hardening-options-of-mariadb). `wolfscale validate` names the effect and remedy too.",
+    )
+    LIMITED_OPTION = HARMFUL_OPTION.with_severity(Severity.INFO)
+    RELEASES_DIFFER = warning(
+        "the members run different versions of WolfScale: {versions}",
+        "upgrade the remaining nodes one at a time, and the leader last",
+    )
+    SERVERS_DIFFER = warning(
+        "the members run different versions of MariaDB: {versions}",
+        "upgrade the remaining machines one at a time, and the leader last. See docs/upgrades.md",
+    )
+    FOLLOWER_OUTDATED = warning(
+        "{node} runs MariaDB {version} and cannot apply what MariaDB {newer} wrote",
+        "upgrade the packages of {node} and restart its node. Until then it stores the log and keeps its "
+        "vote, but its MariaDB serves no reads",
+        note="Its clients' reads run elsewhere until [the upgrade](upgrades.md#mariadb).",
+    )
+    OLD_SERVER = info(
+        "MariaDB {version} on {nodes} is too old for {features}",
+        "upgrade it to {newer} or later{more}",
+        note="Until [the upgrade](upgrades.md#mariadb), WolfScale works without these features.",
+    )
+    UNTRIED_SERVER = info(
+        "MariaDB is newer than {series}, the newest that WolfScale was tried with: {versions}",
+        "read in docs/upgrades.md what is known of that version, and look for a newer WolfScale",
+        note="Nothing has failed, but [this version](upgrades.md#versions-of-mariadb) is untested.",
+    )
