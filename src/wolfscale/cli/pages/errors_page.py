@@ -56,9 +56,8 @@ class Row:
 PROXY: Final = (
     Row(
         TransactionLost(),
-        "The transaction was rolled back. The leader changed and it was not "
-        "[replayed](transaction-replay.md), or [DDL did not wait for "
-        "it](transaction-reads.md#metadata-locks), or it was in a deadlock.",
+        "The transaction was rolled back, because of a deadlock, a change of leader, or [a rarer "
+        "cause](#error-1213).",
         "Run the transaction again.",
     ),
     Row(
@@ -69,16 +68,15 @@ PROXY: Final = (
     ),
     Row(
         OutcomeUnknown(""),
-        "The leader was lost, or the proxy was stopped, during a commit. The proxy cannot tell whether the "
-        "write has committed, or what its response was.",
+        "The leader was lost, or the proxy was stopped, during a commit. The proxy [cannot "
+        "tell](#error-1180) whether the write has committed, or what its response was.",
         "Check the data before you repeat the write, or [make it safe to "
-        "repeat](connecting.md#what-happens-when-the-leader-dies).",
+        "repeat](connecting.md#repeatable-writes).",
     ),
     Row(
         SessionLost(""),
-        "The session has ended. It lost [state on the old "
-        "leader](sessions.md#what-survives-a-change-of-leader), such as a temporary table or a lock, or "
-        "somebody ended it with `KILL`.",
+        "The session has ended. It lost [state on the old leader](#error-1927), such as a temporary table or "
+        "a lock, or somebody ended it with `KILL`.",
         "Connect again.",
     ),
     Row(
@@ -116,9 +114,9 @@ PROXY: Final = (
     ),
     Row(
         Errno.UNKNOWN_ERROR,
-        "No majority has confirmed a read or a `SET GLOBAL`. Or `wolfscale_id()` has no value, `KILL` has "
-        "waited 5 s for a commit, sessions cannot be listed, or the node in `wolfscale_node` is "
-        "unavailable.",
+        "No majority has confirmed a read or a `SET GLOBAL`. Or the node [gives no "
+        "ids](#when-a-node-gives-no-ids), `KILL` has waited 5 s for a commit, sessions cannot be listed, or "
+        "the node in `wolfscale_node` is unavailable.",
         "Try again. The message says what was not done.",
     ),
     Row(
@@ -131,7 +129,7 @@ PROXY: Final = (
         Errno.NOT_SUPPORTED_YET,
         "The statement is [refused](refused.md) because each server would get another result. Or the proxy "
         "cannot take this form of a [long command](sizing.md#long-commands) or of "
-        "[`wolfscale_id()`](ids.md#in-sql).",
+        "[`wolfscale_id()`](differences.md#ids).",
         "Rewrite the statement as the message says.",
     ),
     Row(
@@ -198,13 +196,13 @@ PROXY: Final = (
     ),
     Row(
         CutInTwo(),
-        "A switchover has interrupted a procedure after five seconds, or several statements sent together "
-        "have lost their leader. What they had committed stays.",
+        "A switchover has interrupted a procedure after about six seconds, or several statements sent "
+        "together have lost their leader. What they had committed stays.",
         "Check how far they came. Use one transaction for work that must be done whole.",
     ),
     Row(
         InterruptedByStop(),
-        "The node or proxy [is being stopped](connecting.md#when-a-node-is-stopped), and has interrupted the "
+        "The node or proxy [is being stopped](#when-a-node-is-stopped), and has interrupted the "
         "statement. It is rolled back, as after `KILL QUERY`.",
         "Run it again on another node. First check how far it came if it is a procedure, several statements, "
         "or a change of a MyISAM or Aria table.",
@@ -218,8 +216,8 @@ PROXY: Final = (
     Row(
         Errno.NO_SUCH_THREAD,
         "`KILL` or `SHOW EXPLAIN FOR` names no session, or `SHOW EXPLAIN FOR` names one that runs on "
-        "another node. Or the id of a `KILL` [means two clients](sessions.md#mariadbs-own-ids).",
-        "Use [the ids](sessions.md#connection_id-and-kill) of `SHOW PROCESSLIST`.",
+        "another node. Or the id of a `KILL` [means two clients](#error-1094).",
+        "Use [the ids](differences.md#kill-and-the-process-list) of `SHOW PROCESSLIST`.",
     ),
     Row(
         Errno.KILL_DENIED_ERROR,
@@ -244,8 +242,8 @@ PROXY: Final = (
     ),
     Row(
         Errno.WRONG_VALUE_FOR_VAR,
-        "A variable or hint cannot have this value, such as an unknown [consistency level](consistency.md),"
-        " or an administrator's `SET GLOBAL` that is out of range.",
+        "A variable or hint cannot have this value, such as an unknown [consistency "
+        "level](consistency.md#consistency-levels), or an administrator's `SET GLOBAL` that is out of range.",
         "Correct the value.",
     ),
     Row(
@@ -284,8 +282,8 @@ PROXY: Final = (
 OTHERS: Final = (
     Row(
         1020,
-        "Another transaction has [changed the row](upgrades.md#what-changes-for-applications) since this "
-        "transaction's first read.",
+        "Another transaction has [changed the row](connecting.md#error-1020) since this transaction's first "
+        "read.",
         "Run the transaction again.",
     ),
     Row(1044, "The account may not use the database.", "`GRANT` it the privileges, through any node."),
@@ -351,6 +349,149 @@ where the session continues, the proxy's 1040, 1153 and 1158 have another state 
 |---|---|---|
 """
 
+_CASES: Final = """
+## Error 1094
+After 4.2 million connections to the leader's MariaDB, its connection ids reach the range of the
+sessions' ids. If a number then means two clients, `KILL` ends neither and gives error 1094. Find
+the session in `SHOW WOLFSCALE SESSIONS` by its `Id` or `Leader_id`, set
+[`wolfscale_node`](monitoring.md#a-diagnostic-on-a-chosen-node) to any node, and `KILL` the `Id`.
+
+`KILL` takes such a number for a session's id if the leader's connection of that number has ended,
+or if the leader does not respond within a second.
+
+## Error 1180
+When the leader dies during a commit, the proxy
+[looks for the transaction in the log](connecting.md#what-became-of-a-commit). These single
+statements get error 1180 although they **were committed**, because the log does not show their
+response:
+
+* `REPLACE`, and statements with `ON DUPLICATE KEY UPDATE` or `RETURNING`;
+* an `INSERT` in which only some rows choose their own id;
+* a write to a view, if a trigger changes another table;
+* an `UPDATE` that names no unique key, if the client counts matched rows.
+
+In these cases, error 1180 means that the **outcome is unknown**:
+
+* The log cannot show the outcome of this kind of write, such as `CALL`, `CREATE OR REPLACE`,
+  `CREATE TABLE ... SELECT`, or a `DROP` of several tables.
+* The leader stayed, and only the session's connection to it ended.
+* The data may hold a commit that the log lacks. That is so if the old or the new leader
+  [kept doubtful data](troubleshooting.md#all-members-need-a-clone), or if no leader has good data
+  within `write_wait_ms`.
+* The statement was a session's first through a follower, and the leader stopped responding during
+  the login while others wrote the same table or DDL. This affects at most 8 sessions of each proxy
+  process.
+
+### Before MariaDB 11.5
+These versions do not log which connection changed a row, so the proxy marks each commit. A commit
+without a mark gives error 1180 to every statement that may have made that commit.
+
+* A write with `autocommit` gets a comment such as `/* wolfscale 1f2e3d4c5b6a7988 */`. The log lacks
+  the comment if a trigger or stored function changes another table first, or if you have
+  [switched the statements' text off](outside-replicas.md#statements-beside-their-rows).
+* A `COMMIT` is preceded by `SAVEPOINT wolfscale_commit`. There is no savepoint with an implicit
+  commit, with temporary or Aria tables, or if only stored programs or `LOAD DATA` have changed
+  rows.
+
+## Error 1213
+Besides a deadlock, [DDL that did not wait](differences.md#metadata-locks) and
+[a network that is cut](#when-the-network-is-cut), the error has the following causes.
+
+### Transactions that are not replayed
+After a change of leader, a [replay](consistency.md#transaction-replay) fails if a response differs
+from the first one, as when the client has seen a value of `NOW()`. The node logs why a replay
+failed, and the [metrics](metrics.md#proxy) count replays. These are the other reasons:
+
+* **A rollback may not undo all that the transaction did.** It ran `CALL`, `EXECUTE`, XA or
+  `SET GLOBAL`, took a value from a sequence, or changed a MyISAM, Aria or MEMORY table. With
+  `pseudo_thread_id` set, the log cannot rule that out.
+* **The transaction used something that only the old leader had.** That is a file, a cursor,
+  `WITH CONSISTENT SNAPSHOT`, `SET insert_id`, or a system variable that was set to an expression.
+  It is also a write that uses `ROW_COUNT()`, `LASTVAL()`, or the `LAST_INSERT_ID()` of an earlier
+  transaction.
+* **The proxy has not recorded all of the transaction.** Its statements exceed 1 MiB, where each
+  counts 256 bytes extra, or it sent parameters in parts. Or it began by `AND CHAIN` or `BEGIN`
+  inside a transaction that had its own isolation level or access mode. Or it sent several
+  statements in one query, in the character set `gbk`, `big5`, `sjis` or `cp932`.
+* **The proxy is not certain of a user variable** that the transaction uses, or that `init_connect`
+  sets. Set each such variable to a constant at the start of the transaction.
+* **The transaction cannot get its ids again.** Another session has taken one, or another write to
+  that table does not end within 2 s. A replay usually fails if an id came from `REPLACE`, or from
+  an `INSERT` of several rows with `IGNORE` or `ON DUPLICATE KEY UPDATE`. It may fail if triggers
+  insert rows.
+* **The transaction was interrupted**, by a timeout or `KILL QUERY`. The same holds after error 1290
+  or 1792, which may roll back too, and if the session lost its connection to a leader that still
+  leads. The proxy takes 5 s to tell that from a failover.
+* **No leader can take the transaction.** None appears within `write_wait_ms`, or the leader changes
+  for the fourth time.
+* **One of its statements has lost [two servers](failover.md#a-statement-that-ends-servers).**
+
+If a query of several statements has committed something and then cannot go on, the client gets
+error 1317 instead, and must not simply send the query again. An open transaction is rolled back.
+
+### Read-only transactions
+A transaction that began with `START TRANSACTION READ ONLY`, and reads locally, gets error 1213 in
+these cases:
+
+* The MariaDB that it reads from is lost, or has waited some seconds to apply DDL to a table that
+  the transaction has read.
+* While a read runs, its view is replaced, its table is renamed, or another session
+  [locks for writing](routing.md#locked-tables) a table that the transaction reads.
+* In `REPEATABLE READ`, something was committed since the transaction's local reads began, and the
+  transaction now sends the leader a statement that may read tables, as a stored function or
+  [some views](routing.md#views) may. That proxy process then begins the user's further read-only
+  transactions on the leader, so a retry through it succeeds.
+
+## Error 1927
+A change of leader ends a session that had
+[a temporary table, a lock or the like](consistency.md#what-survives-a-change-of-leader). It also
+ends a session if the proxy lacks the values of its user variables, as in these cases:
+
+* The leader died before the proxy had read them, as after a `CALL` that left warnings.
+* They take more than 1 MiB, counting 512 bytes extra for each variable.
+* They were assigned under `SET profiling = 1`, which also keeps reads on the leader.
+
+## When a node is stopped
+Near the end of [a planned stop](connecting.md#when-a-node-is-stopped), only open transactions may
+send further statements. The node finally interrupts the statements that still run, and each client
+gets its response before its connection is closed.
+
+* **The usual response** means that the statement has ended all the same, as a commit does that was
+  already under way.
+* **Error 1053** means that the statement was not run.
+* **Error 1317** means that the statement is rolled back. As after `KILL QUERY`, a procedure's
+  earlier commits stay, and so do changes of MyISAM and Aria tables.
+* **Error 1180** means that the statement has not ended within 6 s, as without a majority, and may
+  still commit. If it has already sent a part of its response, no error can follow, and the
+  connection is closed instead.
+
+Laravel repeats a statement after error 1053, but not after 1317 or 1180, so a planned stop does not
+make it run a write twice.
+
+## When the network is cut
+* **If the leader is cut off**, sessions on the other nodes go on with the next leader.
+* **If a follower is cut off** for `election_timeout_ms` (at least 2 s), its sessions lose their
+  transactions with error 1213. The leader releases their locks a second later.
+* **A write that was under way** gets its real outcome once its node hears a new leader. It gets
+  error 1180 if the node hears the same leader again, or none within `write_wait_ms`.
+* **Once a node has been cut off for `write_wait_ms`** (15 s), its writes fail at once with error
+  1290 or HTTP status 503. Reads at the level `strong` fail with error 1105.
+
+A node whose process is only busy or paused keeps its transactions. A statement that is already
+running on the leader holds its locks until it ends, and may still commit with `autocommit`.
+
+## When a node gives no ids
+A statement with `wolfscale_id()` then gets error 1105, and is not executed. Try another node.
+
+| cause | the node gives ids again |
+|---|---|
+| The node has had no majority for an hour, or since its restart. | when it reaches a majority |
+| The node started with a clock that is more than an hour before its last id. | when the clock has caught up |
+| `ids.json` in its data directory is damaged. | after two hours |
+| The node has a former member's number, as happens after 1024 members have joined. | after two hours |
+"""
+"""These sections follow the table, for errors whose causes do not fit into a row."""
+
 _FOOT: Final = """
 This page is written by `make reference`; change `src/wolfscale/cli/pages/errors_page.py` instead.
 """
@@ -359,4 +500,5 @@ This page is written by `make reference`; change `src/wolfscale/cli/pages/errors
 def errors_page() -> str:
     """Return docs/errors.md as Markdown, sorted by error number."""
     rows = sorted((*PROXY, *OTHERS), key=lambda row: row.number)
-    return "".join([_HEAD, *(f"| {row.shown} | {row.when} | {row.remedy} |\n" for row in rows), _FOOT])
+    table = "".join(f"| {row.shown} | {row.when} | {row.remedy} |\n" for row in rows)
+    return f"{_HEAD}{table}{_CASES}{_FOOT}"

@@ -22,7 +22,8 @@ Three mechanisms keep ids unique across the whole cluster and for all time:
   clock has come that far, plus `CLOCK_ERROR_MS` for clock skew: `QUARANTINE_MS` after its admission. Only
   this rule requires two clocks to agree, to within an hour.
 
-The lease also limits how far ids may run ahead of the node's clock.
+The lease also limits how far ids may run ahead of the node's clock. It is not stored, so a node that restarts
+without a majority issues no ids. `wolfscale status --json` shows each member's `number`.
 """
 
 from wolfscale.common.ids.bits import (
