@@ -57,7 +57,7 @@ async def test_account_that_has_just_got_another_plugin_is_asked_by_it(servers: 
 
 
 async def test_password_is_changed_while_the_old_one_holds_without_an_error(servers: Pair) -> None:
-    """As docs/accounts.md says: a reading session's first write needs a new login with what it knows."""
+    """As docs/security.md says: a reading session's first write needs a new login with what it knows."""
     _change(servers, "CREATE USER soon@'%' IDENTIFIED BY 'old'", "GRANT ALL ON demo.* TO soon@'%'")
     write = "UPDATE t SET v = 'one' WHERE id = 1"
     try:

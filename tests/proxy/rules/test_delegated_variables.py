@@ -35,6 +35,6 @@ def test_value_is_passed_on_only_if_it_is_a_constant(assignment: str, value: str
 
 
 def test_manual_lists_the_same_variables() -> None:
-    page = (ROOT / "docs" / "accounts.md").read_text(encoding="utf-8")
+    page = (ROOT / "docs" / "differences.md").read_text(encoding="utf-8")
     table = page.partition("| purpose | variables |")[2].partition("\n\n")[0]
     assert set(re.findall(r"`(\w+)`", table)) == DELEGATED

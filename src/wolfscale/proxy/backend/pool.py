@@ -2,7 +2,7 @@
 
 A new connection costs a server thread and the wait for a greeting. So an ended session's connection is reset
 and kept for a few seconds. It serves only the same account from the same address, which logs in on it again.
-docs/security.md gives the rule, which rests on three checks:
+proxy/DESIGN.md gives the rule, which rests on three checks:
 
 * The session has run only commands and statements that a reset is known to undo (`state.reuse`).
 * At the session's end, the connection is reset and checked for state that stored programs can leave beyond a

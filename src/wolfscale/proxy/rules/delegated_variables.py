@@ -2,7 +2,7 @@
 
 MariaDB requires SUPER for them, which would also let an account change what replication depends on. No listed
 variable names a file, holds SQL, or limits or changes the statements of the node's own sessions.
-docs/accounts.md repeats the list.
+docs/differences.md repeats the list.
 """
 
 import re
