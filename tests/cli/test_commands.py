@@ -24,6 +24,8 @@ from wolfscale.api.models import (
 from wolfscale.cli import main, status
 from wolfscale.cli.commands import GROUPS
 from wolfscale.cli.common.exits import CommandError, Exit
+from wolfscale.cli.pages.command_notes import NOTES
+from wolfscale.cli.pages.page import command_line_page
 from wolfscale.config import configuration_reference
 from wolfscale.errors import InvariantError
 from wolfscale.replication.recovery.node_record import RECORD_FILE, DataState, RecordStore
@@ -277,6 +279,11 @@ def test_page_of_the_command_line_has_every_exit_code(capsys: pytest.CaptureFixt
     assert run("reference", "command-line") == 0
     out = capsys.readouterr().out
     assert all(f"| {code.value} |" in out for code in Exit)
+
+
+def test_page_of_the_command_line_has_every_note() -> None:
+    page = command_line_page()
+    assert [command for command, note in NOTES.items() if note not in page] == []
 
 
 def test_every_command_has_help_and_the_program_lists_them() -> None:

@@ -300,7 +300,7 @@ def test_example_that_retries_does_so_with_one_key(monkeypatch: pytest.MonkeyPat
 def test_sql_of_examples_runs() -> None:
     statements = [
         statement
-        for page in PAGES
+        for page in (ROOT / "CHANGELOG.md", *PAGES)
         for statement in re.findall(
             r"^((?:CREATE|INSERT|SELECT|SET|ALTER TABLE)\b(?:';'|[^;])*);", code_of(page), re.M
         )

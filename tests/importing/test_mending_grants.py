@@ -1,4 +1,4 @@
-"""The manual's queries mend the grants that release 0.4.0 has imported."""
+"""The changelog's queries mend the grants that release 0.4.0 has imported."""
 
 import os
 import re
@@ -41,7 +41,7 @@ trio.run(main)
 
 def follow(server, heading):
     """Run the query of a section, and then the statements that it prints; return these."""
-    page = (ROOT / "docs/import-mending.md").read_text(encoding="utf-8")
+    page = (ROOT / "CHANGELOG.md").read_text(encoding="utf-8")
     [query] = re.findall(rf"## {heading}.*?```sql(.*?)```\n", page, re.DOTALL)
     statements = [each for (line,) in server.execute(query) for each in line.split(";") if each]
     server.execute("DO 0", *statements)

@@ -11,6 +11,7 @@ import typer
 
 from wolfscale.cli.commands import COMMANDS, HIDDEN, build, build_command
 from wolfscale.cli.common.exits import Exit
+from wolfscale.cli.pages.command_notes import NOTES
 
 _WIDTH: Final = 100
 _COMMON_FROM: Final = 4
@@ -21,13 +22,12 @@ _HEAD: Final = """\
 # Command line
 
 For whoever runs WolfScale: every command, option and exit code, as in `wolfscale COMMAND --help`.
+Some commands have further notes below their options.
 
 An error is one line with what happened, and a line `next:` with what to do. Only a bug in WolfScale
 shows a traceback.
 
-[Operations](operations.md#the-service) describes the systemd service, and
-[Troubleshooting](troubleshooting.md#the-logs-format) the events that `start` and `proxy` write to
-standard error.
+`start` and `proxy` write [events](troubleshooting.md#the-logs-format) to standard error.
 
 ## Exit codes
 
@@ -44,7 +44,7 @@ _EXITS: Final = {
     "does not restart the service after it.",
     Exit.UNREACHABLE: "No node answers at the endpoint.",
     Exit.REFUSED: "A node answers, and needs a token or another one.",
-    Exit.INEXACT: "`restore`: the data is in place, but ends early or is suspect.",
+    Exit.INEXACT: "`restore`, `restore-tables`: the data is in place, but ends early or is suspect.",
     Exit.INTERRUPTED: "Ended by Ctrl-C, except `start`, `proxy`, `demo` and `status --watch`, which end so "
     "normally.",
 }
@@ -98,6 +98,8 @@ def command_line_page() -> str:
             parts += [_TABLE, *own]
         if shared := [f"`{common[row]}`" for row in rows if row in common]:
             parts.append(f"\nCommon options: {', '.join(shared)}.\n")
+        if path in NOTES:
+            parts.append(f"\n{NOTES[path]}")
     parts.append(_FOOT)
     return "".join(parts)
 
