@@ -22,7 +22,12 @@ from tests.essential import ESSENTIAL
 from tests.support.paths import ROOT
 from tests.support.requirements import why_unmet
 
-pytest_plugins = ("tests.support.durations", "tests.support.no_skips", "tests.support.resuming")
+pytest_plugins = (
+    "tests.support.durations",
+    "tests.support.no_skips",
+    "tests.support.orphans",
+    "tests.support.resuming",
+)
 
 LIMIT_SECONDS = 3000.0 if os.environ.get("WOLFSCALE_HYPOTHESIS") == "chaos" else 600.0
 """No test takes longer; one that waits for what never comes must not take the whole run with it."""
