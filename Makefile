@@ -185,7 +185,7 @@ fuzz-api: setup ## Random requests against the HTTP API of a whole cluster (FUZZ
 	@WOLFSCALE_API_FUZZ_SEED=$(FUZZ_SEED) WOLFSCALE_API_FUZZ_SECONDS=$${FUZZ_SECONDS:-600} \
 		$(BIN)/pytest -q tests/end_to_end/test_api_access.py -k schemathesis
 
-bench: setup ## Compare with a single MariaDB and with Galera; writes docs/performance.md
+bench: setup ## Compare with a single MariaDB and with Galera; writes bench/RESULTS.md
 	@$(BIN)/python -m bench
 
 demo: setup ## Start three nodes on this machine and show them until Ctrl-C (ARGS="--nodes 5 --keep")
@@ -207,6 +207,7 @@ docs: .venv/docs-installed ## Build the manual as a site in build/site; a dead l
 	@rm -rf build/docs && mkdir -p build && cp -r docs build/docs
 	@grep -ohP '\]\(\.\./\K[^)#]+' docs/*.md | sort -u | xargs -r cp --parents -t build/docs
 	@sed -i 's|](\.\./|](|g' build/docs/*.md
+	@sed -i 's|](\.\./docs/|](../|g' build/docs/bench/RESULTS.md
 	@$(BIN)/zensical build --strict --clean
 
 reference: .venv/installed ## Write the pages of docs/ that come from the code: configuration, metrics, command-line, errors, alerts

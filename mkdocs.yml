@@ -21,54 +21,35 @@ markdown_extensions:
 
 nav:
   - index.md
-  - Start:
-      - install.md
-      - first-cluster.md
-      - existing-server.md
-      - import.md
-      - import-check.md
-      - import-finish.md
-      - import-dump.md
-      - containers.md
-      - kubernetes.md
+  - Decide:
+      - how-it-works.md
       - guarantees.md
-      - checklist.md
-  - Applications:
+      - comparison.md
+  - Set up:
+      - install.md
+      - containers.md
+      - import.md
+  - Develop:
       - connecting.md
-      - differences.md
       - consistency.md
-      - transaction-reads.md
-      - transaction-replay.md
-      - routing.md
-      - refused.md
       - migrations.md
-      - sessions.md
-      - accounts.md
-      - ids.md
-      - http.md
-  - Operation:
+  - Operate:
+      - security.md
       - operations.md
       - backup.md
-      - second-site.md
-      - upgrades.md
-      - security.md
-      - sizing.md
-      - undo.md
-      - failover.md
-      - slow-members.md
       - monitoring.md
-      - metrics.md
       - troubleshooting.md
-      - verify.md
-      - clones.md
-      - outside-replicas.md
-  - Reference:
+  - Reference for developers:
+      - differences.md
+      - refused.md
+      - routing.md
+      - errors.md
+      - http.md
+      - python.md
+  - Reference for operators:
       - configuration.md
       - command-line.md
-      - errors.md
-      - python.md
-      - import-mending.md
-  - Background:
-      - how-it-works.md
-      - comparison.md
-      - performance.md
+      - alerts.md
+      - metrics.md
+      - import-check.md
+      - outside-replicas.md

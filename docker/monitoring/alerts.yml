@@ -1,4 +1,4 @@
-# Prometheus loads these alerting rules through `rule_files`; see docs/metrics.md.
+# Prometheus loads these alerting rules through `rule_files`; see docs/monitoring.md.
 groups:
   - name: wolfscale
     rules:
@@ -53,7 +53,7 @@ groups:
       - alert: WolfScaleChangesSkipped
         expr: max(wolfscale_last_resorts_unaccepted) > 0
         annotations:
-          summary: 'A last resort may have skipped changes: wolfscale status names the tables.'
+          summary: 'A forced recovery may have skipped changes: wolfscale status names the tables.'
       - alert: WolfScaleDataDamaged
         expr: wolfscale_mariadb_data_sound == 0
         annotations:

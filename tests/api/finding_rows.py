@@ -276,7 +276,7 @@ ROWS: list[Row] = [
         with_version("99.1.2-MariaDB"),
         INFO,
         "the newest that WolfScale was tried with: 99.1.2-MariaDB on node-2",
-        "docs/upgrades.md",
+        "docs/differences.md",
     ),
     (
         "outdated leader",

@@ -114,7 +114,7 @@ def test_text_of_any_kind_arrives_as_it_is(text: str) -> None:
         ({}, "WOLFSCALE_NODE_ID is not set"),
         ({**NODE, "WOLFSCALE_PEER": "x"}, "unknown variable WOLFSCALE_PEER; did you mean WOLFSCALE_PEERS?"),
         ({**NODE, "WOLFSCALE_WAL_RETENTION": "1"}, "did you mean WOLFSCALE_WAL_RETENTION_HOURS?"),
-        ({**NODE, "WOLFSCALE_XYZZY": "1"}, "docs/containers.md lists"),
+        ({**NODE, "WOLFSCALE_XYZZY": "1"}, "docs/configuration.md lists"),
         ({**NODE, "WOLFSCALE_PEERS": "a:1", "WOLFSCALE_CLUSTER_PEERS": "b:1"}, "are the same setting"),
         ({**NODE, "WOLFSCALE_PEERS": '["a:1"'}, "WOLFSCALE_PEERS begins like a JSON list"),
         ({**NODE, "WOLFSCALE_PEERS": "[1]"}, "WOLFSCALE_PEERS must be a list of strings"),

@@ -6,6 +6,19 @@ from tests.support.paths import ROOT
 
 DOCS = ROOT / "docs"
 
+POINTERS = (
+    "accounts.md",
+    "existing-server.md",
+    "first-cluster.md",
+    "kubernetes.md",
+    "second-site.md",
+    "sizing.md",
+    "transaction-reads.md",
+    "transaction-replay.md",
+    "upgrades.md",
+)
+"""Messages of releases up to 0.6.0 name these pages, which now only lead to the new places."""
+
 
 def cells(line: str) -> list[str]:
     """What stands in a table's row."""

@@ -19,7 +19,8 @@ ROUTING, REFUSALS, EXAMPLES = (
     for name in ("docs/routing.md", "docs/refused.md", "tests/proxy/routing_examples.md")
 )
 _HEADING = "\n## Refused for every account\n"
-ROUTED = ROUTING + EXAMPLES.partition(_HEADING)[0]
+# The tables after the routes describe the results of the proxy's own statements.
+ROUTED = ROUTING.partition("\n## Statements for the proxy\n")[0] + EXAMPLES.partition(_HEADING)[0]
 REFUSED = REFUSALS.partition(_HEADING)[2].partition("\n## ")[0] + EXAMPLES.partition(_HEADING)[2]
 # A row may name similar statements after its example. EXAMPLES has them in full.
 _STATEMENT = r"^\| `([^`]+)`[^|]* \|"

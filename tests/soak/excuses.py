@@ -22,7 +22,7 @@ LOST = {1180, 1213, 1927}
 TIMEOUTS = {1043, 1053, 1105, 1205, 1290}
 STALLED_SECONDS = 1.0
 CUT_OFF_SECONDS = 2.0
-"""A node that has not heard the leader for so long gives its transactions up; see docs/sessions.md."""
+"""A node that has not heard the leader for so long gives its transactions up; see docs/errors.md."""
 WRITE_WAIT_SECONDS = 15.0
 LOGIN_WAIT_SECONDS = 5.0
 LOOK_UP_SECONDS = 10.0

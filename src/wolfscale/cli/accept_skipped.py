@@ -1,4 +1,4 @@
-"""`wolfscale accept-skipped` clears the error about the changes that a last resort has skipped."""
+"""`wolfscale accept-skipped` clears the error about the changes that a forced recovery has skipped."""
 
 import typer
 
@@ -20,7 +20,7 @@ def command(
     ca_file: AuthorityOption = None,
     config: ConfigOption = None,
 ) -> None:
-    """Clear the error about what a last resort has skipped, once you have checked those tables.
+    """Clear the error about what a forced recovery has skipped, once you have checked those tables.
 
     Afterwards repairs and clones may replace the other members' copies again. So choose the right copy first,
     with `wolfscale verify --repair --from MEMBER`.

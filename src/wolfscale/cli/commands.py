@@ -55,7 +55,7 @@ GROUPS: Final = {
     "Repair": {
         "verify": "Compare the members' data, and repair it.",
         "take-over": "Make the survivors a cluster, after a majority is lost.",
-        "accept-skipped": "Clear the error about what a last resort has skipped.",
+        "accept-skipped": "Clear the error about what a forced recovery has skipped.",
         "accept-data": "Accept a single node's data after a failed drill.",
     },
 }

@@ -75,7 +75,7 @@ def command(
         typer.Option(
             "--external",
             metavar="HOST:PORT",
-            help="Use the MariaDB server that this machine has already (docs/existing-server.md). Default: "
+            help="Use the MariaDB server that this machine has already (docs/import.md). Default: "
             "the node runs one itself.",
         ),
     ] = None,

@@ -327,8 +327,8 @@ class DatabaseConfig(Section):
     snapshot_isolation: bool | None = Field(
         default=None,
         description="`true`: a transaction gets error 1020 when it changes a row that has changed since its "
-        "first read; see docs/connecting.md. The same on all nodes. Default: as in the members' oldest "
-        "MariaDB.",
+        "first read; see docs/connecting.md#error-1020. The same on all nodes. Default: as in the "
+        "members' oldest MariaDB.",
     )
 
     @property
@@ -471,7 +471,7 @@ class ProxyConfig(Section):
     proxy_protocol_networks: Annotated[tuple[NetworkText, ...], Field(strict=False)] = Field(
         default=(),
         description="The load balancers that may send a client's address by the PROXY protocol, as in "
-        '`["10.0.0.5", "10.0.1.0/24"]`. They can claim any address; see docs/differences.md.',
+        '`["10.0.0.5", "10.0.1.0/24"]`. They can claim any address; see docs/security.md.',
     )
     write_wait_ms: int = Field(
         default=15_000,

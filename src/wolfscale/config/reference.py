@@ -95,9 +95,9 @@ zero.
 
 ## Parallel apply
 A follower that lags applies the log with `[database] apply_threads` threads, which commit in the
-leader's order. That [helps most](performance.md#a-follower-catches-up) where rows must be read from
-disk, so raise the number if the disk can serve more reads at once. The threads do not count against
-`max_connections`.
+leader's order. That [helps most](../bench/RESULTS.md#a-follower-catches-up) where rows must be read
+from disk, so raise the number if the disk can serve more reads at once. The threads do not count
+against `max_connections`.
 
 They do not speed up one large transaction, or transactions that all change the same row. DDL,
 account statements, sequences, XA and changes of tables other than InnoDB are applied by one thread,
@@ -167,6 +167,8 @@ every node, by the address that it advertises.
 `wolfscale-setup node` and `wolfscale-setup proxy` write the configuration if there is none, fit the
 unit to it, and start the service.
 
+* A node runs as the user `wolfscale`. If its MariaDB has a service of its own, the node must start
+  and stop that, and so runs as root with few capabilities.
 * systemd restarts a service that [hangs](troubleshooting.md#a-process-hangs). Do not set
   `WatchdogSec`: the service triggers the watchdog itself, and sends no keep-alive pings.
 * A node with an external MariaDB starts the transient unit `wolfscale-node-before-mariadb`, which
@@ -176,6 +178,52 @@ unit to it, and start the service.
   directories to it by one line in `/etc/apparmor.d/local/mariadbd`, which `apt purge` removes. If
   `[database] options` name other files, add rules for them there. The rules compile with that
   profile, but are untested on a kernel that enforces it. Nothing is set up for SELinux.
+
+## The data directory
+The package uses `/var/lib/wolfscale/node`. Never copy it to another machine: a node that starts on
+the copy ends if the original runs.
+
+| file | contents |
+|---|---|
+| `mysql/` | MariaDB's data. |
+| `server/` | MariaDB's socket, pid file and error log. At 64 MiB, `mysql.err` replaces `mysql.old.err` and begins again. |
+| `wal/` | The log, which `wolfscale wal inspect` prints at any time, and its [history](troubleshooting.md#members-have-different-histories) of leaders. |
+| `identity.json`, `hard-state` | The member's identity, and its term and vote in Raft. |
+| `leaders.json` | The [changes of leader](monitoring.md#changes-of-leader). |
+| `database-record` | The position up to which MariaDB's data is safe on disk, and markers for DDL in progress. |
+| `last-resorts` | What [a forced recovery](troubleshooting.md#after-a-forced-recovery) has skipped, and whether you have accepted it. |
+| `verification` | The results of [comparisons](troubleshooting.md#compare-and-repair), such as which tables differ on which member. |
+| `replaced-rows/` | The rows that [repairs](troubleshooting.md#repair-a-difference) have replaced, as SQL. |
+| `backup/` | Parts of [automatic backups](backup.md#automatic-backups) and of the log, on their way to or from the store. |
+| `takeover.json`, `replaced.json` | The order for a [takeover](troubleshooting.md#a-majority-is-lost-for-good), and the record of one that has left this node out. |
+| `ids.json` | A mark that keeps the node from issuing [an id](differences.md#ids) twice. |
+| `cluster-secret`, `api-tokens`, `database-access` | The cluster's secret, the HTTP tokens, and the node's login to MariaDB. Only their owner can read them. |
+| `tls-authority.pem` | The CA certificate with which [clients](security.md#tls) can verify the node. |
+| `lock` | The lock that keeps a second node out of this directory. |
+
+## Hardening options of MariaDB
+Give every server the same options, in `[database] options` or an external server's my.cnf. A
+client's connection ends at the proxy, so some of MariaDB's options for connections do not apply.
+`wolfscale validate` names each of those, with what to use instead. `wolfscale status` names most of
+them too.
+
+| option or plugin | behaviour in a cluster |
+|---|---|
+| `require_secure_transport` | Every proxy, also a standalone one, refuses clients without TLS (error 3159) if its server or the leader's has the option. For HTTP, set `[api] tls`. |
+| `tls_version` | If it is `TLSv1.3` alone, it applies to the proxies too. Otherwise they accept TLS 1.2 and 1.3, as HTTPS always does. |
+| `ssl_cipher`, `ssl_crl`, `connect_timeout`, `tcp_keepalive_time` | They do not apply to the proxy's clients. |
+| `ssl_cert`, `ssl_key`, `ssl_ca` | They apply to MariaDB's own port and socket. Clients see [the proxy's certificate](security.md#tls), and accounts with `REQUIRE X509` cannot log in. |
+| `bind_address`, `skip_networking` | They apply to MariaDB's own port. `[proxy]` and `[api]` have a `bind_address` each. |
+| `default_password_lifetime`, `disconnect_on_expired_password` | Both work. The accounts of the node and of the HTTP API never expire. `SET GLOBAL` of the lifetime is refused. |
+| `simple_password_check`, `cracklib_password_check`, `strict_password_validation` | They work, except for `wolfscale account`, which gives MariaDB only a hash. Followers check each password again. |
+| `password_reuse_check` | Each server has its own history, and `SET PASSWORD` reaches only the leader's. A new leader may accept an old password; a member that remembers it is then repaired. |
+| `max_password_errors` | Each server counts by itself. `FLUSH PRIVILEGES` unblocks the accounts on all servers. |
+| `max_connect_errors` | Each server counts by the client's address. `FLUSH HOSTS`, sent from another address, unblocks the hosts on all servers. |
+| `max_user_connections` | Each server counts its own connections. All HTTP requests count for one account. |
+| `init_connect` | It runs on each server that a session uses. If it writes, logins on followers fail. `SET GLOBAL` of it is refused. |
+| `server_audit` | Each server records what runs on it, including the statements of node and proxy. Collect the files of all servers. |
+| `secure_timestamp` | `SUPER` and `REPLICATION` work. `YES` makes the servers' data differ, so a managed server gets `REPLICATION` instead. |
+| `local_infile`, `secure_file_priv`, `skip_name_resolve`, `skip_show_database`, `skip_symbolic_links`, `safe_user_create`, `sql_mode` | They work as on one server. HTTP requests have a strict `sql_mode` of their own. |
 """  # noqa: E501
 """These sections follow the keys. They are Markdown, in which a table's row cannot be wrapped."""
 

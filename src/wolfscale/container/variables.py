@@ -138,7 +138,7 @@ def _suggestion(name: str) -> str:
     close = difflib.get_close_matches(
         name.removeprefix(PREFIX), [other.removeprefix(PREFIX) for other in known], n=1, cutoff=0.7
     )
-    return f"; did you mean {PREFIX}{close[0]}?" if close else "; docs/containers.md lists what there is"
+    return f"; did you mean {PREFIX}{close[0]}?" if close else "; docs/configuration.md lists what there is"
 
 
 def _value(key: Key, name: str, text: str) -> object:

@@ -1,6 +1,6 @@
 """This module lists the differences between MariaDB versions that the code depends on.
 
-docs/upgrades.md describes them for users.
+docs/differences.md describes them for users.
 """
 
 import functools

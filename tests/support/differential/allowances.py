@@ -2,11 +2,11 @@
 
 Programs avoid four more by their shape:
 
-* A replay has a new snapshot (transaction-replay.md). So while the transactions that will lose their leader
+* A replay has a new snapshot (consistency.md). So while the transactions that will lose their leader
   are open, the only commit changes a row that its one reader has read already.
 * START TRANSACTION READ ONLY takes no metadata lock on the leader (consistency.md). So its programs have no
   DDL.
-* FOUND_ROWS() ends with the leader (sessions.md). So it is in one step with its query.
+* FOUND_ROWS() ends with the leader (consistency.md). So it is in one step with its query.
 * A MariaDB that was killed warns at the next use of a MyISAM table. So programs with a kill use none, and
   later ones get a new one.
 """
@@ -21,11 +21,11 @@ from wolfscale.mysql.constants import Status
 ROLLED_BACK, SESSION_ENDED, LOCK_TIMEOUT, INTERRUPTED = 1213, 1927, 1205, 1317
 
 RESET_HIDDEN_VARIABLES = "SET @due = 0, @editor = 0"
-"""Variables that only a trigger or a function has assigned end with the leader (sessions.md)."""
+"""Variables that only a trigger or a function has assigned end with the leader (differences.md)."""
 
 LATE_INSERTS = ("INSERT INTO ticket (n) VALUES (-{n})", "INSERT INTO line (n) VALUES (-{n}), (-1)")
 FINAL_ROWS = "SELECT IF(n < 0, 0, id), n FROM {table}"
-"""A new leader has other gaps in AUTO_INCREMENT (transaction-replay.md). Negative values mark its rows."""
+"""A new leader has other gaps in AUTO_INCREMENT (differences.md). Negative values mark its rows."""
 
 _lives_on_leader = re.compile(r"GET_LOCK|TEMPORARY").search
 _needs_leader = re.compile(r"@[vw]|mine|missing|WHERE$|lateral|qualify|;").search
@@ -39,7 +39,7 @@ def without_ids(response: Response) -> Response:
 
 
 def errors_after_loss(status: int, history: Sequence[tuple[str, Response]]) -> set[int]:
-    """Return the errors by which a session may learn that its leader is lost (sessions.md)."""
+    """Return the errors by which a session may learn that its leader is lost (errors.md)."""
     errors = {ROLLED_BACK} if _may_be_in_transaction(status) else set()
     for sql, (*_, last) in history:
         if _lives_on_leader(sql) or (_may_assign_unseen(sql) and (last.errno or last.warnings)):
@@ -58,7 +58,7 @@ def lacks_warnings(sql: str, history: Sequence[tuple[str, Response]]) -> bool:
 
 
 def lacks_found_rows(sql: str, history: Sequence[tuple[str, Response]]) -> bool:
-    """Return whether a statement asks for FOUND_ROWS() of a query that has failed (sessions.md)."""
+    """Return whether a statement asks for FOUND_ROWS() of a query that has failed (differences.md)."""
     return sql == "SELECT FOUND_ROWS()" and any(response[-1].errno for _, response in history[-1:])
 
 

@@ -36,16 +36,41 @@ These words appear in the column `MariaDB`. A state that needs your help has an 
 | `none` | The member is a witness. |
 
 ### Reasons for a copy
-A member that cannot use its data names one of these reasons, and takes a [clone](clones.md). For
-`diverged` and `unsettled`, it repairs only what differs where it can.
+A member that cannot use its data names one of these reasons, and takes a
+[clone](operations.md#clones). For `diverged` and `unsettled`, it repairs only what differs where it
+can.
 
 | reason | meaning |
 |---|---|
 | `no data` | The data directory is new, or a clone was interrupted. |
 | `diverged` | Somebody wrote directly to this MariaDB, or the disk lost writes that it had confirmed. |
-| `too far behind` | The member was down for longer than [the log is kept](sizing.md#the-log). |
+| `too far behind` | The member was down for longer than [the log is kept](operations.md#the-log). |
 | `unsettled` | MariaDB was killed during DDL, or another statement that a crash can leave half done. |
 | `unusable` | MariaDB failed to start on this data three times, and the node found no other cause. |
+
+### Phases and failures of a clone
+| phase | meaning |
+|---|---|
+| `receiving` | The files arrive. The amounts are those before compression, and may exceed the estimated total. The time left is for this phase only. |
+| `reconnecting` | The connection to the donor broke. The clone resumes if the donor is back within two minutes, or else starts over, sooner if there is another donor. |
+| `preparing` | The node applies to the files what was written during the clone. |
+| `swapping` | The clone replaces the node's old data. |
+
+A failed clone starts over by itself, and tries the donors in turn. A clone fails if the node's disk
+has no room for it. A clone or a backup also fails in these cases:
+
+* The donor's node or MariaDB stops, or the donor's role changes.
+* The donor buffers data for a slow recipient, and its disk has less than 256 MiB free. `df` shows
+  that buffer, but `du` does not.
+* DDL runs on a database or on a table outside InnoDB. An Aria table that is truncated, or filled
+  from empty in bulk, counts only after InnoDB's files have been copied.
+* The donor is the leader, and the end of the copy has waited a minute for a write to the accounts,
+  or 10 s for a commit.
+* The donor is a follower whose replication has been stopped for a minute at DDL or another
+  non-transactional change.
+* The donor has a corrupt InnoDB page. The error names the file.
+* Writes overwrite the donor's redo log before it is copied. If that repeats,
+  [enlarge the redo log](install.md#size-each-machine).
 
 ### A member that is not sound
 `GET /status` grades each member's data in `database.data`, and `wolfscale status` names the tables.
@@ -66,6 +91,28 @@ with these limits:
 * No member clones from it while one with better data exists. If a clone waits for that better
   member, start it or [remove it](operations.md#remove-a-node).
 * `wolfscale backup` refuses to run there while a sound member is up.
+
+## Phases of a schema change
+`wolfscale status`, the dashboard and `schema_changes` in `GET /status` show each
+[schema change](migrations.md#a-long-alter) that has run for a second. They leave out its text,
+whose literals may be secret.
+
+| phase | meaning |
+|---|---|
+| `not begun` | The member has yet to get the statement, or to apply what comes before it. |
+| `waiting for a lock` | The statement waits for a transaction, a query or a backup on that member's server. |
+| `copying rows`, then `building indexes` | The member copies the table. The indexes may take longer than the rows. |
+| `altering in place` | The member builds an index or rebuilds the table. |
+| `waiting for the leader` | The follower has done its work, but the leader has not committed the statement yet. On 11.8, a copy that blocks writers stays at `building indexes` instead. |
+| `running`, `done` | The statement is at any other step, or has ended on this member. |
+| `unknown` | The member does not respond, or its MariaDB does not serve. |
+
+The percentages are MariaDB's estimates. MariaDB gives none for `building indexes`, or while two
+changes run in place. In a series of changes of one table, members may be at different statements.
+
+`MariaDB is rebuilding …` means that the member [rebuilds a table](migrations.md#after-a-crash)
+after a crash, before its server takes any query. If that fails, the member is cloned. Without
+another member to copy from, [status names the table](troubleshooting.md#after-a-forced-recovery).
 
 ## Slow members and slow failovers
 ### When a slow leader stays
@@ -121,7 +168,10 @@ and named values. These lines are from a failover:
 
 With `--log-format json`, each line is an object with `time` (UTC), `level`, `logger`, `event` and
 the values, with numbers as numbers. An event that repeats gets one line a minute, with its count in
-`times`. No line contains [a password or secret](security.md#passwords).
+`times`. No line contains [a password or secret](security.md#where-passwords-are-kept).
+
+Where a message, an event, status or `/health` quotes MariaDB or its tools, the quotation is cut off
+with `[hidden]` before its first statement or value.
 
 In a [forced recovery](troubleshooting.md#all-members-need-a-clone), which messages and metrics also
 call a *last resort*, the chosen member logs `nobody's data is beyond doubt: replaying here`, and
@@ -136,7 +186,7 @@ the whole machine or service does not count, nor does waiting for a core or a di
 | a proxy worker | its node | 10 s | `ended a process that did not respond`, with `stack` |
 | the uploader of backups, an import's follower | its node | 120 s | the same |
 | a node, a standalone proxy | systemd's watchdog, from systemd 248 on | 60 s | `Watchdog request`, then the stack as plain lines |
-| a node on Kubernetes | [the liveness probe](kubernetes.md#probes) | 60 s | the stack as the last lines |
+| a node on Kubernetes | [the liveness probe](containers.md#failures) | 60 s | the stack as the last lines |
 
 A worker's own clients lose their connections, and their open transactions are rolled back. If it
 was the leader's worker, other nodes' sessions that passed through it lose their transactions (error

@@ -76,10 +76,10 @@ itself, name the file in `[database] options` before the restore:
 
 **For a MariaDB with a service of its own**, replace step 2 of
 [the restore](backup.md#restore-a-whole-cluster): write
-[that server's configuration](existing-server.md#the-first-machine) with `--no-start`. Before step
+[that server's configuration](import.md#take-the-server-over) with `--no-start`. Before step
 5, run the commands that `wolfscale validate` shows. The restore moves the former data to
 `/var/lib/mysql.before-wolfscale`, and back if it fails. The accounts are then the backup's, which
-[may lack root](accounts.md#superusers).
+[may lack root](security.md#superusers).
 """,
     "wolfscale restore-tables": """\
 * The command first checks that `--directory` has room for all data, and each member for the tables.
@@ -112,6 +112,44 @@ have in the table today.
 * If you remove the cause of [a conflict](differences.md#undo) by hand, the log shows that as
   another later change, so the next run may need `--corrected`. Check first that every listed row
   may then go back.
+""",
+    "wolfscale verify": """\
+The command compares the following:
+
+* **Rows**, byte for byte, with the history of system versioning.
+* **Secondary indexes** of InnoDB, MyISAM and Aria, if the table's rows are equal. A virtual column
+  is compared as far as an index stores it. Full-text, spatial, vector, hash and `IGNORED` indexes
+  are not read, nor the values of a prefix such as `name(10)`. An index that is wrong in the same
+  way on all members is not noticed.
+* **The order of each index's entries**, the primary key's included.
+* **Definitions** of databases, tables, views, sequences and triggers, but not the next values of
+  `AUTO_INCREMENT` and of sequences.
+* **Routines, events, accounts and grants**, but not statistics, logs and times of creation.
+
+The comparison has these limits:
+
+* Writers of a table outside InnoDB wait while a part of it is read. A table without an index on
+  `NOT NULL` columns is read in one part, and its report names no keys.
+* A member that lags by more than 10 s is not compared, nor is a table for which other sessions keep
+  waiting.
+* While members run different versions of MariaDB, definitions are not compared. Between different
+  series, an index that differs is reported as not compared.
+* A long run of equal index entries, such as the `NULL`s of a unique index, may be passed over. The
+  command then names the index in a note, or in `partial_indexes`, and still exits with 0.
+  `CHECK TABLE ... EXTENDED` checks all of that index on one server.
+
+If both the rows and an index of a table differ, run `--repair` twice. While a member is down,
+`--repair` repairs the others and exits with 1. Of the files in `replaced-rows/` that are older than
+90 days, a member keeps the newest 1 GiB; the next repair deletes the rest, and logs their names.
+""",
+    "wolfscale take-over": """\
+Follow [the steps of a takeover](troubleshooting.md#a-majority-is-lost-for-good). The command
+refuses while a majority of the voters responds, or while a survivor hears from a leader. Once the
+new cluster has a majority, the command says so and changes nothing.
+
+The servers restart, which takes longer with a large buffer pool, and the new leader applies the
+rest of the log. A small cluster took 25 s. If no survivor takes writes within three minutes, the
+command ends with an error, but the takeover goes on.
 """,
     "wolfscale accept-data": """\
 The earlier backup may have the right rows of such a table, and `restore-tables --backup NAME`

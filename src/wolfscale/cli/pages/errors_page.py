@@ -128,13 +128,13 @@ PROXY: Final = (
     Row(
         Errno.NOT_SUPPORTED_YET,
         "The statement is [refused](refused.md) because each server would get another result. Or the proxy "
-        "cannot take this form of a [long command](sizing.md#long-commands) or of "
+        "cannot take this form of a [long command](differences.md#long-commands) or of "
         "[`wolfscale_id()`](differences.md#ids).",
         "Rewrite the statement as the message says.",
     ),
     Row(
         Errno.CON_COUNT_ERROR,
-        "The node has [too many clients](sizing.md#limits).",
+        "The node has [too many clients](differences.md#limits).",
         "Raise `[proxy] max_connections`, or use a connection pool.",
     ),
     Row(
@@ -152,17 +152,17 @@ PROXY: Final = (
         Errno.ACCESS_DENIED_ERROR,
         "The account is unknown, or its password is wrong or has changed since the session began. The "
         "node's own account, and accounts that require a client certificate, also get this error.",
-        "Check [the account](accounts.md), and connect with its current password.",
+        "Check [the account](security.md#accounts), and connect with its current password.",
     ),
     Row(
         Errno.NOT_SUPPORTED_AUTH_MODE,
         "The proxy does not support the account's authentication plugin, or supports it only with TLS.",
-        "Use TLS, or give the account [another plugin](accounts.md#plugins).",
+        "Use TLS, or give the account [another plugin](differences.md#authentication-plugins).",
     ),
     Row(
         Errno.ACCESS_DENIED_NO_PASSWORD_ERROR,
         "The account logs in by `unix_socket`, which works only at MariaDB's own socket.",
-        "Give the account [a password as well](accounts.md#unix_socket).",
+        "Give the account [a password as well](differences.md#authentication-plugins).",
     ),
     Row(
         InsecureTransport(),
@@ -181,7 +181,7 @@ PROXY: Final = (
     ),
     Row(
         CommandTooLong(),
-        "A command is [too long for the proxy to classify](sizing.md#long-commands).",
+        "A command is [too long for the proxy to classify](differences.md#long-commands).",
         "Split it into shorter commands.",
     ),
     Row(
@@ -210,7 +210,7 @@ PROXY: Final = (
     Row(
         NotRetried(),
         "The statement was in flight on [two servers that were lost]"
-        "(failover.md#a-statement-that-ends-servers). An open transaction goes on without it.",
+        "(how-it-works.md#a-statement-that-ends-servers). An open transaction goes on without it.",
         "Check whether it takes all memory or crashes MariaDB, before you run it again.",
     ),
     Row(
@@ -258,7 +258,7 @@ PROXY: Final = (
     ),
     Row(
         Errno.MAX_PREPARED_STMT_COUNT_REACHED,
-        "The session has [too many prepared statements](sizing.md#limits).",
+        "The session has [too many prepared statements](differences.md#limits).",
         "Close those that it no longer needs.",
     ),
     Row(
@@ -308,7 +308,7 @@ OTHERS: Final = (
     Row(
         1226,
         "The account has reached one of its limits, or the session has set [too many combinations of "
-        "variables](sizing.md#limits).",
+        "variables](differences.md#limits).",
         "Raise the account's limit, or reset the session.",
     ),
     Row(4151, "The account is locked.", "Run `ALTER USER ... ACCOUNT UNLOCK`."),
@@ -329,7 +329,7 @@ OTHERS: Final = (
         "The driver lost the connection during the statement, which may have been executed.",
         "Connect again, and check the data before you repeat a write.",
     ),
-    Row(2026, "The driver could not set up TLS.", "Check its [options for TLS](accounts.md#tls)."),
+    Row(2026, "The driver could not set up TLS.", "Check its [options for TLS](security.md#tls)."),
 )
 """These errors come from MariaDB or a driver, but have a particular cause or remedy in a cluster."""
 
@@ -424,7 +424,7 @@ failed, and the [metrics](metrics.md#proxy) count replays. These are the other r
   leads. The proxy takes 5 s to tell that from a failover.
 * **No leader can take the transaction.** None appears within `write_wait_ms`, or the leader changes
   for the fourth time.
-* **One of its statements has lost [two servers](failover.md#a-statement-that-ends-servers).**
+* **One of its statements has lost [two servers](how-it-works.md#a-statement-that-ends-servers).**
 
 If a query of several statements has committed something and then cannot go on, the client gets
 error 1317 instead, and must not simply send the query again. An open transaction is rolled back.
@@ -439,8 +439,8 @@ these cases:
   [locks for writing](routing.md#locked-tables) a table that the transaction reads.
 * In `REPEATABLE READ`, something was committed since the transaction's local reads began, and the
   transaction now sends the leader a statement that may read tables, as a stored function or
-  [some views](routing.md#views) may. That proxy process then begins the user's further read-only
-  transactions on the leader, so a retry through it succeeds.
+  [some views](routing.md#when-a-replica-safe-read-runs-on-the-leader) may. That proxy process then
+  begins the user's further read-only transactions on the leader, so a retry through it succeeds.
 
 ## Error 1927
 A change of leader ends a session that had

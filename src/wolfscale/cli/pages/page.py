@@ -27,7 +27,7 @@ Some commands have further notes below their options.
 An error is one line with what happened, and a line `next:` with what to do. Only a bug in WolfScale
 shows a traceback.
 
-`start` and `proxy` write [events](troubleshooting.md#the-logs-format) to standard error.
+`start` and `proxy` write [events](alerts.md#the-format-of-messages) to standard error.
 
 ## Exit codes
 

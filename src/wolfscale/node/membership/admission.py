@@ -24,7 +24,7 @@ log = logs.logger("wolfscale.node.admission")
 JOIN, PROMOTE, REMOVE = "node.join", "node.promote", "node.remove"
 TAKEN_OVER = (
     "has begun a new cluster with `wolfscale take-over`, which the members that were left out cannot join: "
-    "keep clients away from them, and see docs/second-site.md"
+    "keep clients away from them, and see docs/troubleshooting.md"
 )
 CHANGE_TIMEOUT = 30.0
 """A membership change times out after this many seconds, and its requester has to retry."""

@@ -1,6 +1,6 @@
 """A session runs one client's commands in order, and responds to each before it reads the next.
 
-docs/performance.md has the memory that an idle session takes.
+bench/RESULTS.md has the memory that an idle session takes.
 """
 
 import contextlib

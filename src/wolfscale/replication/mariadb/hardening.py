@@ -1,7 +1,7 @@
 """The node watches these variables of its MariaDB, since they act differently in a cluster.
 
 MariaDB sees every client on its unix socket, which it counts as secure, so the proxies enforce its rules for
-TLS. docs/security.md describes each variable.
+TLS. docs/configuration.md describes each variable.
 """
 
 from collections.abc import Mapping

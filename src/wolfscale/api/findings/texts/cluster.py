@@ -51,7 +51,7 @@ class NoWrites(Alert):
     LEADER_OUTDATED = error(
         "{node} leads with MariaDB {version} and cannot apply what {newer} wrote, so nothing can be written",
         "start a member with MariaDB {newer}, or upgrade the packages of {node} and restart its node",
-        note="See [how to upgrade MariaDB](upgrades.md#mariadb).",
+        note="See [how to upgrade MariaDB](operations.md#upgrade-mariadb).",
     )
     LOCKED = warning(
         "writes wait for a lock of {session} on the MariaDB of {node}; the wait has lasted {time}",

@@ -20,8 +20,8 @@ class Databases(Alert):
     RECOVERING = info(
         "MariaDB on {node} is recovering: {reason}",
         "wait, or do what the reason says. The server gets the rest of the log only while a majority is up",
-        note="If [an external server](existing-server.md) is not ready, `wolfscale validate` prints the "
-        "missing commands.",
+        note="If [an external server](import.md#turn-a-server-into-a-cluster) is not ready, "
+        "`wolfscale validate` prints the missing commands.",
     )
     DIFFERS = error(
         "{table} differs on {nodes}",
@@ -95,8 +95,8 @@ class Databases(Alert):
         "flow control delays commits for {share} of the time, since every follower is behind",
         "the followers apply more slowly than clients write. Check their disks and load, or write less. "
         "flow_control_lag_ms in [cluster] sets the limit",
-        note="[Flow control](failover.md#flow-control) keeps a failover short. Find heavy writers with "
-        "`wolfscale top --sort rows`.",
+        note="[Flow control](how-it-works.md#lag-and-flow-control) keeps a failover short. Find heavy "
+        "writers with `wolfscale top --sort rows`.",
     )
     LAGS = warning(
         "MariaDB on {node} is {lag} behind{more}",
@@ -108,7 +108,7 @@ class Databases(Alert):
     LAGS_IN_DDL = warning(
         "MariaDB on {node} is {lag} behind while it changes the schema of {tables}",
         "wait: it catches up afterwards. Meanwhile its clients' reads wait, or run on the leader",
-        note="Status shows [its progress](migrations.md#watch-its-progress).",
+        note="Status shows [its progress](alerts.md#phases-of-a-schema-change).",
     )
 
 

@@ -11,8 +11,8 @@ class Imports(Alert):
     STOPPED = error(
         "the import has stopped: {reason}",
         "see `wolfscale import status`, then run `wolfscale import resume` or `wolfscale import cancel`",
-        note="[Remove the cause](import.md#when-an-import-stops) before you resume. Cancelling drops the "
-        "imported databases and accounts.",
+        note="[Remove the cause](import-check.md#when-an-import-stops) before you resume. Cancelling drops "
+        "the imported databases and accounts.",
     )
     DIFFERS = error(
         "the imported data differs from the source: {difference}",

@@ -31,7 +31,7 @@ class Machines(Alert):
         "the log on {nodes} exceeds its limits, because {node} still needs its oldest transactions",
         "wait if {node} is being cloned or repaired, or catches up. Otherwise get its MariaDB to apply the "
         "log, or remove the member. Lowering the limits in [wal] frees nothing meanwhile",
-        note="[The log grows](sizing.md#the-log) until then, and can fill the disks.",
+        note="[The log grows](operations.md#the-log) until then, and can fill the disks.",
     )
     NO_ROOM_FOR_CLONE = warning(
         "the disk of {node} has no room for a clone: it lacks {amount} MiB",
@@ -54,9 +54,9 @@ class Machines(Alert):
         "it was not sent to a third server, but its client may send it again. Look for the cause in "
         "MariaDB's error logs and the kernel's messages, and correct a statement that crashes MariaDB or "
         "takes all memory",
-        note="The statement [may have ended these servers](failover.md#a-statement-that-ends-servers). The "
-        "client's error and the node's messages name the same digest. A statement that merely ran beside the "
-        "cause on both servers fails in the same way. The alert ends after 15 minutes.",
+        note="The statement [may have ended these servers](how-it-works.md#a-statement-that-ends-servers). "
+        "The client's error and the node's messages name the same digest. A statement that merely ran beside "
+        "the cause on both servers fails in the same way. The alert ends after 15 minutes.",
     )
     TASK_FAILED = warning(
         "a task of {node} has failed {times}: {task} ({error})",
@@ -69,7 +69,7 @@ class Machines(Alert):
         "{node} has {saturated_workers} out of {number}, so statements queue: the busiest is {load}",
         "if the machine has idle cores, raise workers in [proxy] and restart the node. Otherwise give it "
         "more cores, or send clients to other nodes",
-        note="[Proxy workers](sizing.md#proxy-workers) are the processes that serve clients.",
+        note="[Proxy workers](configuration.md#proxy-workers) are the processes that serve clients.",
     )
     FEW_WORKERS_SATURATED = WORKERS_SATURATED.with_step(
         "let the busiest clients use more connections, since a session stays with its worker",
@@ -105,5 +105,5 @@ class Machines(Alert):
     CERTIFICATE_EXPIRES = warning(
         "a certificate of {node} expires in {time}: {file_and_date}",
         _RENEW,
-        note="Check [the new files](operations.md#certificates-of-your-own) with `wolfscale validate`.",
+        note="Check [the new files](operations.md#renew-certificates) with `wolfscale validate`.",
     )

@@ -13,8 +13,9 @@ class Settings(Alert):
         "the members differ in {setting}",
         f"{_DEPENDS}. Give the key one value in every node's wolfscale.toml, and run `wolfscale reload` "
         "there",
-        note="See [the settings that must agree](operations.md#settings-that-must-agree). Restart the nodes "
-        "in turn if the reload asks for that.",
+        note="Restart the nodes in turn if [the reload](operations.md#change-the-configuration) asks for "
+        "that. Standalone proxies are not compared, nor are `[proxy]` and `[api]` on a member without a "
+        "vote.",
     )
     VARIABLE_DIFFERS = KEY_DIFFERS.with_step(
         f"{_DEPENDS}. Give the variable one value in [database] options of every node, or in the option "
@@ -26,7 +27,7 @@ class Settings(Alert):
         "MariaDB on {nodes} lacks variables that other members have: {variables}",
         "a plugin is probably loaded on some members only, and statements that use it fail on the others. "
         "Load the same plugins on every member",
-        note="Compare `SHOW PLUGINS`, and see [how to load a plugin](accounts.md#load-a-plugin).",
+        note="Compare `SHOW PLUGINS`, and see [how to load a plugin](differences.md#authentication-plugins).",
     )
     DEFAULTS_DIFFER = info(
         "the members with different versions of MariaDB differ in {variables}",
@@ -43,15 +44,16 @@ class Settings(Alert):
         "the members' MariaDB servers are in different time zones: {zones}",
         "NOW(), generated columns and ALTER TABLE may give different times on each. As a superuser, "
         "SET GLOBAL time_zone to the leader's zone, and then run `wolfscale verify`",
-        note="A [superuser](accounts.md#superusers) can give the zone by its offset or "
-        "[its name](first-cluster.md#time-zones-by-name). Change a machine's own zone only after that "
+        note="A [superuser](security.md#superusers) can give the zone by its offset or "
+        "[its name](install.md#time-zones-by-name). Change a machine's own zone only after that "
         "statement.",
     )
     HARMFUL_OPTION = warning(
         "the option {option} is set on {nodes}: {effect}",
         "{remedy}",
         note="This option of MariaDB [acts differently in a cluster]"
-        "(security.md#hardening-options-of-mariadb). `wolfscale validate` names the effect and remedy too.",
+        "(configuration.md#hardening-options-of-mariadb). `wolfscale validate` names the effect and "
+        "remedy too.",
     )
     LIMITED_OPTION = HARMFUL_OPTION.with_severity(Severity.INFO)
     RELEASES_DIFFER = warning(
@@ -60,21 +62,21 @@ class Settings(Alert):
     )
     SERVERS_DIFFER = warning(
         "the members run different versions of MariaDB: {versions}",
-        "upgrade the remaining machines one at a time, and the leader last. See docs/upgrades.md",
+        "upgrade the remaining machines one at a time, and the leader last. See docs/operations.md",
     )
     FOLLOWER_OUTDATED = warning(
         "{node} runs MariaDB {version} and cannot apply what MariaDB {newer} wrote",
         "upgrade the packages of {node} and restart its node. Until then it stores the log and keeps its "
         "vote, but its MariaDB serves no reads",
-        note="Its clients' reads run elsewhere until [the upgrade](upgrades.md#mariadb).",
+        note="Its clients' reads run elsewhere until [the upgrade](operations.md#upgrade-mariadb).",
     )
     OLD_SERVER = info(
         "MariaDB {version} on {nodes} is too old for {features}",
         "upgrade it to {newer} or later{more}",
-        note="Until [the upgrade](upgrades.md#mariadb), WolfScale works without these features.",
+        note="Until [the upgrade](operations.md#upgrade-mariadb), WolfScale works without these features.",
     )
     UNTRIED_SERVER = info(
         "MariaDB is newer than {series}, the newest that WolfScale was tried with: {versions}",
-        "read in docs/upgrades.md what is known of that version, and look for a newer WolfScale",
-        note="Nothing has failed, but [this version](upgrades.md#versions-of-mariadb) is untested.",
+        "read in docs/differences.md what is known of that version, and look for a newer WolfScale",
+        note="Nothing has failed, but [this version](differences.md#versions-of-mariadb) is untested.",
     )
