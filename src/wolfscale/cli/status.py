@@ -47,7 +47,7 @@ def show(
     ] = False,
     check: Annotated[
         bool,
-        typer.Option("--check", help="Print one line and the findings, and exit as monitoring plugins do."),
+        typer.Option("--check", help="Print one line and the alerts, and exit as monitoring plugins do."),
     ] = False,
     token_file: TokenFileOption = None,
     ca_file: AuthorityOption = None,

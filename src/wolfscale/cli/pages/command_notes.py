@@ -92,6 +92,21 @@ itself, name the file in `[database] options` before the restore:
   or the engine of a system-versioned table, and the command says so.
 * The copy continues after a failover, and the tables get their names when all are complete. After a
   `kill -9`, drop the database with its `unfinished_` tables. The next run removes the scratch data.
+
+If no node's machine has room for all data, restore into a temporary cluster of one node instead, on
+any machine where your user can read `rclone.conf`:
+
+    wolfscale init --yes --config /var/tmp/old/wolfscale.toml --id old --data-dir /var/tmp/old/data \\
+      --bind-address 127.0.0.1:7500 --clients 127.0.0.1:3310 --http 127.0.0.1:8090 \\
+      --set node.memory_mb=2048
+    wolfscale restore store:bucket/db --until "2026-12-21 14:03" --disable-events \\
+      --config /var/tmp/old/wolfscale.toml
+    wolfscale start --bootstrap --config /var/tmp/old/wolfscale.toml
+
+`--disable-events` keeps scheduled events, such as a nightly purge, from changing the copy. As a
+superuser of both clusters, copy the lost rows by
+[the rules of a merge](backup.md#merge-after-a-cascade). Then end the temporary node with Ctrl-C,
+and remove `/var/tmp/old`.
 """,
     "wolfscale undo find": """\
 The log identifies columns by their position, so the command shows the names that these positions
