@@ -75,11 +75,15 @@ def all_found() -> list[Finding]:
     events = (
         *(Event(time=NOW, kind="leader", text="leader elected") for _ in range(9)),
         Event(time=NOW, kind="refusal", text="statements refused", fields={"count": "3"}),
-        Event(time=NOW, kind="divergence", text="a stored program has set what no session may"),
+        Event(
+            time=NOW,
+            kind="divergence",
+            text="a stored program has set a protected variable, so data may differ: run `wolfscale verify`",
+        ),
         Event(
             time=NOW,
             kind="program",
-            text="a stored program would run what no session may",
+            text="a stored program has a statement that is unsafe in a cluster: change or drop the program",
             fields={"program": "procedure demo.p", "reason": "it sets sql_log_bin"},
         ),
     )

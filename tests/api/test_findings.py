@@ -163,7 +163,11 @@ def test_refused_statements_are_counted() -> None:
 
 
 def test_stored_program_that_set_what_no_session_may_is_an_error() -> None:
-    event = Event(time=NOW - 5000.0, kind="divergence", text="a stored program has set what no session may")
+    event = Event(
+        time=NOW - 5000.0,
+        kind="divergence",
+        text="a stored program has set a protected variable, so data may differ: run `wolfscale verify`",
+    )
     (finding,) = seen(node(), events=(event,))
     assert finding.severity is Severity.ERROR
     assert finding.what.startswith("a stored program has set a protected variable such as sql_log_bin")

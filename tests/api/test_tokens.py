@@ -108,7 +108,7 @@ async def test_token_file_is_read_again_when_it_changes(
         harm()
         await tokens.refresh()
         assert tokens.scope_of(SECOND) is Scope.ADMIN
-        assert "stay in force" in caplog.text
+        assert "the previous API tokens stay in use" in caplog.text
         caplog.clear()
     path.write_text(f"read {FIRST}\n", encoding="utf-8")
     await tokens.refresh()

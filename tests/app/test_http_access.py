@@ -118,6 +118,6 @@ async def test_given_certificate_is_read_again(tmp_path: Path, caplog: pytest.Lo
     assert "renewed" in caplog.text
     chain.write_text("nothing")
     await options.refresh()
-    assert "stays in force" in caplog.text
+    assert "the previous one stays in use" in caplog.text
     with pytest.raises(CertificateUnusable):
         http_options(config(tmp_path, settings), SECRET)

@@ -300,7 +300,7 @@ def test_archive_that_is_stopped_before_a_node_responded_says_that_it_is_empty(t
     ]
     with subprocess.Popen(command, stderr=subprocess.PIPE, text=True) as archiving:
         assert archiving.stderr is not None
-        assert "a node cannot be read" in archiving.stderr.readline()
+        assert "cannot read the log from a node" in archiving.stderr.readline()
         archiving.terminate()
         said = archiving.stderr.read()
     assert said.endswith("nothing was archived yet\n")

@@ -9,7 +9,7 @@ from wolfscale.demo.cluster import Part
 
 pytestmark = pytest.mark.cluster
 
-INDEXING = "making an index: the table has no key to find rows by"
+INDEXING = "adding a temporary index to apply a large change to a table without a key"
 ROWS = 50_000
 """Without an index followers search for longer than anything here waits."""
 

@@ -230,7 +230,7 @@ async def test_error_of_a_worker_thread_costs_no_clone(caplog: pytest.LogCapture
                 with suppress(ServerError):  # it has ended
                     await database.query(f"KILL {worker}")
             await rig.level()
-            return "a worker thread stopped" in caplog.text
+            return "a parallel replication worker stopped" in caplog.text
 
         await until(has_failed)
         await assert_equal_without_a_clone(rig)

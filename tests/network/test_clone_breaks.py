@@ -57,5 +57,5 @@ async def test_throttled_clone_outlasts_a_fault(fault: str) -> None:
         cluster.network.heal()
         await cluster.wait_serving()
         await assert_identical(cluster)
-        restarted = "starts over after a failure" in cluster.node(RECIPIENT).log_path.read_text()
+        restarted = "restarting MariaDB after a failure" in cluster.node(RECIPIENT).log_path.read_text()
         assert restarted == (fault != "break")

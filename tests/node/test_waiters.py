@@ -84,7 +84,7 @@ def test_ticker_does_not_make_up_for_a_stall(caplog: pytest.LogCaptureFixture) -
     ticker = Ticker(0.25, 0.0, long_stall=1.0)
     assert ticker.take(5.0) == MAX_TICKS_AT_ONCE
     assert (ticker.next_at, ticker.dropped) == (5.25, 18)
-    assert "stood still" in caplog.text
+    assert "this process stalled" in caplog.text
 
 
 def test_ticks_that_were_put_off_are_no_stall(caplog: pytest.LogCaptureFixture) -> None:

@@ -178,8 +178,8 @@ def check_shutdown(machine: Machine) -> None:
     assert processes(machine) == []
     assert machine.shell("systemctl show -P Result wolfscale-node mariadb").split() == ["success"] * 2
     log = machine.shell("journalctl --sync; journalctl --output=cat -u wolfscale-node -u mariadb")
-    assert log.rindex("the time for clients to finish is over") < log.rindex("Normal shutdown")
-    assert "cannot stop MariaDB" not in log
+    assert log.rindex("the drain timed out") < log.rindex("Normal shutdown")
+    assert "the command that stops MariaDB's service failed" not in log
 
 
 def test_node_takes_over_the_server_that_the_machine_has(machine: Machine, package: Path) -> None:

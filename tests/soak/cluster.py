@@ -19,7 +19,7 @@ from tests.soak import hurried_node
 from tests.soak.attempts import TracedClients
 from tests.soak.output import Output
 from tests.soak.shape import Shape
-from tests.soak.timeline import log_events
+from tests.soak.timeline import FORCED_RECOVERY_ENDS, log_events
 from tests.support.loop_disk import LoopDisk
 from tests.support.quotas import Quota
 from tests.support.releases import RELEASED, source_of
@@ -199,7 +199,7 @@ class SoakCluster(NetworkCluster):
     def last_resorts(self) -> list[float]:
         """Return the times at which the cluster went on with data in doubt."""
         events = (event for name, path in self.logs().items() for event in log_events(name, path))
-        return [event.at for event in events if "the cluster goes on with this member's data" in event.text]
+        return [event.at for event in events if FORCED_RECOVERY_ENDS.search(event.text)]
 
     def check_side_tasks(self) -> None:
         """Leave a failed task's traceback to `node_logs`, so that it is shown in the timeline."""

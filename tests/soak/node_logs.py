@@ -5,8 +5,13 @@ from collections.abc import Iterable, Iterator
 
 from tests.soak import damage
 from tests.soak.injections import Harm, Injections, Period
-from tests.soak.timeline import Event
+from tests.soak.timeline import FORCED_RECOVERY_ENDS, Event
 from wolfscale.common.tasks import side_tasks
+
+# The second text of each pair is that of releases up to 0.6.0, which some shapes run.
+_CONFLICT = "(?:rows conflict with a replicated change|do not fit)"
+_SKIPPED = "(?:skipped a change that it cannot apply|a change is left out)"
+_REPLAY_BEGINS = re.compile("this member starts a forced recovery|nobody's data is beyond doubt")
 
 _NEEDS = (
     "no data",
@@ -19,7 +24,7 @@ _NEEDS = (
 _WRONG = {
     "a traceback": r"Traceback \(most recent call last\)| traceback=",
     "a clone without need": rf'must be cloned reason="(?!{"|".join(_NEEDS)})',
-    "a change that did not fit": "do not fit|a change is left out|a transaction cannot be applied",
+    "a change that did not fit": f"{_CONFLICT}|{_SKIPPED}|a transaction cannot be applied",
     "a difference that no fault has made": rf"the members' data differs(?!.*\bdemo\.{damage.TABLE}\b)",
     "corruption": "a table is corrupt",
 }
@@ -30,16 +35,16 @@ _EMPTY = 'data must be cloned reason="no data'
 _CLONED = "replication.cloning: cloned "
 _REPAIRED = re.compile(r": repaired .*?\bseconds=(?P<seconds>[\d.]+)")
 _NO_ROOM = re.compile(rf'{side_tasks.FAILED} .* error="OSError: \[Errno 28\]')
-_REPLAY_BEGINS = "nobody's data is beyond doubt: replaying here"
-_REPLAY_ENDS = re.compile(r"the cluster goes on with this member's data|: (started|cloned|repaired) ")
-_NO_GRANT = re.compile(r"a change is left out .*\berrno=114[17] .*no such grant defined")
+_REPLAY_ENDS = re.compile(rf"{FORCED_RECOVERY_ENDS.pattern}|: (started|cloned|repaired) ")
+_NO_GRANT = re.compile(rf"{_SKIPPED}.*\berrno=114[17] .*no such grant defined")
 
 
 def repeated_revokes(lines: Iterable[Event]) -> Iterator[Event]:
     """Yield the lines that say that a last resort has run a REVOKE again, which a crash had left in doubt."""
     is_replaying = False
     for line in lines:
-        is_replaying = _REPLAY_BEGINS in line.text or (is_replaying and not _REPLAY_ENDS.search(line.text))
+        begins = bool(_REPLAY_BEGINS.search(line.text))
+        is_replaying = begins or (is_replaying and not _REPLAY_ENDS.search(line.text))
         if is_replaying and _NO_GRANT.search(line.text):
             yield line
 
@@ -81,6 +86,6 @@ def recoveries(lines: Iterable[Event], node: int, faults: Injections) -> Iterato
             yield bool(faults.on_data_of(node, start)) or has_inherited, "a repair", line
         elif _NO_ROOM.search(line.text):
             yield bool(faults.on(node, then, Harm.FULL)), "a side task that met a full disk", line
-        elif _REPLAY_BEGINS in line.text:
+        elif _REPLAY_BEGINS.search(line.text):
             voters = (number for number in shape.servers if number != shape.learner)
             yield all(faults.on_data_of(number, then) for number in voters), "a last resort", line

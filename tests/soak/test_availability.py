@@ -231,7 +231,7 @@ def test_recovery_needs_a_fault_whatever_reason_the_log_gives(nodes, explained):
     texts = [
         'this MariaDB\'s data must be cloned reason="too far behind"',
         "replication.repair: repaired compared=1 seconds=0.5",
-        "nobody's data is beyond doubt: replaying here",
+        "this member starts a forced recovery, because no member's data is known to be good",
     ]
     faults = faults_of(*((Harm.ENDED, node) for node in nodes))
     found = list(node_logs.recoveries([Event(25, "", text) for text in texts], FOLLOWER, faults))

@@ -1,10 +1,14 @@
 """The timeline puts faults, clients' errors, problems and the nodes' logs into one order."""
 
+import re
 import time
 from collections.abc import Iterator, Mapping, Sequence
 from datetime import datetime
 from pathlib import Path
 from typing import NamedTuple
+
+FORCED_RECOVERY_ENDS = re.compile("the forced recovery has ended|the cluster goes on with this member's data")
+"""The second text is that of releases up to 0.6.0, which some shapes run."""
 
 
 class Event(NamedTuple):

@@ -36,7 +36,7 @@ class RefusalLog:
             return
         self._logged_at[kind] = now
         log.info(
-            "refused a request for want of a right",
+            "refused an HTTP request that is not authorized",
             error=kind,
             times=self._unlogged.pop(kind),
             peer=asked.peer,

@@ -87,9 +87,12 @@ class TokenFile:
         """Reread the file if it has changed."""
         try:
             if await self._file.refresh():
-                log.info("read the tokens again", path=self._path)
+                log.info("reloaded the API tokens", path=self._path)
         except TokenFileError as error:
-            log.warning("the tokens read before stay in force", reason=str(error))
+            log.warning(
+                "the tokens file cannot be loaded, so the previous API tokens stay in use: correct the file",
+                reason=str(error),
+            )
 
     def scope_of(self, token: str) -> Scope | None:
         """Return a token's scope, or None if it is unknown."""

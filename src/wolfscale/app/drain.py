@@ -92,7 +92,7 @@ class Drain:
                 if workers is not None:
                     await self._drain_workers(workers, "plan_drain", seconds=seconds)
         if timeout.cancelled_caught:
-            log.info("the time for clients to finish is over; see [proxy] drain_seconds")
+            log.info("the drain timed out before all clients had finished; see [proxy] drain_seconds")
         self.ended.set()
         if workers is not None and (timeout.cancelled_caught or waiting.cancelled_caught):
             with trio.move_on_after(END_SECONDS):

@@ -80,7 +80,7 @@ def _tokens(config: Config, secret: bytes) -> TokenBook:
     logs.hide(*(token.value for token in tokens))
     path = config.data_dir / FILE_NAME
     if write_tokens(path, tokens):
-        log.info("wrote the cluster's tokens for HTTP from other machines", path=path)
+        log.info("wrote the API tokens that HTTP clients on other machines need", path=path)
     return TokenList(tokens)
 
 
@@ -89,7 +89,10 @@ async def _refresh(given: GivenCertificate) -> None:
         if await given.refresh():
             log.info("serving HTTP with the certificate that was renewed")
     except CertificateUnusable as error:
-        log.warning("the certificate read before stays in force", reason=str(error))
+        log.warning(
+            "the new certificate cannot be loaded, so the previous one stays in use: correct its files",
+            reason=str(error),
+        )
 
 
 def _own_certificate(config: Config, secret: bytes) -> ssl.SSLContext:

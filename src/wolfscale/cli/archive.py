@@ -118,7 +118,9 @@ async def _follow(
                 writer.begin_dump()
                 await _receive(stream, writer)
         except (OSError, trio.BrokenResourceError, BinlogError) as error:
-            log.warning("a node cannot be read; trying the next", node=address, reason=str(error))
+            log.warning(
+                "cannot read the log from a node; trying the next node", node=address, reason=str(error)
+            )
             # All nodes may have been stopped to change the cluster secret.
             with suppress(CommandError, ConfigError):
                 dialer = dial_anew()

@@ -78,7 +78,9 @@ async def keep_note(node: Node, note: Path) -> None:
         await trio.to_thread.run_sync(_write, note, node.name)
     except OSError as error:
         log.info(
-            "cannot note beside the configuration that a cluster exists", path=note, reason=error.strerror
+            "cannot write the file that guards this node against a second --bootstrap",
+            path=note,
+            reason=error.strerror,
         )
 
 

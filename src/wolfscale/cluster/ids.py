@@ -132,7 +132,7 @@ class NodeIds:
                 self._failure = ""
             except OSError as error:
                 self._failure = f"the file {self._path} can neither be read nor written: {error.strerror}"
-                log.warning("no ids", reason=self._failure)
+                log.warning("this node cannot generate ids", reason=self._failure)
                 pause = FAILURE_SECONDS
             if pause == RENEW_SECONDS:
                 with trio.move_on_after(pause):
@@ -258,7 +258,9 @@ def read_mark(path: Path, number: int, *, now_ms: int) -> Mark:
         stored = None
     except msgspec.MsgspecError as error:
         log.warning(
-            "the record of this node's ids is damaged: none for two hours", path=str(path), reason=str(error)
+            "this node's id file is damaged: to avoid duplicates, the node generates no ids for two hours",
+            path=str(path),
+            reason=str(error),
         )
         mark = Mark(number=number, opens_ms=now_ms + QUARANTINE_MS)
         write_mark(path, mark)

@@ -54,7 +54,7 @@ class Ticker:
         stall = now - self.next_at - put_off * self._interval
         if stall >= self._long_stall and (times := self._stalls.times("stalled")):
             log.warning(
-                "this process stood still: its machine is overloaded, or was paused",
+                "this process stalled: its machine is overloaded, or was paused",
                 seconds=round(stall, 1),
                 times=times,
             )

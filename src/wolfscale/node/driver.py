@@ -139,7 +139,11 @@ class Driver:
         was_known = peer in self.guard.conflicts
         self.guard.compare(peer, history)
         if not was_known and (conflict := self.guard.conflicts.get(peer)):
-            log.error("a peer is ignored, since its log has another history", peer=peer, reason=conflict)
+            log.error(
+                "a peer is ignored, because its log has a different history from this node's",
+                peer=peer,
+                reason=conflict,
+            )
         self._mark()
 
     def link_up(self, peer: NodeId) -> None:
@@ -164,8 +168,8 @@ class Driver:
         except (WolfScaleError, OSError) as error:
             self.fail(error)
         except Exception as error:
-            log.error("the core broke", error=error)
-            self.fail(InvariantError(f"the core broke: {error!r}"))
+            log.error("the Raft core failed with an internal error: report this as a bug", error=error)
+            self.fail(InvariantError(f"the Raft core failed: {error!r}"))
 
     def propose(self, datas: Sequence[bytes], *, term: int | None = None) -> Index:
         """Propose entries and return the last index without waiting; see `Raft.propose`.
@@ -313,7 +317,7 @@ class Driver:
     def fail(self, error: WolfScaleError | OSError) -> None:
         """Stop the node because of an unrecoverable error."""
         if self.failure is None:
-            log.error("the node stops", reason=str(error))
+            log.error("the node is stopping because of a fatal error", reason=str(error))
             self.failure = error
         self._stopped = True
         self._scope.cancel()

@@ -535,7 +535,7 @@ class Node:
             address_after_move, self.address, peer, abandon_on_cancel=True, limiter=trio.CapacityLimiter(1)
         )
         if address is not None:
-            log.info("this machine has another address", before=self.address, address=address)
+            log.info("this machine's address has changed", before=self.address, address=address)
             self._set_address(address)
             self.role_changes.notify()
 

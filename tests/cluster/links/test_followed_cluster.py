@@ -329,8 +329,13 @@ async def test_witness_is_passed_over_and_no_warning() -> None:
             await until(cluster, lambda: chosen(cluster, 2) == {"b"})
             await trio.sleep(30.0)
             assert chosen(cluster, 2) == {"b"}
-    told = [event for event in events if event != (logging.WARNING, "cannot follow a node")]
-    assert told == [(logging.INFO, "a node takes no proxies")]
+    told = [
+        event
+        for event in events
+        if event
+        != (logging.WARNING, "this proxy has no control connection to a node, and keeps trying to connect")
+    ]
+    assert told == [(logging.INFO, "a node does not accept standalone proxies")]
     assert len(events) == 2, "that it was lost, before"
 
 

@@ -44,7 +44,9 @@ def test_named_event_is_kept_with_its_kind_and_fields() -> None:
 
 def test_other_events_are_kept_from_warning_on() -> None:
     events = EventLog()
-    events.receive(logged("replication.replica", "a replica follows the feed"))
+    events.receive(
+        logged("replication.replica", "MariaDB has started to replicate from the node's binlog server")
+    )
     events.receive(logged("replication.replica", "replica stopped", level=logging.WARNING))
     events.receive(logged("node.listener", "turned away", level=logging.ERROR))
     assert [(event.kind, event.text) for event in events.newest_first()] == [

@@ -318,7 +318,9 @@ async def test_leader_stopped_in_order_loses_no_write(cluster: ClusterUnderTest)
     await assert_identical(cluster)
     assert await cluster.query(old, "SELECT number FROM demo.finished") == ((1,),)
     assert cluster.keeps_its_data(old)
-    assert {"term", "seconds"} <= logged(cluster, old, "MariaDB is primary no longer, as planned")[-1].keys()
+    assert {"term", "seconds"} <= logged(
+        cluster, old, "MariaDB is no longer primary: it has stepped down as planned"
+    )[-1].keys()
     assert {"node", "seconds"} <= logged(cluster, old, "stopped")[-1].keys()
     assert "seconds" in logged(cluster, old, "MariaDB recovered")[-1]
     elected = logged(cluster, successor, "leader elected")[-1]

@@ -236,7 +236,9 @@ async def test_switch_overs_under_load_are_no_error_for_any_client(cluster: Clus
                 )
                 assert response["leader"] == cluster.node(successor).name
                 assert response["changed"]
-                drained = logged(cluster, old, "MariaDB is primary no longer, as planned")[-1]["seconds"]
+                drained = logged(
+                    cluster, old, "MariaDB is no longer primary: it has stepped down as planned"
+                )[-1]["seconds"]
                 promoted = logged(cluster, successor, "MariaDB is primary")[-1]["seconds"]
                 print(f"switch-over {turn + 1}: {response}, drained {drained} s, promoted {promoted} s")
                 await _wait_operations(clients, [count + 5 for count in before])

@@ -170,7 +170,7 @@ async def test_only_node_that_is_killed_and_then_upgraded_has_everything_that_wa
             await writers.wait_acknowledged()
         await assert_nothing_lost(cluster, writers)
         # Nothing was applied in doubt.
-        assert "nobody's data is beyond doubt" not in cluster.node(1).log_path.read_text(encoding="utf-8")
+        assert "starts a forced recovery" not in cluster.node(1).log_path.read_text(encoding="utf-8")
 
 
 async def test_objects_that_the_older_series_has_made_are_repaired_exactly():

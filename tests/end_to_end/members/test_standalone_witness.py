@@ -35,7 +35,7 @@ async def test_witness_is_not_read_at_and_the_leader_of_its_vote_is_followed() -
         for number, client in enumerate(clients):
             await run(client, f"INSERT INTO witnessed VALUES ({number})")
             assert await run(client, "SELECT COUNT(*) FROM witnessed") == [(number + 1,)]
-        await until(lambda: "a node takes no proxies" in proxy.log, lambda: proxy.log)
+        await until(lambda: "a node does not accept standalone proxies" in proxy.log, lambda: proxy.log)
         cluster.kill(1)
         assert await cluster.wait_successor(1) == 2
         # The witness has voted for it, and no other server is left.
@@ -50,4 +50,4 @@ async def test_witness_is_not_read_at_and_the_leader_of_its_vote_is_followed() -
         for client in clients:
             assert await run(client, "SELECT COUNT(*) FROM witnessed") == [(8,)]
             client.close()
-        assert proxy.log.count("a node takes no proxies") == 1
+        assert proxy.log.count("a node does not accept standalone proxies") == 1

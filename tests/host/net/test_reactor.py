@@ -129,4 +129,4 @@ async def test_fallback_for_an_unknown_trio_is_logged(caplog: pytest.LogCaptureF
     async with trio.open_nursery() as nursery:
         await nursery.start(reactor.EventLoop().run)
         nursery.cancel_scope.cancel()
-    assert ("this trio hides its epoll" in caplog.text) is not hasattr(reactor.trio_run, "GLOBAL_RUN_CONTEXT")
+    assert ("does not expose its epoll" in caplog.text) is not hasattr(reactor.trio_run, "GLOBAL_RUN_CONTEXT")

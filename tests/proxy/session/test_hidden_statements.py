@@ -124,7 +124,10 @@ async def test_session_ends_when_a_program_has_set_what_no_session_may(
 
         await proxy.run(work)
         assert _failures(proxy) == 1
-    assert "a stored program has set what no session may" in caplog.text
+    assert (
+        "a stored program has set a protected variable, so data may differ: run `wolfscale verify`"
+        in caplog.text
+    )
 
 
 @pytest.mark.parametrize("value", [0, 1])

@@ -56,5 +56,7 @@ async def test_long_wait_is_logged_once_with_what_was_looked_at(clock: Clock) ->
             nursery.start_soon(waits.watch)
             await until(lambda: events)
             nursery.cancel_scope.cancel()
-    assert [(event.text, event.fields["reason"]) for event in events] == [("waiting", "a server: it says no")]
+    assert [(event.text, event.fields["reason"]) for event in events] == [
+        ("the node is waiting", "a server: it says no")
+    ]
     assert events[0].fields["seconds"] == "30.0"

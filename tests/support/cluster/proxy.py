@@ -93,7 +93,9 @@ async def standalone_proxy(
 
     def follows_all() -> bool:
         assert process.poll() is None, proxy.log
-        return proxy.log.count("following a node") >= (servers or len(cluster.numbers))
+        return proxy.log.count("this proxy has opened a control connection to a node") >= (
+            servers or len(cluster.numbers)
+        )
 
     try:
         await until(follows_all, "the proxy to follow the nodes")

@@ -55,7 +55,8 @@ def build_server(config: Config, sizes: Sizes, account: Account, secret: bytes) 
         case DatabaseMode.MANAGED:
             for option, setting in overruled(database.options):
                 log.warning(
-                    "an option has no effect: the cluster depends on another value",
+                    "an option in [database] options is ignored, because the cluster needs another value: "
+                    "remove it",
                     option=option,
                     value=setting.line,
                     reason=setting.reason,
@@ -97,12 +98,17 @@ def build_external_server(config: Config, account: Account) -> ExternalServer:
     try:
         files = read_server_files(program, database.options)
     except ServerFilesRefused as error:
-        log.warning("MariaDB's option files say nothing", reason=str(error))
+        log.warning(
+            "MariaDB's option files cannot be read, "
+            "so the node uses defaults for what [database] does not set",
+            reason=str(error),
+        )
         files = None
     address = config.database_address
     if address is not None and is_elsewhere(address.host):
         log.warning(
-            "[database] host is another machine's: the node uses the server on its own", host=address.host
+            "[database] host names another machine and is ignored: the node uses the local MariaDB server",
+            host=address.host,
         )
     server = ExternalServer(
         data_directory=database.data_dir or (files.data_directory if files else EXTERNAL_DATA),

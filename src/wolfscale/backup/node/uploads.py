@@ -151,13 +151,13 @@ class BackupDuty:
                 if self._own.keeps:
                     self._take_report(UploaderReport(problem=problem))
                     if times := self._ends.times(problem):
-                        log.warning("the keeper of backups failed", reason=problem, times=times)
+                        log.warning("the backup uploader failed", reason=problem, times=times)
             if not self._own.keeps:
                 self._take_report(UploaderReport())
             await sleep_aligned(TICK_SECONDS)
 
     async def _run_process(self) -> int:
-        log.info("this member keeps the backups", target=self._own.target)
+        log.info("this member is now the backup uploader", target=self._own.target)
         async with (
             child_process("wolfscale.app.backups.process") as (child, to_child, from_child),
             trio.open_nursery() as nursery,

@@ -31,6 +31,10 @@ class RequestedComparisons:
                 with suppress(OSError):  # a full disk has an alert of its own
                     await concerns.add(Cause.DRILL, request.objects, request.sequence)
                     self._begun.add(id_)
-                    log.info("the members are compared before the next backup", because_of=id_)
+                    log.info(
+                        "a restore drill found a difference, "
+                        "so the members' data is compared before the next backup",
+                        because_of=id_,
+                    )
         is_open = any(each.cause == Cause.DRILL for each in concerns.current)
         return () if is_open or concerns.soundness is not Soundness.SOUND else tuple(sorted(self._begun))

@@ -176,7 +176,9 @@ class Uploader:
         if failure is not None:
             self._has_asked = True  # a log that cannot be copied must not stop the backups too
             raise failure
-        log.warning("no member has the log that the archive needs next", after=position)
+        log.warning(
+            "the log archive has a gap: no member still has the next transactions to upload", after=position
+        )
         self._lost.add(position)
         return False
 
@@ -195,7 +197,10 @@ class Uploader:
                 for suspicion in self._unrecorded():
                     if suspicion.backups:
                         log.warning(
-                            "backups are suspect", reason=suspicion.reason, backups=len(suspicion.backups)
+                            "some backups may contain wrong data, and are marked as suspect: "
+                            "see `wolfscale backup list`",
+                            reason=suspicion.reason,
+                            backups=len(suspicion.backups),
                         )
                     await self._directory.add_suspicion(suspicion)
 

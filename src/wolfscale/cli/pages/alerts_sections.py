@@ -116,8 +116,8 @@ another member to copy from, [status names the table](troubleshooting.md#after-a
 
 ## Slow members and slow failovers
 ### When a slow leader stays
-A slow leader that stays logs `this slow member goes on leading`, with one of these reasons. You can
-still run `wolfscale switch-over`.
+A slow leader that stays logs `this member is slow, but remains the leader`, with one of these
+reasons. You can still run `wolfscale switch-over`.
 
 * No healthy member could take writes within 5 s.
 * A schema change has run since before the delays, and must end first.
@@ -173,9 +173,9 @@ the values, with numbers as numbers. An event that repeats gets one line a minut
 Where a message, an event, status or `/health` quotes MariaDB or its tools, the quotation is cut off
 with `[hidden]` before its first statement or value.
 
-In a [forced recovery](troubleshooting.md#all-members-need-a-clone), which messages and metrics also
-call a *last resort*, the chosen member logs `nobody's data is beyond doubt: replaying here`, and
-then `the cluster goes on with this member's data`.
+In a [forced recovery](troubleshooting.md#all-members-need-a-clone), which metrics call a
+*last resort*, the chosen member logs `this member starts a forced recovery`, and then
+`the forced recovery has ended`.
 
 ### Processes that do not respond
 [A process that hangs](troubleshooting.md#a-process-hangs) is ended after these times. A pause of

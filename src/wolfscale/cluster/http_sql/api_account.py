@@ -78,7 +78,7 @@ async def keep_account(database: Database, lifecycle: Lifecycle, account: Accoun
         except (WolfScaleError, OSError) as error:
             if str(error) != reported:
                 reported = str(error)
-                log.info("the HTTP side's account is not ready", reason=reported)
+                log.info("the HTTP API's MariaDB account is not ready yet", reason=reported)
             await trio.sleep(RETRY_SECONDS)
 
 
@@ -97,7 +97,7 @@ async def _make_account(database: Database, lifecycle: Lifecycle, account: Accou
             raise
         finally:
             lifecycle.marked_sessions.end(number, finished=finished)
-    log.info("made the account of the HTTP side", user=account.user)
+    log.info("created the HTTP API's MariaDB account", user=account.user)
 
 
 async def _run(connection: Connection, statements: list[str]) -> None:

@@ -53,9 +53,17 @@ async def keep_preferred_leader(
         reason = "its data was damaged" if is_urgent else f"{better.name} had a higher priority"
         outcome = await switch_overs.transfer_leadership(found, reason, when_idle=not is_urgent)
         if outcome.word and is_urgent:
-            log.warning("a member with sound data does not lead yet", reason=outcome.message)
+            log.warning(
+                "this leader's data is damaged, "
+                "and leadership could not be transferred to another member yet",
+                reason=outcome.message,
+            )
         elif outcome.word and outcome.message != told:
-            log.info("a member of higher priority does not lead yet", to=better.name, reason=outcome.message)
+            log.info(
+                "leadership could not be transferred to a member of higher priority yet",
+                to=better.name,
+                reason=outcome.message,
+            )
         since, told = trio.current_time(), outcome.message
 
 

@@ -117,7 +117,7 @@ class SlowMember:
 
     def _report(self, reason: str) -> None:
         if times := self._refusals.times(reason):
-            log.warning("this slow member goes on leading", reason=reason, times=times)
+            log.warning("this member is slow, but remains the leader", reason=reason, times=times)
 
     def _why_stays(self) -> str:
         """Return why a transfer may do more harm than good, or an empty string."""

@@ -220,7 +220,11 @@ class SwitchOvers:
             member = self._node.membership.get(NodeId(successor.id))
             if obstacle := self._obstacle(member, 0, self._lifecycle.concerns.soundness):
                 return str(obstacle)
-        log.info("handing over without a drain", to=successor.name, term=self._node.term)
+        log.info(
+            "transferring leadership without waiting for open transactions",
+            to=successor.name,
+            term=self._node.term,
+        )
         self._cluster.transfer_leadership(successor.id, reason)
         return ""
 

@@ -207,11 +207,20 @@ class FollowedCluster:
                 except* StreamRefused as group:
                     # The node is a witness or has its proxy disabled, so no session reads from it.
                     if failures.times(StreamRefused) == 1:
-                        log.info("a node takes no proxies", through=address, reason=str(first_leaf(group)))
+                        log.info(
+                            "a node does not accept standalone proxies",
+                            through=address,
+                            reason=str(first_leaf(group)),
+                        )
                 except* (NodeError, ControlLost, OSError) as group:
                     reason = str(first_leaf(group))
                     if (times := failures.times(reason)) and not self._quiet:
-                        log.warning("cannot follow a node", through=address, reason=reason, times=times)
+                        log.warning(
+                            "this proxy has no control connection to a node, and keeps trying to connect",
+                            through=address,
+                            reason=reason,
+                            times=times,
+                        )
                 lasted = trio.current_time() - began > MAX_RETRY_SECONDS
                 seconds = RETRY_SECONDS if lasted else min(2 * seconds, MAX_RETRY_SECONDS)
                 await trio.sleep(seconds)
@@ -242,7 +251,7 @@ class FollowedCluster:
     async def _keep(self, node: FollowedNode) -> None:
         id = node.id
         self._nodes[id] = node
-        log.info("following a node", node=id, through=node.address)
+        log.info("this proxy has opened a control connection to a node", node=id, through=node.address)
         try:
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(self._check_responsive, node.control)

@@ -119,7 +119,10 @@ class PeerSessions:
         try:
             await relay_session(self._loop, stream, path, header, confirm)
         except OSError as error:
-            log.warning("a peer's session could not reach MariaDB", reason=str(error))
+            log.warning(
+                "a session from another node's proxy could not connect to this node's MariaDB",
+                reason=str(error),
+            )
         finally:
             self._count(-1)
 

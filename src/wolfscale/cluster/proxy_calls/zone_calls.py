@@ -85,7 +85,12 @@ class ZoneCalls:
         if any(each.name == found.name for each in call.writes):
             return explained(found, global_zone)
         if times := self._repetition.times(found.name):
-            log.info("a write in another time zone is refused", table=str(found.name), times=times)
+            log.info(
+                "refused a write that depends on the time zone, "
+                "because the session's zone is not the global one",
+                table=str(found.name),
+                times=times,
+            )
         return explained(found, global_zone, "a table that the leader's log names")
 
     @asynccontextmanager

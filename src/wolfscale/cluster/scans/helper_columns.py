@@ -86,7 +86,10 @@ class HelperColumns:
                 if error.errno == Errno.LOCK_WAIT_TIMEOUT or is_retryable(error):
                     raise
                 log.warning(
-                    "a table keeps its helper columns; drop them", table=str(table), errno=error.errno
+                    "the wolfscale_helper_* columns of an interrupted ALTER TABLE could not be dropped: "
+                    "drop them by hand",
+                    table=str(table),
+                    errno=error.errno,
                 )
             else:
                 log.info("dropped the helper columns of an interrupted ALTER TABLE", table=str(table))

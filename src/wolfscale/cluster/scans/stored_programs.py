@@ -71,9 +71,13 @@ async def watch_programs(
 def _tell(known: Mapping[str, str], found: Mapping[str, str]) -> None:
     for program, reason in found.items():
         if known.get(program) != reason:
-            log.warning("a stored program would run what no session may", program=program, reason=reason)
+            log.warning(
+                "a stored program has a statement that is unsafe in a cluster: change or drop the program",
+                program=program,
+                reason=reason,
+            )
     for program in known.keys() - found.keys():
-        log.info("a stored program that would run what no session may is gone", program=program)
+        log.info("a stored program that had an unsafe statement has been changed or dropped", program=program)
 
 
 async def _state(database: Database) -> Result:

@@ -218,7 +218,8 @@ class Recorder:
             event = Event(
                 time=time.time(),
                 kind="divergence",
-                text="a stored program has set what no session may",
+                text="a stored program has set a protected variable, so data may differ: "
+                "run `wolfscale verify`",
                 fields={"count": str(count)},
             )
             self._events.add(event)

@@ -172,8 +172,8 @@ class Poller(trio.abc.Instrument):
             trio_epoll = trio_run.GLOBAL_RUN_CONTEXT.runner.io_manager._epoll
         except AttributeError:
             log.warning(
-                "this trio hides its epoll, so every message costs more: install a version that WolfScale "
-                "requires",
+                "this version of trio does not expose its epoll object, so network I/O is slower: "
+                "install the version that WolfScale requires",
                 trio=trio.__version__,
             )
             trio.lowlevel.spawn_system_task(self._serve_by_task)

@@ -236,7 +236,11 @@ class SharedLink:
             at = start + length
             if kind != _DATA:
                 if not self._take_control(kind, number, data[start:at]):
-                    log.warning("closed a shared link on which nonsense came", kind=kind, channel=number)
+                    log.warning(
+                        "closed a multiplexed connection after receiving an invalid frame",
+                        kind=kind,
+                        channel=number,
+                    )
                     return False
             elif length and (channel := self.channels.get(number)) is not None:
                 channel.on_data(data[start:at])

@@ -132,7 +132,11 @@ class ImportDuty:
                 except OSError as error:
                     problem = f"its process cannot be started: {error}"
                 if problem and (times := self._failures.times(problem)):
-                    log.warning("the import's follower failed", reason=problem, times=times)
+                    log.warning(
+                        "the process that replicates from the import's source failed",
+                        reason=problem,
+                        times=times,
+                    )
                 await trio.sleep(RESTART_SECONDS)
 
     async def _run_process(self) -> int:

@@ -241,7 +241,11 @@ class Admission:
                         f"a running member has that name: {namesake.name} at {namesake.address}; give this "
                         "node another id in its configuration, or stop that one",
                     )
-                log.info("a new member takes the place of one that is gone", member=id, gone=namesake.id)
+                log.info(
+                    "a new member replaces an unreachable member of the same name",
+                    member=id,
+                    gone=namesake.id,
+                )
                 await self.change(lambda membership: membership.without(namesake.id))
         await self.change(lambda membership: _with_joiner(membership, request))
         return self._response(Standing.MEMBER)

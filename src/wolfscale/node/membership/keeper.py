@@ -317,7 +317,7 @@ class MembershipKeeper:
         self.removed = True
         self.joining = None
         log.error(
-            "this node is no member any more: to let it join as a new one, empty its data directory",
+            "this node is no longer a member: to let it join as a new one, empty its data directory",
             reason=reason,
         )
         self._changes.notify()

@@ -70,7 +70,11 @@ def execute_order(data_dir: Path, identity: Identity, storage: RaftStorage) -> I
         )
         save_identity(data_dir, identity)
         _begin_term(storage, order)
-        log.warning("this node takes over with the other survivors", node=order.id, term=order.term)
+        log.warning(
+            "this node forms a new cluster with the other survivors, as `wolfscale take-over` requested",
+            node=order.id,
+            term=order.term,
+        )
     path.unlink()
     sync_directory(data_dir)
     return identity

@@ -183,7 +183,7 @@ class Acceptor:
         except OSError:
             peer = "a peer that is gone"
         log.warning(
-            "refused a connection that did not prove the cluster's secret",
+            "refused a peer connection that did not authenticate with the cluster's secret",
             peer=peer,
             reason="timed out" if isinstance(error, trio.TooSlowError) else describe(error),
             refused_so_far=self._wrong_secret + self._failed,
@@ -207,6 +207,6 @@ class Acceptor:
             raise
         except Exception as error:
             # A failing stream handler must not bring down the peer port, and the node with it.
-            log.error("the handler of a stream failed", error=error, kind=kind)
+            log.error("an unexpected error ended a stream from a peer", error=error, kind=kind)
         finally:
             self._streams.discard(stream)

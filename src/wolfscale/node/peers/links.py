@@ -291,7 +291,7 @@ class Links:
             link.lost_streams = 1 if _is_steady(link) else link.lost_streams + 1
             if link.lost_streams == LOST_STREAMS:
                 log.warning(
-                    "a peer does not get what it is sent",
+                    "messages to a peer are being lost: check the network's MTU",
                     peer=link.peer,
                     address=link.address,
                     reason=LOSES_PACKETS,
@@ -415,7 +415,11 @@ class Links:
         try:
             messages = inbox.feed(b"".join(records))
         except (FrameError, RaftError) as error:
-            log.warning("closed the stream of a peer that sent nonsense", peer=peer, reason=str(error))
+            log.warning(
+                "closed the Raft connection of a peer that sent an invalid message",
+                peer=peer,
+                reason=str(error),
+            )
             stream.close()
             return
         if inbox.history is not None:

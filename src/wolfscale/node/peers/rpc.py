@@ -106,7 +106,9 @@ class RpcServer:
             except InvariantError:
                 raise
             except Exception as error:
-                log.error("the handler of a call failed", error=error, call=request.name)
+                log.error(
+                    "an RPC from a peer failed with an unexpected error", error=error, call=request.name
+                )
                 response = Response(request.number, b"", type(error).__name__, str(error))
             try:
                 await calls.send(response)
@@ -248,4 +250,8 @@ async def _read_responses(address: str, channel: _Channel) -> None:
         while (response := await channel.calls.receive()) is not None:
             channel.pending.resolve(response.number, response)
     except FrameError as error:
-        log.warning("closed the calls to a peer that answered nonsense", address=address, reason=str(error))
+        log.warning(
+            "closed the RPC connection to a peer that sent an invalid response",
+            address=address,
+            reason=str(error),
+        )

@@ -126,9 +126,13 @@ class Credentials:
         try:
             if self._files is not None and await self._files.refresh():
                 self._contexts = self._files.content
-                log.info("using the certificates for peers that were renewed", path=self._files.paths[0])
+                log.info("reloaded the renewed certificates for peer connections", path=self._files.paths[0])
         except NodeError as error:
-            log.warning("the certificates read before stay in force", reason=str(error))
+            log.warning(
+                "the new peer certificates cannot be loaded, so the previous ones stay in use: "
+                "correct their files",
+                reason=str(error),
+            )
 
 
 def _contexts_from(files: CertificateFiles) -> _Contexts:

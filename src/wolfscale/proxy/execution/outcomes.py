@@ -162,7 +162,7 @@ class Outcomes:
         names = ", ".join(sorted(name.decode() for name in writer.forbidden_changes))
         self._statistics.programs_cut_loose += 1
         log.error(
-            "a stored program has set what no session may",
+            "a stored program has set a protected variable, so data may differ: run `wolfscale verify`",
             variables=names,
             user=self._connections.user_name,
             schema=self._journal.schema.decode("utf-8", "replace"),

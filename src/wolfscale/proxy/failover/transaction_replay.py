@@ -95,7 +95,7 @@ class TransactionReplay:
         except (ReplayFailed, ProxyError, ServerError, ControlLost) as error:
             # A server's message may quote the client's data.
             reason = f"error {error.errno}" if isinstance(error, ServerError) else str(error)
-            log.info("a transaction is not replayed", reason=reason)
+            log.info("an open transaction could not be replayed on the new leader", reason=reason)
             self._statistics.replays_failed += 1
             self._transaction.on_unrecorded()
             await connections.lose_transaction()

@@ -75,4 +75,7 @@ async def _refresh(given: GivenCertificate) -> None:
         if await given.refresh():
             log.info("serving MySQL clients with the certificate that was renewed")
     except CertificateUnusable as error:
-        log.warning("the certificate read before stays in force", reason=str(error))
+        log.warning(
+            "the new certificate cannot be loaded, so the previous one stays in use: correct its files",
+            reason=str(error),
+        )

@@ -174,7 +174,10 @@ class FollowerAlters:
                 try:
                     await self._try(start)
                 except* (ServerError, ConnectionLost, OSError) as group:
-                    log.info("an ALTER cannot run beside the leader's", reason=str(first_leaf(group)))
+                    log.info(
+                        "this follower cannot run an ALTER at the same time as the leader",
+                        reason=str(first_leaf(group)),
+                    )
                     await self._close_after_error()
                 self._attempt, self._hangs = None, False
                 self._changes.notify()
@@ -229,7 +232,11 @@ class FollowerAlters:
             if attempt.gtid is None:
                 await self._connection.close(interrupt=True)
             elif reason := await self._follow(attempt, binlog_server):
-                log.info("the ALTER beside the leader's is rolled back", start=start, reason=reason)
+                log.info(
+                    "rolling back the ALTER that this follower ran at the same time as the leader",
+                    start=start,
+                    reason=reason,
+                )
                 await self._roll_back(attempt.gtid, binlog_server)
             else:
                 await self._commit(attempt, binlog_server)
@@ -264,7 +271,7 @@ class FollowerAlters:
                 # A START ALTER that began after the hold would set the position back.
                 await self._close_after_error()
                 raise
-        log.info("running an ALTER beside the leader", start=attempt.start)
+        log.info("running an ALTER at the same time as the leader", start=attempt.start)
 
     async def _wait_taken(self, groups: int, binlog_server: AlterBinlogServer, seconds: float) -> bool:
         """Wait until worker threads have begun this many phases, and return whether they have."""
@@ -318,7 +325,11 @@ class FollowerAlters:
 
     def _give_up(self, start: int, reason: str) -> str:
         self._ended.append(start)
-        log.warning("an ALTER runs here only after the leader has finished it", start=start, reason=reason)
+        log.warning(
+            "this follower will run an ALTER only after the leader has finished it, and will lag meanwhile",
+            start=start,
+            reason=reason,
+        )
         return reason
 
     async def _roll_back(self, gtid: Gtid, binlog_server: AlterBinlogServer) -> None:
@@ -357,7 +368,11 @@ class FollowerAlters:
                 return
         await self._connection.close(interrupt=False)
         seconds = round(trio.current_time() - attempt.began_at, 3)
-        log.info("an ALTER is committed beside the leader", gtid=gtid, seconds=seconds)
+        log.info(
+            "committed the ALTER that this follower ran at the same time as the leader",
+            gtid=gtid,
+            seconds=seconds,
+        )
 
     async def _close_after_error(self) -> None:
         """Close the connection, however long the server refuses that, unless the server is gone."""

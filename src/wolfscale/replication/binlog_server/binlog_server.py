@@ -216,7 +216,9 @@ class BinlogServer:
                 nursery.cancel_scope.cancel()
                 return
             self.statistics.dumps += 1
-            log.info("a replica follows the feed", position=queries.position)
+            log.info(
+                "MariaDB has started to replicate from the node's binlog server", position=queries.position
+            )
             reader = GroupReader(self._log, next_index)
 
             async def wait_more() -> None:
@@ -248,7 +250,7 @@ class BinlogServer:
 
     async def _refuse(self, session: BinlogServerSession, error: ServerError | BinlogError) -> None:
         self.statistics.refused += 1
-        log.warning("a dump was refused", error=str(error))
+        log.warning("the node's binlog server refused MariaDB's request for a binlog dump", error=str(error))
         if not isinstance(error, ServerError):
             error = ServerError(POSITION_ERRNO, "HY000", str(error))
         await session.refuse(error)

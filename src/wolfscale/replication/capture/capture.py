@@ -216,12 +216,14 @@ class Capture:
                     with trio.CancelScope(shield=True):
                         await connection.packets.aclose_forcefully()
             except* (ConnectionLost, OSError) as group:
-                log.info("the capture's connection is lost", error=str(_first_error(group)))
+                log.info(
+                    "lost the connection that reads the primary's binlog", error=str(_first_error(group))
+                )
             except* ServerError as group:
                 error = _first_error(group)
                 if not isinstance(error, ServerError) or error.errno not in _TRANSIENT_ERRNOS:
                     raise
-                log.info("the capture's connection was refused", error=str(error))
+                log.info("the primary refused the connection that reads its binlog", error=str(error))
             self.changes.notify()
             await trio.sleep(delay)
             delay = min(LAST_RETRY_SECONDS, delay * 2)

@@ -79,7 +79,11 @@ class Judge:
         if earlier.sound or leader in others or not others:
             return
         if right_group([sorted(others), [leader]], evidence) == others:
-            log.error("the leader's changes do not fit the majority's data", table=str(name))
+            log.error(
+                "a majority could not apply the leader's changes to a table, "
+                "so the leader's copy may be wrong: run `wolfscale verify`",
+                table=str(name),
+            )
             members = tuple(sorted({leader, *others, *earlier.members}))
             self._findings.set_verdict(name, replace(earlier, members=members, contradicted=leader))
 

@@ -194,7 +194,10 @@ class Verifier:
                 findings.note(done=name, flawed=bool(is_flawed))
         state = findings.current
         if report.left_out:
-            log.warning("the background comparison left something out", what="; ".join(report.left_out[:5]))
+            log.warning(
+                "the background comparison could not compare some objects",
+                what="; ".join(report.left_out[:5]),
+            )
         if partial := report.partial_indexes:
             log.info("the background comparison read indexes only in part", what="; ".join(partial[:5]))
         if state.began_at and not state.flawed:

@@ -66,7 +66,10 @@ class Cloning:
         if needed.evidence is not None:
             log.warning("this MariaDB's data is in doubt", reason=str(needed))
         elif needed.hindered:
-            log.warning("this MariaDB does not start, so nobody waits for its data", reason=str(needed))
+            log.warning(
+                "this MariaDB does not start, so the other members no longer wait for its data",
+                reason=str(needed),
+            )
         elif needed.reason is CloneReason.NO_DATA:
             log.info("this MariaDB's data must be cloned", reason=str(needed))
         else:

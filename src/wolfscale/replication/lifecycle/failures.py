@@ -100,7 +100,7 @@ class FailureHandler:
         failure = Failure.of(group, context.database.data_directory)
         if times := self._repetition.times((step, failure.reason)):
             log.warning(
-                "MariaDB starts over after a failure", step=step.value, reason=failure.reason, times=times
+                "restarting MariaDB after a failure", step=step.value, reason=failure.reason, times=times
             )
         context.statistics.failures += 1
         context.statistics.clones_failed += (

@@ -19,5 +19,7 @@ async def fence(context: DatabaseContext, condition: Condition, reason: str) -> 
     if term is not None:
         seconds = round(trio.current_time() - started, 3)
         context.statistics.demotions_forced += 1
-        log.info("MariaDB is primary no longer, by force", term=term, reason=reason, seconds=seconds)
+        log.info(
+            "MariaDB is no longer primary: the node has killed it", term=term, reason=reason, seconds=seconds
+        )
     condition.become(DatabaseState.STOPPED, reason)

@@ -81,7 +81,9 @@ async def create_missing(
             finished = True
         except ServerError as error:
             finished = True
-            log.warning("MariaDB refuses what the configuration wants created", reason=str(error))
+            log.warning(
+                "MariaDB refused to create the configured first database or account", reason=str(error)
+            )
         finally:
             marked_sessions.end(connection.connection_id, finished=finished)
 

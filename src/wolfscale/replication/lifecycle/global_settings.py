@@ -283,7 +283,10 @@ class GlobalSettings:
                 await self._set(name, None)
                 return
             log.warning(
-                "MariaDB refuses a setting of the cluster", variable=name, value=sql, reason=str(error)
+                "this MariaDB refused a SET GLOBAL that the cluster replicates",
+                variable=name,
+                value=sql,
+                reason=str(error),
             )
         if name == "time_zone":
             await self._database.read_time_zone()

@@ -74,7 +74,9 @@ class LastResortStep:
         context, condition = self._context, self._condition
         cluster, database, records = context.cluster, context.database, context.records
         log.warning(
-            "nobody's data is beyond doubt: replaying here", position=needed.position, reason=str(needed)
+            "this member starts a forced recovery, because no member's data is known to be good",
+            position=needed.position,
+            reason=str(needed),
         )
         condition.become(
             DatabaseState.RECOVERING,
@@ -100,7 +102,10 @@ class LastResortStep:
         )
         await self._settings.apply()
         condition.become(DatabaseState.REPLICA)
-        log.warning("the cluster goes on with this member's data", position=await database.position())
+        log.warning(
+            "the forced recovery has ended, and the cluster continues with this member's data",
+            position=await database.position(),
+        )
 
     async def _find_position(self, needed: CloneNeeded, recovery: Recovery) -> Position:
         """Return the data's position by the whole log, and report what was wrong with it before."""
@@ -147,5 +152,10 @@ class LastResortStep:
         """Record for the operator that tables, or any, may not be what the log has made of them."""
         if tables is None or tables:
             names = ", ".join(sorted(str(table) or "definitions" for table in tables or ())) or "all"
-            log.error("the last resort cannot vouch for some data", tables=names, sequence=sequence)
+            log.error(
+                "the forced recovery may have skipped changes of some tables: check them, "
+                "and see `wolfscale status`",
+                tables=names,
+                sequence=sequence,
+            )
             await self._context.concerns.add(Cause.SKIPPED, tables, sequence)

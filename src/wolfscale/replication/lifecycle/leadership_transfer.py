@@ -93,7 +93,7 @@ class LeadershipTransfer:
             return
         if cluster.is_leader:
             self._unsound_successor = ""
-            log.warning("nobody took the leadership over", term=term)
+            log.warning("the leadership transfer failed, so this member remains the leader", term=term)
         self.end()
 
     async def run_without_server(self) -> None:

@@ -487,5 +487,7 @@ class Lifecycle:
                     ):
                         return
                 except (WolfScaleError, OSError) as error:
-                    log.warning("MariaDB could not be stopped in good order", reason=str(error))
+                    log.warning(
+                        "MariaDB could not be shut down cleanly, so the node kills it", reason=str(error)
+                    )
         await database.kill()

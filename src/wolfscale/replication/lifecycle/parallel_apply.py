@@ -129,7 +129,11 @@ class ParallelApply:
     async def _are_stuck(self) -> bool:
         if error := (await self._applier.status()).worker_error:
             if times := self._errors.times(error):
-                log.warning("a worker thread stopped, going on without them", reason=error, times=times)
+                log.warning(
+                    "a parallel replication worker stopped, so MariaDB applies the log serially",
+                    reason=error,
+                    times=times,
+                )
             return True
         # MariaDB detects no deadlock when one worker thread waits for a session, the session for a second
         # worker thread, and the second for the commit of the first.

@@ -168,7 +168,9 @@ class PrimaryStep:
         await self._replica.attach()
         seconds = round(trio.current_time() - stepped_down, 3)
         self._context.statistics.demotions_planned += 1
-        log.info("MariaDB is primary no longer, as planned", term=role.term, seconds=seconds)
+        log.info(
+            "MariaDB is no longer primary: it has stepped down as planned", term=role.term, seconds=seconds
+        )
         async with self._replica.running():
             await self._transfer.wait_caught_up(self._condition.committed.value)
             await self._transfer.run()

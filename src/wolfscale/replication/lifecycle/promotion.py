@@ -233,7 +233,7 @@ async def _stop_writes(database: Database) -> None:
         except ServerError as error:
             if error.errno != Errno.LOCK_WAIT_TIMEOUT:
                 raise
-        log.info("read_only waits behind open transactions or locks: ending their sessions")
+        log.info("killing the sessions whose open transactions or locks block SET GLOBAL read_only")
         await database.sessions.kill_with_open_transactions()
         overdue = trio.current_time() > deadline
         for session in await database.sessions.present():

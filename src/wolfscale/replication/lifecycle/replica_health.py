@@ -55,7 +55,7 @@ async def watch_replica(
             elif await pass_lost_rows(database.query, database.applier, status):
                 if times := lost_rows.times(""):
                     log.warning(
-                        "a MEMORY table lacks rows that were lost when MariaDB was started, going on without",
+                        "skipped a change of a MEMORY table whose rows were lost when MariaDB restarted",
                         reason=message,
                         times=times,
                     )

@@ -205,7 +205,9 @@ class RowSearches:
                 await self._make_index(table, _INNODB_KEY_BYTES)
 
     async def _make_index(self, table: tuple[str, str], key_bytes: int) -> None:
-        log.info("making an index: the table has no key to find rows by", table=".".join(table))
+        log.info(
+            "adding a temporary index to apply a large change to a table without a key", table=".".join(table)
+        )
         [columns] = (await Catalog(self._database.query).columns([TableName(*table)])).values()
         parts = ", ".join(_index_parts(columns, key_bytes))
         # A replica does not search a MEMORY table's default kind of index, a hash, unless it is unique.
@@ -215,7 +217,12 @@ class RowSearches:
             await alter_locally(self._database, table, f"ADD INDEX IF NOT EXISTS {INDEX} ({parts}){kind}")
         except ServerError as error:
             self._refused.add(table)
-            log.warning("the table gets no index", table=".".join(table), reason=str(error))
+            log.warning(
+                "a temporary index could not be added to a table without a key, so replication may lag: "
+                "give the table a primary key",
+                table=".".join(table),
+                reason=str(error),
+            )
 
     async def _drop_indexes(self) -> None:
         # Check InnoDB's own list first, because information_schema.statistics opens every table.

@@ -109,11 +109,17 @@ class SequenceMarks:
             if name in states and states[name].is_behind(value)
         ]
         if behind:
-            log.info("sequences go on behind what the last leader gave", sequences=len(behind))
+            log.info(
+                "advancing sequences past the values that the previous leader issued", sequences=len(behind)
+            )
             try:
                 await self._marked_sessions.run(f"SELECT {', '.join(behind)}")
             except ServerError as error:
-                log.warning("MariaDB refuses to set sequences: they may repeat values", reason=str(error))
+                log.warning(
+                    "MariaDB refused to advance sequences, so they may repeat values: "
+                    "advance them with SETVAL",
+                    reason=str(error),
+                )
 
     async def run(self, written: Callable[[], object], changes: Changes) -> None:
         """Record the values of the primary's sequences after each write, until cancelled.

@@ -154,4 +154,8 @@ class TablePreparation:
                     self._lifted.clear()
                 self._lifted[table] = (await query_locally(database, table, limit)).rows
         except ServerError as error:
-            log.warning("a MEMORY table keeps its size limit", table=".".join(table), reason=str(error))
+            log.warning(
+                "the size limit of a MEMORY table could not be raised, so the leader's rows may not fit",
+                table=".".join(table),
+                reason=str(error),
+            )

@@ -43,7 +43,10 @@ class VersionRules:
             await self._binlog_server.changes.sleep_until(has_changed)
             known = self.outdated
             if known:
-                log.warning("MariaDB waits for an upgrade", reason=self.why(self._binlog_server.held))
+                log.warning(
+                    "this MariaDB is too old to apply the log: upgrade it",
+                    reason=self.why(self._binlog_server.held),
+                )
             changed()
 
     def known(self) -> tuple[list[str], bool]:

@@ -35,5 +35,7 @@ async def _ask_for_vote(cluster: Cluster, waits: Waits) -> None:
             except WolfScaleError as error:
                 wait.say(f"the leader has not made it a voter: {error}")
                 if times := refusals.times(str(error)):
-                    log.info("not a witness yet", reason=str(error), times=times)
+                    log.info(
+                        "the leader has not made this witness a voter yet", reason=str(error), times=times
+                    )
                 await trio.sleep(RETRY_SECONDS)

@@ -45,7 +45,7 @@ class HeldUp:
         notice = self.notice()
         self._since = self._holder = None
         if notice is not None:
-            log.info("MariaDB waits for no lock any more", seconds=notice.seconds)
+            log.info("MariaDB no longer waits for a session's lock", seconds=notice.seconds)
 
     @property
     def lasts(self) -> bool:

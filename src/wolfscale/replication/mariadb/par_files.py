@@ -35,7 +35,7 @@ def restore_par_files(directory: Path) -> None:
     for path in directory.glob("*/*.par"):
         frm = path.with_suffix(".frm")
         if not any(path.read_bytes()) and frm.exists() and (data := par_file(frm.read_bytes())):
-            log.info("writing a list of partitions again that a power cut has emptied", path=path)
+            log.info("rewriting a partitioned table's .par file, which a power cut has emptied", path=path)
             replace_servers_file(path, data)
 
 

@@ -101,4 +101,4 @@ class Waits:
         quiet_seconds = SAME_SECONDS if wait.text == self._written else CHANGED_SECONDS
         if now - self._written_at >= quiet_seconds:
             self._written, self._written_at = wait.text, now
-            log.warning("waiting", reason=wait.text, seconds=round(now - wait.since, 1))
+            log.warning("the node is waiting", reason=wait.text, seconds=round(now - wait.since, 1))

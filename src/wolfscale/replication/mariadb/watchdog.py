@@ -166,7 +166,10 @@ class Progress:
                 if holders is None or await is_disk_space_awaited(self._query):
                     return False
             except (ServerError, ConnectionLost) as error:
-                log.info("MariaDB does not say what the progress marker waits for", reason=str(error))
+                log.info(
+                    "cannot query MariaDB for the lock that blocks the node's heartbeat write",
+                    reason=str(error),
+                )
                 return None
             self._held_up.begin(holders, waited_seconds=self._seconds / 2)
             return True
@@ -210,7 +213,9 @@ class Progress:
                     return
                 except (ServerError, ConnectionLost) as error:
                     if times := failures.times(str(error)):
-                        log.warning("the progress marker failed", reason=str(error), times=times)
+                        log.warning(
+                            "the node's heartbeat write on the primary failed", reason=str(error), times=times
+                        )
                 if self._over:
                     return
                 await trio.sleep(MARKER_RETRY_SECONDS)

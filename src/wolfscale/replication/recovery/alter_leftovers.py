@@ -41,9 +41,13 @@ async def drop_alter_leftovers(database: Database, *, deletes_files: bool) -> No
     for (directory, name), paths in copies.items():
         shown = database.data_directory / directory / name
         if await trio.to_thread.run_sync(_may_be_needed, shown, paths, (directory, name) in in_dictionary):
-            log.warning("keeping the files of an ALTER that was interrupted at its end", path=shown)
+            log.warning(
+                "keeping the temporary files of an interrupted ALTER, which may hold the table's data: "
+                "check the table",
+                path=shown,
+            )
             continue
-        log.info("dropping the copy of an ALTER that did not finish", path=shown)
+        log.info("dropping the temporary table of an interrupted ALTER", path=shown)
         async with await database.connect() as connection:
             # A prepared XA transaction may hold a lock on a table that a foreign key refers to.
             await connection.query("SET sql_log_bin=0, foreign_key_checks=0, innodb_lock_wait_timeout=1")
@@ -54,7 +58,12 @@ async def drop_alter_leftovers(database: Database, *, deletes_files: bool) -> No
                     f"DROP TABLE IF EXISTS {identifier(schema)}.{identifier(_FILE_NAME + name)}"
                 )
             except ServerError as error:
-                log.warning("the copy stays until the next recovery", path=shown, reason=str(error))
+                log.warning(
+                    "the temporary table of an interrupted ALTER could not be dropped, "
+                    "and stays until the next recovery",
+                    path=shown,
+                    reason=str(error),
+                )
         # InnoDB does not know a file whose creation it had not logged yet.
         known = f"SUBSTRING_INDEX(name, '#P#', 1) = {literal(f'{directory}/{name}')}"
         sql = f"SELECT 1 FROM information_schema.innodb_sys_tables WHERE {known}"

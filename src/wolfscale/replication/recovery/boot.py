@@ -183,7 +183,11 @@ async def _recover_unclean(database: Database, store: RecordStore, number: int) 
         traces=traces,
         prepared_xa=bool((await database.query("XA RECOVER")).rows),
     )
-    log.info("found where InnoDB stands", last_binlog=recovery.last_binlog, replicated=recovery.replicated)
+    log.info(
+        "found the binlog position of InnoDB's data",
+        last_binlog=recovery.last_binlog,
+        replicated=recovery.replicated,
+    )
     return recovery
 
 

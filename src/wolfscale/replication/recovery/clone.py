@@ -97,7 +97,9 @@ async def receive_clone(
         directory = database.data_directory
         target = directory / CLONE_DIRECTORY
         if aside := await trio.to_thread.run_sync(set_aside, directory):
-            log.warning("moved the databases that were here before aside", path=aside)
+            log.warning(
+                "moved this server's existing databases to another directory before the clone", path=aside
+            )
         if store.current.data is DataState.ABSENT:
             await store.update(data=DataState.UNFINISHED)
         try:

@@ -51,7 +51,7 @@ async def remove_orphans(database: Database, interrupted: Collection[Interrupted
     for path, id in unknown.items():
         # A table has its rows under another name if a power cut has undone the rename of the file.
         if id is None or str(id) not in spaces:
-            log.warning("removing what a crash left of a table", path=path)
+            log.warning("deleting an orphaned tablespace file that a crash left behind", path=path)
             await trio.Path(path).unlink(missing_ok=True)
 
 

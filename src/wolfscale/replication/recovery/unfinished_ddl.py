@@ -60,7 +60,11 @@ async def rebuild_chosen(database: Database, interrupted: Collection[Interrupted
                 with database.waits.on(f"MariaDB is rebuilding {table}, whose ALTER a crash has interrupted"):
                     await alter_locally(database, table, "FORCE")
             except ServerError as error:
-                log.error("the table cannot be rebuilt", table=str(table), reason=str(error))
+                log.error(
+                    "a table whose ALTER a crash has interrupted cannot be rebuilt",
+                    table=str(table),
+                    reason=str(error),
+                )
                 failed.add(table)
     return failed
 
@@ -105,7 +109,7 @@ async def _run_unlogged(database: Database, sql: str) -> None:
         await database.query(f"SET STATEMENT sql_log_bin=0 FOR {sql}")
     except ServerError as error:
         # The other tables must serve; a repair or a last resort finds what is wrong with this one.
-        log.error("an interrupted statement cannot be finished", statement=sql, reason=str(error))
+        log.error("DDL that a crash has interrupted cannot be completed", statement=sql, reason=str(error))
 
 
 def _quoted(table: TableName) -> str:

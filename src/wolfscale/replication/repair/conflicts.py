@@ -89,9 +89,10 @@ class Conflicts:
         names = ", ".join(sorted(str(table) for table in tables or () if table.name)[:10])
         if times := self._repetition.times((cause, names)):
             log.warning(
-                "rows do not fit, and are repaired from the log"
+                "this replica's rows conflict with a replicated change, and are repaired from the log"
                 if cause is Cause.CONFLICT
-                else "a change is left out",
+                else "this replica skipped a change that it cannot apply, so its data may differ: "
+                "see `wolfscale status`",
                 tables=names,
                 errno=stop.errno,
                 reason=stop.message,

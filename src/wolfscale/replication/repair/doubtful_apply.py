@@ -118,7 +118,11 @@ class DoubtfulApply:
         span = 1 << min(max(self._failures - SINGLE_FAILURES, 0), 32)
         end = min(position + span, target)
         if self._failures == 1:
-            log.info("a transaction does not fit the rows here", after=position, errno=stop.errno)
+            log.info(
+                "a transaction conflicts with this member's rows during a repair",
+                after=position,
+                errno=stop.errno,
+            )
         async with AsyncExitStack() as stack:
             async with self._applier.stopped():
                 groups = await self._groups(position, end)
@@ -134,7 +138,11 @@ class DoubtfulApply:
         self._skipped[group.tables] += 1
         if self._skipped.total() > MAX_SKIPPED:
             raise BeyondRepair(f"more than {MAX_SKIPPED} transactions cannot be applied")
-        log.info("a transaction is left out, and its tables are compared", gtid=group.gtid, errno=stop.errno)
+        log.info(
+            "the repair skips a transaction that cannot be applied, and will compare its tables",
+            gtid=group.gtid,
+            errno=stop.errno,
+        )
         async with self._applier.stopped():
             await self._doubt.add_failed([group], difference=str(stop))
             if group.tables and not group.is_statement and self._skipped[group.tables] > SINGLE_SKIPS:
@@ -162,7 +170,7 @@ class DoubtfulApply:
         until = min(after + AHEAD_GROUPS, target)
         await visit_groups(self._context.cluster.log, after, until, visit, transactional=True)
         if sequences:
-            log.info("further transactions on these tables are left out", count=len(sequences))
+            log.info("the repair also skips later transactions on the same tables", count=len(sequences))
             await self._doubt.add_failed(kinds.values(), difference=str(stop))
             self._context.binlog_server.gate.left_out.update(sequences)
 

@@ -52,7 +52,11 @@ class LastResortStore:
         except FileNotFoundError:
             pass
         except (OSError, msgspec.MsgspecError) as error:  # the peers have it too
-            log.error("earlier last resorts cannot be read", file=str(self._path), reason=str(error))
+            log.error(
+                "the file that records earlier forced recoveries cannot be read",
+                file=str(self._path),
+                reason=str(error),
+            )
 
     @property
     def reported(self) -> LastResorts:
@@ -126,7 +130,9 @@ class LastResortStore:
             accepted = LastResorts(accepted=tuple(each.id for each in ended))
             await self._write(merged([self.current, accepted]), self._unfinished)
         for each in ended:
-            log.warning("an operator has accepted what a last resort skipped", sequence=each.skipped_at)
+            log.warning(
+                "an operator has accepted that a forced recovery skipped changes", sequence=each.skipped_at
+            )
             for verdict in filter(None, map(self._findings.current.verdict_on, each.skipped or ())):
                 if not verdict.sound and each.member not in verdict.members:  # see `_warn_old_members`
                     self._findings.set_verdict(verdict.name, None)

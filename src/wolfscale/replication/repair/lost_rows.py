@@ -88,7 +88,11 @@ class EmptiedTables:
                 await self._marked_sessions.run(f"TRUNCATE TABLE {identifier(schema)}.{identifier(name)}")
             except ServerError as error:
                 if error.errno != Errno.NO_SUCH_TABLE:
-                    log.warning("a MEMORY table may differ between servers", reason=str(error))
+                    log.warning(
+                        "a MEMORY table that a restart emptied could not be truncated on all members, "
+                        "so its copies may differ",
+                        reason=str(error),
+                    )
         self._names = ()
 
 

@@ -53,10 +53,14 @@ class OwnCopies:
         if name.schema == SCHEMA or (table is not None and table.engine == "MEMORY"):
             return False
         if await self._is_skipped(name, only_rows=table is not None):
-            reason = "a last resort may have left the leader's copy without a change"
+            reason = "a forced recovery may have skipped a change of the leader's copy"
         elif table is None or table.locked or not (reason := await self._objection(table, parts)):
             return False
-        log.warning("a copy that differs from the leader's is kept", table=str(name), reason=reason)
+        log.warning(
+            "the repair keeps this member's copy of a table, because the leader's copy may be wrong",
+            table=str(name),
+            reason=reason,
+        )
         return True
 
     async def _is_skipped(self, name: TableName, *, only_rows: bool) -> bool:
@@ -92,7 +96,8 @@ class OwnCopies:
                 objection = f"the rows of {third.name} differ from the leader's too"
         if not objection:
             log.info(
-                "the leader's rows are taken without a third member's confirmation", table=str(table.name)
+                "the repair copies the leader's rows without a third member's confirmation",
+                table=str(table.name),
             )
         return objection
 
@@ -128,5 +133,9 @@ class OwnCopies:
         except (ReaderLost, ServerError) as error:
             if isinstance(error, ServerError) and error.errno in TRANSIENT_ERRNOS:
                 raise
-            log.info("a third member cannot be asked", member=peer.name, table=str(table.name))
+            log.info(
+                "the repair cannot read a third member's rows to confirm the leader's",
+                member=peer.name,
+                table=str(table.name),
+            )
             return None

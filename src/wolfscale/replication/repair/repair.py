@@ -296,7 +296,9 @@ class Repair:
                 raise
             await make_durable(database)
         log.info(
-            "made equal to the leader's", tables=", ".join(map(str, patch.changed)), rows=patch.fetched_rows
+            "repaired tables from the leader's copies",
+            tables=", ".join(map(str, patch.changed)),
+            rows=patch.fetched_rows,
         )
         self._doubt.definitions_due |= patch.redefined
         self.changed += patch.changed

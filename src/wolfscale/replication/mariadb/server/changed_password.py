@@ -39,7 +39,9 @@ async def start_with_present_password(
     try:
         await start()
     except AccountRefused:
-        log.info("giving the node's account on MariaDB its present password", user=account.user)
+        log.info(
+            "MariaDB refused the node's login, so the node resets its account's password", user=account.user
+        )
         await edit(own_account_statements(account.user, password_hash(account)))
         # Delete the binlog of the failed start, because every boot begins without one.
         await trio.to_thread.run_sync(delete_files, data_directory, BINLOG_FILES)

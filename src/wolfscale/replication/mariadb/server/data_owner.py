@@ -33,7 +33,11 @@ def claim_data(directory: Path, owner: Owner | None) -> None:
     if owner is not None:
         if (foreign := _foreign(directory, owner)) is not None:
             give_tree(directory, owner.uid, owner.gid)
-            log.warning("gave MariaDB's data back to its user", user=owner.name, foreign=foreign)
+            log.warning(
+                "changed the owner of MariaDB's data files, because some belonged to another user",
+                user=owner.name,
+                foreign=foreign,
+            )
         return
     if (closed := _closed(directory)) is not None:
         raise DataDirectoryUnusable(

@@ -227,7 +227,10 @@ class ExternalServer:
         try:
             await run_command(self.commands.stop, self.waits)
         except ServerCommandFailed as error:
-            log.warning("cannot stop MariaDB by its service", reason=str(error))
+            log.warning(
+                "the command that stops MariaDB's service failed, so the node kills the server",
+                reason=str(error),
+            )
             await self.kill()
             return False
         # The command may only have asked the server to stop.
@@ -394,7 +397,11 @@ class ExternalServer:
                 f"the MariaDB server on {self.data_directory} listens at {found}, and `[database] socket` "
                 f"says {self.socket_path}: correct it"
             )
-        log.info("MariaDB listens elsewhere", socket=found, expected=self.socket_path)
+        log.info(
+            "MariaDB listens on another socket than expected, and the node uses that one",
+            socket=found,
+            expected=self.socket_path,
+        )
         self.socket_path = found
 
     async def _find_process(self) -> int:
