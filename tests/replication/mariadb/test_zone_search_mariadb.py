@@ -13,10 +13,11 @@ from hypothesis import strategies as st
 from tests.support.mariadb import ScratchMariaDB
 from tests.support.proxy.pair import Pair
 from wolfscale.cluster.scans.zoned_programs import zoned_programs
+from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.lexer import LexerMode, tokenize
 from wolfscale.mysql.mariadb_versions import COMPUTES_ALL_COLUMNS, parse_version
-from wolfscale.mysql.writes import Write, WriteFinder
+from wolfscale.mysql.writes import Verb, Write, WriteFinder
 from wolfscale.mysql.zoned_tables import declared, zoned_table
 from wolfscale.replication.mariadb.zone_search import ZoneSearch
 
@@ -222,3 +223,23 @@ def test_broken_sql_is_read_without_an_exception(pieces: list[tuple[str, slice]]
     ]
     for write in writes_of(" ".join(words)):
         zoned_table(*declared(write.definition), is_shift=True)
+
+
+@pytest.mark.mariadb
+async def test_cascade_has_only_the_columns_and_the_rule_of_its_own_key(pair: Pair) -> None:
+    pair.primary.execute(
+        "DROP TABLE IF EXISTS z.t",
+        "CREATE OR REPLACE DATABASE z",
+        "USE z",
+        "CREATE TABLE p (id INT KEY, a INT UNIQUE, b INT UNIQUE)",
+        "CREATE TABLE q (a INT KEY)",
+        "CREATE TABLE `c-1` (x INT, y INT, z INT, w INT, UNIQUE same (w), KEY kx (x, w), "
+        "CONSTRAINT same FOREIGN KEY (x) REFERENCES p (a) ON UPDATE CASCADE ON DELETE SET NULL, "
+        "FOREIGN KEY (y) REFERENCES p (b), FOREIGN KEY (z) REFERENCES q (a) ON UPDATE CASCADE)",
+    )
+    parent, child = TableName("z", "p"), TableName("z", "c-1")
+    async with await pair.primary.connect() as connection:
+        cascades = search_on(connection)._cascades
+        for write in (Write(Verb.UPDATE, parent, ZONE, ("a", "b")), Write(Verb.DELETE, parent, ZONE)):
+            assert await cascades(write) == [Write(Verb.UPDATE, child, ZONE, ("x",))]
+        assert await cascades(Write(Verb.UPDATE, parent, ZONE, ("b",))) == []

@@ -30,8 +30,7 @@ _DISTANCES = (
     + ", ".join(f"JSON_TABLE('{[*range(218)]}', '$[*]' COLUMNS (n INT PATH '$')) AS {name}" for name in "ab")
     + ") AS times) AS distances"
 )
-_DELETE_CASCADE = 1
-_ACTIONS = {Verb.DELETE: _DELETE_CASCADE | 2, Verb.UPDATE: 4 | 8}
+_ACTIONS = {Verb.DELETE: 1 | 2, Verb.UPDATE: 4 | 8}
 """These bits of INNODB_SYS_FOREIGN.TYPE stand for CASCADE and SET NULL."""
 
 
@@ -140,21 +139,39 @@ class ZoneSearch:
         """Return the writes of foreign keys. Only InnoDB's dictionary shows children without opening all."""
         if write.verb not in _ACTIONS:
             return []
-        parent = file_stem(write.name)
         found = []
-        for child, rules, column, referenced in await self._rows(
-            "SELECT for_name, type, for_col_name, ref_col_name "
-            "FROM information_schema.innodb_sys_foreign JOIN information_schema.innodb_sys_foreign_cols "
-            f"USING (id) WHERE ref_name = {literal(parent)}"
+        for (stem,) in await self._rows(
+            "SELECT DISTINCT BINARY for_name FROM information_schema.innodb_sys_foreign "
+            f"WHERE ref_name = {literal(file_stem(write.name))} AND type & {_ACTIONS[write.verb]}"
         ):
-            action = int(rules) & _ACTIONS[write.verb]
-            if action and (write.columns is None or folded(referenced) in write.columns):
-                name = await table_of_file(self.query, Path(child))
-                if action == _DELETE_CASCADE:
-                    found.append(Write(Verb.DELETE, name, write.zone))
-                else:
-                    found.append(Write(Verb.UPDATE, name, write.zone, (folded(column),)))
+            child = await table_of_file(self.query, Path(stem))
+            for rule, column, referenced in await self._references(child, write):
+                if write.columns is None or folded(referenced) in write.columns:
+                    if write.verb is Verb.DELETE and rule == "CASCADE":
+                        found.append(Write(Verb.DELETE, child, write.zone))
+                    else:
+                        found.append(Write(Verb.UPDATE, child, write.zone, (folded(column),)))
         return found
+
+    async def _references(self, child: TableName, write: Write) -> list[tuple[str, str, str]]:
+        """Return the rule, the column and the parent's column for each way in which a write changes a child.
+
+        INNODB_SYS_FOREIGN_COLS cannot tell this: it has only a key's name, which from MariaDB 12.1 on is
+        unique only within its table (MDEV-28933).
+        """
+        rule = f"{write.verb.name}_RULE"
+        keys = await self._rows(
+            f"SELECT constraint_name, {rule} FROM information_schema.referential_constraints "
+            f"WHERE {is_table(child, 'constraint_schema')} AND {rule} IN ('CASCADE', 'SET NULL')"
+        )
+        columns = await self._rows(
+            "SELECT constraint_name, column_name, referenced_column_name "
+            f"FROM information_schema.key_column_usage WHERE {is_table(child)} "
+            f"AND referenced_table_schema = {literal(write.name.schema)} "
+            f"AND referenced_table_name = {literal(write.name.name)}"
+        )
+        rules = {row[0]: row[1] for row in keys}
+        return [(rules[key], column, referenced) for key, column, referenced in columns if key in rules]
 
     async def _distance(self, zone: str) -> int | None:
         """Return the seconds between a zone and the global one, or None if they vary or are not known."""

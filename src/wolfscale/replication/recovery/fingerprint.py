@@ -52,7 +52,7 @@ async def fingerprint(database: Database, statement: Statement) -> str:
     if stems and _FOREIGN_KEYS.search(statement.sql):
         keys = await database.query(
             "SELECT CONCAT_WS(' ', id, ref_name, type) FROM information_schema.innodb_sys_foreign "
-            f"WHERE for_name IN ({', '.join(map(literal, stems))}) ORDER BY BINARY id"
+            f"WHERE for_name IN ({', '.join(map(literal, stems))}) ORDER BY BINARY id, BINARY for_name"
         )
         found += [key for (key,) in keys.rows]
     if _EXCHANGE.search(statement.sql) and "PARTITION" in statement.sql.upper():
