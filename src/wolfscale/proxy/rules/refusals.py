@@ -76,6 +76,18 @@ _FROM_SEQUENCE = Refusal(
     Errno.NOT_SUPPORTED_YET,
 )
 
+_PATH = Refusal(
+    "path cannot be changed, because the proxy would check other routines than those that run; write the "
+    "routine's database before its name instead",
+    is_of_setting=True,
+)
+"""`path` is a system variable from MariaDB 12.3 on. Programs and tables use that name too."""
+_SYSTEM_PATH = (
+    ("@@", "PATH"),
+    *((scope, "PATH") for scope in ("SESSION", "LOCAL")),
+    *(("@@", scope, ".", "PATH") for scope in ("SESSION", "LOCAL")),
+)
+
 _TRANSACTION_NUMBERS = Refusal(
     "each server would write its own transaction ids into these columns; give ROW START and ROW END the type "
     "TIMESTAMP(6)",
@@ -379,10 +391,25 @@ def _set_refusal(tokens: Sequence[Token], node_account: str, *, nested: bool) ->
         return NODE_ACCOUNT if node_account and _names_account(tokens[2:], node_account) else None
     if starts_with(tokens, ("STATEMENT",)):
         split = next((number for number, token in enumerate(tokens) if token.word == "FOR"), len(tokens))
+        settings = parse_assignments(tokens[1:split]) if split < len(tokens) else None
+        if any(item.name == "PATH" for item in settings or ()):
+            return _PATH
         return _assignments_refusal(tokens[1:split], node_account, nested=True) or refusal_of(
             tokens[split + 1 :], node_account, nested=True
         )
+    if _surely_sets_path(tokens):
+        return _PATH
     return _assignments_refusal(tokens, node_account, nested=nested)
+
+
+def _surely_sets_path(tokens: Sequence[Token]) -> bool:
+    """Return whether the list of a SET names `path` in a way that no column or program's variable can be."""
+    if starts_with(tokens, ("PATH",)) and len(tokens) > 1 and tokens[1].kind is TokenKind.STRING:
+        return True
+    targets = (
+        itertools.takewhile(lambda token: token.word not in ("=", ":="), item) for item in split_list(tokens)
+    )
+    return any(tuple(token.name for token in target) in _SYSTEM_PATH for target in targets)
 
 
 def _assignments_refusal(tokens: Sequence[Token], node_account: str, *, nested: bool) -> Refusal | None:
@@ -405,6 +432,8 @@ def assignment_refusal(assignment: Assignment, node_account: str, *, nested: boo
         refusal = _refused_variable(assignment.name)
         if refusal is not None and not _passes(assignment):
             return refusal
+        if assignment.name == "PATH" and not nested:
+            return _PATH
     if assignment.scope is Scope.GLOBAL:
         reason = why_not_global(assignment)
         if reason is not None:
