@@ -307,6 +307,19 @@ def test_archive_that_is_stopped_before_a_node_responded_says_that_it_is_empty(t
     assert archiving.returncode == 0
 
 
+def test_transaction_with_an_unknown_event_is_found_by_any_text(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    writer = ArchiveWriter(tmp_path)
+    begin(writer)
+    for event in (group(1)[0], build_event(172, bytes(9), server_id=3), group(1)[-1]):
+        writer.receive(EventPart(event, True, True, False))
+    writer.close()
+    with pytest.raises(SystemExit):
+        main(["archive", "find", str(tmp_path), "delete from d.t"])
+    assert "changes that WolfScale cannot read" in capsys.readouterr().out
+
+
 def test_changes_are_found_under_their_own_transaction(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:

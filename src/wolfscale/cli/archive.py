@@ -13,7 +13,7 @@ import typer
 
 from wolfscale.backup.archive import SERVER_ID, ArchiveWriter, events_of, open_archive, reading
 from wolfscale.backup.errors import ArchiveUnusable
-from wolfscale.backup.undo.search import Search
+from wolfscale.backup.undo.search import UNKNOWN_CHANGES, Found, Search
 from wolfscale.cli.common.configuration import ConfigOption, read
 from wolfscale.cli.common.default_command import DefaultCommandGroup
 from wolfscale.cli.common.exits import CommandError
@@ -173,9 +173,12 @@ def find(
     `wolfscale restore --until` takes the printed time or GTID. Exits with 1 when nothing matches.
     """
     first, lines = unix_time(since) if since is not None else 0.0, FoundLines()
-    search = Search(
-        lambda found: lines.show(found) if text.lower() in found.text.lower() else None, since=first
-    )
+
+    def show(found: Found) -> None:
+        if text.lower() in found.text.lower() or found.text == UNKNOWN_CHANGES:
+            lines.show(found)
+
+    search = Search(show, since=first)
     with closing(_files(place, first, config)) as files:
         for file in files:
             with reading(file) as events:

@@ -11,7 +11,7 @@ from wolfscale.importing.follow.reader import End, Reader
 from wolfscale.importing.follow.statements import Query, Scope, Verdict, classify
 from wolfscale.importing.source import Position
 from wolfscale.mysql.binlog.events import build_rotate
-from wolfscale.mysql.binlog.header import EventType, build_event
+from wolfscale.mysql.binlog.header import EventFlag, EventType, build_event
 
 SHOP = Scope(["shop"])
 RUN, BARE, IGNORE, STOP = Verdict.RUN, Verdict.RUN_WITHOUT_DATABASE, Verdict.IGNORE, None
@@ -64,6 +64,13 @@ def test_position_beyond_32_bits_is_reached_from_the_beginning_of_its_file():
         if isinstance(step, End)
     ]
     assert found == [(5 << 30) + 1, (6 << 30) + 1]
+
+
+def test_event_of_an_unknown_type_stops_the_import_unless_it_is_ignorable():
+    reader = Reader(Position.at("bin.000001", 4), SHOP)
+    reader.read(build_event(172, bytes(9), server_id=1, end_position=100, flags=EventFlag.IGNORABLE))
+    with pytest.raises(WolfScaleError, match="event of type 172"):
+        reader.read(build_event(172, bytes(9), server_id=1, end_position=200))
 
 
 WORDS = "CREATE ALTER DROP RENAME TRUNCATE TABLE INDEX PACKAGE ON TO LIKE IF , . = ( ` `` '' shop t"

@@ -14,12 +14,13 @@ from wolfscale.backup.undo.selection import Selection
 from wolfscale.backup.undo.spool import check_room
 from wolfscale.backup.undo.tables import parents
 from wolfscale.mysql.binlog.events import GroupFlag, Statement, is_statement, parse_gtid_event
-from wolfscale.mysql.binlog.header import CHECKSUM_BYTES, EventType, parse_header
+from wolfscale.mysql.binlog.header import CHECKSUM_BYTES, UNKNOWN_TYPES, EventType, parse_header
 from wolfscale.mysql.binlog.rows import (
     BODY_AT,
     ROWS_EVENTS,
     TABLE_ID,
     Image,
+    hides_rows,
     mapped_table,
     row_values,
     table_of,
@@ -149,8 +150,12 @@ class History:
             group.has_xid = True
         elif kind == EventType.ANNOTATE_ROWS:
             group.is_annotated = True
-        elif group.is_covered and group.refusal is None:
-            group.refusal = Inexact(f"{group.gtid} has an event of type {kind}, which an undo cannot read")
+        elif hides_rows(event):
+            # It may be a change that the selection wants, or a later change of the selected rows.
+            if group.is_covered or self.times or group.gtid in self.whole:
+                raise _unreadable(group, kind)
+        elif group.is_covered and group.refusal is None and kind not in UNKNOWN_TYPES:
+            group.refusal = _unreadable(group, kind)
         if group.is_covered and self._search is not None:
             self._search.visit(event)
 
@@ -266,6 +271,10 @@ class History:
             self.of_undos.add(group.gtid)
         elif group.changed and group.may_be_mixed:
             self.mixed.add(group.gtid)
+
+
+def _unreadable(group: _Group, kind: int) -> Inexact:
+    return Inexact(f"{group.gtid} has an event of type {kind}, which an undo cannot read")
 
 
 def _shown(statement: Statement) -> str:

@@ -12,7 +12,15 @@ from wolfscale.mysql.binlog.commit_marker import is_marker
 from wolfscale.mysql.binlog.errors import BinlogError
 from wolfscale.mysql.binlog.events import Statement, gtid_of
 from wolfscale.mysql.binlog.header import CHECKSUM_BYTES, HEADER_BYTES, EventType, parse_header
-from wolfscale.mysql.binlog.rows import FLAGS_AT, STATEMENT_END, TABLE_ID, mapped_table, row_values, table_of
+from wolfscale.mysql.binlog.rows import (
+    FLAGS_AT,
+    STATEMENT_END,
+    TABLE_ID,
+    hides_rows,
+    mapped_table,
+    row_values,
+    table_of,
+)
 from wolfscale.mysql.binlog.statement_tag import without_tag
 from wolfscale.mysql.binlog.two_phase_alter import is_dummy
 from wolfscale.mysql.catalog import Catalog
@@ -30,6 +38,8 @@ _VERBS: Final[dict[int, str]] = {
 }
 _DROPS: Final = re.compile(r"\b(DROP|REPLACE)\b", re.IGNORECASE)
 _UNREADABLE: Final = "changes of rows"
+UNKNOWN_CHANGES: Final = "changes that WolfScale cannot read"
+"""A transaction with this line may have changed anything, so every search shows it."""
 
 
 class Found(NamedTuple):
@@ -161,6 +171,10 @@ class Search:
                 self._count(table_map, event)
             if event[FLAGS_AT] & STATEMENT_END:
                 self._sql, self._has_text = "", True
+        elif hides_rows(event):
+            self._changes.setdefault(UNKNOWN_CHANGES, _Changes(self._sql))
+            # The event may have ended its statement, whose text must then not hide the next rows.
+            self._sql, self._has_text = "", True
 
     def end(self) -> None:
         """Report the rows of the last group."""

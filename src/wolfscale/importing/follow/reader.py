@@ -201,7 +201,7 @@ class Reader:
             return [] if self.is_open else [End(timestamp=0)]
         raise ImportFailed(
             f"the source has logged an event of type {kind}, which no import can follow: it compresses "
-            "its binary log, or has lost events"
+            "its binary log, divides large row events, or has lost events"
         )
 
     def _take_query(self, timestamp: int, event: bytes) -> Sequence[Step]:

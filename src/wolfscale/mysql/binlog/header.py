@@ -25,13 +25,19 @@ _UINT32 = struct.Struct("<I")
 
 
 class EventType(IntEnum):
-    """WolfScale interprets these binlog event types, and passes all others on unread."""
+    """MariaDB 10.6 to 11.8 write these binlog event types; see `is_unknown` for all others."""
 
     QUERY = 2
     STOP = 3
     ROTATE = 4
+    INTVAR = 5
+    APPEND_BLOCK = 9
+    DELETE_FILE = 11
+    RAND = 13
+    USER_VAR = 14
     FORMAT_DESCRIPTION = 15
     XID = 16
+    BEGIN_LOAD_QUERY = 17
     EXECUTE_LOAD_QUERY = 18
     TABLE_MAP = 19
     WRITE_ROWS = 23
@@ -46,6 +52,13 @@ class EventType(IntEnum):
     GTID_LIST = 163
     START_ENCRYPTION = 164
     QUERY_COMPRESSED = 165
+    WRITE_ROWS_COMPRESSED = 166
+    UPDATE_ROWS_COMPRESSED = 167
+    DELETE_ROWS_COMPRESSED = 168
+
+
+UNKNOWN_TYPES = frozenset(range(256)).difference(EventType)
+"""A reader that selects events by their types adds these, and asks `is_unknown`."""
 
 
 class EventFlag(IntFlag):
@@ -98,6 +111,15 @@ def parse_header(data: bytes | bytearray | memoryview, offset: int = 0) -> Event
         end_position=end_position,
         flags=flags,
     )
+
+
+def is_unknown(event: bytes) -> bool:
+    """Return whether an event, of which the header suffices, may change anything in an unknown way.
+
+    Such an event is passed on to MariaDB, but nothing may be concluded from the rest of its group. One that
+    is flagged as ignorable changes nothing, and replicas that do not know it skip it (sql/log_event.cc).
+    """
+    return event[4] in UNKNOWN_TYPES and not event[FLAGS_OFFSET] & EventFlag.IGNORABLE
 
 
 def build_event(

@@ -13,12 +13,15 @@ from typing import NamedTuple
 import msgspec
 
 from wolfscale.mysql.binlog.errors import BinlogError
-from wolfscale.mysql.binlog.header import CHECKSUM_BYTES, HEADER_BYTES, EventType, parse_header
+from wolfscale.mysql.binlog.header import CHECKSUM_BYTES, HEADER_BYTES, EventType, is_unknown, parse_header
 from wolfscale.mysql.buffer import PacketBuffer
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.errors import RemoteProtocolError
 
 ROWS_EVENTS = frozenset({EventType.WRITE_ROWS, EventType.UPDATE_ROWS, EventType.DELETE_ROWS})
+_COMPRESSED_ROWS = frozenset(
+    {EventType.WRITE_ROWS_COMPRESSED, EventType.UPDATE_ROWS_COMPRESSED, EventType.DELETE_ROWS_COMPRESSED}
+)
 TABLE_ID, FLAGS_AT, BODY_AT = slice(HEADER_BYTES, HEADER_BYTES + 6), HEADER_BYTES + 6, HEADER_BYTES + 8
 """Both Table_map and rows events begin with a table's id and two bytes of flags."""
 STATEMENT_END, NO_FOREIGN_KEY_CHECKS, RELAXED_UNIQUE_CHECKS = 1, 2, 4
@@ -229,8 +232,9 @@ def build_image(table: Table, present: Sequence[int], image: Image) -> bytes:
     return nulls.to_bytes((len(present) + 7) // 8, "little") + b"".join(values)
 
 
-_OTHER_ROWS = frozenset({20, 21, 22, 30, 31, 32, 166, 167, 168, 169, 170, 171, 172})
-"""These row event types are not parsed: old formats, other servers' formats, compressed and partial rows."""
+def hides_rows(event: bytes) -> bool:
+    """Return whether an event may change rows that this module cannot read."""
+    return event[4] in _COMPRESSED_ROWS or is_unknown(event)
 
 
 def _rows_events(events: bytes | memoryview, skip: int = 0) -> Iterator[tuple[int, bytes, PacketBuffer, int]]:
@@ -245,8 +249,8 @@ def _rows_events(events: bytes | memoryview, skip: int = 0) -> Iterator[tuple[in
             maps[event[TABLE_ID]] = event[BODY_AT:]
         elif header.type in ROWS_EVENTS and end >= skip:
             yield header.type, maps.get(event[TABLE_ID], b""), PacketBuffer(event[BODY_AT:]), start
-        elif header.type in _OTHER_ROWS:
-            raise BinlogError(f"row events of type {header.type} are not read")
+        elif hides_rows(bytes(events[start : start + HEADER_BYTES])):
+            raise BinlogError(f"an event of type {header.type} may change rows, and cannot be read")
 
 
 @lru_cache(maxsize=1024)

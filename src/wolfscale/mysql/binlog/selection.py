@@ -10,7 +10,15 @@ from collections.abc import Container, Iterable, Iterator
 
 from wolfscale.mysql.binlog.errors import BinlogError
 from wolfscale.mysql.binlog.events import GroupFlag, parse_gtid_event
-from wolfscale.mysql.binlog.header import HEADER_BYTES, TYPE_AND_LENGTH, EventType, build_event, parse_header
+from wolfscale.mysql.binlog.header import (
+    HEADER_BYTES,
+    TYPE_AND_LENGTH,
+    UNKNOWN_TYPES,
+    EventType,
+    build_event,
+    is_unknown,
+    parse_header,
+)
 
 _HEAD_BYTES = 32
 """This many bytes cover an event header and the body of a Gtid event up to its flags."""
@@ -96,6 +104,11 @@ def whole_events(
     for piece in slices:
         yield from splitter.events(piece, kinds, enough_bytes)
     splitter.end()
+
+
+def has_unknown_event(slices: Slices) -> bool:
+    """Return whether `is_unknown` holds for one of a group's events. It raises as `whole_events` does."""
+    return any(map(is_unknown, whole_events(slices, UNKNOWN_TYPES, HEADER_BYTES)))
 
 
 def select_events(slices: Slices, *, annotations: bool, gtids: bool, skip: int = 0) -> Iterator[bytes]:

@@ -14,7 +14,7 @@ from wolfscale.mysql.binlog.events import (
     parse_query,
 )
 from wolfscale.mysql.binlog.gtid import Gtid
-from wolfscale.mysql.binlog.header import CHECKSUM_BYTES, EventType, parse_header
+from wolfscale.mysql.binlog.header import CHECKSUM_BYTES, UNKNOWN_TYPES, EventType, is_unknown, parse_header
 from wolfscale.mysql.binlog.rows import mapped_table
 from wolfscale.mysql.binlog.selection import whole_events
 from wolfscale.mysql.binlog.two_phase_alter import is_dummy
@@ -25,7 +25,13 @@ from wolfscale.replication.log.interface import ReplicatedLog
 
 XA_FLAGS = GroupFlag.PREPARED_XA | GroupFlag.COMPLETED_XA
 
-NAMING_EVENTS = frozenset({EventType.GTID, EventType.TABLE_MAP, EventType.QUERY, EventType.QUERY_COMPRESSED})
+NAMING_EVENTS = UNKNOWN_TYPES | {
+    EventType.GTID,
+    EventType.TABLE_MAP,
+    EventType.QUERY,
+    EventType.QUERY_COMPRESSED,
+}
+"""These events name, or may name, the tables that a group changes."""
 _CREATES = re.compile(
     r"\s*CREATE\s+(?:OR\s+REPLACE\s+)?TABLE\s+(?:`?(\w+)`?\.)?`?(\w+)`?\s*(?:\(|\sLIKE\s)",
     re.IGNORECASE | re.ASCII,
@@ -49,7 +55,7 @@ class GroupTables:
 
     Attributes:
         gtid: the group's GTID.
-        tables: the tables; None if the group has a statement that does not show them.
+        tables: the tables; None if the group has an unknown event, or a statement that does not show them.
         is_statement: whether the group is DDL or another statement, which may change any definition.
         is_xa: whether the group prepares or ends an XA transaction.
         created: the table that the group certainly creates, if any.
@@ -124,6 +130,8 @@ def group_tables(gtid: Gtid, slices: Iterable[bytes | memoryview]) -> GroupTable
             flags = parse_gtid_event(event, header.server_id).flags2
         elif header.type == EventType.TABLE_MAP:
             tables.add(mapped_table(event))
+        elif header.type in UNKNOWN_TYPES:
+            known &= not is_unknown(event)
         else:
             statement = statement_of(event)
             if is_dummy(statement.sql.encode()):

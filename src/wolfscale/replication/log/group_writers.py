@@ -10,14 +10,14 @@ from dataclasses import dataclass
 import trio
 
 from wolfscale.mysql.binlog.events import thread_of_group, thread_of_query
-from wolfscale.mysql.binlog.header import EventType
+from wolfscale.mysql.binlog.header import UNKNOWN_TYPES, EventType, is_unknown
 from wolfscale.mysql.binlog.rows import ROWS_EVENTS, TABLE_ID, mapped_table
 from wolfscale.mysql.binlog.selection import EventSplitter
 from wolfscale.mysql.binlog.statement_tag import tag_of_annotation
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.replication.log.group_reader import GroupReader, LoggedGroup
 
-_TELLING = frozenset({EventType.QUERY, EventType.ANNOTATE_ROWS, EventType.TABLE_MAP, *ROWS_EVENTS})
+_TELLING = UNKNOWN_TYPES | {EventType.QUERY, EventType.ANNOTATE_ROWS, EventType.TABLE_MAP, *ROWS_EVENTS}
 _ENOUGH_BYTES = 1024
 """An event has its connection id, its tag or its table's name within this many bytes."""
 
@@ -30,6 +30,7 @@ class _Clues:
         tag: the tag of the first statement, which is empty if it has none; None if its text is not logged.
         mapped: the tables that its statements may have changed, by their ids.
         first_changed: the table of its first rows, or None.
+        has_unknown: whether it has an unknown event, so that these facts may be incomplete.
     """
 
     def __init__(self) -> None:
@@ -37,6 +38,7 @@ class _Clues:
         self.tag: bytes | None = None
         self.mapped: dict[bytes, TableName] = {}
         self.first_changed: TableName | None = None
+        self.has_unknown = False
 
     def feed(self, event: bytes) -> None:
         """Examine the next event, or its beginning."""
@@ -47,6 +49,8 @@ class _Clues:
         elif event[4] == EventType.ANNOTATE_ROWS:
             if not self.mapped:
                 self.tag = tag_of_annotation(event)
+        elif event[4] in UNKNOWN_TYPES:
+            self.has_unknown |= is_unknown(event)
         elif self.first_changed is None:
             self.first_changed = self.mapped.get(event[TABLE_ID])
 
@@ -87,7 +91,7 @@ class Writer:
             if group.bodies is None:
                 await trio.lowlevel.checkpoint()  # A long group must not delay the node's heartbeats.
         is_ruled_out = (self.thread_id and self.marked) or (group.transactional and self._rules_out(clues))
-        return False if is_ruled_out else None
+        return False if is_ruled_out and not clues.has_unknown else None
 
     def _rules_out(self, clues: _Clues) -> bool:
         """Return whether the tables of a transaction without a tag show that another statement wrote it."""

@@ -4,6 +4,7 @@ from collections import deque
 from contextlib import suppress
 
 from wolfscale.mysql.binlog.errors import BinlogError
+from wolfscale.mysql.binlog.selection import has_unknown_event
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.names import lower_case
 from wolfscale.replication.log.fragments import decode_fragment, sequence_of_statement
@@ -85,7 +86,7 @@ class RecentStatements:
             fragment = decode_fragment(entry.data) if entry.kind == EVENTS else fragment
         if not fragment.number:
             with suppress(BinlogError):
-                statements = group_statements([fragment.body])
+                statements = [] if has_unknown_event([fragment.body]) else group_statements([fragment.body])
         for names in map(rebound_names, statements) if statements else [None]:
             self.rebindings.note(sequence, names)
 

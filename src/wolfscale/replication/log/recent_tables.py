@@ -2,7 +2,7 @@
 
 from wolfscale.mysql.binlog.errors import BinlogError
 from wolfscale.mysql.binlog.events import MAX_STATEMENT_BYTES, GroupFlag, Statement, parse_gtid_event
-from wolfscale.mysql.binlog.header import EventType
+from wolfscale.mysql.binlog.header import UNKNOWN_TYPES, EventType, is_unknown
 from wolfscale.mysql.binlog.rows import mapped_table
 from wolfscale.mysql.binlog.selection import EventSplitter
 from wolfscale.mysql.binlog.two_phase_alter import is_dummy
@@ -64,6 +64,8 @@ class Change:
             flags = parse_gtid_event(event, 0).flags2
             self.defines = bool(flags & _STATEMENT)
             return None if flags & _XA else set()
+        if event[4] in UNKNOWN_TYPES:
+            return None if is_unknown(event) else set()
         statement = statement_of(event)
         if is_dummy(statement.sql.encode()):
             self.defines = False
