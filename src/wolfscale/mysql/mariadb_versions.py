@@ -148,6 +148,12 @@ REVERSED_COMMENTS = 130000
 BLOCK_ENCRYPTION_MODE = Trait(since=(11, 2))
 """The server has `block_encryption_mode`, which selects the algorithm of AES_ENCRYPT()."""
 
+IS_WRITABLE = "CONCAT(@@read_only) IN ('0','OFF')"
+"""This SQL condition holds while `read_only` is off.
+
+The variable is 0 or 1 before 12.0, and then OFF, ON, NO_LOCK or NO_LOCK_NO_ADMIN, all of which count as 0.
+"""
+
 NOT_EVERYWHERE = frozenset(
     {
         "binlog_alter_two_phase",  # since 10.8

@@ -16,6 +16,7 @@ from wolfscale.errors import WolfScaleError
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.errors import ConnectionLost, ServerError
+from wolfscale.mysql.mariadb_versions import IS_WRITABLE
 from wolfscale.mysql.prepared_client import BULK_CAPABILITIES
 from wolfscale.mysql.proxy_protocol import build_local
 from wolfscale.node.peers.dialer import Dialer
@@ -76,7 +77,7 @@ class LeaderSessions:
             try:
                 await connection.query(_SESSION)
                 # A switchover ends only those sessions that it finds after it has turned read_only on.
-                if await connection.value(f"SELECT @@server_id = {term} AND NOT @@read_only") == "1":
+                if await connection.value(f"SELECT @@server_id = {term} AND {IS_WRITABLE}") == "1":
                     self._terms[connection] = term
                     return connection
             finally:

@@ -3,7 +3,7 @@
 import functools
 from collections.abc import Mapping, Sequence
 
-from wolfscale.mysql.mariadb_versions import STORAGE_ENGINE, TRANSACTION_VARIABLES, Version
+from wolfscale.mysql.mariadb_versions import IS_WRITABLE, STORAGE_ENGINE, TRANSACTION_VARIABLES, Version
 from wolfscale.mysql.own_queries import select
 from wolfscale.proxy.backend.timeouts import TIMEOUT_VARIABLES
 from wolfscale.proxy.rules.refusals import WATCHED_VARIABLES
@@ -57,7 +57,7 @@ KEEP_TRACKING = (
     "SET SESSION session_track_system_variables=IF(@@session_track_system_variables='*','*',"
     f"CONCAT_WS(',',NULLIF(@@session_track_system_variables,''),'character_set_client,time_zone,{_OURS}',"
     f"IF(VERSION()<'{_ENGINE_UNTIL}','storage_engine',NULL),"
-    f"IF(CONCAT(@@read_only) IN ('0','OFF'),NULL,CONCAT_WS(',','tx_read_only',"
+    f"IF({IS_WRITABLE},NULL,CONCAT_WS(',','tx_read_only',"
     f"IF(VERSION()<'{_ISOLATION_SINCE}',NULL,'transaction_read_only'))),"
     f"IF(VERSION()<'{_ISOLATION_SINCE}','tx_isolation','transaction_isolation')))"
 ).encode()
