@@ -272,11 +272,11 @@ ROWS: list[Row] = [
         "tls_cert",
     ),
     (
-        "untried version",
-        with_version("99.1.2-MariaDB"),
+        "untested series between the tested ones",
+        with_version("11.4.9-MariaDB"),
         INFO,
-        "the newest that WolfScale was tried with: 99.1.2-MariaDB on node-2",
-        "docs/differences.md",
+        "but not with the series of 11.4.9-MariaDB on node-2",
+        "use a tested series",
     ),
     (
         "outdated leader",

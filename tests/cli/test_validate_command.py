@@ -190,3 +190,19 @@ def test_files_in_clear_of_an_external_server_are_where_its_options_put_them(
         "data/mysql/slow_log.CSV",
     }
     assert clear_places(tmp_path, capsys, keys) >= expected
+
+
+@pytest.mark.mariadb
+@pytest.mark.parametrize("is_tested", [True, False])
+def test_untested_series_gets_a_note_and_stays_valid(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch, is_tested: bool
+) -> None:
+    if not is_tested:
+        monkeypatch.setattr("wolfscale.mysql.mariadb_versions.TESTED_SERIES", ((10, 4), (10, 5)))
+    config = tmp_path / "wolfscale.toml"
+    config.write_text(f'[node]\nid = "db1"\ndata_dir = "{tmp_path}"\n')
+    with pytest.raises(SystemExit) as ended:
+        main(["validate", "--config", str(config)])
+    assert not ended.value.code
+    notes = re.findall(r"note: WolfScale was tested with MariaDB (.*), but not", capsys.readouterr().out)
+    assert notes == ([] if is_tested else ["10.4 and 10.5"])

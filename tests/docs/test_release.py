@@ -7,6 +7,7 @@ import pytest
 
 from tests.support.paths import ROOT
 from wolfscale import __version__
+from wolfscale.mysql import mariadb_versions
 
 
 def fits(version, changelog):
@@ -35,3 +36,10 @@ def test_package_and_chart_have_the_same_version():
     assert tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["version"] == __version__
     chart = (ROOT / "docker" / "chart" / "Chart.yaml").read_text()
     assert re.findall(r'(?m)^(?:version|appVersion): "?([^"\n]+)', chart) == [__version__] * 2
+
+
+def test_readme_and_manual_name_exactly_the_tested_series():
+    section = (ROOT / "README.md").read_text().partition("## Is it for you?")[2].partition("\n## ")[0]
+    claims = re.findall(r"test suite runs on MariaDB (.*?), as Debian", " ".join(section.split()))
+    claims += re.findall(r"\| MariaDB \| (.*?), as Debian", (ROOT / "docs/install.md").read_text())
+    assert claims == [mariadb_versions.tested_series()] * 2

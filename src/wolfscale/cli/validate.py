@@ -20,10 +20,12 @@ from wolfscale.config.sizes import sizes_of
 from wolfscale.errors import WolfScaleError
 from wolfscale.host.security.certificates import GivenCertificate
 from wolfscale.host.security.expiry import expiries, shown_time
+from wolfscale.mysql.mariadb_versions import is_untested, series_name, tested_series
 from wolfscale.node.peers.tls import Credentials
 from wolfscale.replication.mariadb.hardening import encryption_option, hardening_of
 from wolfscale.replication.mariadb.server.adoption import Obstacle
 from wolfscale.replication.mariadb.server.managed import DATA_NAME, find_program
+from wolfscale.replication.mariadb.server.process import program_version
 from wolfscale.replication.mariadb.server.server_files import ServerFiles, read_server_files
 from wolfscale.replication.mariadb.settings import Boot, ServerOptions, boot_arguments, managed_arguments
 from wolfscale.replication.recovery.node_record import RECORD_FILE, DataState, RecordStore
@@ -34,10 +36,11 @@ def command(config: ConfigOption = None) -> None:
     """Check the configuration and list all that is wrong with it, with line and likely intended key.
 
     The exit code is 2 if the file is wrong, if a certificate cannot be loaded, or if MariaDB could
-    not start with its options. The command names certificates that expire soon, and the options of
-    MariaDB that act otherwise in a cluster, each with what to use instead. If tables can be
-    encrypted, it lists the files that hold their rows in clear. It shows the numbers that "auto"
-    stands for within the limits of this shell; a service may have other limits.
+    not start with its options. The command names certificates that expire soon, a series of MariaDB
+    that has not been tested, and the options of MariaDB that act otherwise in a cluster, each with
+    what to use instead. If tables can be encrypted, it lists the files that hold their rows in
+    clear. It shows the numbers that "auto" stands for within the limits of this shell; a service may
+    have other limits.
 
     With an external MariaDB server that the node has not taken over yet, also show what the server lacks,
     as commands for root; the exit code is 1 as long as it cannot be taken over. Nothing is started,
@@ -50,6 +53,7 @@ def command(config: ConfigOption = None) -> None:
     typer.echo(f"{path} is valid: node {settings.node.id}, {settings.database_mode.value} MariaDB")
     if not settings.node.witness:
         typer.echo(f"a node started here runs {sizes_of(settings)}")
+    _show_series(settings)
     _show_options(settings, files)
     _show_store(settings)
     if (
@@ -98,6 +102,21 @@ def _check_options(settings: Config, path: Path) -> ServerFiles | None:
         message = f"MariaDB could not start with its options: {'; '.join(files.faults)}"
         raise CommandError(message, exit_code=Exit.USAGE, next_step=next_step)
     return files
+
+
+def _show_series(settings: Config) -> None:
+    """Print a note if the installed MariaDB is of a series that WolfScale was not tested with."""
+    if settings.database_mode is DatabaseMode.NONE:
+        return
+    try:
+        version = trio.run(program_version, settings.database.mariadbd or find_program("mariadbd"))
+    except WolfScaleError:
+        return  # a configuration may be checked on a machine without MariaDB
+    if is_untested(version):
+        typer.echo(
+            f"note: WolfScale was tested with MariaDB {tested_series()}, but not with {series_name(version)}"
+        )
+        typer.echo("  next: try your application and a failover on it, or use a tested series")
 
 
 def _show_options(settings: Config, files: ServerFiles | None) -> None:

@@ -15,8 +15,11 @@ OLDEST: Version = (10, 6)
 
 In earlier series, a crash could leave half a table behind.
 """
-NEWEST_TRIED: Version = (11, 8)
-"""WolfScale was tested up to this series; it runs a later series too, but with a warning."""
+TESTED_SERIES: tuple[Version, ...] = ((10, 11), (11, 8))
+"""The whole test suite and `make crash-points` have run on these series.
+
+WolfScale runs on others too, but says so, and its recovery changes none of their files.
+"""
 
 
 class Feature(Enum):
@@ -73,9 +76,15 @@ def is_newer(text: str, than: str) -> bool:
     return series is not None and other is not None and series > other
 
 
-def is_untried(text: str) -> bool:
-    """Return whether a version string names a series newer than any that WolfScale was tested with."""
-    return (series_of(text) or ()) > NEWEST_TRIED
+def is_untested(text: str) -> bool:
+    """Return whether a version string names a series that WolfScale was not tested with."""
+    return series_of(text) not in (None, *TESTED_SERIES)
+
+
+def tested_series() -> str:
+    """Return the tested series as in "10.11 and 11.8"."""
+    *older, newest = map(shown, TESTED_SERIES)
+    return f"{', '.join(older)} and {newest}"
 
 
 def can_apply_in_parallel(text: str) -> bool:

@@ -20,6 +20,7 @@ from wolfscale.replication.mariadb.ddl_log import DDL_LOG
 from wolfscale.replication.mariadb.filesystem import replace_servers_file
 from wolfscale.replication.mariadb.replica.local_changes import alter_locally
 from wolfscale.replication.recovery import unfinished_ddl
+from wolfscale.replication.recovery.ddl_corrections import may_correct
 from wolfscale.replication.recovery.node_record import InterruptedDdl
 from wolfscale.replication.recovery.unfinished_ddl import finish_ddl, rebuild_chosen
 
@@ -208,6 +209,14 @@ async def test_ddl_log_stays_as_mariadb_wrote_it_unless_its_case_is_recognised(s
             await node.recover()
         assert (executed[0] != written) == is_corrected
         assert await node.database.value("SELECT COUNT(*) FROM app.t") == "9"
+
+
+@pytest.mark.parametrize(
+    ("version", "is_corrected"), [("11.8.9", True), ("11.4.9", False), ("12.3.3", False), ("", False)]
+)
+def test_server_of_an_untested_series_gets_no_corrections_of_tested_data(tmp_path, version, is_corrected):
+    (tmp_path / "mariadb_upgrade_info").write_text("10.11.19-MariaDB")
+    assert may_correct(tmp_path, version) == is_corrected
 
 
 @pytest.mark.parametrize(

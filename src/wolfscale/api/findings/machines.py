@@ -10,12 +10,12 @@ from wolfscale.api.findings.texts.settings import Settings
 from wolfscale.api.findings.wording import duration, listed, names
 from wolfscale.host.security.expiry import shown_time
 from wolfscale.mysql.mariadb_versions import (
-    NEWEST_TRIED,
     Feature,
-    is_untried,
+    is_untested,
     missing_features,
     parse_version,
     shown,
+    tested_series,
 )
 
 CLOCK_SECONDS = 2.0
@@ -137,8 +137,8 @@ def mixed_versions(seen: Seen) -> Iterator[Finding]:
     }
     if len(set(servers.values())) > 1:
         yield Settings.SERVERS_DIFFER.finding(versions=listed(servers))
-    if untried := {name: version for name, version in servers.items() if is_untried(version)}:
-        yield Settings.UNTRIED_SERVER.finding(series=shown(NEWEST_TRIED), versions=listed(untried))
+    if untested := {name: version for name, version in servers.items() if is_untested(version)}:
+        yield Settings.UNTRIED_SERVER.finding(series=tested_series(), versions=listed(untested))
 
 
 def older_servers(seen: Seen) -> Iterator[Finding]:

@@ -20,11 +20,10 @@ from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.mysql.literals import literal
 from wolfscale.mysql.mariadb_versions import (
-    NEWEST_TRIED,
     can_alter_in_two_phases,
     can_apply_in_parallel,
-    is_untried,
-    shown,
+    is_untested,
+    tested_series,
 )
 from wolfscale.mysql.time_zones import QUERY as TIME_ZONE
 from wolfscale.mysql.time_zones import time_zone
@@ -150,11 +149,11 @@ class Database:
         await self.server.start(boot)
         await exempt_from_expiry(self.query, self.account.user)
         version = await self.value("SELECT VERSION()") or ""
-        if version != self.version and is_untried(version):
+        if version != self.version and is_untested(version):
             log.warning(
-                "this MariaDB is newer than any that WolfScale was tried with",
+                "WolfScale was not tested with this series of MariaDB",
                 version=version,
-                tried=shown(NEWEST_TRIED),
+                tested=tested_series(),
             )
         self.version = version
 

@@ -9,7 +9,7 @@ since a table may lie in InnoDB's system tablespace, or have no such file at all
 import re
 from pathlib import Path
 
-from wolfscale.mysql.mariadb_versions import series_of
+from wolfscale.mysql.mariadb_versions import TESTED_SERIES, series_of
 from wolfscale.replication.mariadb.ddl_log import (
     DDL_LOG,
     FRM_HANDLER,
@@ -28,20 +28,17 @@ from wolfscale.replication.mariadb.par_files import listed_partitions, par_file
 from wolfscale.replication.recovery.interrupted_ddl import is_undecided, read_ddl_log
 from wolfscale.replication.recovery.system_tables import tables_version
 
-TRIED_SERIES = frozenset({(10, 11), (11, 8)})
-"""Recovery changes MariaDB's files on these series only, on which `make crash-points` has run."""
-
 _OLD_FILE_COPIED = 2
 """CREATE VIEW and CREATE TRIGGER are in this phase once they have copied the file that they replace."""
 
 
 def may_correct(directory: Path, version: str) -> bool:
-    """Return whether both a server's version and the one that last used its data were tried. This blocks.
+    """Return whether both a server's version and the one that last used its data were tested. This blocks.
 
     Raises:
         OSError: the file with the data's version cannot be read.
     """
-    return {series_of(version), series_of(tables_version(directory) or version)} <= TRIED_SERIES
+    return {series_of(version), series_of(tables_version(directory) or version)} <= set(TESTED_SERIES)
 
 
 def correct_ddl_log(directory: Path) -> None:

@@ -334,16 +334,16 @@ async def test_directory_that_the_servers_user_cannot_reach_is_named() -> None:
 
 
 @pytest.mark.mariadb
-async def test_server_newer_than_any_that_was_tried_runs_with_one_warning(
+async def test_server_of_an_untested_series_runs_with_one_warning(
     monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
-    monkeypatch.setattr("wolfscale.mysql.mariadb_versions.NEWEST_TRIED", (10, 5))
+    monkeypatch.setattr("wolfscale.mysql.mariadb_versions.TESTED_SERIES", ((10, 4), (10, 5)))
     async with fresh_node() as node:
         for _ in range(2):
             await node.database.start(Boot())
             assert await node.database.value("SELECT 1") == "1"
             await node.database.kill()
-    assert caplog.text.count("newer than any that WolfScale was tried with") == 1
+    assert caplog.text.count("not tested with this series") == 1
 
 
 @pytest.mark.mariadb

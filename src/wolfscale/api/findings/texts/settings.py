@@ -76,7 +76,7 @@ class Settings(Alert):
         note="Until [the upgrade](operations.md#upgrade-mariadb), WolfScale works without these features.",
     )
     UNTRIED_SERVER = info(
-        "MariaDB is newer than {series}, the newest that WolfScale was tried with: {versions}",
-        "read in docs/differences.md what is known of that version, and look for a newer WolfScale",
-        note="Nothing has failed, but [this version](differences.md#versions-of-mariadb) is untested.",
+        "WolfScale was tested with MariaDB {series}, but not with the series of {versions}",
+        "try your application and a failover on it, or use a tested series. See docs/operations.md",
+        note="Nothing has failed, but [this series](operations.md#versions-of-mariadb) is untested.",
     )
