@@ -69,7 +69,7 @@ def router(services: Services) -> APIRouter:
 
     @routes.post("/cluster/accept-skipped")
     async def accept_skipped(body: AcceptRequest) -> AcceptReport:
-        """Clear the error about what a last resort has skipped; other copies may then be replaced again."""
+        """Clear the error about what a forced recovery has skipped; copies may then be replaced again."""
         with asking() as verifier:
             return await verifier.accept(body)
 

@@ -39,7 +39,7 @@ REPAIR_BYTES = counter("repair_bytes", "Bytes received from the leader in repair
 REPAIR_SECONDS = counter("repair_seconds", "Seconds that all repairs took.")
 EQUAL_AT = gauge("verify_equal_timestamp_seconds", "When all members' data was last found equal; 0 if never.")
 DIFFERING = gauge("verify_differing_tables", "Tables and databases that differ between members, up to 20.")
-SKIPPED = gauge("last_resorts_unaccepted", "Last resorts that have skipped changes, and await an operator.")
+SKIPPED = gauge("last_resorts_unaccepted", "Forced recoveries that skipped changes, and await an operator.")
 SOUND = gauge("mariadb_data_sound", "1 unless a table of this server is corrupt, wrong or disputed.")
 FAILURES = counter(
     "mariadb_role_failures", "Recoveries, clones, promotions and other database tasks that failed."

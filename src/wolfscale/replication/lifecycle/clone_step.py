@@ -96,7 +96,7 @@ class CloneStep:
             and await trio.to_thread.run_sync(holds_tables, directory)
         ):
             return (
-                "its data may have what a last resort has skipped, so the clone waits for "
+                "its data may have what a forced recovery has skipped, so the clone waits for "
                 f"`wolfscale accept-skipped`, or until you stop the node and move {directory} away"
             )
         return ""
