@@ -60,6 +60,17 @@ def test_node_without_writes_is_left_out_only_when_that_lasts(reason: str) -> No
     assert not balancer.reason(follower())
 
 
+@pytest.mark.parametrize("state", [DatabaseState.REPLICA, DatabaseState.PROMOTING])
+def test_sole_voter_is_a_healthy_member_only_once_it_takes_writes(state: DatabaseState) -> None:
+    members = (member(1), member(2, suffrage="learner"), member(3, suffrage="witness"))
+    balancer, starting = Balancer(), node(state=state, writable=False, members=members)
+    assert "does not accept writes yet" in balancer.reason(starting, WantedRole.MEMBER)
+    assert not Balancer().reason(_changed(starting, 2, suffrage="voter"), WantedRole.MEMBER)
+    assert not Balancer().reason(_changed(starting, 1, stopping=True), WantedRole.MEMBER)
+    assert not balancer.reason(node(members=members), WantedRole.MEMBER)
+    assert not balancer.reason(starting, WantedRole.MEMBER), "a short pause is no reason"
+
+
 def test_node_whose_server_is_down_is_left_out_at_once() -> None:
     balancer = Balancer()
     assert not balancer.reason(node())

@@ -38,7 +38,10 @@ class WantedRole(StrEnum):
     LEADER = "leader"
     REPLICA = "replica"
     MEMBER = "member"
-    """A `member` health check needs only a known leader and a running MariaDB, not writes or fresh reads."""
+    """A `member` health check needs only a known leader and a running MariaDB, not writes or fresh reads.
+
+    Only a leader that is the sole voter must take writes too.
+    """
 
 
 class Preference(StrEnum):
@@ -69,6 +72,7 @@ def health(
     reason = (
         _why_not(status, wanted, past)
         or _why_not_as(status, wanted)
+        or _why_not_started(status, past)
         or _why_avoided(_member(status, status.id), status, wanted, past)
     )
     return HealthStatus(
@@ -229,6 +233,17 @@ def _why_not_as(status: NodeStatus, wanted: WantedRole) -> str:
     if wanted is WantedRole.REPLICA and status.role is RaftRole.LEADER:
         return "this node is the leader"
     return ""
+
+
+def _why_not_started(status: NodeStatus, past: RecentPast) -> str:
+    """Return why a sole voter is not healthy before it takes writes, or "" for any other node.
+
+    The MariaDB of a new cluster's first node runs before it has the configured database and account.
+    """
+    if status.role is not RaftRole.LEADER or status.writable or status.id in past.had_writes:
+        return ""
+    is_alone = all(member.id == status.id or member.suffrage != "voter" for member in status.members)
+    return _LEADS_UNREADY if is_alone and not _is_stopping(status) else ""
 
 
 def cluster_summary(status: NodeStatus) -> ClusterStatus:

@@ -57,7 +57,7 @@ class PrimaryStep:
             transfer: the planned leadership transfer, if any, and its target.
             wait_chosen: returns when no other member should lead in this member's place.
             count_uploads: returns the number of long commands that proxies are forwarding to the server.
-            before_writable: is the last step of a promotion.
+            before_writable: is awaited near the end of a promotion, when the server has all data.
         """
         self._context = context
         self._condition = condition
@@ -86,7 +86,6 @@ class PrimaryStep:
                 nursery.start_soon(watch_process, context.database)
                 nursery.start_soon(self._cancel_when_outdated, nursery.cancel_scope)
                 await self._promote(role, nursery)
-                await role.create_missing()
                 await condition.changes.wait_until(lambda: self._transfer.planned)
                 stepped_down = trio.current_time()
                 if context.cluster.own.notice.slowness.cause and best_successor(context.cluster.peers()):
@@ -131,6 +130,9 @@ class PrimaryStep:
         await self._settings.apply()
         await self._before_writable()
         context.barriers.checkpoint_by(role.checkpointer)
+        # Health checks pass once the server is writable, and a client may then log in at once.
+        with context.database.waits.on("the configured database and account are being created"):
+            await role.create_missing()
         condition.writable_term = role.term
         condition.become(DatabaseState.PRIMARY)
         seconds = round(trio.current_time() - started, 3)
