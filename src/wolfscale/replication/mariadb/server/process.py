@@ -42,6 +42,12 @@ ACCESS_DENIED = frozenset(
     }
 )
 _LOG_EXCERPT_LINES = 12
+_PLANNED_EXIT = (
+    "[Note] Please restart without --tc-heuristic-recover",
+    "[ERROR] Can't init tc log",
+    "[ERROR] Aborting",
+)
+"""MariaDB ends even a successful heuristic recovery with these lines (sql/log.cc, sql/mysqld.cc)."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -234,17 +240,35 @@ async def run_once(
     try:
         with (
             trio.move_on_after(ONCE_SECONDS) as limit,
-            waits.on("MariaDB recovers its data before it is started", tail.last_line),
+            waits.on(
+                "MariaDB recovers its data before it is started",
+                lambda: last_line(without_planned_exit(tail.read())),
+            ),
         ):
             await child.wait()
     finally:
         await child.end()
     text = await trio.to_thread.run_sync(lambda: LogTail(log, whole=True).read())
     if limit.cancelled_caught:
+        why = excerpt(without_planned_exit(text))
         raise ServerStartFailed(
-            f"{arguments[0]} {arguments[-1]} did not end within {ONCE_SECONDS:.0f} s:\n{excerpt(text)}", text
+            f"{arguments[0]} {arguments[-1]} did not end within {ONCE_SECONDS:.0f} s:\n{why}", text
         )
     return text
+
+
+def without_planned_exit(log: str) -> str:
+    """Return an error log without the lines that end every heuristic recovery, and look like a failure.
+
+    They are left out only in their own order, so a server that aborts for another reason still shows it.
+    """
+    kept, matched = [], 0
+    for line in log.splitlines():
+        if line.endswith(_PLANNED_EXIT[matched]):
+            matched = (matched + 1) % len(_PLANNED_EXIT)
+        else:
+            kept.append(line)
+    return "\n".join(kept)
 
 
 def access_denied(socket_path: str, account: Account, error: ServerError, log: str = "") -> AccountRefused:
