@@ -12,6 +12,8 @@ FAST := not ($(SLOW) or image or compat or soak)
 APART := --ignore=tests/compat --ignore=tests/kubernetes
 # Three at a time on two cores, since tests wait much. tests/conftest.py puts the files in their order.
 PYTEST := $(BIN)/pytest -q -n 3 --dist loadfile --no-loadscope-reorder $(APART)
+# The demo needs no test tools. An environment that has them serves as it is, even without a package index.
+PRODUCT := $(or $(wildcard .venv/installed),.venv/product-installed)
 SOAK_SECONDS ?= 3600
 RELEASE = $$($(BIN)/python -c 'from tests.support.releases import RELEASED; print(RELEASED[-1])')
 PARTS = gate test-all compat debian13 newest-python mysql-test image-test kubernetes-test
@@ -36,11 +38,12 @@ fault-packages:
 older-mariadb:
 	@docker/older-mariadb
 
-.venv/installed: pyproject.toml requirements.txt
+.venv/installed: EXTRA := [dev]
+.venv/installed .venv/product-installed: pyproject.toml requirements.txt
 	@test -x $(BIN)/python || $(PYTHON) -c 'import sys, ensurepip; sys.exit(sys.version_info < (3, 11))' 2>/dev/null || \
 		{ echo "Python 3.11 or later with its module venv is needed, and $(PYTHON) is not; name one with PYTHON=/path/to/python" >&2; exit 1; }
 	@test -x $(BIN)/python || $(PYTHON) -m venv .venv
-	@$(BIN)/pip install --quiet --disable-pip-version-check -c requirements.txt -e '.[dev]'
+	@$(BIN)/pip install --quiet --disable-pip-version-check -c requirements.txt -e '.$(EXTRA)'
 	@touch $@
 
 .venv/docs-installed: .venv/installed
@@ -188,10 +191,10 @@ fuzz-api: setup ## Random requests against the HTTP API of a whole cluster (FUZZ
 bench: setup ## Compare with a single MariaDB and with Galera; writes bench/RESULTS.md
 	@$(BIN)/python -m bench
 
-demo: setup ## Start three nodes on this machine and show them until Ctrl-C (ARGS="--nodes 5 --keep")
+demo: packages $(PRODUCT) ## Start three nodes on this machine and show them until Ctrl-C (ARGS="--nodes 5 --keep")
 	@$(BIN)/wolfscale demo $(ARGS)
 
-tour: setup ## The demo with a scripted tour: kill the leader while writers run, compare everything
+tour: packages $(PRODUCT) ## The demo with a scripted tour: kill the leader while writers run, compare everything
 	@$(BIN)/wolfscale demo --tour $(ARGS)
 
 clean: ## Remove what the tools leave behind; the Python environment stays
