@@ -1,6 +1,7 @@
 """The package, install_service.sh and their units, under systemd itself."""
 
 import os
+import re
 import subprocess
 import tempfile
 from collections.abc import Iterator
@@ -68,6 +69,22 @@ def test_package_has_licences_and_nothing_of_the_machine_that_built_it(package: 
     licences = (tmp_path / "tree/usr/share/doc/wolfscale/copyright").read_text(encoding="utf-8")
     assert (ROOT / "LICENSE").read_text() in licences
     assert licences.count("\n==== ") == len(list(tmp_path.rglob("*.dist-info"))) > 20
+
+
+def test_package_has_the_files_for_monitoring_and_all_that_its_manual_links_to(
+    package: Path, tmp_path: Path
+) -> None:
+    subprocess.run(["dpkg-deb", "--extract", package, tmp_path], check=True)
+    for name in ("alerts.yml", "grafana.json"):
+        shipped = tmp_path / "usr/share/wolfscale/monitoring" / name
+        assert shipped.read_bytes() == (ROOT / "docker/monitoring" / name).read_bytes()
+    manual = tmp_path / "usr/share/doc/wolfscale"
+    assert (manual / "bench/RESULTS.md").is_file()
+    for page in manual.rglob("*.md"):
+        source = ROOT / page.relative_to(manual)
+        for target in re.findall(r"\]\((?!https?:)([^)#\s]+)", page.read_text(encoding="utf-8")):
+            # A link that is dead in the sources too is a matter for tests/docs.
+            assert (page.parent / target).exists() or not (source.parent / target).exists(), (page, target)
 
 
 def test_package_passes_lintian_and_needs_each_override(package: Path) -> None:
