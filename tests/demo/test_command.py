@@ -64,6 +64,8 @@ def test_demo_prints_how_to_connect_and_ends_cleanly_when_told_to(
         told = told_until(process, "mysql+pymysql://app:secret@127.0.0.1:")
         assert "mariadb -h 127.0.0.1 -P" in told
         assert "/status" in told
+        told += told_until(process, "wolfscale status -e http://127.0.0.1:")
+        assert f"kill -9 {with_descendants(process.pid)[1]}\n" in told
         assert len(server_processes(directory)) == 1
         process.send_signal(number)
         assert process.stdout is not None

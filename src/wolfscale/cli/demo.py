@@ -1,7 +1,9 @@
 """`wolfscale demo` runs a trial cluster on this machine, and can play a scripted tour on it."""
 
+import shlex
 import shutil
 import signal
+import sys
 import tempfile
 from pathlib import Path
 from typing import Annotated
@@ -17,6 +19,7 @@ from wolfscale.cli.common.tables import node_table, wide_console
 from wolfscale.common.reports.wording import counted
 from wolfscale.demo.accounts import ACCOUNT, DATABASE, PASSWORD
 from wolfscale.demo.cluster import DemoCluster
+from wolfscale.demo.conditions import Statuses, is_serving, writable_node
 from wolfscale.demo.errors import DemoError
 from wolfscale.demo.plan import HTTP_PORT, LOOPBACK, MYSQL_PORT, PEER_PORT, ClusterPlan, taken_ports
 from wolfscale.demo.restarts import keep_running
@@ -154,7 +157,7 @@ class _Show:
             held = await Tour(cluster, lambda text: self._console.print(text, markup=False)).play()
             self._console.print("Every step held." if held else "A step has failed; see above.")
             return held
-        self._console.print(connection_help(self._plan), markup=False)
+        self._console.print(connection_help(self._plan), markup=False, soft_wrap=True)
         async with trio.open_nursery() as nursery:
             for number in cluster.numbers:
                 nursery.start_soon(keep_running, cluster, number, report)
@@ -164,13 +167,48 @@ class _Show:
     async def _show_table(self, cluster: DemoCluster) -> None:
         """Show a live table of all nodes until cancelled, including any that the user has killed."""
         is_terminal = self._console.is_terminal
+        failover = FailoverHelp(cluster)
         with Live(console=self._console, auto_refresh=False, transient=is_terminal) as live:
             while True:
                 statuses = await cluster.statuses()
+                if news := failover.news(statuses):
+                    # A command that is broken into lines cannot be pasted.
+                    self._console.print(news, markup=False, soft_wrap=True)
                 rows = [(cluster.node(number).name, status) for number, status in statuses.items()]
                 if is_terminal:
                     live.update(Group("Ctrl-C stops everything", node_table(rows)), refresh=True)
                 await trio.sleep(_REFRESH_SECONDS)
+
+
+class FailoverHelp:
+    """This class tells the user how to kill the current leader, and where to watch what follows."""
+
+    def __init__(self, cluster: DemoCluster) -> None:
+        self._cluster = cluster
+        self._process_id = self._watched = 0
+
+    def news(self, statuses: Statuses) -> str:
+        """Return the commands to paste, or "" if the last ones still hold or no node takes writes."""
+        cluster, leader = self._cluster, writable_node(statuses)
+        if leader is None:
+            return ""
+        others = [number for number, status in statuses.items() if number != leader and is_serving(status)]
+        choices, process_id = others or [leader], cluster.process_id(leader)
+        if process_id == self._process_id and self._watched in choices:
+            return ""
+        self._process_id, self._watched = process_id, choices[0]
+        watched = cluster.node(self._watched)
+        return (
+            f"{cluster.node(leader).name} leads. Kill it, and watch {watched.name} at {watched.endpoint}/\n"
+            f"    kill -9 {process_id}\n"
+            f"    {_own_command()} status -e {watched.endpoint}\n"
+        )
+
+
+def _own_command() -> str:
+    """Return the words that run this program from any directory, since it may not be in PATH."""
+    script = Path(sys.executable).with_name("wolfscale")
+    return shlex.join([str(script)] if script.exists() else [sys.executable, "-m", "wolfscale"])
 
 
 async def _cancel_on_signal(
