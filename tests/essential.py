@@ -6,7 +6,10 @@ another time zone, so these need not.
 """
 
 PROMISES = {
-    "A newcomer installs it and takes the tour": ["end_to_end/test_tour.py"],
+    "A newcomer installs it and takes the tour": [
+        "end_to_end/test_tour.py",
+        "end_to_end/test_readme.py::test_sql",
+    ],
     "All servers hold the same data": [
         "end_to_end/test_data.py::test_rows_of_every_column_type",
         "end_to_end/test_data.py::test_ddl_in_all_forms",

@@ -11,6 +11,8 @@ from bench.contenders import GALERA_FRESH, SINGLE, WOLFSCALE
 from bench.turns import Turn
 from tests.support.paths import ROOT
 
+FRACTIONS = {3: "a third", 4: "a quarter", 5: "a fifth", 6: "a sixth", 7: "a seventh", 8: "an eighth"}
+
 
 def turn(rate: float = 1, **fields: object) -> Turn:
     counts = {"failed": 0, "follower_reads": 0, "local_reads": 0, "leader_changes": 0}
@@ -138,6 +140,8 @@ def quotations() -> dict[str, list[str]]:
     """The words in which each page must give the figures that its sentences repeat."""
     saved, applications = results.load(ROOT), spans_of_applications()
     commits = span((row[2] for row in rows_of(results.COMMITS)[1:]), ".0%")
+    shares = [headlines.in_brackets(row[2]) for row in rows_of(results.COMMITS)[1:]]
+    lowest, highest = (FRACTIONS[round(1 / share)] for share in (min(shares), max(shares)))
     reads, writes = (
         [headlines.in_brackets(cell) for cell in row[2:]] for row in rows_of("Reads beside writers")[1:]
     )
@@ -151,6 +155,9 @@ def quotations() -> dict[str, list[str]]:
     slow = min(headlines.in_brackets(row[-1]) for row in rows_of("Slower disks") if "oltp_insert" in row[0])
     return {
         results.README: [
+            f"Small commits reach {lowest} to {highest} of one server's rate",
+            f"about {killed:.0f} s when the leader is killed",
+            f"about {stopped:.0f} s when it stops responding",
             f"reached {commits} of that server's rate",
             f"they reached {max(writes):.0%} or less",
             f"about {killed:.0f} s if the leader's process is killed",
