@@ -1,6 +1,7 @@
 """What a newcomer does first: the demo with its tour, as a process, in the directory that it makes itself."""
 
 import os
+import select
 import shutil
 import subprocess
 import sys
@@ -11,13 +12,22 @@ import pytest
 
 from tests.support.paths import ROOT
 
-TOUR_SECONDS = 300
+SILENT_SECONDS = 300
+"""Each step of the tour has a shorter timeout of its own. Their sum depends on the machine, and has none."""
 
 
 def run(*command: str | Path, cwd: Path) -> str:
-    done = subprocess.run(command, cwd=cwd, capture_output=True, text=True, timeout=TOUR_SECONDS, check=False)
-    assert done.returncode == 0, done.stdout[-4000:] + done.stderr[-2000:]
-    return done.stdout
+    output = b""
+    with subprocess.Popen(command, cwd=cwd, stdout=subprocess.PIPE, stderr=subprocess.STDOUT) as process:
+        try:
+            while select.select([process.stdout], [], [], SILENT_SECONDS)[0]:
+                if not (more := process.stdout.read1()):
+                    assert process.wait(SILENT_SECONDS) == 0, output.decode()[-6000:]
+                    return output.decode()
+                output += more
+        finally:
+            process.kill()
+    pytest.fail(f"{command} has printed nothing for {SILENT_SECONDS} s after:\n{output.decode()[-6000:]}")
 
 
 def installed_from_a_wheel(directory: Path) -> Path:
