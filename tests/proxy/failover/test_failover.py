@@ -288,9 +288,9 @@ async def test_first_write_of_a_transaction_that_a_demoted_leader_refuses_runs_o
             servers.primary.execute("SET GLOBAL read_only = 1")
             try:
                 async with trio.open_nursery() as nursery:
-                    update = f"UPDATE t SET v = '{text}' WHERE id = 1"
+                    update, before = f"UPDATE t SET v = '{text}' WHERE id = 1", declined
                     nursery.start_soon(proxy.run, rows, connection, update)
-                    await until(lambda turn=turn: declined == turn)
+                    await until(lambda before=before: declined > before)
                     servers.primary.execute("SET GLOBAL read_only = 0")
                     proxy.change(term=turn + 1)
             finally:
@@ -298,6 +298,35 @@ async def test_first_write_of_a_transaction_that_a_demoted_leader_refuses_runs_o
             await proxy.run(connection.commit)
         assert await proxy.run(rows, connection, "SELECT v FROM t WHERE id = 1") == [("one",)]
         connection.close()
+
+
+async def test_refused_write_runs_when_the_leader_takes_writes_again_in_the_same_term(servers: Pair) -> None:
+    """A busy proxy may never see the view of a switchover that has failed."""
+    servers.create_account("plain")
+    async with cluster(servers) as proxy, raw_client(proxy, user="plain") as client:
+        servers.primary.execute("SET GLOBAL read_only = 1")
+        try:
+            await client.send(b"\x03INSERT INTO t (v) VALUES ('again')")
+            await proxy.until_sessions(lambda found: "Waiting for a leader" in str(found))
+        finally:
+            servers.primary.execute("SET GLOBAL read_only = 0")
+        (response,) = await client.read_response(3)
+        assert response[0] == 0, parse_error(response)
+    assert servers.primary.execute("SELECT COUNT(*) FROM demo.t WHERE v = 'again'") == ((1,),)
+
+
+async def test_write_that_the_leader_keeps_refusing_gets_its_error_after_the_timeout(servers: Pair) -> None:
+    servers.create_account("plain")
+    async with cluster(servers) as proxy, raw_client(proxy, user="plain") as client:
+        await client.query("DELETE FROM t WHERE id = 0")
+        proxy.listener._worker.limits.leader_seconds = 0.1
+        servers.primary.execute("SET GLOBAL read_only = 1")
+        try:
+            error = parse_error((await client.query("INSERT INTO t (v) VALUES ('never')"))[0])
+        finally:
+            servers.primary.execute("SET GLOBAL read_only = 0")
+    assert error.errno == Errno.OPTION_PREVENTS_STATEMENT
+    assert "(the leader's MariaDB is read-only), so the statement was not executed" in error.message
 
 
 async def test_transaction_that_a_demoted_leader_refuses_in_its_middle_is_lost(servers: Pair) -> None:

@@ -1,6 +1,7 @@
 """A session has backend connections to the local server, the leader and a chosen node, opened on demand."""
 
 import contextlib
+import math
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from enum import Enum, auto
@@ -47,6 +48,8 @@ LOGIN_REFUSED = frozenset(
     }
 )
 """These errors reject credentials that were valid before, so retrying the login would fail as well."""
+RESEND_SECONDS = 1.0
+"""A statement that a read-only leader has refused is sent again after this long, unless the view changes."""
 
 
 class Phase(Enum):
@@ -289,6 +292,30 @@ class Connections:
         views = self.backends.views
         with self.waits.interruptible("Waiting for a leader"):
             await views.changes.wait_until(lambda: not views.current.alters_wait)
+
+    async def wait_after_refusal(self, term: int, refused_at: float) -> float:
+        """Wait until a statement that the read-only leader of a term has refused should be sent again.
+
+        The view does not always show the refusal's cause: a leader whose switchover fails takes writes again
+        in the same term, and a busy proxy may hear of both changes at once. So the wait is short.
+
+        Args:
+            term: the view's term before the statement was sent.
+            refused_at: the last result for this statement, or infinity.
+
+        Returns:
+            The time of the first refusal that no view has explained, or infinity.
+
+        Raises:
+            NoLeader: the leader has refused the statement for the whole timeout.
+        """
+        views, refused_at = self.backends.views, min(refused_at, trio.current_time())
+        if trio.current_time() - refused_at >= self._limits.leader_seconds:
+            raise NoLeader(self._limits.leader_seconds, "the leader's MariaDB is read-only")
+        with self.waits.interruptible("Waiting for a leader"), trio.move_on_after(RESEND_SECONDS):
+            await views.changes.wait_until(lambda: views.current.term != term or not views.current.writable)
+            return math.inf
+        return refused_at
 
     async def _open_leader(
         self, *, rollback: bool, read: LeaderWait | None, pipelined: bool

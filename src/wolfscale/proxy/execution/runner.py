@@ -6,12 +6,11 @@ committed in the Raft log before the client gets the OK (the "second lock"; the 
 replication).
 """
 
+import math
 from collections.abc import Callable
 from contextlib import AbstractAsyncContextManager, nullcontext
 from dataclasses import replace
 from functools import cached_property, partial
-
-import trio
 
 from wolfscale.common import logs
 from wolfscale.mysql.constants import Command
@@ -25,7 +24,7 @@ from wolfscale.proxy.backend.requests import CommandCutShort, NotExecuted, Reque
 from wolfscale.proxy.backend.response import PartlySent, relay_response
 from wolfscale.proxy.cluster.view import Views
 from wolfscale.proxy.delays import FOR_SWITCHOVER, alter_wait
-from wolfscale.proxy.errors import ClosedDatabase, NoLeader, RefusedStatement
+from wolfscale.proxy.errors import ClosedDatabase, RefusedStatement
 from wolfscale.proxy.execution.context import SessionContext
 from wolfscale.proxy.execution.ddl_marker import DdlMarker, LeaderReplaced
 from wolfscale.proxy.execution.leader_opening import LOGGING_IN, may_follow_login
@@ -166,7 +165,7 @@ class Runner:
         # A connection reports its time zone only when its login has ended.
         zones = self.context.zone_checks
         pipelined = pipelined and zones.admits(statement, self.context.last, self.context.journal.schema)
-        alters = Trait.ALTERS in statement.traits
+        alters, refused_at = Trait.ALTERS in statement.traits, math.inf
         while True:
             exchange.lost_servers.check(statement)
             temporary_on = await self._holder_of_temporary(request, sql) if alters else None
@@ -279,13 +278,7 @@ class Runner:
             if statement.needs_marker and self._views.current.alters_wait:
                 await self._connections.wait_for_switchover()
                 continue
-            waiting = self._connections.waits.interruptible("Waiting for a leader")
-            with waiting, trio.move_on_after(self.context.limits.leader_seconds) as scope:
-                await self._views.changes.wait_until(
-                    lambda seen=term: self._views.current.term != seen or not self._views.current.writable  # type: ignore[misc]
-                )
-            if scope.cancelled_caught:
-                raise NoLeader(self.context.limits.leader_seconds, "the leader's MariaDB is read-only")
+            refused_at = await self._connections.wait_after_refusal(term, refused_at)
 
     async def _holder_of_temporary(self, request: Request, sql: bytes) -> BackendConnection | None:
         """Return the connection whose temporary table an ALTER changes, which is not logged; else None."""
