@@ -183,7 +183,9 @@ class _Generator(Generator):
         if self._plot.way is Way.BOTH and self._happens(0.2):
             steps.append(self._text("SAVEPOINT p"))
         if not self._plot.is_repeatable:
-            if self._loss is Loss.NONE and self._happens(0.4):
+            # DDL waits only briefly for the deferred locks of a read that a stop keeps in its step.
+            can_lock = self._plot.theme is not Theme.DDL or self._plot.way is Way.TASK
+            if self._loss is Loss.NONE and self._happens(0.4) and can_lock:
                 steps.append(self._of(_READER, _READ, "rate"))
             steps.append(self._of(_NEIGHBOUR, f"{HOLD} | {_CHANGE}", "a"))
         elif self._happens(0.2):
