@@ -39,7 +39,7 @@ def compose_config() -> dict[str, Any]:
             )
             assert response.returncode == 0, response.stderr
             return dict(yaml.safe_load(response.stdout))
-    pytest.skip("neither `docker compose` nor docker-compose is installed (make packages)")
+    pytest.skip("neither `docker compose` nor docker-compose is installed (make test-packages)")
 
 
 def environment_of(service: Mapping[str, Any]) -> dict[str, str]:
