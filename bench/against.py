@@ -3,6 +3,7 @@
 import argparse
 import json
 import os
+import shutil
 import subprocess
 import sys
 import tempfile
@@ -114,6 +115,8 @@ def main() -> None:
         scale = replace(scale, capacity_rounds=arguments.rounds)
     if arguments.share and not cgroups.SMALLEST_SHARE <= arguments.share <= host.LARGEST_SHARE:
         parser.error(f"--share must be 0, or from {cgroups.SMALLEST_SHARE} to {host.LARGEST_SHARE}")
+    if not shutil.which("git"):
+        parser.error(f"git is needed to extract {arguments.revision}: install it, and run this again")
     resolve = ["git", "rev-parse", "--quiet", "--verify", "--short=8", f"{arguments.revision}^{{commit}}"]
     commit = subprocess.run(
         resolve, cwd=page.ROOT, text=True, capture_output=True, check=False

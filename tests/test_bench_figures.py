@@ -1,6 +1,7 @@
 """The benchmarks' page is rendered from saved results, and its figures agree with each other."""
 
 import re
+import shutil
 from collections.abc import Iterable
 from pathlib import Path
 
@@ -76,7 +77,11 @@ def test_report_of_a_tree_that_carries_more_and_responds_later_shows_both() -> N
 
 @pytest.mark.parametrize(
     ("arguments", "message"),
-    [("HEAD --share 0.9", "--share must"), ("HEAD --rounds 0", "--rounds must"), ("no-such", "is no commit")],
+    [
+        ("HEAD --share 0.9", "--share must"),
+        ("HEAD --rounds 0", "--rounds must"),
+        ("no-such", "is no commit" if shutil.which("git") else "git is needed to extract no-such"),
+    ],
 )
 def test_comparison_with_a_bad_argument_names_it(
     arguments: str, message: str, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
