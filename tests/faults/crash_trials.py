@@ -26,6 +26,7 @@ from tests.faults.crash_points import Fault, Place, Point, Step
 from tests.faults.crash_tables import FILE_PER_TABLE, SETTING, quoted
 from tests.faults.crash_tracer import POLL_SECONDS, Call, Trace, data_directory_of, tracing
 from tests.faults.fault_cluster import DiskCluster
+from tests.support.cluster.checkpoints import wait_checkpointed
 from tests.support.cluster.clients import Client
 from tests.support.cluster.proxy import rows
 from tests.support.mariadb import scratch_directory
@@ -35,7 +36,6 @@ from wolfscale.api.dashboard_models import Severity
 from wolfscale.demo.conditions import level, writable_node
 from wolfscale.demo.processes import kill_now, send_signal
 from wolfscale.demo.writers import connect
-from wolfscale.replication.recovery.node_record import RECORD_FILE, RecordStore
 
 SECOND_FOLLOWER_SECONDS = 1.0
 """One stopped follower waits at most so long for the other, since its node would soon replace the server."""
@@ -184,16 +184,7 @@ class Trials:
     async def _wait_checkpointed(self) -> None:
         """Wait until no crash can take anything of the set-up, whose engine may have no transactions."""
         await self._wait_applied(self._cluster.numbers)
-        paths = [node.data_dir / RECORD_FILE for node in self._cluster.plan.nodes]
-        [(position,)] = await self._cluster.query(self._leader, "SELECT @@gtid_binlog_pos")
-
-        def is_checkpointed(path: Path) -> bool:
-            record = RecordStore.open(path).current
-            return not (
-                record.intent or record.unsettled or _sequence(record.settled.gtid) < _sequence(position)
-            )
-
-        await until(lambda: all(map(is_checkpointed, paths)), "the checkpoints")
+        await wait_checkpointed(self._cluster, self._leader)
 
     def _followers(self) -> list[int]:
         return [number for number in self._cluster.numbers if number != self._leader]
@@ -314,7 +305,3 @@ def _check_no_worse(found: dict[str, State], plain: Sequence[State], allowed: di
     is_explained = all(any(is_no_worse(state, each, allowed.values()) for each in plain) for state in damaged)
     if not (damaged and is_explained):
         raise AssertionError("\n".join(report))
-
-
-def _sequence(gtid: str) -> int:
-    return int(gtid.rpartition("-")[2] or 0)

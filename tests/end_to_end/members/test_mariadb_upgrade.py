@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.cluster.checkpoints import wait_checkpointed
 from tests.support.cluster.commands import config_of, run, wolfscale
 from tests.support.cluster.comparing import assert_identical
 from tests.support.cluster.damage import damage, wait_sound
@@ -164,6 +165,7 @@ async def test_only_node_that_is_killed_and_then_upgraded_has_everything_that_wa
     async with older_cluster(1) as cluster:
         define(cluster, 1, "before")
         async with writers_running(cluster) as writers:
+            await wait_checkpointed(cluster, 1)
             await writers.wait_acknowledged()
             cluster.kill(1)
             await upgrade(cluster, 1)
