@@ -13,11 +13,15 @@ from tests.support.cluster.under_test import ClusterUnderTest
 from tests.support.seeds import CHAOS
 from tests.support.waiting import TIMEOUT, until
 from wolfscale.demo.cluster import Part
+from wolfscale.proxy.cluster.standing_marks import FEW_STATEMENTS
 from wolfscale.replication.capture.throttler import MAX_UNCHECKPOINTED
 
 pytestmark = pytest.mark.cluster
 
-DEFINITIONS = 4 * MAX_UNCHECKPOINTED
+CLIENTS_A_NODE = 3
+MAX_LAG = MAX_UNCHECKPOINTED + 3 * CLIENTS_A_NODE * FEW_STATEMENTS
+"""A client waits only when it needs a new DDL marker, so each may first use up the one that it has."""
+DEFINITIONS = 3 * MAX_LAG
 UNKNOWN_OUTCOME, LOST_CONNECTION = 1180, frozenset({2003, 2006, 2013})
 
 
@@ -64,7 +68,7 @@ async def test_successor_is_there_soon_whatever_clients_define(
     leader = await cluster.wait_writable()
     async with trio.open_nursery() as nursery:
         for node in cluster.numbers:
-            for client in range(3):
+            for client in range(CLIENTS_A_NODE):
                 nursery.start_soon(trio.to_thread.run_sync, definitions.run, node, f"made_{node}_{client}")
         try:
             await definitions.wait_more(DEFINITIONS)
@@ -78,6 +82,6 @@ async def test_successor_is_there_soon_whatever_clients_define(
             await cluster.wait_serving()
         finally:
             definitions.stop.set()
-    assert min(lags) < 2 * MAX_UNCHECKPOINTED
+    assert min(lags) <= MAX_LAG
     assert all(str(UNKNOWN_OUTCOME) in error for error in definitions.errors), definitions.errors
     await assert_identical(cluster)
