@@ -62,8 +62,8 @@ def test_each_is_told_once_and_that_it_is_gone() -> None:
     with logs.subscription(lambda event: told.append((event.template, dict(event.fields)))):
         programs._tell({}, {"a.p": "why", "a.q": "why"})
         programs._tell({"a.p": "why", "a.q": "why"}, {"a.q": "why"})
-    assert [(template.endswith("changed or dropped"), fields["program"]) for template, fields in told] == [
-        (False, "a.p"),
-        (False, "a.q"),
-        (True, "a.p"),
+    assert [(template.rpartition(" ")[2], fields["program"]) for template, fields in told] == [
+        ("program", "a.p"),
+        ("program", "a.q"),
+        ("dropped", "a.p"),
     ]
