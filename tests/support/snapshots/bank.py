@@ -51,9 +51,11 @@ class Update:
     def sql(self, number: int) -> str:
         """Return the statement for the transaction with this number."""
         [table] = (table for table, accounts in TABLES.items() if self.account in accounts)
+        # MariaDB 10.11 may prefer the other index. In READ COMMITTED, an UPDATE that waits there misses its
+        # row if the holder of the lock lowers the balance, which moves the row's entry behind the scan.
         return (
-            f"UPDATE {table} SET balance = balance + {self.amount}, length = length + 1, "
-            f"entries = CONCAT(entries, ' {number}') WHERE id = {self.account}"
+            f"UPDATE {table} FORCE INDEX (PRIMARY) SET balance = balance + {self.amount}, "
+            f"length = length + 1, entries = CONCAT(entries, ' {number}') WHERE id = {self.account}"
         )
 
 

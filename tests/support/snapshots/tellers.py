@@ -132,7 +132,8 @@ class Tellers:
         self, client: Client, number: int, statement: bank.Select | bank.Update, sent: int
     ) -> Read | Write:
         if isinstance(statement, bank.Update):
-            assert client.query(statement.sql(number)) == 1, statement
+            count = client.query(statement.sql(number))
+            assert count == 1, (statement, number, count)
             return Write(span=Span(sent, self.now()), account=statement.account, amount=statement.amount)
         found = rows(client, statement.sql)
         span = Span(sent, self.now())
