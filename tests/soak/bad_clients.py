@@ -104,7 +104,8 @@ async def deadly_statement(statements: Sequence[str], faults: Faults, number: in
                 error = caught.args
             nursery.cancel_scope.cancel()
         stage.timeline.tell("fault", f"it has killed the MariaDB of {deaths}, and its client has got {error}")
-        if len(deaths) == MAX_DEATHS and _is_honest(error):
+        lacks_successor = stage.faults.lacks_successor(Period(began=began))
+        if len(deaths) == MAX_DEATHS and _is_honest(error, may_lose_transaction=lacks_successor):
             await _check_reported(stage, number, mark, since=began)
         elif len(deaths) != 1 or not _is_of_last_resort(stage, error, since=began):
             stage.timeline.finding(f"a deadly statement has killed {deaths}, and its client has got {error}")
@@ -113,8 +114,9 @@ async def deadly_statement(statements: Sequence[str], faults: Faults, number: in
     assert await cluster.on_writable(["SELECT id FROM demo.doomed"]) == [()], "a failed transaction has a row"
 
 
-def _is_honest(error: Sequence | None) -> bool:
-    numbers = (Errno.QUERY_INTERRUPTED, Errno.ERROR_DURING_COMMIT)
+def _is_honest(error: Sequence | None, *, may_lose_transaction: bool) -> bool:
+    numbers = [Errno.QUERY_INTERRUPTED, Errno.ERROR_DURING_COMMIT]
+    numbers += [Errno.LOCK_DEADLOCK] if may_lose_transaction else []
     return error is not None and error[0] in numbers and LOST_TWICE in error[1]
 
 

@@ -130,6 +130,7 @@ def _by_faults(error: Sequence, attempt: Attempt, risks: Risks, faults: Injectio
         and any(each.harm & Harm.SILENT for each in on_leader),
         "in flight on two lost servers": LOST_TWICE in str(error) and lost_servers > 1,
         "no majority": keeps_session and faults.lacks_majority(attempt),
+        "no server was left to take over": number in LOST and faults.lacks_successor(attempt),
         "a second change of leader": keeps_session and on_leader and terms > 1,
         "a timeout beside several faults": (is_timeout or is_look_up_late) and upheaval,
         "no leader in time": keeps_session and on_leader and has_waited,

@@ -163,6 +163,16 @@ class Injections:
             for last in found
         )
 
+    def lacks_successor(self, period: Period) -> bool:
+        """Return whether faults have taken the MariaDB of every voter at the same time."""
+        found = self.during(period, Harm.NO_SERVER | Harm.ENDED)
+        servers = {number for number in self.shape.servers if number <= self.shape.voters}
+        return any(
+            servers
+            <= {node for each in found if each.began <= last.began <= each.ended for node in each.nodes}
+            for last in found
+        )
+
     def terms_begun(self, period: Period) -> int:
         """Return how often the leader may have changed within a period."""
         return sum(each.terms for each in self.leader_changes if each.overlaps(period))

@@ -1,6 +1,7 @@
 """An excuse needs an injected fault of the right kind, on the right node, at the right time."""
 
 from dataclasses import replace
+from types import SimpleNamespace
 
 import pytest
 
@@ -21,6 +22,7 @@ from tests.soak.injections import Harm, LeaderChange, Period, Stall
 from tests.soak.made_up import FOLLOWER, LEADER, OTHER, faults_of
 from tests.soak.slow_members import SlowMembers
 from tests.soak.timeline import Event, Timeline
+from tests.soak.watch import Watch
 from wolfscale.common.tasks import side_tasks
 
 ERRORS = NOT_RUN | IN_DOUBT
@@ -114,6 +116,33 @@ def test_commit_may_fail_only_without_a_majority_or_one_clean_change_of_leader(h
     faults = faults_of(*hits)
     faults.leader_changes += [LeaderChange(began=1, ended=2), LeaderChange(began=10, ended=16, terms=terms)]
     assert excused(faults, sql="COMMIT") == errors
+
+
+@pytest.mark.parametrize(
+    ("witness", "harm", "began", "errors"),
+    [
+        (OTHER, Harm.NO_SERVER, 12, LOST),
+        (None, Harm.NO_SERVER, 12, set()),
+        (OTHER, Harm.SLOW_DISK, 12, set()),
+        (OTHER, Harm.NO_SERVER, 31, set()),
+    ],
+)
+def test_transaction_may_be_lost_if_no_server_is_left_to_take_over(witness, harm, began, errors):
+    faults = faults_of((Harm.NO_SERVER, LEADER))
+    faults.shape = replace(faults.shape, witness=witness)
+    faults.add("a fault", harm, FOLLOWER, at=began)
+    assert excused(faults, at=29, seconds=3, sql="COMMIT") - TIMEOUTS == errors
+
+
+@pytest.mark.parametrize(("slow", "errors"), [("processor", {1180}), (None, set())])
+def test_slow_leader_may_hand_over_just_after_its_fault_is_overcome(slow, errors):
+    faults = faults_of((Harm.FROZEN, LEADER), ended=20.1)
+    availability = Availability(faults, timeline := Timeline(), limits_pauses=True)
+    watch = Watch(SimpleNamespace(cluster=None, faults=faults, timeline=timeline, availability=availability))
+    member = SimpleNamespace(model_dump=lambda: {"name": f"node-{LEADER}", "slow": slow})
+    for leader, term, asked_at in ((LEADER, 1, 20), (OTHER, 2, 22)):
+        watch._on_leader(leader, {leader: SimpleNamespace(term=term, members=[member])}, asked_at)
+    assert excused(faults, at=21, failover={1180}) == errors
 
 
 @pytest.mark.parametrize(("harm", "is_excused"), [(Harm.NO_SERVER, True), (Harm.SLOW_DISK, False)])

@@ -58,7 +58,8 @@ class Watch:
             change = LeaderChange(began=since.began, ended=time.time(), terms=term - self._term)
             self._faults.leader_changes.append(change)
             causes = self._faults.on_leader(since)
-            if self._faults.leader in dict(called_slow(found)) and not causes:
+            is_hit = self._faults.on_leader(Period(began=asked_at))
+            if self._faults.leader in dict(called_slow(found)) and not is_hit:
                 # The verdict, which has its own judge, may come after the end of the fault.
                 causes = [
                     self._faults.add("a slow leader", Harm.DEPOSED, self._faults.leader, at=since.began)

@@ -423,7 +423,11 @@ failed, and the [metrics](metrics.md#proxy) count replays. These are the other r
   or 1792, which may roll back too, and if the session lost its connection to a leader that still
   leads. The proxy takes 5 s to tell that from a failover.
 * **No leader can take the transaction.** None appears within `write_wait_ms`, or the leader changes
-  for the fourth time.
+  for the fourth time. Or no other member could take over from a lost MariaDB, and the same leader
+  has started it again.
+* **The old or the new leader has made a
+  [forced recovery](troubleshooting.md#all-members-need-a-clone)**, so the log may lack a change
+  that no rollback undoes.
 * **One of its statements has lost [two servers](how-it-works.md#a-statement-that-ends-servers).**
 
 If a query of several statements has committed something and then cannot go on, the client gets
