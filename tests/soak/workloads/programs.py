@@ -26,9 +26,9 @@ class Calls(Workload):
     DATABASE = "programs"
     CLIENTS = 2
     PAUSE_SECONDS = 0.6
-    RISKS = Risks(failover={1180, 1317, 1927})
+    RISKS = Risks(failover={1180, 1317, 1927, 2013})
     """A CALL is not looked up in the log. After any DDL it is not known to be stateless, and the leader may
-    then die before the proxy has read the user variables."""
+    then die before the proxy has read the user variables. A loss after its result set ends the session."""
 
     def __init__(self, stage: Stage, chance: random.Random) -> None:
         super().__init__(stage, chance)

@@ -28,7 +28,7 @@ class ClientGone(Exception):
 
 
 class PartlySent(Exception):
-    """The backend broke after part of its response had reached the client, so no error packet can follow."""
+    """A response has failed after a part of it had reached the client, so no error packet can follow."""
 
 
 class Rewriter:
@@ -210,8 +210,8 @@ async def relay_response(
 
     Raises:
         ConnectionLost: the backend is gone, and the client has received nothing of the response.
-        PartlySent: the backend is gone, and the client has received part of the response.
         RemoteProtocolError: the backend broke the protocol; treat it as gone.
+        PartlySent: either has happened after the client had received part of the response.
         ClientGone: the client is gone.
     """
     tracker = backend.tracker
@@ -220,7 +220,12 @@ async def relay_response(
         if first is not None:
             data, first = first, None
         else:
-            data = feed(await _receive(backend, sent=sent))
+            try:
+                data = feed(await backend.packets.receive_raw())
+            except (ConnectionLost, RemoteProtocolError) as error:
+                if sent:
+                    raise PartlySent from error
+                raise
         if check is not None:
             await check()
         if collected or (whole and not tracker.done):
@@ -237,15 +242,6 @@ async def relay_response(
         if tracker.awaiting_client:
             await _relay_file(backend, client)
             sent = False
-
-
-async def _receive(backend: BackendConnection, *, sent: bool) -> bytes | bytearray:
-    try:
-        return await backend.packets.receive_raw()
-    except ConnectionLost as error:
-        if sent:
-            raise PartlySent from error
-        raise
 
 
 async def _relay_file(backend: BackendConnection, client: PacketStream) -> None:

@@ -13,7 +13,6 @@ from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.mysql.own_queries import select
 from wolfscale.proxy.backend.connection import BackendConnection
-from wolfscale.proxy.backend.response import PartlySent
 from wolfscale.proxy.cluster.consistency import SessionConsistency, sequence_of
 from wolfscale.proxy.consequences import Consequences, consequences, is_committed
 from wolfscale.proxy.errors import (
@@ -60,20 +59,18 @@ class Outcomes:
         self._consistency = consistency
         self._statistics = statistics
 
-    async def apply(self, response: Response, due: Consequences, *, sent: bool) -> None:
+    async def apply(self, response: Response, due: Consequences) -> None:
         """Apply the leader's response to the session, before the client gets the end of the response.
 
         Args:
             response: the response, which is still in its connection's tracker too.
             due: the work that the response makes necessary.
-            sent: whether the client has received part of the response.
 
         Raises:
             ProxyError: the client gets this error instead of the response.
-            PartlySent: the response must not be completed, but it is too late to send an error.
         """
         try:
-            await self._complete(response, due, sent=sent)
+            await self._complete(response, due)
         except (ProxyError, ServerError):
             if not response.connection.closed:
                 # The statement has run all the same, but its GTID is not known to be committed.
@@ -90,10 +87,10 @@ class Outcomes:
         """Apply the response to a statement that the proxy has run for the client. It raises as `apply`."""
         due = consequences(writer, step, self._settings, self._backends.views, has_writer=True)
         response = self._exchange.response_of(writer, step, b"")
-        await self.apply(response, replace(due, changes_session=False), sent=False)
+        await self.apply(response, replace(due, changes_session=False))
         return due
 
-    async def _complete(self, response: Response, due: Consequences, *, sent: bool) -> None:
+    async def _complete(self, response: Response, due: Consequences) -> None:
         writer, statement = response.connection, response.statement
         if due.changes_session:
             try:
@@ -111,14 +108,14 @@ class Outcomes:
         except (ConnectionLost, ServerError):
             writer.closed = True
         if writer.forbidden_changes:
-            await self.end_diverging_session(writer, sent=sent)
+            await self.end_diverging_session(writer)
         if statement.sets_globals and (response.error is None or not statement.one_result):
-            await self._spread_globals(writer, statement, sent=sent)
+            await self._spread_globals(writer, statement)
         if due.asks_gtid:
             response.gtid = await self._ask_gtid(writer)
         gtid = response.gtid
         if gtid is not None and not is_committed(writer, gtid, self._backends.views.progress):
-            await self._wait_committed(sequence_of(gtid), writer.term, sent=sent)
+            await self._wait_committed(sequence_of(gtid), writer.term)
 
     async def _note_changes(self, writer: BackendConnection, statement: Statement, sql: bytes) -> None:
         """Record the settings and other state that a statement has left in the session."""
@@ -157,7 +154,7 @@ class Outcomes:
         self._journal.note_applied(writer)
         self._settings.on_new_session(writer)
 
-    async def end_diverging_session(self, writer: BackendConnection, *, sent: bool) -> None:
+    async def end_diverging_session(self, writer: BackendConnection) -> None:
         """End a session in which a stored program has set a forbidden variable, before anything else runs."""
         names = ", ".join(sorted(name.decode() for name in writer.forbidden_changes))
         self._statistics.programs_cut_loose += 1
@@ -168,11 +165,9 @@ class Outcomes:
             schema=self._journal.schema.decode("utf-8", "replace"),
         )
         await self._connections.drop_writer()
-        if sent:
-            raise PartlySent
         raise DivergingProgram(names)
 
-    async def _spread_globals(self, writer: BackendConnection, statement: Statement, *, sent: bool) -> None:
+    async def _spread_globals(self, writer: BackendConnection, statement: Statement) -> None:
         """Send the global variables that a statement has set on the leader to the other nodes."""
         globals_set = [item for item in statement.assignments if item.scope is Scope.GLOBAL]
         names = [variable_name(item) for item in globals_set if not is_default(item)]
@@ -184,8 +179,6 @@ class Outcomes:
                 user=self._connections.user_name,
             )
         except ControlLost as error:
-            if sent:
-                raise PartlySent from error
             raise ProxyError(
                 Errno.UNKNOWN_ERROR,
                 "HY000",
@@ -193,7 +186,7 @@ class Outcomes:
                 f"({error}): run the statement again",
             ) from error
 
-    async def _wait_committed(self, sequence: int, term: int, *, sent: bool) -> None:
+    async def _wait_committed(self, sequence: int, term: int) -> None:
         views = self._backends.views
         with self._connections.waits.named(WAITS_FOR_MAJORITY), views.unless_cut_off():
             await views.wait_until(
@@ -203,8 +196,6 @@ class Outcomes:
         if kept:
             return
         await self._connections.lose_transaction()
-        if sent:
-            raise PartlySent
         if kept is not None:
             raise TransactionLost
         raise OutcomeUnknown(

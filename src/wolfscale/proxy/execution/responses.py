@@ -1,22 +1,24 @@
 """The proxy processes each complete response from a server before the client gets the end of it."""
 
-from contextlib import suppress
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from dataclasses import replace
 
 from wolfscale.mysql.error_numbers import Errno
-from wolfscale.mysql.errors import ConnectionLost, ServerError
+from wolfscale.mysql.errors import ConnectionLost, RemoteProtocolError, ServerError
 from wolfscale.mysql.framing import packet
 from wolfscale.mysql.results import build_error
 from wolfscale.mysql.transport import PacketStream
 from wolfscale.proxy.backend.connection import BackendConnection
 from wolfscale.proxy.backend.requests import NotExecuted, Request
-from wolfscale.proxy.backend.response import ClientGone, without_error
+from wolfscale.proxy.backend.response import ClientGone, PartlySent, without_error
 from wolfscale.proxy.cluster.error_reports import ErrorReport
 from wolfscale.proxy.consequences import Consequences, Decline
 from wolfscale.proxy.errors import (
     ControlLost,
     InterruptedByStop,
     PasswordExpired,
+    ProxyError,
     TransactionLost,
     is_interruption,
 )
@@ -98,7 +100,8 @@ class Responses:
             await self._report(connection, statement, exchange.sql, error)
             is_guarded = exchange.runs_again and connection.leader
             if is_guarded and error.errno == Errno.CANT_EXECUTE_IN_READ_ONLY_TRANSACTION:
-                await self._recovery.give_up(statement, error)
+                with _unless_too_late(sent=sent):
+                    await self._recovery.give_up(statement, error)
             has_work = transaction.state.dies_with_connection
             may_replay = has_work and transaction.record is not None
             if (sent or (resumed and not may_replay)) and due.decline is Decline.DEMOTED:
@@ -114,12 +117,13 @@ class Responses:
                 connection, statement, error, due.decline, may_decline=may_decline, once=once
             ):
                 return False
-            if error.errno == Errno.NO_DB_ERROR and self._lacks_settings(connection):
+            if not sent and error.errno == Errno.NO_DB_ERROR and self._lacks_settings(connection):
                 raise PasswordExpired
         elif due.decline is not None and may_decline and not (sent or once):
             return False
         if (response := exchange.accept(data)) is not None:
-            await self._apply(response, due, sent=sent)
+            with _unless_too_late(sent=sent):
+                await self._apply(response, due)
         if error is not None and self._connections.phase is Phase.STOPPED and is_interruption(error):
             data = _with_reason(data, error)
         await self._send(request.on_response(connection, data))
@@ -183,11 +187,11 @@ class Responses:
         settings = (self._connections.writer or connection).variables
         return settings.get(b"completion_type") == b"RELEASE"
 
-    async def _apply(self, response: Response, due: Consequences, *, sent: bool) -> None:
+    async def _apply(self, response: Response, due: Consequences) -> None:
         if due.changes_session:
             self._transaction.on_settings(self._journal)
         if response.connection.leader:
-            await self._outcomes.apply(response, due, sent=sent)
+            await self._outcomes.apply(response, due)
             if response.gtid is not None:
                 await self._follower_waits.before_response(response.gtid)
             return
@@ -204,6 +208,17 @@ class Responses:
     def _lacks_settings(self, connection: BackendConnection) -> bool:
         """Return whether a connection lacks the default schema, as it does while the password is expired."""
         return connection.applied_settings != self._journal.last_number and bool(self._journal.schema)
+
+
+@contextmanager
+def _unless_too_late(*, sent: bool) -> Iterator[None]:
+    """Let a failure cause an error or a retry only if the client has received nothing of the response."""
+    try:
+        yield
+    except (ConnectionLost, RemoteProtocolError, ProxyError, ServerError) as error:
+        if sent:
+            raise PartlySent from error
+        raise
 
 
 def _with_reason(data: bytes | bytearray, error: ServerError) -> bytes | bytearray:

@@ -198,7 +198,7 @@ class Runner:
                 if writer.deferred:
                     await writer.run(())
                 if writer.forbidden_changes:
-                    await self.context.outcomes.end_diverging_session(writer, sent=False)
+                    await self.context.outcomes.end_diverging_session(writer)
                 alteration = await self.context.table_checks.before(writer, statement, request, sql)
                 in_steps = None if isinstance(alteration, bytes) else alteration
                 await zones.before(
@@ -412,7 +412,7 @@ class Runner:
             await self.responses.finish(request, data, sent=sent, resumed=True)
         except (ConnectionLost, RemoteProtocolError) as error:
             connection.closed = True
-            if (sent and not connection.tracker.asked_for_file) or not connection.leader:
+            if not connection.leader:
                 raise PartlySent from error
             exchange.lost_servers.note(connection, statement)
             if not await self.recovery.on_lost(connection, statement, sql, error):
