@@ -49,3 +49,22 @@ async def test_corrupt_pages_are_reported_and_replaced_and_never_copied():
         assert await rig.differences() == []
         assert {row[3] for row in await unlogged(damaged, f"CHECK TABLE {', '.join(pages)}")} == {"OK"}
         assert damaged.lifecycle.statistics.clones == 0
+
+
+@pytest.mark.parametrize("engine", ["MyISAM", "Aria TRANSACTIONAL=0", "CSV"])
+async def test_table_that_was_only_open_at_a_crash_is_compared_by_its_rows(engine):
+    async with running_rig(members=2) as rig:
+        _, crashed = rig.members.values()
+        for table in ("same", "other"):
+            await rig.on_leader(f"CREATE TABLE demo.{table} (a INT NOT NULL) ENGINE={engine}")
+            await rig.on_leader(f"INSERT INTO demo.{table} VALUES (1)")
+        await rig.level()
+        await unlogged(crashed, "UPDATE same SET a = 2", "UPDATE same SET a = 1", "UPDATE other SET a = 2")
+        files = {
+            path: path.read_bytes() for path in (crashed.database.data_directory / "demo").glob("*.[MC]*")
+        }
+        await unlogged(crashed, "FLUSH TABLES")
+        for path, content in files.items():
+            path.write_bytes(content)
+        report = await compared(rig)
+        assert [(each.table, each.corrupt) for each in report.differences] == [("other", [])]

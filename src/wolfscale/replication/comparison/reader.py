@@ -247,7 +247,9 @@ class LocalReader:
         if locked:
             await self._run(f"LOCK TABLES {', '.join(f'{quoted(table)} READ' for table in locked)}")
         else:
-            await self._run("START TRANSACTION READ ONLY, WITH CONSISTENT SNAPSHOT")
+            # With READ ONLY, a MyISAM table that was open at a crash would count as corrupt (13.2 in
+            # MARIADB.md).
+            await self._run("START TRANSACTION WITH CONSISTENT SNAPSHOT")
             await self._run("SAVEPOINT frozen")
             self._in_snapshot = True
 
