@@ -57,6 +57,8 @@ def nobody_cloned(cluster):
     trio.run(cluster.on_writable, schema)
     trio.run(cluster.wait_level)
     for number in cluster.numbers:
+        # This makes a checkpoint, or that recovery would also repeat an earlier test's changes of events.
+        trio.run(cluster.query, number, "SET GLOBAL aria_checkpoint_interval = DEFAULT")
         cluster.plant(number)
     yield
     assert not any(map(cluster.was_cloned, cluster.numbers))
