@@ -94,7 +94,7 @@ check: .venv/installed ## For each commit: format, lint, types, imports, fast te
 	@$(MAKE) --no-print-directory test-fast
 
 # apt and pip work side by side, unless pip is among what apt must bring.
-test: ## That with all examples, and each promise on real servers and clusters; 12 minutes (ARGS for pytest)
+test: ## That with all examples, and each promise on real servers and clusters; 8 minutes (ARGS for pytest)
 	@$(PYTHON) -c 'import ensurepip' 2>/dev/null || $(MAKE) --no-print-directory fault-packages
 	@$(MAKE) --no-print-directory -j 2 fault-packages .venv/installed
 	@$(MAKE) --no-print-directory -j 2 types lint build/compiled
