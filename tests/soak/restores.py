@@ -77,13 +77,16 @@ class Restores:
 
     async def wait_new_backup(self) -> Catalog:
         """Return the store's catalog once it has a backup that has begun since this call."""
-        since = time.time()
+        return await self.wait_backup(since=time.time())
 
-        def with_new_backup() -> Catalog | None:
+    async def wait_backup(self, *, since: float = 0) -> Catalog:
+        """Return the store's catalog once it has a backup that has begun after a Unix time."""
+
+        def with_backup() -> Catalog | None:
             catalog = self._catalog()
             return catalog if any(each.began_at > since for each in catalog.backups) else None
 
-        return await until(with_new_backup, "a new backup", seconds=4 * TIMEOUT, every=1)
+        return await until(with_backup, "a backup", seconds=4 * TIMEOUT, every=1)
 
     async def has_gap_after(self, sequence: int) -> bool:
         """Return whether the store lacks a part of the log from some transaction on."""

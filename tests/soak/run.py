@@ -154,6 +154,8 @@ class Run:
         migration = CutMigration(self._stage, cut_chance)
         await migration.prepare()
         await workloads[Bystanders].check_beside_heavy_work()
+        # The store's log begins at the first backup, and the members soon drop the mistake from theirs.
+        await self.restores.wait_backup()
         mistake = Mistake(self._stage, random.Random(repr(chance.getstate())), self.restores.has_gap_after)
         await mistake.prepare()
         dump = Dump(self._stage, random.Random(repr(chance.getstate())))
