@@ -157,20 +157,14 @@ class Injections:
 
     def lacks_majority(self, period: Period) -> bool:
         """Return whether faults have kept a majority of the voters from storing entries at the same time."""
-        found = self.during(period, Harm.NO_VOTE)
-        return any(
-            self._leave_no_majority([each for each in found if each.began <= last.began <= each.ended])
-            for last in found
-        )
+        return any(map(self._leave_no_majority, self._simultaneous(period, Harm.NO_VOTE)))
 
     def lacks_successor(self, period: Period) -> bool:
         """Return whether faults have taken the MariaDB of every voter at the same time."""
-        found = self.during(period, Harm.NO_SERVER | Harm.ENDED)
         servers = {number for number in self.shape.servers if number <= self.shape.voters}
         return any(
-            servers
-            <= {node for each in found if each.began <= last.began <= each.ended for node in each.nodes}
-            for last in found
+            servers <= {node for each in together for node in each.nodes}
+            for together in self._simultaneous(period, Harm.NO_SERVER | Harm.ENDED)
         )
 
     def terms_begun(self, period: Period) -> int:
@@ -207,6 +201,11 @@ class Injections:
             seconds += max(0, min(ended, period.ended) - max(began, reached))
             reached = max(reached, ended)
         return seconds
+
+    def _simultaneous(self, period: Period, harm: Harm) -> list[list[Injection]]:
+        """Return for each such fault of a period those that were under way when it began."""
+        found = self.during(period, harm)
+        return [[each for each in found if each.began <= last.began <= each.ended] for last in found]
 
     def _silences(self, period: Period) -> list[Injection]:
         return [
