@@ -4,13 +4,12 @@ The packets include the responses to what the proxy asks before it ends the clie
 """
 
 import contextlib
-import itertools
-import select
 import socket
 
 import pytest
 import trio
 
+from tests.support.proxy.dying_leader import has_unread_bytes
 from tests.support.proxy.pair import PASSWORD, cluster
 from tests.support.proxy.raw_client import MODERN_CLIENT, OLD_CLIENT, RawClient, raw_client
 from tests.support.waiting import TIMEOUT, until
@@ -44,6 +43,7 @@ STATEMENTS = (
     "SELECT 'row'; SET GLOBAL max_error_count = DEFAULT",
     "SELECT 'row'; SET foreign_key_checks = 0",
 )
+MOST_PACKETS = 200
 
 
 class Leader:
@@ -69,9 +69,6 @@ class Leader:
                     await server.send_all(data)
             nursery.cancel_scope.cancel()
 
-        def is_read():
-            return received.fileno() < 0 or not select.select([received], [], [], 0)[0]
-
         packets = PacketStream(server)
         async with proxy, server, trio.open_nursery() as nursery:
             nursery.start_soon(pass_commands)
@@ -79,7 +76,7 @@ class Leader:
                 while self.packets_left != 0:
                     await proxy.send_all(packet(await packets.read(), packets.next_sequence - 1))
                     if self.packets_left is not None:
-                        await until(is_read, every=0)
+                        await until(lambda: not has_unread_bytes(received), every=0)
                         self.packets_left -= 1
             nursery.cancel_scope.cancel()
         if self.packets_left == 0:
@@ -117,7 +114,7 @@ async def test_client_gets_the_beginning_of_a_servers_response_and_at_most_an_er
     login = {"user": "app", "password": PASSWORD, "database": "demo", "capabilities": capabilities}
     async with await Connection.connect(host="127.0.0.1", port=servers.primary.port, **login) as plain:
         whole = outline(await response_to(RawClient(plain), sql))
-    for count in itertools.count(1):
+    for count in range(1, MOST_PACKETS):
         async with cluster(servers) as proxy, trio.open_nursery() as nursery:
             proxy.let_log_tell()
             leader = Leader(proxy, nursery)
@@ -132,4 +129,5 @@ async def test_client_gets_the_beginning_of_a_servers_response_and_at_most_an_er
         assert first == whole[: len(first)], count
         assert last in (None, *whole[len(first) :][:1], (len(first) + 1, ERROR_HEADER)), (count, first)
         if has_survived and [*first, last] == whole:
-            break
+            return
+    pytest.fail("even a leader that survives has not given the whole response")

@@ -29,6 +29,14 @@ from wolfscale.replication.log.written_groups import groups_written
 _MARKER = packet(MARKER_COMMAND, 0)
 
 
+def has_unread_bytes(*sockets: socket.socket) -> bool:
+    poll = select.poll()
+    for each in sockets:
+        if each.fileno() >= 0:
+            poll.register(each, select.POLLIN)
+    return any(events == select.POLLIN for _, events in poll.poll(0))
+
+
 class Dying:
     """A leader of term 1 whose connections can be cut on the way there or on the way back."""
 
@@ -98,13 +106,6 @@ class Dying:
         await responded.wait()
         return data[len(_MARKER) :]
 
-    def _has_unread_bytes(self) -> bool:
-        poll = select.poll()
-        for each in self._sockets:
-            if each.fileno() >= 0:
-                poll.register(each, select.POLLIN)
-        return any(events == select.POLLIN for _, events in poll.poll(0))
-
     async def die(
         self, client: RawClient, command: bytes, *, committed: bool = True, at: bytes = b""
     ) -> list[bytes]:
@@ -120,7 +121,7 @@ class Dying:
         await client.send(command)
         with trio.fail_after(60):
             await self._came.wait()
-            await until(lambda: not self._has_unread_bytes(), every=0.002)
+            await until(lambda: not has_unread_bytes(*self._sockets), every=0.002)
         self.meanwhile()
         self._proxy.change(term=2)
         return await client.read_response(command[0])
