@@ -101,7 +101,6 @@ def _by_faults(error: Sequence, attempt: Attempt, risks: Risks, faults: Injectio
     is_looked_up = number == 1180 and attempt.sql.endswith("COMMIT")
     is_unnamed = number == 1180 and risks.unnamed_writer and not is_looked_up
     is_timeout, terms = keeps_session and _is_timeout(error, attempt), faults.terms_begun(attempt)
-    is_old = faults.shape.released is not None and node in (faults.shape.released, faults.shape.proxy)
     is_look_up_late = number == 1180 and attempt.seconds >= LOOK_UP_SECONDS
     lacks_log = any(node in (*each.nodes, faults.shape.proxy) for each in faults.during(attempt, Harm.NO_LOG))
     lost_servers = sum(len(each.nodes) for each in faults.during(attempt, Harm.NO_VOTE | Harm.NO_SERVER))
@@ -117,11 +116,6 @@ def _by_faults(error: Sequence, attempt: Attempt, risks: Risks, faults: Injectio
         "not replayed or looked up, by the manual": on_leader
         and number in risks.failover
         and not is_looked_up,
-        "not replayed by the last release beside a write to Aria": is_old
-        and number in {1180, 1213}
-        and not is_looked_up
-        and on_leader
-        and any(map(attempt.overlaps, faults.aria_writes)),
         "the server of a read was lost": number in risks.lost_reader and (on_reader or on_leader),
         "the leader's workers hung": number in {1180, 1213}
         and any(each.harm & Harm.NO_WORKER for each in on_leader),
@@ -134,9 +128,6 @@ def _by_faults(error: Sequence, attempt: Attempt, risks: Risks, faults: Injectio
         "a second change of leader": keeps_session and on_leader and terms > 1,
         "a timeout beside several faults": (is_timeout or is_look_up_late) and upheaval,
         "no leader in time": keeps_session and on_leader and has_waited,
-        "a defect of the last release": is_old
-        and on_leader
-        and (is_unnamed or (number == 1053 and not attempt.sql)),
         NOT_TOLD_APART: is_unnamed and on_leader,
     }
     return next((name for name, holds in excuses.items() if holds), None)

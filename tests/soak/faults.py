@@ -146,7 +146,7 @@ class Faults:
     async def _write_slowly(self, number: int) -> None:
         self._tell(f"write slowly to a MyISAM table through node-{number}")
         update = f"UPDATE paused SET n = n + 1 + SLEEP(id * {SLOW_WRITE_SECONDS}) ORDER BY id"
-        with suppress(pymysql.MySQLError), self.stage.writing_to_aria():
+        with suppress(pymysql.MySQLError):
             await run(self._cluster, number, [update])
 
     async def freeze(self, chance: random.Random) -> None:
@@ -190,9 +190,7 @@ class Faults:
             self._tell(f"fill the disk of node-{number}")
             with self.stage.injecting("a full disk", Harm.FULL, number):
                 # A few free blocks let the node write its record, and are too few for a tablespace.
-                # 0.6.0 can lose its data to that.
-                spared = chance.choice((0, 32 << 10)) if number != self._shape.released else 0
-                await in_thread(self._cluster.disks[number].fill, spared)
+                await in_thread(self._cluster.disks[number].fill, chance.choice((0, 32 << 10)))
                 await _a_while(chance)
                 self._tell(f"make room on node-{number}")
                 await in_thread(self._cluster.disks[number].make_room)

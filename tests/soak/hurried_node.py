@@ -3,7 +3,9 @@
 It imports nothing of the tests, so that it also runs an earlier release.
 """
 
+from wolfscale.backup.node import uploads as duty
 from wolfscale.cli import main
+from wolfscale.cluster import retention
 from wolfscale.replication.members import slowness
 
 BACKUP_SECONDS = 30.0
@@ -12,12 +14,6 @@ SLOWNESS_MEMORY_SECONDS = 10.0
 """One slow leader follows another within minutes here, and not because of its load."""
 
 if __name__ == "__main__":
-    try:
-        from wolfscale.backup.node import uploads as duty
-        from wolfscale.cluster import retention
-    except ModuleNotFoundError:  # 0.6.0 keeps them elsewhere
-        from wolfscale.coordination import retention
-        from wolfscale.duties import backups as duty
     schedule = duty.Schedule
     duty.Schedule = lambda **fields: schedule(**fields | {"every": BACKUP_SECONDS})
     retention.CHECK_SECONDS = RETENTION_SECONDS

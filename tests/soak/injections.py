@@ -92,7 +92,6 @@ class Injections:
         leader_changes: These are the changes of leader, whatever has caused them.
         stalls: These are the stalls. That of a leader counts for all nodes, since they wait for it.
         overloads: In these periods the soak's own clients have been too many. They are no faults.
-        aria_writes: In these periods a client has changed an Aria or MyISAM table.
         last_resorts: This function returns the times of the last resorts.
     """
 
@@ -102,7 +101,6 @@ class Injections:
         self.leader_changes: list[LeaderChange] = []
         self.stalls: list[Stall] = []
         self.overloads: list[Period] = []
-        self.aria_writes: list[Period] = []
         self.last_resorts: Callable[[], list[float]] = list
         self.all: list[Injection] = []
 

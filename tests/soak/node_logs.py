@@ -8,10 +8,9 @@ from tests.soak.injections import Harm, Injections, Period
 from tests.soak.timeline import FORCED_RECOVERY_ENDS, Event
 from wolfscale.common.tasks import side_tasks
 
-# The second text of each pair is that of releases up to 0.6.0, which some shapes run.
-_CONFLICT = "(?:rows conflict with a replicated change|do not fit)"
-_SKIPPED = "(?:skipped a change that it cannot apply|a change is left out)"
-_REPLAY_BEGINS = re.compile("this member starts a forced recovery|nobody's data is beyond doubt")
+_CONFLICT = "rows conflict with a replicated change"
+_SKIPPED = "skipped a change that it cannot apply"
+_REPLAY_BEGINS = re.compile("this member starts a forced recovery")
 
 _NEEDS = (
     "no data",

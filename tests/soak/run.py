@@ -243,13 +243,10 @@ class Run:
     async def _strike_singly(
         self, names: Sequence[str], workloads: dict[type, Workload], chance: random.Random
     ) -> None:
-        self._stage.has_single_faults = True
-        await workloads[Visits].wait_served()
         for name in names:
             await workloads[FreshReads].wait_served()
             if not self._timeline.problems:
                 await strike_alone(name, self._faults, workloads[Probes], chance)
-        self._stage.has_single_faults = False
 
     def _record_pauses(self, probes: Probes, waves: Period) -> None:
         """Record for each fault of the waves the pause on the node that has fared best."""

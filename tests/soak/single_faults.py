@@ -40,14 +40,12 @@ class Single:
         leads: The fault hits the leader, and otherwise a voting follower.
         promised_seconds: By the manual, the other nodes' writes pause for no longer, if it says.
         ends_node: The member that is never ended alone must be spared.
-        needs_this_release: The member of the last release must be spared, since it has the defect.
     """
 
     strike: Callable[[Faults, int], AbstractAsyncContextManager]
     leads: bool
     promised_seconds: float | None
     ends_node: bool = False
-    needs_this_release: bool = False
 
 
 async def wait_settled(stage: Stage) -> int:
@@ -106,15 +104,13 @@ def _on_both(name: str, strike: Callable, leader_seconds: float, **more) -> dict
 
 def _deadly(statements: Sequence[str]) -> Single:
     strike = partial(bad_clients.deadly_statement, statements)
-    return Single(strike=strike, leads=False, promised_seconds=None, needs_this_release=True)
+    return Single(strike=strike, leads=False, promised_seconds=None)
 
 
 SILENCES = {**_on_both("freeze", Faults.frozen, 4), **_on_both("isolate", Faults.isolated, 4)}
 ROTATING = {
     "switch-over": Single(strike=_switched, leads=True, promised_seconds=12),
-    "stalled-reader": Single(
-        strike=bad_clients.stalled_readers, leads=False, promised_seconds=3, needs_this_release=True
-    ),
+    "stalled-reader": Single(strike=bad_clients.stalled_readers, leads=False, promised_seconds=3),
     "deadly-transaction": _deadly(bad_clients.TRANSACTION),
     **_on_both("kill", Faults.killed, 2, ends_node=True),
     "deadly-read": _deadly(bad_clients.READ),
@@ -127,9 +123,7 @@ ROTATING = {
     "blocked-output": Single(strike=_switched_without_output, leads=True, promised_seconds=12),
     "hung-workers-leader": Single(strike=sickness.replaced_workers, leads=True, promised_seconds=20),
     "hung-workers-follower": Single(strike=sickness.replaced_workers, leads=False, promised_seconds=3),
-    "switch-over-beside-dump": Single(
-        strike=planned.switched_beside_dump, leads=True, promised_seconds=12, needs_this_release=True
-    ),
+    "switch-over-beside-dump": Single(strike=planned.switched_beside_dump, leads=True, promised_seconds=12),
     "deadly-leaders-read": _deadly(bad_clients.LEADERS_READ),
     **_on_both("hung-disk", partial(noticed, sickness.hung_disk), 20),
     **_on_both("kill-mariadb", partial(Faults.killed, part=Part.MARIADB), 2, ends_node=True),
@@ -153,7 +147,6 @@ async def strike_alone(name: str, faults: Faults, probes: Probes, chance: random
     single, stage, shape = SINGLES[name], faults.stage, faults.stage.cluster.shape
     spared = [shape.learner]
     spared += [shape.veteran] if single.ends_node else []
-    spared += [shape.released] if single.needs_this_release else []
     order = chance.sample(shape.servers, len(shape.servers))
 
     def victims(leader: int) -> list[int]:

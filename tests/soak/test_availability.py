@@ -188,19 +188,11 @@ def test_node_that_is_starved_on_purpose_has_no_stall():
 
 
 @pytest.mark.parametrize(
-    ("released", "sql", "number", "excuse"),
-    [
-        (None, "INSERT", 1180, NOT_TOLD_APART),
-        (OTHER, "INSERT", 1180, NOT_TOLD_APART),
-        (FOLLOWER, "INSERT", 1180, "a defect of the last release"),
-        (FOLLOWER, "COMMIT", 1180, None),
-        (FOLLOWER, "", 1053, "a defect of the last release"),
-        (OTHER, "", 1053, None),
-    ],
+    ("sql", "number", "excuse"),
+    [("INSERT", 1180, NOT_TOLD_APART), ("COMMIT", 1180, None), ("", 1053, None)],
 )
-def test_defects_of_the_last_release_are_excused_only_on_its_member(released, sql, number, excuse):
+def test_unnamed_writer_is_excused_only_for_a_write_with_autocommit(sql, number, excuse):
     faults = faults_of((Harm.NO_SERVER, LEADER))
-    faults.shape = replace(faults.shape, released=released)
     attempt = Attempt(began=15, ended=16, node=FOLLOWER, sql=sql)
     assert excuse_for((number, ""), attempt, Risks(unnamed_writer=True), faults) == excuse
 

@@ -18,13 +18,10 @@ EMPTY = 'info    replication.cloning: this MariaDB\'s data must be cloned reason
 CLONED = "info    replication.cloning: cloned donor=node-2"
 REPLAYING = "warning replication.lifecycle: this member starts a forced recovery, because … position=0-1-9"
 REPLAYED = "warning replication.lifecycle: the forced recovery has ended, and … position=0-1-10"
-OLD_REPLAYING = "warning replication.lifecycle: nobody's data is beyond doubt: replaying here position=0-1-9"
-OLD_REPLAYED = "warning replication.lifecycle: the cluster goes on with this member's data position=0-1-10"
 NO_GRANT = (
     'warning replication.repair: this replica skipped a change that it cannot apply tables="" errno=1141 '
     "reason=\"Error 'There is no such grant defined for user 'soak_1' on host '%'' on query\" times=1"
 )
-OLD_NO_GRANT = NO_GRANT.replace("this replica skipped a change that it cannot apply", "a change is left out")
 
 
 @pytest.fixture
@@ -74,7 +71,6 @@ def test_ledger_counts_the_acknowledged_writes_and_perhaps_those_in_doubt(ledger
         ([EMPTY.replace("no data", "unsettled: DDL; it cannot be repaired: 3 attempts have failed")], 1),
         ([REPLAYING, NO_GRANT, REPLAYED], 0),
         ([NO_GRANT], 1),
-        ([OLD_REPLAYING, OLD_NO_GRANT, OLD_REPLAYED, OLD_NO_GRANT], 1),
         (["warning replication.repair: this replica's rows conflict with a replicated change"], 1),
         ([REPLAYING, NO_GRANT, REPLAYED, NO_GRANT], 1),
         ([REPLAYING, "info    app: started node=2", NO_GRANT], 1),

@@ -7,8 +7,7 @@ from datetime import datetime
 from pathlib import Path
 from typing import NamedTuple
 
-FORCED_RECOVERY_ENDS = re.compile("the forced recovery has ended|the cluster goes on with this member's data")
-"""The second text is that of releases up to 0.6.0, which some shapes run."""
+FORCED_RECOVERY_ENDS = re.compile("the forced recovery has ended")
 
 
 class Event(NamedTuple):

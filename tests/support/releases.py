@@ -9,7 +9,7 @@ from pathlib import Path
 
 from tests.support.paths import ROOT
 
-RELEASED = ("7ecdba3", "44db14c", "71020c6f", "c7305a32", "e0a6d8be", "62087bac", "03e4008c")
+RELEASED = ("7ecdba3", "44db14c", "71020c6f", "c7305a32", "e0a6d8be", "62087bac", "03e4008c", "6ccd41d6")
 """These are the commits of the releases, the oldest first."""
 
 EXTRACTED = ROOT / "build" / "releases"

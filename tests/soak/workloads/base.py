@@ -34,7 +34,6 @@ class Stage:
 
     Attributes:
         oracle: This plain MariaDB gets the acknowledged DDL and account statements.
-        has_single_faults: The round is in its phase of single faults.
         is_catching_up: The heavy workloads rest, since a busy machine's followers would never be current.
     """
 
@@ -43,7 +42,6 @@ class Stage:
     oracle: ScratchMariaDB
     faults: Injections
     availability: Availability
-    has_single_faults: bool = False
     is_catching_up: bool = False
 
     @contextmanager
@@ -51,15 +49,6 @@ class Stage:
         """Record that a fault hits these nodes during the block."""
         yield (fault := self.faults.add(kind, harm, *nodes, at=time.time()))
         fault.lifted = time.time()
-
-    @contextmanager
-    def writing_to_aria(self) -> Iterator[None]:
-        """Record a write that no rollback undoes. On the last release it may prevent any replay."""
-        self.faults.aria_writes.append(period := Period(began=time.time()))
-        try:
-            yield
-        finally:
-            period.ended = time.time()
 
     async def expect(self, condition: Callable, what: str) -> bool:
         """Return whether a condition comes true in time; if not, that is a finding."""

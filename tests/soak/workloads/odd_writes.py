@@ -21,8 +21,7 @@ class OddWrites(Workload):
 
     def step(self, client: Client, chance: random.Random) -> None:
         if chance.random() < SHARE_OF_TRUNCATES:
-            with self.stage.writing_to_aria():
-                rows(client, "TRUNCATE visits")
+            rows(client, "TRUNCATE visits")
         with self._ledger.writing() as token:
             rows(client, f"XA START '{token}'")
             rows(client, f"INSERT INTO prepared VALUES ({token})")

@@ -108,7 +108,4 @@ class Visits(Workload):
     """No rollback undoes a change of an Aria table."""
 
     def step(self, client: Client, chance: random.Random) -> None:
-        # Nothing shall excuse a lost transaction beside a single fault.
-        if not self.stage.has_single_faults:
-            with self.stage.writing_to_aria():
-                rows(client, f"INSERT INTO visits VALUES ({chance.randrange(10)})")
+        rows(client, f"INSERT INTO visits VALUES ({chance.randrange(10)})")
