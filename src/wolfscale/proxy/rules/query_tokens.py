@@ -8,6 +8,8 @@ from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.lexer import VALUE_KINDS, LexerMode, Token, TokenKind, tokenize
 from wolfscale.mysql.names import caseless
 from wolfscale.proxy.rules.replica_safe import (
+    CONSTRUCTORS,
+    FUNCTIONS_WITHOUT_SPACE,
     PREVIOUS_STATEMENT_FUNCTIONS,
     PREVIOUS_STATEMENT_VARIABLES,
     REPLICA_SAFE_INFORMATION_TABLES,
@@ -192,7 +194,7 @@ def _check_call(tokens: Sequence[Token], number: int) -> bool:
         name = token.word
         if name in PREVIOUS_STATEMENT_FUNCTIONS:
             return True
-        if is_replica_safe_function(name) or name in WORDS_BEFORE_PARENTHESES:
+        if _calls_built_in(tokens, number) or name in WORDS_BEFORE_PARENTHESES:
             return False
         previous = before.word if before is not None else ""
         inside = tokens[number + 2].word if number + 2 < len(tokens) else ""
@@ -212,6 +214,31 @@ def _check_call(tokens: Sequence[Token], number: int) -> bool:
     if not qualified and _is_common_table(tokens, number):
         return False
     raise LeaderOnly(f"calls {token.value}(), which may write", may_write=True)
+
+
+def _calls_built_in(tokens: Sequence[Token], number: int) -> bool:
+    """Return whether every server takes a word before a parenthesis for a replica-safe built-in function."""
+    token = tokens[number]
+    if token.word in FUNCTIONS_WITHOUT_SPACE:
+        return token.end == tokens[number + 1].start
+    if token.word in CONSTRUCTORS:
+        count = _count_arguments(tokens, number + 1)
+        return count == 2 if token.word == "POINT" else count > 0
+    return is_replica_safe_function(token.word)
+
+
+def _count_arguments(tokens: Sequence[Token], opening: int) -> int:
+    """Return the number of arguments after a parenthesis; 0 if they are not closed, or nest too deeply."""
+    depth = commas = 0
+    for number in range(opening, len(tokens)):
+        word = tokens[number].word
+        depth += (word == "(") - (word == ")")
+        commas += word == "," and depth == 1
+        if not depth:
+            return commas + (number > opening + 1)
+        if depth > MAX_NESTING:
+            break  # Otherwise nested constructors would take quadratic time.
+    return 0
 
 
 def _ends_operand(token: Token) -> bool:

@@ -21,7 +21,7 @@ _AGGREGATE_FUNCTIONS = frozenset(
     {
         *("AVG", "BIT_AND", "BIT_OR", "BIT_XOR", "COUNT", "GROUP_CONCAT", "JSON_ARRAYAGG", "JSON_OBJECTAGG"),
         *("MAX", "MIN", "STD", "STDDEV", "STDDEV_POP", "STDDEV_SAMP", "SUM", "VARIANCE", "VAR_POP"),
-        *("VAR_SAMP", "ANY_VALUE", "ST_COLLECT"),
+        *("VAR_SAMP", "ST_COLLECT"),
     }
 )
 _MAY_ASSIGN = frozenset({"LOAD", "CALL", "GET", "EXECUTE", "DO"})
