@@ -82,6 +82,8 @@ PROMISES = {
         "end_to_end/reads/test_locked_tables.py::test_long_report",
         "faults/test_visible_commits.py::test_commit_is_not_announced",
         "end_to_end/reads/test_locked_tables.py::test_read_that_was_routed",
+        "end_to_end/reads/test_locked_tables.py::test_read_waits_for_a_lock_that_the_proxy",
+        "proxy/rules/test_built_in_functions.py::test_each_listed",
         "proxy/execution/test_consistency_levels.py",
         "proxy/execution/test_sync_wait.py",
         "proxy/execution/test_read_only_transactions.py",

@@ -17,7 +17,7 @@ from wolfscale.mysql.results import EOF_HEADER
 
 pytestmark = pytest.mark.cluster
 
-WHO = "SELECT @@socket"
+WHO = "SELECT @@GLOBAL.socket"
 TABLE = "CREATE OR REPLACE TABLE demo.chosen (id INT PRIMARY KEY)"
 
 

@@ -146,7 +146,13 @@ class MemberParts:
         server = (parts.database, parts.lifecycle) if parts else None
         self.zones = ZoneCalls(node, publisher.views.progress, server)
         self.write_locks = WriteLockCalls(
-            node, publisher.views.progress, callers, announcement, self.publish_notice, self.zones
+            node,
+            publisher.views.progress,
+            callers,
+            announcement,
+            self.publish_notice,
+            self.zones,
+            server[0] if server else None,
         )
         self.backups = BackupDuty(config, secret, node, announcement, server)
         self.imports: ImportDuty | None = None

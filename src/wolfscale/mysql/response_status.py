@@ -46,6 +46,7 @@ class ResponseStatus:
         "changes",
         "columns",
         "error",
+        "has_table_locks",
         "last_insert_id",
         "parameters",
         "rows",
@@ -62,6 +63,8 @@ class ResponseStatus:
         self.last_insert_id = 0
         self.error: ServerError | None = None
         self.changes: SessionChanges | None = None
+        self.has_table_locks = False
+        """The newest transaction state in any response has shown LOCK TABLES."""
         self.columns = 0
         self.parameters = 0
         self.rows = 0
@@ -109,6 +112,8 @@ class ResponseStatus:
                 raise RemoteProtocolError("an OK packet is cut short")
             if length:
                 self.changes = parse_session_changes(bytes(data[at : at + length]), self.changes)
+                if (state := self.changes.transaction_state) is not None:
+                    self.has_table_locks = b"L" in state
 
     def _note_prepared(self, payload: bytes) -> None:
         buffer = PacketBuffer(payload)

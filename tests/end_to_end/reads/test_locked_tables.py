@@ -1,5 +1,6 @@
 """No read shows the half-done work of a session that holds LOCK TABLES ... WRITE."""
 
+import math
 import os
 import signal
 from concurrent.futures import ThreadPoolExecutor
@@ -18,6 +19,7 @@ from tests.support.waiting import until, until_blocking
 from wolfscale.demo import Part
 from wolfscale.demo.accounts import ACCOUNT, PASSWORD
 from wolfscale.mysql.client import Connection
+from wolfscale.proxy.cluster import write_locks
 
 pytestmark = pytest.mark.cluster
 
@@ -112,6 +114,47 @@ async def test_reads_wait_for_a_write_lock_as_on_a_plain_server(cluster, followe
         assert refills(job, partial(cluster.clients.connect, number), wait_local, wait_moved) == expected
     async with standalone_proxy(cluster) as proxy:
         assert refills(job, proxy.connect, wait_local) == expected
+
+
+PREPARED = "PREPARE s FROM 'LOCK TABLES prices WRITE'"
+BUILDS = (
+    "CREATE OR REPLACE PROCEDURE p(s TEXT, fails INT) "
+    "BEGIN EXECUTE IMMEDIATE s; IF fails THEN SIGNAL SQLSTATE '45000'; END IF; END"
+)
+HIDDEN_LOCKS = {
+    "EXECUTE": (PREPARED, "EXECUTE s", "DELETE FROM prices"),
+    "EXECUTE after UNLOCK": (PREPARED, "UNLOCK TABLES; EXECUTE s", "DELETE FROM prices"),
+    "EXECUTE after another lock": (PREPARED, "LOCK TABLES gate WRITE", "EXECUTE s", "DELETE FROM prices"),
+    "CALL": ("CALL p('LOCK TABLES prices WRITE', 0)", "DELETE FROM prices"),
+    "CALL that fails": ("CALL p('LOCK TABLES prices WRITE', 1)", "DELETE FROM prices"),
+}
+
+
+@pytest.mark.parametrize("way", HIDDEN_LOCKS)
+async def test_read_waits_for_a_lock_that_the_proxy_does_not_see(cluster, followers, job, reader, way):
+    run(job, BUILDS)
+    run(reader, "SET lock_wait_timeout = 0")
+    for sql in HIDDEN_LOCKS[way]:
+        outcome(job, sql)
+    await cluster.wait_row_count(followers[0], "SELECT * FROM demo.prices", 0)
+    assert outcome(reader, COUNT) == 1205
+    run(job, FILL, "CALL p('UNLOCK TABLES', 0)")
+    wait_local(reader)
+
+
+async def test_read_waits_for_a_lock_that_is_executed_in_the_query_of_its_work(
+    cluster, followers, job, reader
+):
+    work = f"EXECUTE s; DELETE FROM prices; DO GET_LOCK('pause', 60); {FILL}; UNLOCK TABLES"
+    run(job, PREPARED)
+    run(reader, "SET lock_wait_timeout = 0")
+    with ThreadPoolExecutor() as threads, cluster.clients.connect(followers[0]) as other:
+        run(other, "DO GET_LOCK('pause', 0)")
+        done = threads.submit(run, job, work, "DO 0")
+        await cluster.wait_row_count(followers[0], "SELECT * FROM demo.prices", 0)
+        assert outcome(reader, COUNT) == 1205
+    done.result()
+    wait_local(reader)
 
 
 @pytest.mark.parametrize("start", STARTS)
@@ -299,17 +342,63 @@ async def test_new_worker_knows_of_the_lock_which_lapses_with_its_own(cluster, f
         wait_local(reader)
 
 
-async def test_reads_go_on_when_the_lock_is_lost_with_the_majority(cluster, followers, job, reader):
+def stop_renewals():
+    write_locks.RENEW_SECONDS = math.inf
+
+
+async def test_lock_outlasts_the_silence_of_its_worker(cluster, followers, job, reader):
+    run(reader, "SET lock_wait_timeout = 0")
+    async with standalone_proxy(cluster, patch=stop_renewals) as proxy:
+        with proxy.connect() as silent:
+            run(silent, "LOCK TABLES prices WRITE", "DELETE FROM prices")
+            run(job, "LOCK TABLES gate WRITE")
+            await until(lambda: reads_at(reader, "gate") == "leader", "the later lock")
+            kill_workers(cluster, followers[1])
+            await until(lambda: reads_at(reader, "gate") != "leader", "the later lock to lapse")
+            assert outcome(reader, COUNT) == 1205
+            run(silent, "UNLOCK TABLES")
+            wait_local(reader)
+
+
+async def test_node_without_a_leader_refuses_the_locked_table(cluster, followers, job, reader):
     lost = [await cluster.wait_writable(), followers[1]]
+    run(reader, "SET wolfscale_consistency = 'node'")
     run(job, "LOCK TABLES prices WRITE")
     wait_moved(reader)
     cluster.kill_together(lost)
-    assert rows(reader, COUNT) == [(3,)]
+    # The node cannot tell a lost leader from one that still works under the lock.
+    assert outcome(reader, COUNT) == 1290
     for number in lost:
         cluster.launch(number)
     await cluster.wait_serving()
     with cluster.clients.connect(cluster.followers(await cluster.wait_writable())[0]) as later:
         wait_local(later)
+
+
+NO_SNAPSHOT = (
+    "SAVEPOINT a",
+    "COMMIT AND CHAIN",
+    "SELECT * FROM gate WHERE FALSE",
+    "SELECT * FROM missing",
+)
+
+
+@pytest.mark.parametrize("ends", [False, True])
+@pytest.mark.parametrize("first", NO_SNAPSHOT)
+async def test_snapshot_that_is_taken_amid_the_work_is_not_shown(
+    cluster, followers, job, reader, first, ends
+):
+    # After error 1213, the user's transactions that start with the same text begin on the leader.
+    run(reader, READ_ONLY + " " * (1 + 2 * NO_SNAPSHOT.index(first) + ends))
+    outcome(reader, first)
+    assert reads_at(reader) != "leader"
+    run(job, "LOCK TABLES prices WRITE", "DELETE FROM prices")
+    await cluster.wait_row_count(followers[0], "SELECT * FROM demo.prices", 0)
+    if ends:
+        assert rows(reader, "SELECT * FROM gate") == [(0,)]
+        run(job, FILL, "UNLOCK TABLES")
+        await cluster.wait_level()
+    assert outcome(reader, COUNT) == 1213
 
 
 # This test comes last, since the user's next read-only transactions begin on the leader.

@@ -396,7 +396,7 @@ class Cluster:
     async def report_deadly(self, statement: DeadlyStatement) -> None:
         self.deadly.append(statement)
 
-    async def write_locks(self, *, term: int, holder: int, holds: bool, locks: object) -> None:
+    async def write_locks(self, *, term: int, holder: int, holds: bool, **_details: object) -> None:
         pass
 
     async def lock_tables(self, *, term: int, begins: bool) -> None:

@@ -69,7 +69,7 @@ class OneServer:
     async def intent_end(self, connection_id: int, *, term: int, finished: bool) -> None:
         pass
 
-    async def write_locks(self, *, term: int, holder: int, holds: bool, locks: object) -> None:
+    async def write_locks(self, *, term: int, holder: int, holds: bool, **_details: object) -> None:
         pass
 
     async def lock_tables(self, *, term: int, begins: bool) -> None:

@@ -378,8 +378,7 @@ class Gateway:
                 self._check_unlocked(applied)
 
     def _check_unlocked(self, applied: int) -> None:
-        view = self._views.current
-        if applied < self._views.progress.locked_until and view.writable and not view.cut_off:
+        if applied < self._views.progress.locked_until:
             raise NoReplicaError("it may show unfinished changes of LOCK TABLES ... WRITE")
 
     async def wait_applied(self, sequence: int, seconds: float) -> bool:

@@ -192,7 +192,10 @@ class ViewPublisher:
         if node.is_leader:
             return self._announcement.locked_slots.get(node.term)
         orders = self._leader_orders()
-        if not orders.locked_until or orders.term != node.term:
+        if orders.term != node.term:
+            # A leader that this node no longer hears may still hold its locks.
+            return self._locks if self._locks and self._locks.version[0] == node.term else None
+        if not orders.locked_until:
             return None
         return orders.locked_slots or LockedSlots.unknown(orders.term, orders.locked_until)
 

@@ -30,6 +30,7 @@ from wolfscale.proxy.cluster.progress import Progress
 from wolfscale.proxy.cluster.table_changes import slots_of
 from wolfscale.proxy.cluster.write_locks import LAPSE_SECONDS, RENEW_SECONDS
 from wolfscale.replication.errors import DatabaseUnavailable
+from wolfscale.replication.mariadb.database import Database
 
 REPORT = "locks.write_locked_tables"
 REPORT_WITHOUT_TABLES = "locks.write_locks"
@@ -48,12 +49,14 @@ class _Report(msgspec.Struct, frozen=True, array_like=True):
     holder: int
     holds: bool
     locks: tuple[TableLock, ...] | None = None
+    connection_id: int = 0
 
 
 @dataclass(slots=True, kw_only=True)
 class _Holder:
     lapses_at: float = inf
     slots: set[int] = field(default_factory=set)
+    connection_ids: set[int] = field(default_factory=set)
 
 
 class WriteLockCalls:
@@ -66,6 +69,7 @@ class WriteLockCalls:
         announcement: the node's part of its notice.
         publish: sends the node's notice at once.
         zones: the owner of the cache of the primary's definitions.
+        database: the node's MariaDB; None on a witness.
     """
 
     def __init__(
@@ -76,6 +80,7 @@ class WriteLockCalls:
         announcement: Announcement,
         publish: Callable[[], None],
         zones: ZoneCalls,
+        database: Database | None,
     ) -> None:
         self._node = node
         self._progress = progress
@@ -83,6 +88,7 @@ class WriteLockCalls:
         self._announcement = announcement
         self._publish = publish
         self._zones = zones
+        self._database = database
         self._term = self._forgotten = 0
         self._holders: dict[int, _Holder] = {}
         self._lapsed: set[int] = set()
@@ -105,13 +111,34 @@ class WriteLockCalls:
                 await self._changes.wait_until(lambda: bool(self._holders or self._released))
                 await trio.sleep(RENEW_SECONDS)
                 for number, holder in list(self._holders.items()):
-                    if holder.lapses_at <= trio.current_time():
+                    if await self._has_lapsed(holder):
                         self._lapsed.add(number)
                         self._release(number)
                 self._announce()
 
+    async def _has_lapsed(self, holder: _Holder) -> bool:
+        """Return whether a holder is silent and has lost its locks; a proxy that hangs still has them."""
+        if holder.lapses_at > trio.current_time():
+            return False
+        leads = self._node.is_leader and self._node.term == self._term
+        if not (leads and holder.connection_ids) or self._database is None:
+            return True
+        ids = ", ".join(map(str, holder.connection_ids))
+        with trio.move_on_after(SEARCH_SECONDS), suppress(WolfScaleError, OSError):
+            found = await self._database.query(
+                f"SELECT 1 FROM information_schema.processlist WHERE id IN ({ids})"
+            )
+            return not found.rows and holder.lapses_at <= trio.current_time()
+        return False
+
     async def report(
-        self, *, term: int, holder: int, holds: bool, locks: Sequence[TableLock] | None = None
+        self,
+        *,
+        term: int,
+        holder: int,
+        holds: bool,
+        locks: Sequence[TableLock] | None = None,
+        connection_id: int = 0,
     ) -> None:
         """Pass a proxy's report to the leader; see `NodeCalls.report_write_locks`.
 
@@ -119,7 +146,7 @@ class WriteLockCalls:
             WolfScaleError: the leader of that term may not have it.
         """
         report = term, holder, holds
-        for name, fields in (REPORT, (*report, locks)), (REPORT_WITHOUT_TABLES, report):
+        for name, fields in (REPORT, (*report, locks, connection_id)), (REPORT_WITHOUT_TABLES, report):
             try:
                 await self._node.call(None, name, msgspec.msgpack.encode(fields), timeout=CALL_SECONDS)
             except RpcFailed as error:
@@ -139,6 +166,8 @@ class WriteLockCalls:
         is_known = report.holder not in self._lapsed and (report.locks or report.holder in self._holders)
         holder = self._holders.setdefault(report.holder, _Holder())
         holder.lapses_at = trio.current_time() + LAPSE_SECONDS
+        if report.connection_id:
+            holder.connection_ids.add(report.connection_id)
         self._changes.notify()
         slots = await self._slots(report.locks if is_known else None)
         holder.slots |= slots if len(slots | self._held()) <= MAX_SLOTS else {ANY_TABLE}

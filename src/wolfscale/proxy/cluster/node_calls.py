@@ -151,11 +151,18 @@ class NodeCalls:
 
     @call("write_locks", needs_leader=True, on_new_term=OnNewTerm.FAIL)
     async def report_write_locks(
-        self, *, term: int, holder: int, holds: bool, locks: Sequence[TableLock] | None = None
+        self,
+        *,
+        term: int,
+        holder: int,
+        holds: bool,
+        locks: Sequence[TableLock] | None = None,
+        connection_id: int = 0,
     ) -> None:
         """Have reads come to the leader for `write_locks.LAPSE_SECONDS`, or no more for this holder.
 
         The holder has `locks` besides those that it has reported before; None stands for all tables.
+        They do not lapse while the leader's MariaDB has the connection that takes them.
         """
 
     @call("is_overtaken", needs_leader=True)

@@ -68,10 +68,20 @@ class NodeLink(NodeCalls):
         await _unless_unknown(self.report_table_locks(term=term, begins=begins))
 
     async def write_locks(
-        self, *, term: int, holder: int, holds: bool, locks: Sequence[TableLock] | None
+        self,
+        *,
+        term: int,
+        holder: int,
+        holds: bool,
+        locks: Sequence[TableLock] | None,
+        connection_id: int = 0,
     ) -> None:
         """Send `report_write_locks`, unless the node is of a release that lacks it."""
-        await _unless_unknown(self.report_write_locks(term=term, holder=holder, holds=holds, locks=locks))
+        await _unless_unknown(
+            self.report_write_locks(
+                term=term, holder=holder, holds=holds, locks=locks, connection_id=connection_id
+            )
+        )
 
     async def _check_zones(self, *, term: int, writes: Sequence[Write]) -> ZoneVerdict:
         try:

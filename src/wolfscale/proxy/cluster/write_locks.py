@@ -6,7 +6,7 @@ Replicas have no such locks, so reads of those tables run on the leader meanwhil
 
 import secrets
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 
 import trio
 
@@ -18,7 +18,7 @@ POLL_SECONDS = 0.05
 """A worker looks this often whether its sessions have released their locks."""
 RENEW_SECONDS = 1.0
 LAPSE_SECONDS = 10.0
-"""The leader takes a worker that does not respond for this long to be gone, and its locks with it."""
+"""The leader takes a worker that does not respond for this long to be gone, if its connections are."""
 
 
 class WriteLocks:
@@ -51,11 +51,14 @@ class WriteLocks:
     async def run(self, are_held: Callable[[], bool], backends: Backends) -> None:
         """Report to the leader until cancelled; `are_held` returns whether any session has write locks."""
 
-        async def report(holder: int, *, holds: bool) -> None:
-            with suppress(ControlLost):
+        async def report(holder: int, *, holds: bool) -> bool:
+            try:
                 await backends.node.write_locks(
                     term=backends.views.current.term, holder=holder, holds=holds, locks=()
                 )
+            except ControlLost:
+                return False
+            return True
 
         self._are_held = are_held
         while True:
@@ -67,7 +70,9 @@ class WriteLocks:
                     await report(self._holder, holds=True)
                 await trio.sleep(POLL_SECONDS)
                 self._end_if_idle()
-            await report(self._ended, holds=False)
+            # The holder would not lapse, since its connections may stay.
+            while not await report(self._ended, holds=False):
+                await trio.sleep(RENEW_SECONDS)
             self._ended = 0
 
     def _end_if_idle(self) -> None:

@@ -19,6 +19,7 @@ from wolfscale.proxy.execution.diagnostics import Diagnostics
 from wolfscale.proxy.execution.exchange import Exchange
 from wolfscale.proxy.execution.follower_waits import FollowerWaits
 from wolfscale.proxy.execution.freshness import Freshness
+from wolfscale.proxy.execution.hidden_locks import HiddenLocks
 from wolfscale.proxy.execution.keepalive import Keepalive
 from wolfscale.proxy.execution.name_checks import NameChecks
 from wolfscale.proxy.execution.outcomes import Outcomes
@@ -107,6 +108,7 @@ class SessionContext:
             settings=self.settings,
             consistency=self.consistency,
             statistics=statistics,
+            hidden_locks=HiddenLocks(connections, self.settings, self.lock_demand.write_locks),
         )
         connections.on_moved = partial(_on_moved, self.consistency, backends)
 

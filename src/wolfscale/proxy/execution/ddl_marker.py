@@ -92,7 +92,9 @@ class DdlMarker:
             locks = self._locks(writer, sql) if writes else None
 
             async def report() -> None:
-                await backends.node.write_locks(term=term, holder=holder, holds=True, locks=locks)
+                await backends.node.write_locks(
+                    term=term, holder=holder, holds=True, locks=locks, connection_id=writer.connection_id
+                )
 
             with waits.named("Waiting for table metadata lock"):
                 if writes:

@@ -25,7 +25,7 @@ from wolfscale.proxy.execution.stateless_calls import StatelessCalls
 from wolfscale.proxy.execution.statement_meter import StatementMeter
 from wolfscale.proxy.rules.statement import RUNS_PROGRAMS, UNKNOWN, Effect, Kind, Statement, Trait
 from wolfscale.proxy.sql.set_statement import Scope
-from wolfscale.proxy.state.locked_reads import heeds_write_locks, keeps_snapshot, takes_snapshot
+from wolfscale.proxy.state.locked_reads import heeds_write_locks, keeps_snapshot, may_take_snapshot
 from wolfscale.proxy.state.prepared_statement import Prepared
 from wolfscale.proxy.state.reuse import is_reusable_after
 from wolfscale.proxy.state.tracking import SettingsTracker
@@ -265,7 +265,7 @@ class Exchange:
     def _check_write_locks(self) -> None:
         """Reject the response to a read that may have begun after the replica got work under a write lock."""
         connection, statement, facts = self.connection, self.statement, self._facts
-        if takes_snapshot(facts, self._views):
+        if may_take_snapshot(facts):
             facts.locked_snapshot = self._applied
         facts.met_write_locks = (
             statement.kind is _READ

@@ -24,6 +24,7 @@ from wolfscale.proxy.errors import (
 )
 from wolfscale.proxy.execution.connections import Connections, Phase
 from wolfscale.proxy.execution.exchange import Exchange
+from wolfscale.proxy.execution.hidden_locks import HiddenLocks
 from wolfscale.proxy.rules.global_variables import is_default, variable_name
 from wolfscale.proxy.rules.statement import Effect, Statement
 from wolfscale.proxy.sql.set_statement import Scope
@@ -48,7 +49,9 @@ class Outcomes:
         settings: SettingsTracker,
         consistency: SessionConsistency,
         statistics: Statistics,
+        hidden_locks: HiddenLocks,
     ) -> None:
+        self._hidden_locks = hidden_locks
         self._connections = connections
         self._backends = connections.backends
         self._exchange = exchange
@@ -76,8 +79,10 @@ class Outcomes:
                 # The statement has run all the same, but its GTID is not known to be committed.
                 self._transaction.on_unrecorded()
                 self._exchange.finish(replace(response, gtid=None))
+                await self._hidden_locks.after(response.connection, response.statement)
             raise
         self._exchange.finish(response)
+        await self._hidden_locks.after(response.connection, response.statement)
         if is_half_rolled_back(response.error) and self._transaction.state.dies_with_connection:
             self._transaction.on_unrecorded()
             await self._connections.lose_transaction()

@@ -145,6 +145,7 @@ class LocalTransactions:
             is_fresh = state.snapshot is Snapshot.TAKEN or not uses_tables or await self._may_see(statement)
             if not is_fresh and state.snapshot is Snapshot.UNKNOWN:
                 self._transaction.on_snapshot(Snapshot.TAKEN)
+                context.facts.locked_snapshot = self._began[1]  # It may be taken at any later position.
                 is_fresh = True
             is_local = is_fresh and await context.name_checks.admit(statement)
             read = statement, context.facts, context.consistency, context.views, context.journal.schema

@@ -221,7 +221,7 @@ class Runner:
             try:
                 locking = (
                     self._locking(writer, statement, sql)
-                    if statement.effects & Effect.TABLE_LOCKS
+                    if statement.effects & Effect.TABLE_LOCKS or Trait.LOCKS_FOR_WRITING in statement.traits
                     else nullcontext()
                 )
                 is_marked = statement.needs_marker and writer is not temporary_on

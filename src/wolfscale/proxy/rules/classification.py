@@ -58,6 +58,8 @@ def classify_tokens(tokens: Tokens, mode: LexerMode, node_account: str, *, parse
     parses = parses and len(parts) == 1 and not is_uncertain  # all other SQL stays on the leader anyway
     classified = [_classify_one(part, mode, node_account, parses=parses) for part in parts]
     statement = classified[0] if len(classified) == 1 else _combine(classified, tokens, mode, node_account)
+    if _writes_after_execute(parts, classified):
+        statement = replace(statement, traits=statement.traits | {Trait.LOCKS_FOR_WRITING})
     if is_uncertain:
         statement = _never_local(statement, tokens)
     tables = _tables(parts, classified)
@@ -76,6 +78,16 @@ def classify_tokens(tokens: Tokens, mode: LexerMode, node_account: str, *, parse
         keeps_found_rows=all(map(keeps_found_rows, parts)),
         keeps_warnings=all(map(keeps_warnings, parts)),
     )
+
+
+def _writes_after_execute(parts: list[Sequence[Token]], classified: list[Statement]) -> bool:
+    """Return whether a query may write under a lock of its EXECUTE, before a response reports the lock."""
+    executes = False
+    for part, statement in zip(parts, classified, strict=True):
+        if executes and statement.may_write:
+            return True
+        executes = executes or (statement.is_opaque and "EXECUTE" in words_of(part))
+    return False
 
 
 def _tables(parts: list[Sequence[Token]], classified: list[Statement]) -> LoggedTables | None:

@@ -107,7 +107,12 @@ def _around_strings(sql: bytes) -> bytes | None:
     return rest if _BACKTICK not in rest or _has_plain_names(rest) else None
 
 
-_TASK_WORDS = (b"connection_id", b"processlist", *(name.lower().encode() for name in FIXED_VALUES))
+_TASK_WORDS = (
+    b"connection_id",
+    b"processlist",
+    b"@@socket",
+    *(name.lower().encode() for name in FIXED_VALUES),
+)
 _shows_status = re.compile(rb"\s*show\s+(?:(?:session|local)\s+)?status\b").match
 
 
@@ -115,7 +120,8 @@ def _needs_task(digest: bytes) -> bool:
     """Return whether the relay must not find SQL in the cache, and so leave it to the session's task.
 
     The task may produce all or part of the response to CONNECTION_ID(), the process list, and SHOW STATUS,
-    which may ask about the client's TLS (`session.stream_status`). See also `rewrites.fixed_variables`.
+    which may ask about the client's TLS (`session.stream_status`). See also `rewrites.fixed_variables`
+    and `rewrites.socket_path`.
     """
     lower = digest.lower()
     return any(map(lower.__contains__, _TASK_WORDS)) or _shows_status(lower) is not None

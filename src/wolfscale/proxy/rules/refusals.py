@@ -29,6 +29,7 @@ from wolfscale.proxy.rules.table_changes import (
 from wolfscale.proxy.rules.table_engines import keeps_rows_elsewhere
 from wolfscale.proxy.rules.versioned_cascades import cascades_in_history
 from wolfscale.proxy.sql.set_statement import Assignment, Scope, parse_assignments, split_list
+from wolfscale.proxy.sql.splitting import is_compound
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,6 +74,12 @@ _FILLED = Refusal(
 _FROM_SEQUENCE = Refusal(
     "each server would fill the new column from its own sequence; add it without this DEFAULT, UPDATE the "
     "rows, then ALTER TABLE ... ALTER COLUMN ... SET DEFAULT",
+    Errno.NOT_SUPPORTED_YET,
+)
+
+_WRITE_LOCK = Refusal(
+    "reads on the other servers would not wait for a LOCK TABLES ... WRITE in a stored program; lock the "
+    "tables before you call the program, or use a transaction",
     Errno.NOT_SUPPORTED_YET,
 )
 
@@ -300,13 +307,20 @@ def _is_harmless(tokens: Sequence[Token], words: tuple[str, ...]) -> bool:
 def compound_refusal(tokens: Sequence[Token], node_account: str = "") -> Refusal | None:
     """Return the first refusal for a statement inside a compound statement or stored program, if any."""
     is_function = "FUNCTION" in itertools.takewhile(lambda word: word != "(", (each.word for each in tokens))
+    is_program = bool(tokens) and is_compound(tokens)
     for statement in _statements(tokens):
         refusal = refusal_of(statement, node_account, nested=True)
         if refusal is not None:
             return refusal
         if is_function and _lets_next_transaction_write(statement):
             return _WRITABLE
+        if is_program and any(map(_locks_for_writing, _literal_sql(statement))):
+            return _WRITE_LOCK
     return None
+
+
+def _locks_for_writing(tokens: Sequence[Token]) -> bool:
+    return starts_with(without_settings(tokens), ("LOCK",)) and "WRITE" in words_of(tokens)
 
 
 def _lets_next_transaction_write(tokens: Sequence[Token]) -> bool:

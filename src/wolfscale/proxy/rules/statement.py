@@ -91,7 +91,7 @@ class Trait(Enum):
     ALTERS = auto()
     """The statement is ALTER TABLE, CREATE INDEX or DROP INDEX, which may be logged in two phases."""
     LOCKS_FOR_WRITING = auto()
-    """The statement is a LOCK TABLES with WRITE."""
+    """The statement is a LOCK TABLES with WRITE, or may execute one and then write."""
     USES_FILE = auto()
     READS_INSERT_ID = auto()
     SETS_INSERT_ID = auto()

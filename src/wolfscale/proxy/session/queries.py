@@ -37,6 +37,7 @@ from wolfscale.proxy.rewrites.process_tables import (
 )
 from wolfscale.proxy.rewrites.row_counts import mentions_counts
 from wolfscale.proxy.rewrites.snapshot_position import with_own_position
+from wolfscale.proxy.rewrites.socket_path import without_socket
 from wolfscale.proxy.rewrites.stored_programs import loggable, may_be_unloggable
 from wolfscale.proxy.rewrites.variable_scopes import may_lack_scope, with_scopes
 from wolfscale.proxy.rules.classification import SOURCE_AMONG_OTHERS, classify_tokens, other_mode_refusal
@@ -299,12 +300,16 @@ class QueryHandler:
     def _with_sessions(self, sql: bytes) -> tuple[bytes, bool]:
         """Replace CONNECTION_ID() with the session id, and PROCESSLIST with a placeholder for the cluster's.
 
+        The path of MariaDB's socket is hidden, unless the session has chosen a node.
+
         Returns:
             The rewritten SQL, and whether it reads the process list.
         """
         context, mode = self._context, self._context.settings.mode
         if context.settings.character_set:
             return sql, False
+        if not context.facts.chosen_node:
+            sql = without_socket(sql, mode)
         lists = mentions_processes(sql) and not context.facts.chosen_node
         in_schema = lists and context.journal.schema.upper() == b"INFORMATION_SCHEMA"
         lists = lists and with_process_table(sql, mode, in_schema=in_schema) is not None

@@ -9,6 +9,7 @@ from wolfscale.proxy.state.facts import RoutingFacts
 from wolfscale.proxy.state.transaction.states import IDLE, ReadOnly, Snapshot
 
 _NEW_SNAPSHOTS = (Snapshot.NEXT_READ, Snapshot.EACH_READ)
+_UNKNOWN = Snapshot.UNKNOWN
 
 
 def heeds_write_locks(
@@ -25,10 +26,8 @@ def heeds_write_locks(
     """
     if not (Trait.USES_TABLES in read.traits or read.read_only_start) or consistency.now is Level.EVENTUAL:
         return False
-    if keeps_snapshot(facts):
-        applied = facts.locked_snapshot
-    elif not takes_snapshot(facts, views):
-        return False
+    if not may_take_snapshot(facts):
+        applied = facts.locked_snapshot if keeps_snapshot(facts) else None
     elif facts.met_write_locks:
         return True
     else:
@@ -54,7 +53,7 @@ def has_locked_snapshot(
 ) -> bool:
     """Return whether the snapshot that a transaction must keep may have half-done work in a read's tables."""
     return (
-        facts.locked_snapshot is not None
+        (facts.locked_snapshot is not None or may_take_snapshot(facts))
         and keeps_snapshot(facts)
         and heeds_write_locks(read, facts, consistency, views, schema)
     )
@@ -66,8 +65,13 @@ def keeps_snapshot(facts: RoutingFacts) -> bool:
     return isinstance(state, ReadOnly) and state.snapshot not in _NEW_SNAPSHOTS
 
 
-def takes_snapshot(facts: RoutingFacts, views: Views) -> bool:
-    """Return whether a local read would take a new snapshot, and the leader could run it instead."""
-    state, view = facts.transaction.state, views.current
-    is_new = state is IDLE or (isinstance(state, ReadOnly) and state.snapshot in _NEW_SNAPSHOTS)
-    return is_new and view.writable and not view.cut_off
+def may_take_snapshot(facts: RoutingFacts) -> bool:
+    """Return whether a local read may take the snapshot that decides whether it sees half-done work.
+
+    Until a response has proved a transaction's snapshot, each statement may take it. The first that has met
+    a write lock then stands for all later ones.
+    """
+    state = facts.transaction.state
+    if not isinstance(state, ReadOnly):
+        return state is IDLE
+    return state.snapshot in _NEW_SNAPSHOTS or (state.snapshot is _UNKNOWN and facts.locked_snapshot is None)
