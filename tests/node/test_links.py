@@ -16,9 +16,11 @@ from wolfscale.host.net import dead_peers
 from wolfscale.host.net.streams import NonblockingStream
 from wolfscale.node import Dialer, SecretMismatch, StreamRefused, Unreachable
 from wolfscale.node.node import Node
-from wolfscale.node.peers import acceptor, dialer
+from wolfscale.node.peers import acceptor, dialer, links
 from wolfscale.node.peers.links import Links, RaftHello
 from wolfscale.node.peers.tls import Credentials
+from wolfscale.raft import Raft, Term
+from wolfscale.raft.messages import VoteResponse
 
 OPENS = pytest.mark.parametrize(
     "opens", [Dialer.open_stream, Dialer.open_nonblocking_stream], ids=["trio", "nonblocking"]
@@ -303,6 +305,30 @@ async def test_nonsense_on_a_raft_stream_costs_that_stream_only(tmp_path: Path) 
             assert await stream.receive_some() == b""
             await stream.aclose()
         await committed_everywhere(nodes.running, await propose(leader, b"1"))
+
+
+@pytest.mark.parametrize("is_older", [False, True])
+async def test_vote_has_its_quiet_time_only_for_a_peer_that_can_decode_it(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, is_older: bool
+) -> None:
+    received, step = [], Raft.step
+
+    class OlderHello(RaftHello, frozen=True):
+        def __post_init__(self) -> None:
+            msgspec.structs.force_setattr(self, "takes_quiet_ms", False)
+
+    def record(raft, sender, message):
+        if isinstance(message, VoteResponse) and message.term == 0:
+            received.append(message.quiet_ms)
+        step(raft, sender, message)
+
+    monkeypatch.setattr(Raft, "step", record)
+    monkeypatch.setattr(links, "RaftHello", OlderHello if is_older else RaftHello)
+    async with cluster(tmp_path) as nodes:
+        await nodes.grow(2)
+        one, two = nodes.running
+        one.node._links.send(two.node.id, VoteResponse(term=Term(0), granted=False, quiet_ms=7))
+        assert await until(lambda: received) == [0 if is_older else 7]
 
 
 async def test_notices_reach_every_member_and_the_newest_wins(tmp_path: Path) -> None:

@@ -70,7 +70,7 @@ MESSAGES: st.SearchStrategy[Message] = st.one_of(
     st.builds(RequestPreVote, term=TERMS, last_index=INDEXES, last_term=TERMS),
     st.builds(PreVoteResponse, term=TERMS, granted=st.booleans()),
     st.builds(RequestVote, term=TERMS, last_index=INDEXES, last_term=TERMS, transfer=st.booleans()),
-    st.builds(VoteResponse, term=TERMS, granted=st.booleans()),
+    st.builds(VoteResponse, term=TERMS, granted=st.booleans(), quiet_ms=NUMBERS),
     appends(),
     st.builds(
         AppendResponse,

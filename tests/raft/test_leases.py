@@ -6,13 +6,15 @@ from collections import Counter
 from dataclasses import replace
 from unittest.mock import patch
 
+import msgspec
 import pytest
 
-from tests.raft.raft_scenes import N1, N2, N3, N4, carry, make_leader, sent
+from tests.raft.raft_scenes import N1, N2, N3, N4, carry, make_leader, sent, stand
 from tests.support.raft.checker import Violation
-from tests.support.raft.schedule import LeaseSchedule, Weather
+from tests.support.raft.schedule import LeaseSchedule, SuccessionSchedule, Weather
 from tests.support.raft.simulator import Cluster
-from wolfscale.raft import Raft, Suffrage, lease
+from wolfscale.raft import Raft, Suffrage, lease, lease_grants
+from wolfscale.raft.election import Election
 from wolfscale.raft.leadership import Leadership
 from wolfscale.raft.lease_grants import LeaseGrants
 from wolfscale.raft.messages import (
@@ -21,10 +23,12 @@ from wolfscale.raft.messages import (
     HeartbeatResponse,
     ReadRequest,
     ReadResponse,
+    RequestVote,
 )
 
 CHAOS = os.environ.get("WOLFSCALE_HYPOTHESIS") == "chaos"
 STEP = 0.01
+SUCCESSIONS = 10
 
 
 def leased(**shape):
@@ -69,9 +73,27 @@ def test_simulation_with_drift_pauses_and_elections_keeps_reads_fresh(seeds):
     assert covered["confirmed reads"] > 10 * len(seeds)
 
 
-def forget_earlier_leases(self, state, clock, init=LeaseGrants.__init__):
-    init(self, state, clock)
+def forget_earlier_leases(self, *arguments, init=LeaseGrants.__init__):
+    init(self, *arguments)
     self._voters.clear()
+
+
+def ignore_the_electors(self, sender, response, count=Election.on_vote_response):
+    count(self, sender, msgspec.structs.replace(response, quiet_ms=self._quiet_ms))
+
+
+def forget_at_a_restart(self, *arguments, init=Election.__init__):
+    init(self, *arguments)
+    self._quiet_since -= 60
+
+
+def keeping_the_time(method):
+    def patched(self, *arguments):
+        since = self._quiet_since
+        method(self, *arguments)
+        self._quiet_since = since
+
+    return patched
 
 
 def skip_the_majority(self, release=Leadership._release_reads):
@@ -86,7 +108,19 @@ BUGS = {
     "valid before the log matches": (lease.Lease, "_holds", lambda *_: True),
     "granted by a deposed leader": (Leadership, "_release_reads", skip_the_majority),
 }
-FIRST_SEEDS = {"no margin for drift": 67, "granted by a deposed leader": 291}
+SILENCE_BUGS = {
+    "only the candidate's silence counts": (Election, "on_vote_response", ignore_the_electors),
+    "a restart counts as silence": (Election, "__init__", forget_at_a_restart),
+    "leading counts as silence": (Election, "stepped_down", keeping_the_time(Election.stepped_down)),
+    "following counts as silence": (Election, "leader_heard", keeping_the_time(Election.leader_heard)),
+    "silence has no margin for drift": (lease_grants, "HOLD_SECONDS", lease.LEASE_SECONDS),
+}
+FIRST_SEEDS = {
+    "no margin for drift": 67,
+    "granted by a deposed leader": 395,
+    "a restart counts as silence": 23,
+    "leading counts as silence": 14,
+}
 """The search for a rare bug begins at a seed that is known to find it."""
 
 
@@ -97,6 +131,26 @@ def test_simulation_planted_lease_bug_is_found(bug):
             LeaseSchedule(seed, weather=Weather(read=0, depose=0.03)).run(200)
 
     with patch.object(*BUGS[bug]), pytest.raises(Violation, match=r"read leases|confirmed reads"):
+        run()
+
+
+@pytest.mark.parametrize("seeds", [range(5), pytest.param(range(5, 30), marks=pytest.mark.slow)], ids=str)
+def test_simulation_of_successors_that_have_not_heard_of_the_leases_keeps_reads_fresh(seeds):
+    covered = Counter()
+    for seed in [secrets.randbelow(1 << 32) for _ in range(50 * len(seeds))] if CHAOS else seeds:
+        schedule = SuccessionSchedule(seed)
+        schedule.run(SUCCESSIONS)
+        covered += schedule.cluster.checker.covered
+    assert covered["read leases"] > 250 * len(seeds)
+
+
+@pytest.mark.parametrize("bug", SILENCE_BUGS)
+def test_simulation_finds_a_new_leader_that_waits_too_briefly(bug):
+    def run():
+        for seed in range(FIRST_SEEDS.get(bug, 0), 500):
+            SuccessionSchedule(seed).run(SUCCESSIONS)
+
+    with patch.object(*SILENCE_BUGS[bug]), pytest.raises(Violation, match="read leases"):
         run()
 
 
@@ -229,6 +283,72 @@ def test_new_leader_waits_only_for_a_voter_that_it_does_not_hear():
     make_leader(cluster, N3)
     assert cluster.holders == [N2]
     assert 0.3 < seconds_to_commit(cluster) < 0.5
+
+
+@pytest.mark.parametrize(
+    ("silence", "older", "seconds"), [(0.2, (), 0.17), (0.5, (), 0), (0.5, (N3,), 0.4), (0.5, (N2,), 0.4)]
+)
+def test_new_leader_counts_the_old_leases_from_the_last_message_to_an_elector(silence, older, seconds):
+    cluster = leased()
+    cluster.older.update(older)
+    cluster.isolate(N1)
+    cluster.elapse(silence)
+    make_leader(cluster, N2)
+    assert seconds_to_commit(cluster) == pytest.approx(seconds, abs=0.04)
+
+
+def lease_by_one_follower(cluster, holder, follower):
+    """Have the leader grant a lease that only the holder and one follower hear of."""
+    cluster.isolate(*cluster.members.keys() - {cluster.leader, holder, follower})
+    cluster.elapse(1)
+    renew(cluster, 3)
+    assert holder in cluster.holders
+    cluster.heal()
+
+
+def elector_has_confirmed(cluster):
+    lease_by_one_follower(cluster, N1, N3)
+    cluster.isolate(N1)
+
+
+def elector_has_restarted(cluster):
+    elector_has_confirmed(cluster)
+    cluster.crash(N3)
+    cluster.start(N3)
+
+
+def elector_has_led(cluster):
+    lease_by_one_follower(cluster, N3, N3)
+    cluster.isolate(N3)
+
+
+def elector_has_voted_since(cluster):
+    elector_has_confirmed(cluster)
+    for _ in range(3):
+        stand(cluster, N2)
+        carry(cluster, RequestVote, to=N3)
+        cluster.network.clear()
+
+
+@pytest.mark.parametrize(
+    ("scene", "bug"),
+    [
+        (elector_has_confirmed, "only the candidate's silence counts"),
+        (elector_has_restarted, "a restart counts as silence"),
+        (elector_has_led, "leading counts as silence"),
+        (elector_has_voted_since, "following counts as silence"),
+    ],
+)
+def test_candidate_that_was_cut_off_honours_the_lease_that_its_elector_has_confirmed(scene, bug):
+    def play():
+        cluster = leased()
+        scene(cluster)
+        make_leader(cluster, N2)
+        return seconds_to_commit(cluster)
+
+    assert 0.3 < play() < 0.5
+    with patch.object(*SILENCE_BUGS[bug]), pytest.raises(Violation, match="read leases"):
+        play()
 
 
 @pytest.mark.parametrize("suffrage", [None, Suffrage.LEARNER, Suffrage.WITNESS])

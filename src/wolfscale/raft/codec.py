@@ -17,6 +17,7 @@ All integers are big-endian. A message is one type byte, then:
     11 ReadRequest       term u64, number u64, wants_lease u8
     12 ReadResponse      term u64, number u64, index u64, lease_index u64
     13 Receipt           term u64, index u64
+    14 VoteResponse      term u64, granted u8, quiet_ms u64; type 4 stands for a quiet_ms of 0
 
     entry       term u64, kind u8, length u32, data; its index follows from prev_index and its position
     membership  version u8 (1), next_number u32, count u16, then each member
@@ -50,6 +51,7 @@ MEMBERSHIP_VERSION = 1
 _REQUEST_PRE_VOTE = struct.Struct(">BQQQ")
 _REQUEST_VOTE = struct.Struct(">BQQQB")
 _VOTE_RESPONSE = struct.Struct(">BQB")
+_QUIET_VOTE_RESPONSE = struct.Struct(">BQBQ")
 _APPEND = struct.Struct(">BQQQQI")
 _APPEND_RESPONSE = struct.Struct(">BQBQQQ")
 _INSTALL_BASE = struct.Struct(">BQQQ")
@@ -110,6 +112,8 @@ def encode_message(message: Message) -> bytes:
                 3, message.term, message.last_index, message.last_term, message.transfer
             )
         case VoteResponse():
+            if message.quiet_ms:
+                return _QUIET_VOTE_RESPONSE.pack(14, message.term, message.granted, message.quiet_ms)
             return _VOTE_RESPONSE.pack(4, message.term, message.granted)
         case InstallBase():
             base = message.base
@@ -230,6 +234,13 @@ def _vote_response(data: bytes) -> Message:
     return VoteResponse(term=Term(term), granted=_flag(granted))
 
 
+def _quiet_vote_response(data: bytes) -> Message:
+    _, term, granted, quiet_ms = _whole(_QUIET_VOTE_RESPONSE, data)
+    if not quiet_ms:
+        raise BadMessage("its quiet_ms is 0")
+    return VoteResponse(term=Term(term), granted=_flag(granted), quiet_ms=quiet_ms)
+
+
 def _append(data: bytes) -> Message:
     _, term, prev_index, prev_term, commit_index, count = _unpack(_APPEND, data, 0)
     offset = _APPEND.size
@@ -321,4 +332,5 @@ _DECODERS: dict[int, Callable[[bytes], Message]] = {
     11: _read_request,
     12: _read_response,
     13: _receipt,
+    14: _quiet_vote_response,
 }

@@ -90,7 +90,7 @@ class Raft:
             memberships=MembershipHistory(log.base, memberships),
             random=random,
         )
-        self._election = Election(self._state, self._become_leader)
+        self._election = Election(self._state, clock or float, self._become_leader)
         self._following = Following(self._state)
         self._leadership: Leadership | None = None
         self._new_token = new_token
@@ -436,20 +436,21 @@ class Raft:
             raise NotLeader(self._state.leader)
         return self._leadership
 
-    def _become_leader(self) -> None:
+    def _become_leader(self, quiet_seconds: float) -> None:
         state = self._state
         state.role = Role.LEADER
         state.leader = state.id
-        self._leadership = Leadership(state, self._new_token(), self.lease, LeaseGrants(state, self._clock))
+        grants = LeaseGrants(state, self._clock, quiet_seconds)
+        self._leadership = Leadership(state, self._new_token(), self.lease, grants)
 
     def _become_follower(self, term: Term, leader: NodeId | None) -> None:
         state = self._state
-        stood = state.role in {Role.PRE_CANDIDATE, Role.CANDIDATE}
+        former = state.role
         state.enter_term(term)
         state.role = Role.FOLLOWER
         state.leader = leader
         self._leadership = None
-        self._election.stepped_down(stood=stood)
+        self._election.stepped_down(former)
 
     def _follow_later_term(self, sender: NodeId, message: Message) -> bool:
         """Become a follower in a message's later term; return False for a disruptive vote request."""

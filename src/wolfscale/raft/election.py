@@ -12,6 +12,7 @@ failure, applies after a split vote and when the leader is *known* to be gone.
 
 from collections.abc import Callable
 
+from wolfscale.raft.lease import Clock
 from wolfscale.raft.messages import (
     PreVoteResponse,
     RequestPreVote,
@@ -40,11 +41,20 @@ To its long wait it adds `TURN_TICKS` for each other voter.
 
 
 class Election:
-    """This class runs one member's election timer and campaigns, and casts and counts votes."""
+    """This class runs one member's election timer and campaigns, and casts and counts votes.
+
+    Args:
+        state: the member's state.
+        clock: the clock of read leases.
+        won: is called with the seconds for which no elector has led or heard a leader.
+    """
 
     __slots__ = (
+        "_clock",
         "_elapsed",
         "_failures",
+        "_quiet_ms",
+        "_quiet_since",
         "_state",
         "_timeout",
         "_unresponsive",
@@ -55,13 +65,18 @@ class Election:
         "loss",
     )
 
-    def __init__(self, state: State, won: Callable[[], None]) -> None:
+    def __init__(self, state: State, clock: Clock, won: Callable[[float], None]) -> None:
         self.is_late = False
         """When this flag is set, the member campaigns late so that another member wins."""
         self.loss: tuple[Term, LeaderLoss] | None = None
         """This voter has given up the leader of that term for that reason, and has not heard it since."""
         self._state = state
         self._won = won
+        self._clock = clock
+        self._quiet_since = clock()
+        """This member has neither led nor heard a leader since this time, which a restart resets."""
+        self._quiet_ms = 0
+        """This is the least `quiet_ms` among the votes that this candidate has got."""
         self._votes: dict[NodeId, bool] = {}
         self._failures = 0
         self._elapsed = 0
@@ -149,14 +164,18 @@ class Election:
         """Reset the election timer after a message from the current leader."""
         self._failures = 0
         self._elapsed = 0
+        self._quiet_since = self._clock()
         if not self._waits_long or self._unresponsive != self._state.leader:
             if self.loss is not None and self.loss[0] == self._state.term:
                 self.loss = None
             self.wait_long()
 
-    def stepped_down(self, *, stood: bool) -> None:
+    def stepped_down(self, former: Role) -> None:
         """Restart the election timer on becoming a follower; a former candidate retries soon."""
-        if stood:
+        if former is Role.LEADER:
+            # It has counted itself in each majority that confirmed a lease.
+            self._quiet_since = self._clock()
+        if former in {Role.PRE_CANDIDATE, Role.CANDIDATE}:
             self._wait_briefly()
         else:
             self.wait_long()
@@ -207,8 +226,9 @@ class Election:
         state.role = Role.CANDIDATE
         state.leader = None
         self.wait_long()
-        self._votes = {}
-        state.send_after_persist(state.id, VoteResponse(term=state.term, granted=True))
+        own = self._vote_response(granted=True)
+        self._votes, self._quiet_ms = {}, own.quiet_ms
+        state.send_after_persist(state.id, own)
         for peer in self._other_voters():
             state.send_after_persist(peer, self._vote_request(transfer=transfer))
 
@@ -226,6 +246,10 @@ class Election:
         return RequestVote(
             term=self._state.term, last_index=log.last_index, last_term=log.last_term, transfer=transfer
         )
+
+    def _vote_response(self, *, granted: bool) -> VoteResponse:
+        quiet_ms = int(1000 * (self._clock() - self._quiet_since))
+        return VoteResponse(term=self._state.term, granted=granted, quiet_ms=quiet_ms)
 
     def _count(self) -> Tally:
         return tally((member.id for member in self._state.membership.voters()), self._votes)
@@ -291,15 +315,17 @@ class Election:
             self._wait_briefly()
         elif not covered and state.leader is None and state.role is not Role.LEADER:
             self._expect_to_be_better()
-        state.send_after_persist(sender, VoteResponse(term=state.term, granted=granted))
+        state.send_after_persist(sender, self._vote_response(granted=granted))
 
     def on_vote_response(self, sender: NodeId, response: VoteResponse) -> None:
         """Count a vote of the current term, and become leader on reaching a majority."""
         if self._state.role is not Role.CANDIDATE:
             return
         self._record(sender, response.granted)
+        if response.granted:
+            self._quiet_ms = min(self._quiet_ms, response.quiet_ms)
         if self._count() is Tally.WON:
-            self._won()
+            self._won(self._quiet_ms / 1000)
 
     def _record(self, sender: NodeId, granted: bool) -> None:
         """Record a vote; the first refusal in a campaign shortens the wait for the next attempt."""

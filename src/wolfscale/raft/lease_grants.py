@@ -97,6 +97,7 @@ class LeaseGrants:
     Args:
         state: the state of the member that has just been elected.
         clock: the leader's clock; with None it neither grants nor honours leases.
+        quiet_seconds: no earlier leader has had a lease confirmed for this long.
 
     Attributes:
         held_until: the time at which the first lease ends that holds up a commit; infinite if none does.
@@ -104,14 +105,14 @@ class LeaseGrants:
 
     __slots__ = ("_clock", "_confirmed", "_is_on", "_state", "_voters", "held_until")
 
-    def __init__(self, state: State, clock: Clock | None) -> None:
+    def __init__(self, state: State, clock: Clock | None, quiet_seconds: float) -> None:
         self._state = state
         self._clock, self._is_on = clock or float, clock is not None
         self.held_until, self._confirmed = inf, 0
         # A voter may have a lease until the change that takes its vote is committed.
         former = state.memberships.at(max(state.commit_index, Index(state.memberships.current_index - 1)))
         inherited = {
-            member.id: _Voter(self._clock() + HOLD_SECONDS)
+            member.id: _Voter(self._clock() - quiet_seconds + HOLD_SECONDS)
             for membership in (former, state.membership)
             for member in membership.members
             if self._is_on and member.id != state.id and may_hold(membership, member.id)

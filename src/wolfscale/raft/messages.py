@@ -39,6 +39,11 @@ class VoteResponse(msgspec.Struct, frozen=True, kw_only=True, gc=False):
 
     term: Term
     granted: bool
+    quiet_ms: int = 0
+    """The sender has neither led nor heard a leader for at least this long, and so has confirmed no lease.
+
+    Releases before 0.8.0 can decode only 0.
+    """
 
 
 class Append(msgspec.Struct, frozen=True, kw_only=True, gc=False):

@@ -12,6 +12,7 @@ from tests.support.raft.checker import Violation
 from tests.support.raft.simulator import Cluster, new_member
 from wolfscale.errors import InvariantError
 from wolfscale.raft import NodeId, Raft, Suffrage
+from wolfscale.raft.messages import TimeoutNow
 
 MAX_MEMBERS = 6
 
@@ -286,6 +287,46 @@ class LeaseSchedule(Schedule):
                     self.cluster.confirm(id, wants_lease=self._happens(0.7))
                 if self.cluster.members[id].disk.queue:
                     self.cluster.act(id, Raft.report_receipt)
+
+
+class SuccessionSchedule(Schedule):
+    """A run in which a bare majority confirms leases, and members that have heard nothing of them campaign.
+
+    In a `LeaseSchedule` all members hear a leader until about the same time, which hides whose time counts.
+    """
+
+    TICK_SECONDS = 0.01
+
+    def _tick(self) -> None:
+        cluster, chance = self.cluster, self._random
+        cluster.settle()
+        others = [id for id in cluster.members if id != cluster.leader]
+        unaware = chance.sample(others, chance.choice([1, len(others) // 2]))
+        cluster.isolate(*unaware)
+        cluster.elapse(chance.choice([0.1, 0.5, 10.0]))
+        for _ in range(3):
+            cluster.elapse(0.02)
+            for id in cluster.running:
+                cluster.confirm(id)
+            cluster.deliver_all()
+        # This member keeps its lease, whatever the others do from now on.
+        holder = chance.choice(cluster.holders or others)
+        cluster.heal()
+        cluster.isolate(holder)
+        for _ in range(chance.randrange(1, 5)):
+            cluster.elapse(chance.choice([0.0, 0.0, 0.05, 0.15]))
+            chance.choice([self._bounce, self._transfer, self._change, self._stand, self._stand])()
+            if self._happens(0.7):
+                cluster.deliver_all()
+        for _ in range(12):
+            cluster.elapse(0.035)
+            self._propose()
+            cluster.deliver_all()
+
+    def _stand(self) -> None:
+        """Let a member campaign without a pre-vote, so that it need not wait for the others' timeouts."""
+        id, other = self._pair()
+        self.cluster.act(id, lambda raft: raft.step(raft.leader or other, TimeoutNow(term=raft.term)))
 
 
 def main(arguments: list[str]) -> None:

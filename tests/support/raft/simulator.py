@@ -10,6 +10,8 @@ from collections import deque
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 
+from msgspec.structs import replace
+
 from tests.support.raft.checker import Checker
 from tests.support.raft.disk import Disk
 from wolfscale.raft import (
@@ -30,6 +32,7 @@ from wolfscale.raft import (
 from wolfscale.raft.errors import HistoriesDiffer
 from wolfscale.raft.history import TOKEN_BYTES, History
 from wolfscale.raft.history_guard import HistoryGuard
+from wolfscale.raft.messages import VoteResponse
 
 ELECTION_TICKS = 10
 HEARTBEAT_TICKS = 2
@@ -117,7 +120,7 @@ class Cluster:
         self.max_append_bytes = max_append_bytes
         self.sync = sync
         self.older: set[NodeId] = set()
-        """These members neither send nor take histories, as in an older release."""
+        """These members neither send nor take histories or `quiet_ms`, as in an older release."""
         self.stopped: set[NodeId] = set()
         """These members have stopped because their leader has another history."""
         self._tokens = random.Random(seed)
@@ -235,9 +238,9 @@ class Cluster:
         history = None if sender in self.older else member.told
         for receiver, message in messages:
             if receiver in self.members and (sender, receiver) not in self.blocked:
-                self.network.append(
-                    Envelope(sender=sender, receiver=receiver, data=encode_message(message), history=history)
-                )
+                is_older = isinstance(message, VoteResponse) and not self.older.isdisjoint((sender, receiver))
+                data = encode_message(replace(message, quiet_ms=0) if is_older else message)
+                self.network.append(Envelope(sender=sender, receiver=receiver, data=data, history=history))
         while len(self.network) > self.MAX_MESSAGES:
             self.network.popleft()
 

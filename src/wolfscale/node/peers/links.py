@@ -25,7 +25,7 @@ from wolfscale.node.peers.dialer import USER_TIMEOUTS_MS, Dialer, describe
 from wolfscale.node.peers.mailboxes import MAX_NOTICE_BYTES, Inbox, Outbox, SharedEncoder
 from wolfscale.raft.errors import RaftError
 from wolfscale.raft.history import History
-from wolfscale.raft.messages import LEASE_MESSAGES, Message
+from wolfscale.raft.messages import LEASE_MESSAGES, Message, VoteResponse
 from wolfscale.raft.types import Member, NodeId
 
 log = logs.logger("wolfscale.node.links")
@@ -73,6 +73,7 @@ class RaftHello(msgspec.Struct, frozen=True, kw_only=True):
     recipient: str
     leases: bool = False
     takes_hurry: bool = False
+    takes_quiet_ms: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -114,6 +115,7 @@ class _Link:
         "stated",
         "takes_history",
         "takes_hurry",
+        "takes_quiet_ms",
         "unsent",
     )
 
@@ -127,6 +129,8 @@ class _Link:
         """The peer's newest stream has said whether it knows read leases; None if it has opened none."""
         self.takes_hurry = False
         """The peer's newest stream has said that it knows the frame `HURRY`."""
+        self.takes_quiet_ms = False
+        """The peer's newest stream has said that it can decode `VoteResponse.quiet_ms`."""
         self.outbox = Outbox(encoder.encode)
         self.unsent: memoryview | bytes = b""
         """These bytes of a batch did not fit into the socket's send buffer."""
@@ -227,6 +231,8 @@ class Links:
         if link is None:
             return
         # A peer that is not connected may return with an older release.
+        if type(message) is VoteResponse and not (link.takes_quiet_ms and link.incoming and link.outgoing):
+            message = VoteResponse(term=message.term, granted=message.granted)
         if (link.leases and link.incoming and link.outgoing) or not isinstance(message, LEASE_MESSAGES):
             link.outbox.put(message)
 
@@ -368,6 +374,7 @@ class Links:
         # The peer knows its own address best; the local membership may not have that address yet.
         link.stated = hello.address
         link.leases, link.takes_hurry = hello.leases, hello.takes_hurry
+        link.takes_quiet_ms = hello.takes_quiet_ms
         self._update()
         link.retry.set()
         if previous is not None:
@@ -494,6 +501,7 @@ class Links:
             recipient=link.peer,
             leases=True,
             takes_hurry=True,
+            takes_quiet_ms=True,
         )
         header = msgspec.msgpack.encode(hello)
         dial = partial(self._dialer.open_nonblocking_stream, header=header, timeout=OPEN_TIMEOUT)
