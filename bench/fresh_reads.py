@@ -182,7 +182,7 @@ async def measure(systems: Systems, scale: Scale) -> page.Values:
     as_release = patch.dict(os.environ, PYTHONPATH=str(source_of(WITHOUT_LEASES)))
     async with _running(systems.directory / "leases") as cluster:
         await _fill(cluster)
-        # The pauses come first: after transactions they would include the head start of replays.
+        # The pauses come first: after transactions, the older release delays writes for half a second.
         async with _running(systems.directory / "release") as release:
             with as_release:
                 await _fill(release)

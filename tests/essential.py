@@ -24,6 +24,7 @@ PROMISES = {
     ],
     "An open transaction outlives its leader": [
         "proxy/failover/test_transaction_replay.py",
+        "proxy/failover/test_barrier.py",
         "proxy/failover/test_divided_queries.py::test_query_in_flight_gets_the_packets_of_a_whole_one",
     ],
     "A transaction behaves as on one MariaDB": [

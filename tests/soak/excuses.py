@@ -119,6 +119,9 @@ def _by_faults(error: Sequence, attempt: Attempt, risks: Risks, faults: Injectio
         "the server of a read was lost": number in risks.lost_reader and (on_reader or on_leader),
         "the leader's workers hung": number in {1180, 1213}
         and any(each.harm & Harm.NO_WORKER for each in on_leader),
+        "a member of the last release has no barrier": number == 1213
+        and on_leader
+        and faults.shape.released is not None,
         "the leader was out of reach, and stayed": number in LOST
         and not terms
         and any(each.harm & Harm.SILENT for each in on_leader),

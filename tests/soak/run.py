@@ -44,6 +44,7 @@ from tests.soak.workloads.scripted import Accounts, Exports, LongMigrations, Mig
 from tests.soak.workloads.searches import Searches
 from tests.soak.workloads.settings import Settings
 from tests.soak.workloads.tenants import Tenants
+from tests.soak.workloads.turns import Turns
 from tests.soak.workloads.zones import Zones
 from tests.support.cluster.logs import assert_no_secret
 from tests.support.contents import contents
@@ -76,6 +77,7 @@ WORKLOADS = (
     Requests,
     Settings,
     Prices,
+    Turns,
 )
 ROUND_SECONDS = 120.0
 """The faults of a round last so long. Rounds bound the histories, and the log that a restore applies."""

@@ -35,6 +35,7 @@ from wolfscale.cluster.proxy_calls.leader_state import sessions_with_state
 from wolfscale.cluster.proxy_calls.name_lookup import NameLookup
 from wolfscale.cluster.proxy_calls.node_queries import NodeQueries
 from wolfscale.cluster.proxy_calls.procedure_calls import ProcedureCalls
+from wolfscale.cluster.proxy_calls.replay_calls import ReplayCalls
 from wolfscale.cluster.proxy_calls.session_calls import SessionCalls
 from wolfscale.cluster.proxy_calls.snapshots import long_snapshots
 from wolfscale.cluster.proxy_calls.split.lock_calls import LockCalls
@@ -178,6 +179,8 @@ class MemberParts:
         if parts is not None:
             self.imports = ImportDuty(config, secret, node, announcement, parts.database, parts.lifecycle)
             parts.lifecycle.before_writable = self.imports.read
+            replays = ReplayCalls(node, parts.lifecycle, callers, config.cluster.election_timeout_ms / 1000)
+            parts.lifecycle.wait_for_replays = replays.wait_for_replays
             accounts = AccountLookup(node, parts.database, parts.lifecycle.is_in_doubt)
             procedures = ProcedureCalls(node, parts.lifecycle, parts.database)
             if memory is not None:
@@ -204,6 +207,7 @@ class MemberParts:
                     names=NameLookup(parts.database.query, publisher.rebindings, publisher.views),
                     locks=self.locks,
                     write_locks=self.write_locks,
+                    replays=replays,
                     ids=self.ids,
                     queries=NodeQueries(self._status.status, self.gateway.confirmed_sequence),
                     past_writes=PastWrites(

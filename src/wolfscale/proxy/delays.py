@@ -1,4 +1,4 @@
-"""These rules decide which statements wait for the followers or for a switchover (pure)."""
+"""These rules decide which statements wait for the followers, for replays or for a switchover (pure)."""
 
 from wolfscale.proxy.cluster.consistency import SessionConsistency
 from wolfscale.proxy.cluster.view import View
@@ -28,6 +28,15 @@ def waits_for_followers(
         and any(sequence in throttled.writers for sequence in consistency.written)
         and holds_no_lock(facts)
     )
+
+
+def waits_for_replays(statement: Statement, facts: RoutingFacts, view: View) -> bool:
+    """Return whether a new leader's barrier delays a statement, which may write or lock rows there."""
+    if not view.replaying:
+        return False
+    # Any read of a transaction may lock rows, through SERIALIZABLE or a view.
+    may_lock = statement.kind is not Kind.READ or not facts.autocommit or facts.transaction.state.on_leader
+    return statement.may_write or (may_lock and Trait.USES_TABLES in statement.traits)
 
 
 def holds_no_lock(facts: RoutingFacts, locks: Effect = _ON_TABLES | Effect.USER_LOCKS) -> bool:

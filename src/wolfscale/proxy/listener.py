@@ -33,8 +33,7 @@ from wolfscale.proxy.entrance import accept_clients
 from wolfscale.proxy.errors import ProxyError
 from wolfscale.proxy.execution.access import Access
 from wolfscale.proxy.execution.sequences import Sequences
-from wolfscale.proxy.failover.head_start import HeadStart
-from wolfscale.proxy.failover.replay_starter import ReplayStarter
+from wolfscale.proxy.failover.replay_starter import replay_all
 from wolfscale.proxy.login.admission import Admission
 from wolfscale.proxy.login.authentication import LoginRefused
 from wolfscale.proxy.login.client_tls import ClientTls
@@ -115,7 +114,6 @@ class Listener:
             classifier=Classifier(node_account=backends.views.current.node_account),
             relay=Relay(backends.views),
             hangups=Hangups(),
-            head_start=HeadStart(),
             lock_demand=LockDemand(),
             idle_sessions=IdleSessions(),
             held_connections=HeldConnections(self._share_of_connections),
@@ -156,9 +154,6 @@ class Listener:
                 nursery.start_soon(worker.pool.run)
             nursery.start_soon(worker.held_connections.run)
             nursery.start_soon(Reaper(self._all_sessions, self._backends.views, worker.limits).run)
-            if worker.limits.transaction_replay:
-                views, head_start = self._backends.views, worker.head_start
-                nursery.start_soon(ReplayStarter(self._all_sessions, views, worker.limits, head_start).run)
             task_status.started()
             gives_way = worker.acknowledged.has_more_than_its_share
             await accept_clients(sockets, worker.relay, self._welcome, gives_way, until=self._draining.wait)
@@ -231,6 +226,9 @@ class Listener:
                 self._worker.lock_demand.note(float(arguments["seconds"]))
                 if arguments["seconds"]:
                     await take_deferred_locks(self._all_sessions())
+                return True
+            case "replay":
+                await replay_all(self._all_sessions, self._backends.views, int(arguments["term"]))
                 return True
             case "configure":
                 self.configure(msgspec.convert(arguments["settings"], ProxySettings))

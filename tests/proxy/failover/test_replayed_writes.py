@@ -152,6 +152,7 @@ async def test_id_that_a_running_insert_has_reserved_is_left_to_it(
 
 async def test_statements_without_rows_do_not_wait_for_replays(servers: Pair) -> None:
     async with session(servers) as (proxy, client):
-        proxy.listener._all_sessions()[0]._context.head_start.begin()
-        await run(client, "SET autocommit = 0", "SET sql_mode = CONCAT(@@sql_mode, ',NO_ZERO_DATE')")
+        proxy.opens_barrier = False
+        await fail_over(proxy)
+        await run(client, "SET autocommit = 0", "SET sql_mode = 'NO_ZERO_DATE'")
         await run(client, "SET @x = 1", "SELECT @x, @@server_id, LAST_INSERT_ID()", "SHOW VARIABLES")

@@ -13,7 +13,6 @@ from tests.support.proxy.raw_client import MODERN_CLIENT, OLD_CLIENT, RawClient,
 from tests.support.proxy.replays import errno_of, fail_over, lose_leader, run
 from tests.support.waiting import until
 from wolfscale.mysql.constants import Capability, ColumnType, Command
-from wolfscale.proxy.failover import replay_starter
 
 pytestmark = pytest.mark.mariadb
 
@@ -170,8 +169,7 @@ async def test_id_is_never_given_to_a_trigger(servers: Pair) -> None:
         assert servers.primary.execute("SELECT * FROM demo.audit") == ((4, 1),)
 
 
-async def test_other_inserts_wait_for_the_replay(servers: Pair, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(replay_starter, "MAX_HEAD_START_SECONDS", 60)
+async def test_other_inserts_wait_for_the_replay(servers: Pair) -> None:
     async with session(servers) as (proxy, client), raw_client(proxy) as other:
         await run(client, "BEGIN", *["DO 1"] * 50, "INSERT INTO n (v) VALUES ('x')")
         await lose_leader(proxy)
@@ -337,8 +335,8 @@ async def test_replay_that_waits_for_a_lock_meets_a_fault(servers: Pair, fault: 
         if fault == "KILL":
             await until(victim.interruption.ended.is_set)
         else:
-            assert errno_of(await client.read_response(Command.QUERY)) == (0 if fault == "failover" else 1213)
-        assert content(proxy) == (APPENDED if fault == "failover" else FILLED)
+            assert errno_of(await client.read_response(Command.QUERY)) == 1213
+        assert content(proxy) == FILLED
 
 
 async def test_connection_that_mariadb_has_ended_is_not_replayed(servers: Pair) -> None:

@@ -480,13 +480,9 @@ def test_statement_that_takes_care_is_not_plain(kind: Kind, fields: dict[str, ob
     assert not Statement(kind=kind, reason="", **fields).relayable  # type: ignore[arg-type]
 
 
-@pytest.mark.parametrize(
-    ("text", "has_seen_ids", "verdict"),
-    [(READ, True, Verdict.SEND), (WRITE, False, Verdict.SEND), (WRITE, True, Verdict.FALL_BACK)],
-)
-def test_head_start_takes_only_the_delayed_statements_from_the_relay(text, has_seen_ids, verdict):
+@pytest.mark.parametrize(("text", "verdict"), [(READ, Verdict.SEND), (WRITE, Verdict.FALL_BACK)])
+def test_closed_barrier_leaves_only_local_reads_to_the_relay(text, verdict):
     session = following(TRACKING)
-    session.context.head_start.has_seen_ids = has_seen_ids
-    session.context.head_start.begin()
+    session.change(replaying=True)
     session.know(text)
     assert session.query(text) is verdict

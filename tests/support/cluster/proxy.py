@@ -23,10 +23,14 @@ class StandaloneProxy:
     Attributes:
         port: where it takes clients.
         terminate: sends it SIGTERM.
+        pid: its process id.
     """
 
-    def __init__(self, port: int, log: Path, terminate: Callable[[], None] = lambda: None) -> None:
+    def __init__(
+        self, port: int, log: Path, terminate: Callable[[], None] = lambda: None, pid: int = 0
+    ) -> None:
         self.terminate = terminate
+        self.pid = pid
         self.port = port
         self._log = log
         self.config_path = log.with_suffix(".toml")
@@ -89,7 +93,7 @@ async def standalone_proxy(
     )
     log.write_bytes(b"")  # an earlier one may have had the same port
     process = ForkedCommand(["proxy", "--config", str(config)], log, patch=patch)
-    proxy = StandaloneProxy(port, log, process.terminate)
+    proxy = StandaloneProxy(port, log, process.terminate, process.pid)
 
     def follows_all() -> bool:
         assert process.poll() is None, proxy.log

@@ -24,7 +24,6 @@ from wolfscale.proxy.execution.context import SessionContext
 from wolfscale.proxy.execution.executor import Executor
 from wolfscale.proxy.execution.prepared import PreparedStatements
 from wolfscale.proxy.execution.runner import Runner
-from wolfscale.proxy.failover.head_start import HeadStart
 from wolfscale.proxy.failover.recovery import StatementRecovery
 from wolfscale.proxy.failover.transaction_replay import TransactionReplay
 from wolfscale.proxy.relay.fast_path import FastPath
@@ -116,7 +115,6 @@ def following(
     )
     connections.writer = writer
     context = SessionContext(
-        head_start=HeadStart(),
         client_capabilities=client,
         connections=connections,
         journal=journal,

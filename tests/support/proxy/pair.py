@@ -177,9 +177,7 @@ def servers() -> Pair:
     return pair
 
 
-LIMITS = SessionLimits(
-    leader_seconds=20, replica_seconds=20, fence_seconds=0.2, outcome_seconds=0.2, head_start_seconds=0
-)
+LIMITS = SessionLimits(leader_seconds=20, replica_seconds=20, fence_seconds=0.2, outcome_seconds=0.2)
 NO_REPLAY = dataclasses.replace(LIMITS, transaction_replay=False)
 
 
@@ -260,9 +258,35 @@ class Cluster:
         """The proxy's ends of its connections to the leader."""
         self.link: SharedLink | None = None
         """To the leader's node; None: that is of a release which takes no requests for logins."""
+        self.opens_barrier = True
+        """A new leader asks for the replays, and opens its barrier after them; otherwise the test does."""
+        self.confirms_replays = True
+        """The leader's barrier is as the view shows it; otherwise it has opened, and the view is late."""
+        self._writable_terms = [0, 1]
 
     def change(self, **fields: Any) -> None:
-        self.views.update(msgspec.structs.replace(self.views.current, **fields))
+        """Change the view. Each leader that takes writes begins with a closed barrier."""
+        view = msgspec.structs.replace(self.views.current, **fields)
+        if view.writable and view.term != self._writable_terms[-1]:
+            self._writable_terms.append(view.term)
+            fields = {"replaying": True} | fields
+        elif view.term != self.views.current.term:
+            fields = {"replaying": False} | fields
+        self.views.update(msgspec.structs.replace(view, **fields))
+
+    async def open_barriers(self) -> None:
+        """Open each barrier as a leader does, but without its timeout."""
+        views = self.views
+        while True:
+            await views.changes.wait_until(lambda: views.current.replaying and self.opens_barrier)
+            with views.while_term_lasts():
+                await self.listener.respond("replay", {"term": (term := views.current.term)})
+                if views.current.term == term:
+                    self.change(replaying=False)
+
+    async def confirm_replay(self, *, term: int, former_term: int) -> bool:
+        is_closed = self.views.current.replaying and self.confirms_replays
+        return is_closed and self._writable_terms[-2:] == [former_term, term]
 
     async def next_term(self, *connections: Any) -> None:
         """Begin one when these sessions' user variables are read: behind a response, and before the next."""
@@ -585,6 +609,7 @@ async def cluster(
     stand_in.address = listening.getsockname()
     async with trio.open_nursery() as nursery:
         nursery.start_soon(stand_in.watch)
+        nursery.start_soon(stand_in.open_barriers)
         stand_in.link_to_leader(nursery)
         await nursery.start(stand_in.listener.serve, [listening])
         yield stand_in

@@ -8,6 +8,7 @@ from wolfscale.cluster.proxy_calls.global_settings import GlobalSettingCalls
 from wolfscale.cluster.proxy_calls.name_lookup import NameLookup
 from wolfscale.cluster.proxy_calls.node_queries import NodeQueries
 from wolfscale.cluster.proxy_calls.procedure_calls import ProcedureCalls
+from wolfscale.cluster.proxy_calls.replay_calls import ReplayCalls
 from wolfscale.cluster.proxy_calls.session_calls import SessionCalls
 from wolfscale.cluster.proxy_calls.split.lock_calls import LockCalls
 from wolfscale.cluster.proxy_calls.split.table_watch import TableWatch
@@ -37,6 +38,7 @@ def call_handlers(
     names: NameLookup,
     locks: LockCalls,
     write_locks: WriteLockCalls,
+    replays: ReplayCalls,
     ids: NodeIds,
     queries: NodeQueries,
     past_writes: PastWrites,
@@ -59,6 +61,7 @@ def call_handlers(
     handlers.add(NodeCalls.report_table_locks, locks.lock_tables)
     handlers.add(NodeCalls.report_write_locks, write_locks.report)
     handlers.add(NodeCalls.is_overtaken, locks.is_overtaken)
+    handlers.add(NodeCalls.confirm_replay, replays.confirm)
     handlers.add(NodeCalls.is_written, past_writes.is_written)
     handlers.add(NodeCalls.groups_written_by, past_writes.groups_written)
     handlers.add(NodeCalls.groups_written_by_unknown, past_writes.groups_written)

@@ -419,6 +419,8 @@ failed, and the [metrics](metrics.md#proxy) count replays. These are the other r
   that table does not end within 2 s. A replay usually fails if an id came from `REPLACE`, or from
   an `INSERT` of several rows with `IGNORE` or `ON DUPLICATE KEY UPDATE`. It may fail if triggers
   insert rows.
+* **Another session may have had its row locks.** The replay did not end within 2 s, the new leader
+  could not reach its proxy, or the leader changed again before the replay had ended.
 * **The transaction was interrupted**, by a timeout or `KILL QUERY`. The same holds after error 1290
   or 1792, which may roll back too, and if the session lost its connection to a leader that still
   leads. The proxy takes 5 s to tell that from a failover.

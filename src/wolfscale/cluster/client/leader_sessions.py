@@ -138,7 +138,7 @@ async def leader_address(cluster: FollowedCluster, seconds: float) -> str:
     with trio.move_on_after(seconds):
         while True:
             view = cluster.views.current
-            if view.writable and view.leader_address is not None:
+            if view.writable and not view.replaying and view.leader_address is not None:
                 return view.leader_address
             await cluster.views.changes.wait()
     raise NoLeader(

@@ -323,7 +323,7 @@ class Gateway:
         reason = "no leader is known"
         while True:
             with trio.move_on_at(until), views.unless_cut_off():
-                await views.changes.wait_until(lambda: views.current.writable)
+                await views.changes.wait_until(lambda: views.current.writable and not views.current.replaying)
                 try:
                     with trio.fail_after(OPEN_SECONDS):
                         connection = await pool.get(views.current.term, setup, database)

@@ -371,7 +371,8 @@ class FollowedCluster:
             with trio.move_on_after(QUERY_SECONDS):
                 await self.views.changes.wait_until(lambda: self._has_heard(arguments.get("version")))
             return True
-        if self.handler is None or node is not self._asked:
+        # The node that receives the requests may not be one that the leader has asked for the replays.
+        if self.handler is None or (node is not self._asked and name != "replay"):
             return {"sessions": [], "uploads": 0}.get(name, msgspec.to_builtins(Killed()))
         return await self.handler(name, arguments)
 

@@ -234,6 +234,7 @@ class ViewPublisher:
             leader=leader.id if leader else None,
             leader_address=leader.address if leader else None,
             writable=writable,
+            replaying=self._is_replaying(orders, writable=writable),
             ending=ending,
             leader_is_full=writable and orders.is_full,
             pacing=self._throttled(orders),
@@ -280,6 +281,14 @@ class ViewPublisher:
         if self._lifecycle is not None and self._lifecycle.writable:
             return True, self._lifecycle.ending
         return orders.writable and orders.term == self._node.term, orders.ending
+
+    def _is_replaying(self, orders: Orders, *, writable: bool) -> bool:
+        """Return whether the barrier of this term is closed, as far as its leader has last said."""
+        if self._lifecycle is not None and self._lifecycle.writable:
+            return self._lifecycle.replayed_term is not None
+        former = self.views.current
+        # An open transaction may still reach a leader that this node no longer hears.
+        return orders.replaying if writable else former.replaying and former.term == self._node.term
 
     def _closed(self, orders: Orders) -> tuple[str, ...]:
         """Return the databases that the writable leader closes."""

@@ -27,9 +27,9 @@ class SessionLimits:
         apply_seconds: how long a read-only transaction may block replication to the local MariaDB before it
             is rolled back.
         fence_seconds: the wait for the old leader's response to a statement in flight when the term changes.
+            It is no longer than a promotion, since the barrier waits for that statement's transaction.
         outcome_seconds: the wait for the term to end after the connection to the leader broke.
         transaction_replay: whether an open transaction is replayed on a new leader.
-        head_start_seconds: how long writes wait after a failover for the replays of other proxies.
         consistency: a session's consistency level until it chooses another; None lets the node's vote decide.
         user_consistency: the levels that replace `consistency`, by user name.
         users_without_fallback: the users whose reads wait for a replica instead of going to the leader.
@@ -43,10 +43,9 @@ class SessionLimits:
     open_seconds: float = 10.0
     login_seconds: float = 20.0
     apply_seconds: float = 3.0
-    fence_seconds: float = 0.2
+    fence_seconds: float = 0.05
     outcome_seconds: float = 5.0
     transaction_replay: bool = True
-    head_start_seconds: float = 0.5
     consistency: Level | None = None
     user_consistency: Mapping[str, Level] = field(default_factory=dict)
     users_without_fallback: frozenset[str] = frozenset()

@@ -169,6 +169,10 @@ class NodeCalls:
     async def is_overtaken(self, *, term: int, tables: Sequence[TableName], after: int) -> bool:
         """Return whether a statement after a GTID sequence may have needed one of these tables' locks."""
 
+    @call("confirm_replay", needs_leader=True, on_new_term=OnNewTerm.FAIL)
+    async def confirm_replay(self, *, term: int, former_term: int) -> bool:
+        """Return whether the barrier of `term` is still closed, and none has opened since `former_term`."""
+
     @call("is_written", needs_leader=True, on_new_term=OnNewTerm.REPEAT)
     async def is_written(self, *, term: int, sequence: int) -> bool:
         """Return whether the event group that a former leader wrote at this GTID sequence is committed."""

@@ -26,6 +26,7 @@ class View(msgspec.Struct, frozen=True, kw_only=True):
         leader: the leader's id, if one is known.
         leader_address: the leader's peer address.
         writable: the leader has announced that it is a capturing, caught-up primary in `term`.
+        replaying: the barrier of `term` is closed, so that only replays may write or lock rows.
         ending: the leader is about to step down as planned, so no transaction should begin on it.
         pacing: the sessions that wait for the followers; valid only if `writable`.
         holds_alters: the leader prepares a switchover, for which it may interrupt ALTER statements.
@@ -71,6 +72,7 @@ class View(msgspec.Struct, frozen=True, kw_only=True):
     leader: str | None = None
     leader_address: str | None = None
     writable: bool = False
+    replaying: bool = False
     ending: bool = False
     pacing: ThrottledSessions = ThrottledSessions()
     holds_alters: bool = False
@@ -172,7 +174,7 @@ class Views:
     def update(self, view: View) -> None:
         """Replace the current view, and notify the waiters."""
         self.current = view
-        self.relayed_term = None if view.closed else view.term
+        self.relayed_term = None if view.closed or view.replaying else view.term
         if not view.database_ready:
             self.names.clear()  # A repair changes definitions without the log.
         if self._comes_with_views:

@@ -23,7 +23,6 @@ from wolfscale.proxy.execution.hidden_locks import HiddenLocks
 from wolfscale.proxy.execution.keepalive import Keepalive
 from wolfscale.proxy.execution.name_checks import NameChecks
 from wolfscale.proxy.execution.outcomes import Outcomes
-from wolfscale.proxy.execution.services import WriteDelay
 from wolfscale.proxy.execution.statement_meter import StatementMeter
 from wolfscale.proxy.execution.table_checks import TableChecks
 from wolfscale.proxy.execution.user_variable_reads import UserVariableReads
@@ -50,7 +49,6 @@ class SessionContext:
         user_variable_reads: the reader of the session's user variables.
         outcomes: the object that applies the leader's responses to the session.
         exchange: the books of the current command, which the relay keeps too.
-        head_start: the head start of replayed transactions, which delays writes after a failover.
         lock_demand: the leader's demand for the locks of split transactions.
         meter: the meter that counts the statements by digest.
         consistency: the writes that the session's reads must see.
@@ -67,7 +65,6 @@ class SessionContext:
         facts: RoutingFacts,
         limits: SessionLimits,
         statistics: Statistics,
-        head_start: WriteDelay,
         acknowledged: Acknowledged | None = None,
         statements: StatementTable | None = None,
         lock_demand: LockDemand | None = None,
@@ -82,7 +79,6 @@ class SessionContext:
         self.statistics = statistics
         first = connections.writer or connections.reader
         assert first is not None
-        self.head_start = head_start
         self.lock_demand = lock_demand or LockDemand()
         self.meter = StatementMeter(statements or StatementTable(), connections, facts)
         self.settings = SettingsTracker(journal, facts, self.consistency, first)
@@ -98,7 +94,6 @@ class SessionContext:
             consistency=self.consistency,
             diagnostics=self.diagnostics,
             meter=self.meter,
-            head_start=self.head_start,
             statistics=statistics,
             records=limits.transaction_replay,
         )

@@ -20,7 +20,6 @@ from wolfscale.proxy.consequences import Consequences, consequences
 from wolfscale.proxy.execution.connections import Connections
 from wolfscale.proxy.execution.diagnostics import Diagnostics
 from wolfscale.proxy.execution.lost_servers import LostServers
-from wolfscale.proxy.execution.services import WriteDelay
 from wolfscale.proxy.execution.stateless_calls import StatelessCalls
 from wolfscale.proxy.execution.statement_meter import StatementMeter
 from wolfscale.proxy.rules.statement import RUNS_PROGRAMS, UNKNOWN, Effect, Kind, Statement, Trait
@@ -65,7 +64,7 @@ class Exchange:
 
     __slots__ = (
         *("_backends", "_capabilities", "_connections", "_consistency", "_deprecates_eof", "_diagnostics"),
-        *("_facts", "_head_start", "_meter", "_records", "_rewriter", "_rewrites", "_settings"),
+        *("_facts", "_meter", "_records", "_rewriter", "_rewrites", "_settings"),
         *("_statistics", "_transaction", "_unlocked", "calls", "command", "connection", "runs_again", "sql"),
         *("_flags", "_opens", "may_be_rebound", "safe_at", "statement"),
         *("_applied", "_views", "lost_servers"),
@@ -81,7 +80,6 @@ class Exchange:
         consistency: SessionConsistency,
         diagnostics: Diagnostics,
         meter: StatementMeter,
-        head_start: WriteDelay,
         statistics: Statistics,
         records: bool,
     ) -> None:
@@ -112,7 +110,6 @@ class Exchange:
         self._consistency = consistency
         self._diagnostics = diagnostics
         self._meter = meter
-        self._head_start = head_start
         self._statistics = statistics
         self._records = records
         self.calls = StatelessCalls(connections.backends, settings)
@@ -364,8 +361,6 @@ class Exchange:
 
     def _note_write(self, response: Response, end: bytes | bytearray) -> None:
         writer, state = response.connection, self._transaction.state
-        if self._transaction.record is not None and (writer.tracker.last_insert_id or writer.tracker.columns):
-            self._head_start.has_seen_ids = True
         # Rows of a temporary table are not logged, and those of a non-transactional table are logged at once.
         response.changes_rows = (
             not (isinstance(state, Open) and state.has_changed_rows)

@@ -12,6 +12,8 @@ from contextlib import AbstractAsyncContextManager, nullcontext
 from dataclasses import replace
 from functools import cached_property, partial
 
+import trio
+
 from wolfscale.common import logs
 from wolfscale.mysql.constants import Command
 from wolfscale.mysql.errors import ConnectionLost, RemoteProtocolError, ServerError
@@ -23,8 +25,8 @@ from wolfscale.proxy.backend.remote_login import RemoteLoginRefused, finish_logi
 from wolfscale.proxy.backend.requests import CommandCutShort, NotExecuted, Request, TextRequest
 from wolfscale.proxy.backend.response import PartlySent, relay_response
 from wolfscale.proxy.cluster.view import Views
-from wolfscale.proxy.delays import FOR_SWITCHOVER, alter_wait
-from wolfscale.proxy.errors import ClosedDatabase, RefusedStatement
+from wolfscale.proxy.delays import FOR_SWITCHOVER, alter_wait, waits_for_replays
+from wolfscale.proxy.errors import ClosedDatabase, NoLeader, RefusedStatement
 from wolfscale.proxy.execution.context import SessionContext
 from wolfscale.proxy.execution.ddl_marker import DdlMarker, LeaderReplaced
 from wolfscale.proxy.execution.leader_opening import LOGGING_IN, may_follow_login
@@ -184,8 +186,8 @@ class Runner:
                 continue
             if self._views.current.closed:
                 await self._check_open(writer, statement, request, sql)
-            if self.context.head_start.delays(statement, self._facts):
-                await self._wait_for_replays()
+            if waits_for_replays(statement, self._facts, self._views.current):
+                await self._wait_for_replays(writer.term)
                 continue
             if statement.needs_marker:
                 transaction.on_unrecorded()  # the proxy's own steps before DDL may commit the transaction
@@ -316,11 +318,15 @@ class Runner:
             self._statistics.refused_statements += 1
             raise ClosedDatabase(name)
 
-    async def _wait_for_replays(self) -> None:
-        """Wait until the head start of replayed transactions has ended."""
+    async def _wait_for_replays(self, term: int) -> None:
+        """Wait until the leader of a term has opened its barrier, or is replaced."""
         await self._connections.drop_pending_login()
-        with self._connections.waits.interruptible("Waiting for replayed transactions"):
-            await self.context.head_start.wait()
+        views, seconds = self._views, self.context.limits.leader_seconds
+        waiting = self._connections.waits.interruptible("Waiting for replayed transactions")
+        with waiting, trio.move_on_after(seconds), views.unless_cut_off():
+            await views.changes.wait_until(lambda: views.current.term != term or not views.current.replaying)
+            return
+        raise NoLeader(seconds, "the new leader has not said that all transactions are replayed")
 
     async def run_on(
         self,

@@ -9,7 +9,6 @@ from wolfscale.proxy.backend.requests import Request
 from wolfscale.proxy.errors import OutcomeUnknown, TransactionLost
 from wolfscale.proxy.routing import Route
 from wolfscale.proxy.rules.statement import Statement
-from wolfscale.proxy.state.facts import RoutingFacts
 
 
 class Splits(Protocol):
@@ -24,18 +23,6 @@ class Replay(Protocol):
 
     async def recover(self, pending: Statement, error: TransactionLost | OutcomeUnknown) -> None:
         """Restore the transaction that an error has ended, or raise that error."""
-
-
-class WriteDelay(Protocol):
-    """This service delays the writes of one worker's sessions while transactions are replayed."""
-
-    has_seen_ids: bool
-
-    def delays(self, statement: Statement, facts: RoutingFacts) -> bool:
-        """Return whether a statement must wait."""
-
-    async def wait(self) -> None:
-        """Wait until no statement is delayed."""
 
 
 class Recovery(Protocol):

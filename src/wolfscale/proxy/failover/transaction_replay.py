@@ -3,6 +3,9 @@
 Whatever finds a transaction certainly rolled back raises `TransactionLost`. `TransactionReplay.recover` then
 restores it from its record, and the pending command runs again. The term must have ended: a connection that
 was lost while its leader stays may have been killed on purpose, and the log of its term can still grow.
+
+Equal responses do not show that no other session had a row lock in between. So a transaction that may have
+held one goes on only if the leader confirms that it has admitted no other since (DESIGN.md, "The barrier").
 """
 
 import trio
@@ -16,6 +19,8 @@ from wolfscale.proxy.execution.context import SessionContext
 from wolfscale.proxy.failover.replay_inquiry import ReplayFailed
 from wolfscale.proxy.failover.replayed_steps import ReplayedSteps
 from wolfscale.proxy.rules.statement import Statement
+from wolfscale.proxy.sql.set_statement import CHARACTERISTICS, Scope
+from wolfscale.proxy.state.transaction.machine import SERIALIZABLE
 from wolfscale.proxy.state.transaction.record import Record
 from wolfscale.proxy.state.transaction.states import Lost, Replaying
 
@@ -24,6 +29,7 @@ log = logs.logger("wolfscale.proxy.replay")
 MAX_REPLAYS = 3
 """A transaction is replayed on this many leaders at most."""
 REPLAYING = "Replaying the transaction"
+TOO_LATE = "other sessions may have had its row locks meanwhile"
 
 
 class TransactionReplay:
@@ -43,7 +49,26 @@ class TransactionReplay:
             record is not None
             and state.dies_with_connection
             and record.writer.term != self._context.views.current.term
-            and not record.only_reads
+            and self._may_hold_locks(record)
+        )
+
+    def _may_hold_locks(self, record: Record) -> bool:
+        """Return whether a transaction may have locked rows, as any read does in SERIALIZABLE."""
+        if not record.steps:
+            return False
+        if (
+            not record.only_reads
+            or self._transaction.isolation(self._context.facts.isolation) == SERIALIZABLE
+        ):
+            return True
+        # A view may call a function. And the session's level may have changed since the transaction began.
+        return any(
+            step.statement.may_write
+            or any(
+                item.scope is Scope.TRANSACTION or item.name in CHARACTERISTICS
+                for item in step.statement.assignments
+            )
+            for step in record.steps
         )
 
     async def catch_up(self) -> bool:
@@ -87,10 +112,11 @@ class TransactionReplay:
         if context.journal.lives_on_leader or record.writer.tracker.asked_for_file:
             self._transaction.on_unrecorded()
             return False
+        locked_in = record.writer.term if self._may_hold_locks(record) else None
         self._transaction.on_replaying()
         try:
             with connections.waits.named(REPLAYING):
-                while not await self._attempt(record, commits=commits, rolled_back=rolled_back):
+                while not await self._attempt(record, locked_in, commits=commits, rolled_back=rolled_back):
                     pass
         except (ReplayFailed, ProxyError, ServerError, ControlLost) as error:
             # A server's message may quote the client's data.
@@ -105,8 +131,13 @@ class TransactionReplay:
         await context.user_variable_reads.after_command()
         return True
 
-    async def _attempt(self, record: Record, *, commits: bool, rolled_back: bool) -> bool:
-        """Replay a transaction on the next leader; return False if that leader is lost as well."""
+    async def _attempt(
+        self, record: Record, locked_in: int | None, *, commits: bool, rolled_back: bool
+    ) -> bool:
+        """Replay a transaction on the next leader; return False if that leader is lost as well.
+
+        `locked_in` is the last term in which the transaction had its row locks, or None if it has none.
+        """
         context, connections = self._context, self._connections
         await connections.drop_writer()
         if record.replays >= MAX_REPLAYS:
@@ -122,12 +153,19 @@ class TransactionReplay:
         try:
             await steps.restore_settings()
             if commits and await steps.has_written_nothing():
+                await self._confirm(writer.term, locked_in)
                 await connections.drop_writer()  # it has only the variables that a replay may use
                 self._transaction.reset()
                 return True
             if not rolled_back:
                 raise ReplayFailed("it may have been committed")
-            await steps.run()
+            # A replay that is too late may wait long for a lock, and would fail anyway.
+            with context.views.changes.move_on_when(
+                lambda: locked_in is not None and self._has_opened(writer.term)
+            ) as scope:
+                await steps.run()
+            if scope.cancelled_caught:
+                raise ReplayFailed(TOO_LATE)
         except (ConnectionLost, RemoteProtocolError):
             connections.check_alive()
             return False
@@ -136,8 +174,19 @@ class TransactionReplay:
             if error and decline_of(writer, error, context.views.current, has_writer=True) is Decline.DEMOTED:
                 return False
             raise
+        await self._confirm(record.writer.term, locked_in)
         self._transaction.on_replayed()
         return True
+
+    def _has_opened(self, term: int) -> bool:
+        view = self._context.views.current
+        return view.term == term and not view.replaying
+
+    async def _confirm(self, term: int, locked_in: int | None) -> None:
+        """Check with the leader, since the view may be late, that nobody else has had the row locks."""
+        node = self._connections.backends.node
+        if locked_in is not None and not await node.confirm_replay(term=term, former_term=locked_in):
+            raise ReplayFailed(TOO_LATE)
 
     async def _until_succeeded(self, term: int) -> None:
         """Wait until the leader of a later term takes writes."""

@@ -59,10 +59,11 @@ class CompressedStream(trio.abc.Stream):
             trio.ClosedResourceError: this side has closed the stream.
         """
         limit = min(max_bytes or RECEIVE_BYTES, RECEIVE_BYTES)
+        await trio.lowlevel.checkpoint_if_cancelled()  # A later cancellation would lose the piece.
         piece = self._reader.next(limit)
         if piece is not None:
             # A few bytes can inflate a thousandfold, so yield to other sessions between the pieces.
-            await trio.lowlevel.checkpoint()
+            await trio.lowlevel.cancel_shielded_checkpoint()
         while piece is None:
             data = await self.inner.receive_some(RECEIVE_BYTES)
             if not data:

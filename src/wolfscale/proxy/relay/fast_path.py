@@ -282,7 +282,6 @@ class FastPath(ResponsePath):
             or connection.term != self._views.relayed_term
             or connection.variables.get(b"completion_type") == b"RELEASE"
             or (statement.may_write and not context.zone_checks.admits(statement, connection, self._schema))
-            or context.head_start.delays(statement, facts)
             or waits_for_followers(statement, facts, context.consistency, self._views.current)
         ):
             return None

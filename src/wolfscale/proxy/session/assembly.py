@@ -17,7 +17,6 @@ from wolfscale.proxy.execution.executor import Executor
 from wolfscale.proxy.execution.prepared import PreparedStatements
 from wolfscale.proxy.execution.runner import Runner
 from wolfscale.proxy.execution.sequences import Sequences
-from wolfscale.proxy.failover.head_start import HeadStart
 from wolfscale.proxy.failover.recovery import StatementRecovery
 from wolfscale.proxy.failover.transaction_replay import TransactionReplay
 from wolfscale.proxy.login.login import LoggedIn
@@ -51,7 +50,6 @@ class Worker(msgspec.Struct, frozen=True, kw_only=True):
         classifier: the statement classifier with its cache.
         relay: the relay, which forwards commands without a task if the client's stream allows that.
         hangups: the watcher for clients that leave.
-        head_start: the head start of replayed transactions.
         lock_demand: the leader's demand for the locks of split transactions.
         idle_sessions: the timer that ends sessions that were idle for too long.
         held_connections: the limit on the backend connections that idle sessions hold.
@@ -66,7 +64,6 @@ class Worker(msgspec.Struct, frozen=True, kw_only=True):
     classifier: Classifier
     relay: Relay
     hangups: Hangups
-    head_start: HeadStart
     lock_demand: LockDemand
     idle_sessions: IdleSessions
     held_connections: HeldConnections
@@ -126,7 +123,6 @@ def assemble(
         limits=limits,
         statistics=statistics,
         acknowledged=worker.acknowledged,
-        head_start=worker.head_start,
         statements=worker.statements,
         lock_demand=worker.lock_demand,
     )

@@ -89,6 +89,8 @@ class Session:
         self._release = ConnectionRelease(parts.context, parts.prepared, worker.sequences)
         self._held_connections = worker.held_connections
         self._relayed = parts.relayed
+        self._idle: trio.CancelScope | None = None
+        """A session that the relay cannot serve waits for its next command in this scope."""
         self._hangups = worker.hangups
         self._departure = Departure(client.packets, parts.relayed, self.connections, parts.interruption)
         self._stalls = Stalls(self._departure.stream, parts.relayed, parts.context)
@@ -308,12 +310,14 @@ class Session:
     @property
     def awaits_replay(self) -> bool:
         """Return whether the session's transaction is about to be replayed, or is being replayed."""
-        return self._relayed is not None and self._replay.is_due and not self.interruption.ended.is_set()
+        return self._replay.is_due and not self.interruption.ended.is_set()
 
     def wake_if_idle(self) -> None:
         """Wake the task of an idle session, which replays its transaction or releases its connections."""
         if self._relayed is not None:
             self._relayed.call_idle_task()
+        elif self._idle is not None:
+            self._idle.cancel()
 
     def described(self) -> dict[str, str]:
         """Describe the session for the process list and for SHOW WOLFSCALE SESSIONS."""
@@ -370,9 +374,19 @@ class Session:
                 raise ConnectionLost("the client is gone")
             else:
                 raise PartlySent
+        while relayed is None and not await while_away(self._until_command()):
+            if self._replay.is_due:
+                self.connections.waits.begin_command()
+                await self._replay.catch_up()
         if await while_away(client.next_length()) > HEAD_BYTES:
             return await Upload.begin(client)
         return await client.read() or _EMPTY
+
+    async def _until_command(self) -> bool:
+        """Wait until the client begins a command; return False if `wake_if_idle` comes first."""
+        with trio.CancelScope() as self._idle:
+            await self._client.next_length()
+        return not self._idle.cancelled_caught
 
     async def _finish_relayed(self, arrival: Arrival) -> bool:
         """Respond to a command that the relay has sent; return False if it must run again from its start."""

@@ -30,6 +30,7 @@ class Condition:
         failed_recoveries: the number of consecutive failed recoveries.
         primary_term: the term in which this MariaDB is primary; None if it is not primary.
         writable_term: the term in which the server accepts writes; 0 if it accepts none.
+        replayed_term: while the barrier is closed, the last term that had a primary before; otherwise None.
         ending: whether the server still lets open transactions finish, but accepts no new ones.
         throttled: the sessions that this primary makes wait for the followers.
         alter_holds: the number of switchovers for which ALTER statements wait.
@@ -50,6 +51,7 @@ class Condition:
         self.failed_starts = self.failed_recoveries = 0
         self.primary_term: int | None = None
         self.writable_term = 0
+        self.replayed_term: int | None = None
         self.ending = False
         self.throttled = ThrottledSessions()
         self.alter_holds = 0
@@ -180,6 +182,7 @@ class Condition:
             state=DatabaseState.STOPPED if gone else self.reported_state,
             writable=self.writable,
             term=self.writable_term,
+            replaying=self.replayed_term is not None,
             ending=self.ending,
             pacing=self.throttled,
             holds_alters=self.alter_holds > 0,

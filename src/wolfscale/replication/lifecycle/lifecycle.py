@@ -154,6 +154,8 @@ class Lifecycle:
         """The callback counts the long commands that proxies are forwarding; a drain lets them finish."""
         self.before_writable: Callable[[], Awaitable[None]] = trio.lowlevel.checkpoint
         """A new primary awaits this callback when it has all data, and before it announces itself."""
+        self.wait_for_replays: Callable[[], Awaitable[None]] = trio.lowlevel.checkpoint
+        """A new primary awaits this callback when it has announced itself, and then opens its barrier."""
         self.record_file = records.path
         """A clone reads the node record from this file."""
         self.binlog_server = binlog_server
@@ -239,6 +241,7 @@ class Lifecycle:
             wait_chosen=self._leader_choice.wait_chosen,
             count_uploads=self._count_uploads,
             before_writable=self._before_writable,
+            wait_for_replays=self._wait_for_replays,
         )
 
     # State that other components read
@@ -252,6 +255,11 @@ class Lifecycle:
     def writable(self) -> bool:
         """Return whether this MariaDB is the primary of the current term and accepts writes."""
         return self._condition.writable
+
+    @property
+    def replayed_term(self) -> int | None:
+        """Return the term whose transactions may take their locks again; None once the barrier is open."""
+        return self._condition.replayed_term
 
     @property
     def server_versions(self) -> list[str]:
@@ -393,6 +401,9 @@ class Lifecycle:
 
     async def _before_writable(self) -> None:
         await self.before_writable()
+
+    async def _wait_for_replays(self) -> None:
+        await self.wait_for_replays()
 
     # The loop
 

@@ -26,6 +26,8 @@ from wolfscale.replication.recovery.decision import Position
 log = logs.logger("wolfscale.replication.lifecycle")
 
 DRAIN_SECONDS = 15.0
+BARRIER_SECONDS = 2.0
+"""Other writes wait no longer than this for the replays, whose proxy may hang."""
 SLOW_TRANSACTIONS_SECONDS, SLOW_DRAIN_SECONDS = 1.0, 5.0
 """A slow member waits only this long for transactions, and is fenced if the whole drain takes this long."""
 
@@ -45,6 +47,7 @@ class PrimaryStep:
         wait_chosen: Callable[[], Awaitable[None]],
         count_uploads: Callable[[], Awaitable[int]],
         before_writable: Callable[[], Awaitable[None]],
+        wait_for_replays: Callable[[], Awaitable[None]],
     ) -> None:
         """Set up the primary step without running it.
 
@@ -58,6 +61,7 @@ class PrimaryStep:
             wait_chosen: returns when no other member should lead in this member's place.
             count_uploads: returns the number of long commands that proxies are forwarding to the server.
             before_writable: is awaited near the end of a promotion, when the server has all data.
+            wait_for_replays: returns when the proxies have replayed their open transactions.
         """
         self._context = context
         self._condition = condition
@@ -68,6 +72,7 @@ class PrimaryStep:
         self._wait_chosen = wait_chosen
         self._count_uploads = count_uploads
         self._before_writable = before_writable
+        self._wait_for_replays = wait_for_replays
 
     async def run(self) -> None:
         """Run the server as primary until the term ends, an error occurs or a switchover is requested.
@@ -86,6 +91,7 @@ class PrimaryStep:
                 nursery.start_soon(watch_process, context.database)
                 nursery.start_soon(self._cancel_when_outdated, nursery.cancel_scope)
                 await self._promote(role, nursery)
+                await self._open_barrier()
                 await condition.changes.wait_until(lambda: self._transfer.planned)
                 stepped_down = trio.current_time()
                 if context.cluster.own.notice.slowness.cause and best_successor(context.cluster.peers()):
@@ -96,7 +102,7 @@ class PrimaryStep:
                     drained = await self._drain(role, math.inf)
                 nursery.cancel_scope.cancel()
         finally:
-            condition.writable_term, condition.ending = 0, False
+            condition.writable_term, condition.replayed_term, condition.ending = 0, None, False
             context.barriers.checkpoint_by(None)
             context.marked_sessions.forget_all()
             condition.changes.notify()
@@ -112,7 +118,7 @@ class PrimaryStep:
         caught_up = trio.Event()
         async with ending_obstacles(context.database, caught_up.is_set):
             async with self._replica.running() as tracker:
-                await self._apply_everything(tracker)
+                former_term = await self._apply_everything(tracker)
                 caught_up.set()
                 await self._replica.drop_used_indexes()
                 await self._wait_chosen()
@@ -133,22 +139,43 @@ class PrimaryStep:
         # Health checks pass once the server is writable, and a client may then log in at once.
         with context.database.waits.on("the configured database and account are being created"):
             await role.create_missing()
-        condition.writable_term = role.term
+        condition.writable_term, condition.replayed_term = role.term, former_term
         condition.become(DatabaseState.PRIMARY)
         seconds = round(trio.current_time() - started, 3)
         context.statistics.promotions += 1
         context.statistics.promotion_seconds += seconds
         log.info("MariaDB is primary", term=role.term, seconds=seconds)
 
-    async def _apply_everything(self, tracker: AppliedTracker) -> None:
-        """Wait until the replica has applied every committed group; no new one can arrive in this term."""
+    async def _open_barrier(self) -> None:
+        """Let the proxies replay their open transactions, and then admit all writes, also those of events."""
+        condition, started = self._condition, trio.current_time()
+        if condition.replayed_term is not None:
+            with trio.move_on_after(BARRIER_SECONDS) as scope:
+                await self._wait_for_replays()
+            log.info(
+                "stopped waiting for replays" if scope.cancelled_caught else "no replay is left to wait for",
+                seconds=round(trio.current_time() - started, 3),
+            )
+            condition.replayed_term = None
+            condition.publish()
+        await self._context.database.events.set_scheduler(True)
+
+    async def _apply_everything(self, tracker: AppliedTracker) -> int | None:
+        """Wait until the replica has applied every committed group; no new one can arrive in this term.
+
+        Returns:
+            The last term that had a primary, since each commits a row before it takes writes; None if the log
+            does not show one.
+        """
         database, committed_log = self._context.database, self._context.cluster.log
         # A backup may have stopped the SQL thread (`mariadb-backup --safe-slave-backup`).
         await database.applier.start()
         newest = newest_group(committed_log, committed_log.commit_index)
-        if newest is not None:
-            with database.waits.on("it is applying the committed log before it accepts writes"):
-                await tracker.wait_applied(newest[0].sequence)
+        if newest is None:
+            return None
+        with database.waits.on("it is applying the committed log before it accepts writes"):
+            await tracker.wait_applied(newest[0].sequence)
+        return newest[0].server_id
 
     async def _drain(self, role: PrimaryRole, transaction_seconds: float) -> Position | None:
         """Stop the writes, and return the primary's final position, or None if that takes too long."""

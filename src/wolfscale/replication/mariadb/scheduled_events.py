@@ -92,7 +92,7 @@ class ScheduledEvents:
             await connection.query("COMMIT")
 
     async def enable(self) -> None:
-        """Enable exactly the events that the cluster has recorded, and start the event scheduler.
+        """Enable exactly the events that the cluster has recorded.
 
         On a replica every event is SLAVESIDE_DISABLED, including those that a user has disabled.
         """
@@ -101,7 +101,6 @@ class ScheduledEvents:
         for event in recorded:
             if event not in enabled:
                 await self._enable(event)
-        await self.set_scheduler(True)
 
     async def _enable(self, event: EventName) -> None:
         rows = (

@@ -12,6 +12,7 @@ class Orders(msgspec.Struct, frozen=True, kw_only=True):
     Attributes:
         writable: whether the server is the primary of `term` and accepts writes.
         term: the term to which `writable` refers.
+        replaying: whether the barrier of `term` is closed, so that only replays may write or lock rows.
         ending: whether the primary is about to stop accepting writes as planned, so that no transaction
             should begin on it.
         pacing: the sessions that the primary makes wait for the followers.
@@ -26,6 +27,7 @@ class Orders(msgspec.Struct, frozen=True, kw_only=True):
 
     writable: bool = False
     term: int = 0
+    replaying: bool = False
     ending: bool = False
     pacing: ThrottledSessions = ThrottledSessions()
     holds_alters: bool = False

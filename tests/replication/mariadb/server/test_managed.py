@@ -435,7 +435,7 @@ async def test_events_are_enabled_exactly_as_recorded_and_keep_what_they_are() -
                 )
             ).rows
             assert row[0] == "owner@localhost"
-            assert await database.value("SELECT @@GLOBAL.event_scheduler") == "ON"
+            assert await database.value("SELECT @@GLOBAL.event_scheduler") == "OFF"
             await database.events.record([])
             assert await database.events.recorded() == []
 
