@@ -78,6 +78,7 @@ PROMISES = {
         "end_to_end/reads/test_deferred_locks.py::test_statement_that",
         "end_to_end/reads/test_fresh_reads.py::test_read_sees",
         "end_to_end/reads/test_fresh_reads.py::test_other_tables_are_read",
+        "end_to_end/reads/test_unconfirmed_reads.py::test_node_without_a_leader",
         "end_to_end/reads/test_fresh_access.py::test_login_after_an_account_statement",
         "end_to_end/reads/test_fresh_access.py::test_use_and_set_role",
         "end_to_end/reads/test_locked_tables.py::test_long_report",

@@ -64,7 +64,7 @@ async def scrape(exporter, port, directory):
 
 
 async def test_exporter_reports_its_own_node_also_without_a_leader(exporter, tmp_path):
-    cluster = ClusterUnderTest()
+    cluster = ClusterUnderTest(settings={"proxy": {"user_consistency": {"exporter": "node"}}})
 
     async def check(number, *, leads):
         metrics = await scrape(exporter, cluster.node(number).mysql_port, tmp_path)

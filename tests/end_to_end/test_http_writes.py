@@ -9,6 +9,7 @@ import pytest
 import trio
 
 from tests.support.cluster.comparing import assert_identical
+from tests.support.cluster.held_write import held_write
 from tests.support.cluster.http import Http, Reply
 from tests.support.cluster.under_test import ClusterUnderTest
 from tests.support.waiting import POLL_SECONDS, until
@@ -658,8 +659,6 @@ async def test_commit_that_never_had_a_majority_is_done_anew_by_its_key(
     leader = await cluster.wait_writable()
     followers = cluster.followers(leader)
     body = {"table": "users", "values": {"name": "waiting", "email": "key-7"}}
-    for follower in followers:
-        cluster.pause(follower, Part.NODE)
     ended: list[str] = []
 
     async def send() -> None:
@@ -672,7 +671,9 @@ async def test_commit_that_never_had_a_majority_is_done_anew_by_its_key(
 
     try:
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(send)
+            async with held_write(cluster, leader, "demo.users", nursery, send):
+                for follower in followers:
+                    cluster.pause(follower, Part.NODE)
             await cluster.wait_row_count(
                 leader,
                 f"SELECT id FROM information_schema.processlist WHERE user = '{USER}' AND "

@@ -9,6 +9,7 @@ import pytest
 import trio
 
 from tests.support.cluster.clients import Client
+from tests.support.cluster.held_write import held_write
 from tests.support.cluster.under_test import ClusterUnderTest
 from tests.support.process_list import AS_SENT
 from tests.support.waiting import TIMEOUT
@@ -124,9 +125,9 @@ async def test_commit_that_waits_for_its_majority_is_not_killed(cluster: Cluster
 
     with trio.fail_after(2 * TIMEOUT):
         async with trio.open_nursery() as nursery:
-            for follower in followers:
-                cluster.pause(follower)
-            nursery.start_soon(insert)
+            async with held_write(cluster, leader, "demo.killed", nursery, insert):
+                for follower in followers:
+                    cluster.pause(follower)
             await cluster.wait_row_count(leader, WAITING, 1)
             await kill("QUERY")
             for follower in followers:

@@ -198,7 +198,7 @@ async def test_higher_priority_moves_the_leadership(cluster, roles):
 async def test_standalone_proxy_reloads(cluster, roles):
     async with standalone_proxy(cluster) as proxy:
         with proxy.connect() as client:
-            assert level(client) == "node"
+            assert level(client) == "cluster"
             with proxy.config_path.open("a") as file:
                 file.write(f'user_consistency = {{ {ACCOUNT} = "leader" }}\n')
             code, output, _ = await run_command("reload", "--config", str(proxy.config_path))

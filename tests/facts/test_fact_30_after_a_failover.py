@@ -8,6 +8,7 @@ import pymysql
 import pytest
 
 from tests.facts.facts_on_a_cluster import FactCluster, error_of, rows, run_all
+from tests.support.cluster.held_write import WAITS_FOR_TABLE
 from tests.support.waiting import until_blocking
 
 pytestmark = pytest.mark.cluster
@@ -119,7 +120,6 @@ def test_fact_07_leader_stopped_with_waiting_commits_acknowledges_none(cluster: 
     client = cluster.client(old)
     rows(client, "CREATE OR REPLACE TABLE t07 (id INT PRIMARY KEY)")
     cluster.settle()
-    cluster.pause(*followers)
     outcome: list[int] = []
 
     def insert() -> None:
@@ -131,7 +131,12 @@ def test_fact_07_leader_stopped_with_waiting_commits_acknowledges_none(cluster: 
             outcome.append(0)
 
     writer = threading.Thread(target=insert)
-    writer.start()
+    # A leader without a lease begins no statement, so this one must begin before the followers stop.
+    with cluster.session_on_server(old) as holder:
+        rows(holder, "LOCK TABLES demo.t07 READ")
+        writer.start()
+        until_blocking(lambda: rows(holder, WAITS_FOR_TABLE))
+        cluster.pause(*followers)
     try:
         _until_waiting(cluster, old)
         cluster.terminate(old)

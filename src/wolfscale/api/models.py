@@ -577,7 +577,7 @@ class NodeStatus(Shown):
         importing: the import that is not finished; None without one, or without a writable leader.
         differing_settings: the variables and configuration keys that differ between members.
         read_lease: true while this node holds a read lease, so that commits wait until it has received them.
-        reads_unconfirmed: true while no leader responds, so that the level `cluster` reads like `node`.
+        reads_unconfirmed: true while no leader responds, so that reads at the level `cluster` wait or fail.
     """
 
     id: str

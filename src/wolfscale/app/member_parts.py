@@ -175,6 +175,7 @@ class MemberParts:
             write_wait_seconds=config.proxy.write_wait_ms / 1000,
             read_wait_seconds=config.proxy.read_wait_ms / 1000,
             staleness=self.staleness,
+            has_lease=publisher.leases.holds,
         )
         if parts is not None:
             self.imports = ImportDuty(config, secret, node, announcement, parts.database, parts.lifecycle)

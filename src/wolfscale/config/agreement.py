@@ -7,7 +7,7 @@ import json
 from collections.abc import Iterator
 from fnmatch import fnmatchcase
 
-from wolfscale.config.models import Config, Consistency
+from wolfscale.config.models import Config
 
 _OWN_KEYS = {
     "node": "*",
@@ -28,7 +28,6 @@ _OF_RAFT = ("heartbeat_interval_ms", "election_timeout_ms")
 def agreeing_keys(config: Config) -> dict[str, str]:
     """Return the values, by `[section] key`, that other members should share; unused keys are left out."""
     document = config.model_dump(mode="json")
-    document["proxy"]["consistency"] = config.proxy.consistency or Consistency.CLUSTER
     return {
         f"[{section}] {key}": _comparable(value)
         for section in _sections_in_use(config)

@@ -478,7 +478,7 @@ class ProxyConfig(Section):
         ge=0,
         le=3_600_000,
         description="How long a statement waits for a leader, in milliseconds. Queueing to connect to it "
-        "does not count. A node that has reached no leader for so long refuses writes at once.",
+        "does not count. A node that has reached no leader for so long refuses at once what needs one.",
     )
     drain_seconds: int | None = Field(
         default=None,
@@ -499,9 +499,9 @@ class ProxyConfig(Section):
         description="How long a read waits for the local server to have the writes that it must see, in "
         "milliseconds, before it runs on the leader. It waits longer if the leader's machine is full.",
     )
-    consistency: Annotated[Consistency, Field(strict=False)] | None = Field(
-        default=None,
-        description='What reads must have seen: `"cluster"` (the default of a voter), `"node"` (of others), '
+    consistency: Annotated[Consistency, Field(strict=False)] = Field(
+        default=Consistency.CLUSTER,
+        description='What reads must have seen: `"cluster"`, `"node"` (old rows without a leader), '
         '`"session"`, `"eventual"`, `"strong"` or `"leader"`; see docs/consistency.md.',
     )
     user_consistency: dict[UserName, Annotated[Consistency, Field(strict=False)]] = Field(

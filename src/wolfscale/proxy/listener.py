@@ -31,7 +31,7 @@ from wolfscale.proxy.cluster.settings import ProxySettings
 from wolfscale.proxy.cluster.statement_totals import StatementTable
 from wolfscale.proxy.entrance import accept_clients
 from wolfscale.proxy.errors import ProxyError
-from wolfscale.proxy.execution.access import Access
+from wolfscale.proxy.execution.access import LoginAccess
 from wolfscale.proxy.execution.sequences import Sequences
 from wolfscale.proxy.failover.replay_starter import replay_all
 from wolfscale.proxy.login.admission import Admission
@@ -284,13 +284,20 @@ class Listener:
         self._worker.acknowledged.count_clients(self.statistics.sessions - len(self._reserve.candidates))
 
     async def _take_place(
-        self, client: Client, backends: Backends, connection: BackendConnection, user: str
+        self,
+        client: Client,
+        backends: Backends,
+        access: LoginAccess,
+        connection: BackendConnection,
+        user: str,
     ) -> None:
         """Give a client that has connected beyond the limit a place that is free by now, or a reserved one.
 
         Raises:
             TooManyConnections: there is no place for the client's account.
+            UnconfirmedLogin: the account must not log in without a leader.
         """
+        await access.admit(user, connection)
         if client.id not in self._reserve.candidates:
             return
         places = self._max_sessions + await reserved_for(backends, connection, user)
@@ -339,7 +346,8 @@ class Listener:
             with trio.fail_after(seconds):
                 await self._count_by_origin(client, admission)
                 async with admission.turn(client.address):
-                    return await relay_login(
+                    access = LoginAccess(backends, self._worker.limits)
+                    logged_in = await relay_login(
                         packets,
                         backends,
                         client.origin,
@@ -347,9 +355,10 @@ class Listener:
                         client.id,
                         recent_accounts=self._recent_accounts,
                         pool=self._worker.pool,
-                        is_local=functools.partial(Access.is_login_local, backends, self._worker.limits),
-                        take_place=functools.partial(self._take_place, client, backends),
+                        is_local=access.is_local,
+                        take_place=functools.partial(self._take_place, client, backends, access),
                     )
+                    return msgspec.structs.replace(logged_in, is_unconfirmed=access.is_unconfirmed)
         except LoginRefused:
             pass
         except TooManyConnections:

@@ -12,7 +12,7 @@ from wolfscale.mysql.changed_tables import TableName
 from wolfscale.proxy.cluster.consistency import Level, SessionConsistency
 from wolfscale.proxy.cluster.limits import SessionLimits
 from wolfscale.proxy.cluster.view import View, Views
-from wolfscale.proxy.rules.statement import Effect, Kind, Statement, Trait
+from wolfscale.proxy.rules.statement import Effect, Kind, Statement
 from wolfscale.proxy.rules.sync_wait import has_own_mask
 from wolfscale.proxy.sql.set_statement import Scope
 from wolfscale.proxy.state.facts import RoutingFacts
@@ -81,7 +81,7 @@ class Route(msgspec.Struct, frozen=True):
         target: the connection that takes the statement.
         reason: the explanation that WOLFSCALE EXPLAIN shows.
         wait: the event that must happen first.
-        confirms: a majority must first confirm what is committed: the read is strong, or has no lease.
+        confirms: a majority must first confirm what is committed: the read is strong, or there is no lease.
         remark: the continuation of `reason`. EXPLAIN fills in `{here}`, `{lag}` and `{required}`.
         lags: the local server would run the statement if it were not too far behind.
         asks_names: after `wait`, the node must say that the read's names are replica-safe, or the leader runs
@@ -116,6 +116,7 @@ _TOO_FAR = ", but this node's MariaDB is {lag} behind (max_lag)"
 _COUNTERS = ", but only the leader knows the next AUTO_INCREMENT value"
 _NOT_REPLICA_SAFE = ", but it uses a view or a virtual column that needs the leader"
 _UNPARSED = ", but the proxy had no time to parse it"
+_UNCONFIRMED_LOGIN = ", but no leader has confirmed the session's login"
 _LOCKED = ", but {here} may show unfinished changes of LOCK TABLES ... WRITE"
 BEFORE_WRITE = "a replica-safe read before the transaction's first write"
 _IF_SAME = ", if it reads InnoDB tables that are the same here as on the leader"
@@ -174,8 +175,8 @@ def route(
             and statement.kind is Kind.OTHER
             and has_own_mask(statement.statement_scoped)
         )
-        if view.is_leader and statement.evaluates and not (confirms or is_confirmed):
-            confirms = _may_be_deposed(statement, consistency.now, views)
+        if views.is_primary and not (confirms or is_confirmed):
+            confirms = may_be_deposed(statement, facts, views)
         return Route(target, reason, wait, confirms, "" if view.writable else _NO_LEADER)
     return _by_replica(statement, facts, consistency, views, limits, schema, is_confirmed, reason)
 
@@ -206,12 +207,11 @@ def _by_replica(
     confirms = sees_all = level is _STRONG
     if is_confirmed:
         confirms, sees_all = False, True
-    elif (
-        level is _CLUSTER
-        and view.confirms_reads
-        and (statement.reads or statement.reads is None or statement is ACCESS)
-    ):
+    elif level is _CLUSTER and (statement.reads or statement.reads is None or statement is ACCESS):
         confirms, sees_all = lease is None or not lease.holds(view.term), True
+    if consistency.has_unconfirmed_login and (sees_all or (view.writable and not view.cut_off)):
+        # The local connection keeps the privileges of an account that may have been dropped.
+        return Route(FALLBACK, reason, Wait.REPLICA, confirms, _UNCONFIRMED_LOGIN)
     remark = "" if snapshot else _why_not_local(view)
     if is_safe is False:
         remark = _NOT_REPLICA_SAFE
@@ -239,7 +239,7 @@ def _by_replica(
     wait, applied = NO_WAIT, progress.applied_sequence
     if not sees_all:
         wait = wait_for_replica(consistency, applied)
-        if level is not _CLUSTER or not view.confirms_reads:
+        if level is not _CLUSTER:
             views.on_unchecked_read()
         elif wait is not NO_WAIT and lease is not None:
             # A query of no table, such as a pool's SELECT 1, needs no lease, and no change of a table either.
@@ -281,6 +281,20 @@ def wait_for_leader(statement: Statement, facts: RoutingFacts, view: View) -> Wa
     if view.ending and _is_hard_to_repeat(statement, facts):
         return Wait.SUCCESSOR
     return NO_WAIT if view.writable else Wait.LEADER
+
+
+def may_be_deposed(statement: Statement, facts: RoutingFacts, views: Views) -> bool:
+    """Return whether a statement for this node's own primary must wait, since the node has no lease.
+
+    Any response may show what a successor has changed, if only by an error or a count of rows. Only what
+    concerns nothing but the session itself is exempt.
+    """
+    lease = views.lease
+    if lease is None or lease.holds(views.current.term):
+        return False
+    if statement.kind is _SETTINGS or statement.kind is _DIAGNOSTICS:
+        return statement.evaluates or statement.schema
+    return not (statement.rollback or (statement.commit and facts.transaction.is_clean))
 
 
 def may_split(facts: RoutingFacts, limits: SessionLimits) -> bool:
@@ -404,7 +418,7 @@ def _why_not_split(
         return "wolfscale_consistency is 'leader'"
     if (isolation := facts.transaction.isolation(facts.isolation)) not in (REPEATABLE_READ, READ_COMMITTED):
         return f"its isolation level is {isolation.decode()}"
-    if isolation == READ_COMMITTED and (view.elsewhere or not view.confirms_reads):
+    if isolation == READ_COMMITTED and (view.elsewhere or not view.knows_leases):
         return "READ COMMITTED needs a node's read lease"
     if not view.writable or view.ending or not (view.database_ready or view.elsewhere):
         return "the leader or the local server is not ready"
@@ -428,18 +442,6 @@ def _in_split(
     if split.is_open and tables <= split.same and state.before is None:
         return _MAY_BE_SAME if split.fresh or split.writer.closed else _IS_SAME
     return _before_write(statement, state, is_repeatable=split.is_repeatable)
-
-
-def _may_be_deposed(query: Statement, level: Level, views: Views) -> bool:
-    """Return whether a query that is bound to this node's primary must wait, since the node has no lease."""
-    view, lease = views.current, views.lease
-    return (
-        (level is _CLUSTER or level is _STRONG)
-        and view.confirms_reads
-        and lease is not None
-        and not lease.holds(view.term)
-        and Trait.USES_TABLES in query.traits
-    )
 
 
 def _why_not_local(view: View) -> str:

@@ -17,13 +17,14 @@ from wolfscale.common import logs
 from wolfscale.node.errors import StreamRefused, Unreachable
 from wolfscale.node.membership.takeover import TERM_GAP
 from wolfscale.proxy.cluster.acknowledged import Acknowledged
+from wolfscale.proxy.cluster.consistency import Level
 from wolfscale.proxy.cluster.control_stream import Caller, serve_control
 from wolfscale.proxy.cluster.kill_calls import KillCall, Killed
 from wolfscale.proxy.cluster.limits import SessionLimits
 from wolfscale.proxy.cluster.reader_choice import Limits
 from wolfscale.proxy.cluster.view import View, Views
 from wolfscale.proxy.errors import ControlLost
-from wolfscale.proxy.execution.access import Access
+from wolfscale.proxy.execution.access import LoginAccess
 from wolfscale.proxy.login.login_server import open_server
 
 BOUND = 60.0
@@ -390,7 +391,7 @@ async def test_login_goes_to_the_leader_if_the_follower_lacks_an_acknowledged_wr
         Acknowledged(cluster.numbers).note(acknowledged)
         with session_backends(cluster) as session:
             _, leader, _ = await open_server(
-                session, b"", lambda: Access.is_login_local(session, SessionLimits())
+                session, b"", LoginAccess(session, SessionLimits(consistency=Level.NODE)).is_local
             )
         assert leader is is_on_leader
         assert (network.opened[-1][0] == "a:7400") is is_on_leader

@@ -9,6 +9,7 @@ import trio
 
 from tests.support.cluster.clients import Client
 from tests.support.cluster.comparing import assert_identical
+from tests.support.cluster.held_write import held_write
 from tests.support.cluster.logs import CANARY, logged
 from tests.support.cluster.under_test import ClusterUnderTest
 from tests.support.cluster.writing import assert_nothing_lost, writers_running
@@ -224,12 +225,13 @@ async def _let_loose(cluster: ClusterUnderTest, tampering: str) -> bool:
     leader = await cluster.wait_writable()
     connection = await _session_of_the_relay_engine(cluster, leader)
     followers = cluster.followers(leader)
-    for follower in followers:
-        cluster.pause(follower)
     responses: list[str] = []
+    insert = partial(_insert_on, connection, 1, responses)
     tampered = False
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(_insert_on, connection, 1, responses)
+        async with held_write(cluster, leader, "demo.forbidden", nursery, insert):
+            for follower in followers:
+                cluster.pause(follower)
         with contextlib.suppress(pymysql.err.OperationalError, ValueError):
             await cluster.wait_row_count(leader, WAITING_COMMITS, 1)
             [(session,)] = await cluster.query(leader, WAITING_COMMITS)
@@ -253,12 +255,13 @@ async def test_commit_without_semi_sync_gets_no_ok_without_majority(cluster: Clu
     leader = await cluster.wait_writable()
     connection = await _session_of_the_relay_engine(cluster, leader)
     followers = cluster.followers(leader)
-    for follower in followers:
-        cluster.pause(follower)
     responses: list[str] = []
+    insert = partial(_insert_on, connection, 1, responses)
     async with trio.open_nursery() as nursery:
-        await cluster.query(leader, "SET GLOBAL rpl_semi_sync_master_enabled = 0")
-        nursery.start_soon(_insert_on, connection, 1, responses)
+        async with held_write(cluster, leader, "demo.forbidden", nursery, insert):
+            for follower in followers:
+                cluster.pause(follower)
+            await cluster.query(leader, "SET GLOBAL rpl_semi_sync_master_enabled = 0")
         await cluster.wait_for(lambda statuses: not _leads(statuses, leader), "the leader to step down")
         assert "acknowledged" not in responses
         for follower in followers:

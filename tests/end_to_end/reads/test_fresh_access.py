@@ -10,7 +10,6 @@ from pymysql.constants import COMMAND
 
 from tests.support.cluster.proxy import rows
 from tests.support.waiting import until_blocking
-from wolfscale.demo import Part
 
 pytestmark = pytest.mark.cluster
 
@@ -175,22 +174,3 @@ def test_changes_of_other_tables_send_nothing_to_the_leader(tenant):
     with tenant.held():
         tenant.change("CREATE TABLE $.other (id INT PRIMARY KEY)")
         until_blocking(stays_local)
-
-
-def test_login_works_as_soon_as_the_majority_is_lost(tenant):
-    cluster = tenant.cluster
-    for number in set(cluster.numbers) - {tenant.follower}:
-        cluster.pause(number, Part.NODE)
-
-    def is_cut_off():
-        tenant.connect(database=tenant.name).close()
-        return trio.run(cluster.status_of, tenant.follower).reads_unconfirmed
-
-    try:
-        until_blocking(is_cut_off)
-        with tenant.connect() as client:
-            client.select_db(tenant.name)
-            assert rows(client, "SELECT * FROM orders") == [(1,)]
-    finally:
-        cluster.resume_all()
-    trio.run(cluster.wait_serving)

@@ -1,4 +1,4 @@
-"""At the default level, a read on any voter sees the writes that were acknowledged through any other."""
+"""At the default level, a read on any node sees the writes that were acknowledged through any other."""
 
 import random
 from concurrent.futures import ThreadPoolExecutor
@@ -8,9 +8,7 @@ import pytest
 import trio
 
 from tests.support.cluster.proxy import rows, standalone_proxy, status
-from tests.support.cluster.scene import attempts
 from tests.support.waiting import TIMEOUT, until
-from wolfscale.api.health import RecentPast, health
 from wolfscale.demo import Part
 
 pytestmark = pytest.mark.cluster
@@ -144,32 +142,11 @@ async def test_frozen_holder_is_passed_by_commits_and_wakes_without_a_lease(clus
     await cluster.wait_serving()
 
 
-async def test_node_without_a_leader_reads_what_it_has_and_is_not_healthy(cluster, clients):
-    *others, alone = clients
-    await get_lease(cluster, clients, alone)
-    for number in others:
-        cluster.pause(number, Part.NODE)
-    try:
-        for _ in attempts():
-            assert rows(clients[alone], READ) == [(0,)]
-            if (seen := await cluster.status_of(alone)).reads_unconfirmed:
-                break
-        assert not seen.read_lease
-        assert not health(seen, past=RecentPast(had_writes=frozenset({seen.id}))).healthy
-        assert is_local(clients[alone], READ)
-    finally:
-        cluster.resume_all()
-    await cluster.wait_serving()
-    await get_lease(cluster, clients, alone)
-    assert not (await cluster.status_of(alone)).reads_unconfirmed
-
-
-async def test_standalone_proxy_reads_at_node_unless_it_is_told_otherwise(cluster, clients):
+async def test_standalone_proxy_sees_the_write_just_before_its_read(cluster, clients):
     writer = next(iter(clients.values()))
     async with standalone_proxy(cluster) as proxy:
         with proxy.connect() as reader:
-            assert rows(reader, "SELECT @@wolfscale_consistency") == [("node",)]
-            rows(reader, "SET wolfscale_consistency = 'cluster'")
+            assert rows(reader, "SELECT @@wolfscale_consistency") == [("cluster",)]
             for n in range(1, 50):
                 rows(writer, INCREMENT)
                 assert rows(reader, READ) == [(n,)]

@@ -1,4 +1,4 @@
-"""A node without a majority serves what is known to be committed, and nothing else."""
+"""At the level `node`, a node without a majority serves what is known to be committed, and nothing else."""
 
 import pytest
 import trio
@@ -12,6 +12,7 @@ from wolfscale.api.models import DatabaseState
 
 pytestmark = pytest.mark.cluster
 
+SETTINGS = {"proxy": {"consistency": "node"}}
 QUERY = "SELECT writer, number FROM demo.written"
 UNSTORED = (0, 1)
 

@@ -367,7 +367,7 @@ async def test_node_without_a_leader_refuses_the_locked_table(cluster, followers
     wait_moved(reader)
     cluster.kill_together(lost)
     # The node cannot tell a lost leader from one that still works under the lock.
-    assert outcome(reader, COUNT) == 1290
+    assert outcome(reader, f"{COUNT} /* wolfscale_consistency = node */") == 1290
     for number in lost:
         cluster.launch(number)
     await cluster.wait_serving()

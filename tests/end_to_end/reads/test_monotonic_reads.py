@@ -7,6 +7,7 @@ import pytest
 import trio
 
 from tests.support.cluster.commands import run
+from tests.support.cluster.held_write import held_write
 from tests.support.cluster.proxy import rows
 from tests.support.process_list import AS_SENT
 from tests.support.waiting import until
@@ -35,9 +36,9 @@ async def freeze_before_commit(cluster, leader, nursery):
         log = (await cluster.status_of(leader)).log
         return log.last_index > log.commit_index
 
-    for number in cluster.followers(leader):
-        cluster.pause(number, Part.NODE)
-    nursery.start_soon(increment)
+    async with held_write(cluster, leader, "demo.counter", nursery, increment):
+        for number in cluster.followers(leader):
+            cluster.pause(number, Part.NODE)
     await cluster.wait_row_count(leader, WAITING, 1)
     await until(is_captured, "the leader to append the increment")
     cluster.pause(leader, Part.MARIADB)

@@ -132,7 +132,7 @@ async def test_reads_are_spread_over_the_followers_and_carried_by_the_engine(
     cluster: ClusterUnderTest,
 ) -> None:
     leader, followers = await _prepared(cluster)
-    async with standalone_proxy(cluster) as proxy:
+    async with standalone_proxy(cluster, consistency='"node"') as proxy:
         clients = await proxy.clients(6)
         names = {cluster.node(number).name for number in followers}
         assert await _places(clients) == dict.fromkeys(names, 3)
@@ -390,7 +390,7 @@ async def test_leader_that_is_killed_is_no_error_for_reads_nor_for_the_next_writ
 
 async def test_reads_go_on_at_the_last_follower_while_no_majority_is_there(cluster: ClusterUnderTest) -> None:
     leader, (follower, last) = await _prepared(cluster)
-    async with standalone_proxy(cluster) as proxy:
+    async with standalone_proxy(cluster, consistency='"node"') as proxy:
         clients = await proxy.clients(4)
         await _run(rows, clients[0], "UPDATE spread SET number = 7 WHERE id = 1")
         await cluster.wait_level()
@@ -435,7 +435,7 @@ async def test_reads_are_the_leaders_and_the_engines_where_it_is_alone() -> None
     try:
         await alone.start()
         await alone.on_writable(SETUP)
-        async with standalone_proxy(alone) as proxy:
+        async with standalone_proxy(alone, consistency='"node"') as proxy:
             client = await _run(proxy.connect)
             assert await _run(reads_at, client) == "leader"
             assert await _run(status, client, "leads") == "ON"

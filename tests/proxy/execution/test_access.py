@@ -1,4 +1,4 @@
-"""A check of access is routed like a read of no table, and a login never waits long for a leader."""
+"""A check of access is routed like a read of no table, and a login waits for a leader as a read does."""
 
 from types import SimpleNamespace
 
@@ -11,7 +11,7 @@ from wolfscale.proxy.cluster.limits import SessionLimits
 from wolfscale.proxy.cluster.read_lease import Confirmation
 from wolfscale.proxy.cluster.table_changes import TableChanges
 from wolfscale.proxy.cluster.view import View, Views
-from wolfscale.proxy.execution.access import LOGIN_WAIT_SECONDS, Access
+from wolfscale.proxy.execution.access import LoginAccess, UnconfirmedLogin
 
 pytestmark = pytest.mark.autojump
 
@@ -20,8 +20,7 @@ FOLLOWER = View(
     leader="a",
     writable=True,
     database_ready=True,
-    votes=True,
-    confirms_reads=True,
+    knows_leases=True,
     committed_sequence=10,
     applied_sequence=10,
 )
@@ -39,7 +38,9 @@ async def login(*, holds=False, result=None, limits=None, **changes):
     tables.note_received(20, is_scanned=True)
     views.lease = SimpleNamespace(holds=lambda _: holds, confirm=confirm, tables=tables)
     began = trio.current_time()
-    is_local = await Access.is_login_local(SimpleNamespace(views=views), limits or SessionLimits())
+    access = LoginAccess(SimpleNamespace(views=views), limits or SessionLimits())
+    is_local = await access.is_local()
+    await access.admit("app")
     return is_local, trio.current_time() - began
 
 
@@ -54,12 +55,24 @@ async def test_login_without_a_lease_goes_to_the_leader_if_the_log_is_behind():
     assert await login(result=Confirmation.BEHIND) == (False, 0)
 
 
-async def test_login_that_nobody_confirms_is_local():
-    assert await login(leader=None, writable=False) == (True, 0)
-    assert await login() == (True, LOGIN_WAIT_SECONDS)
+@pytest.mark.parametrize(
+    "changes",
+    [{}, {"leader": None, "writable": False}, {"is_leader": True}, {"cut_off": True}],
+    ids=["silent leader", "no leader", "deposed", "cut off"],
+)
+async def test_login_that_nobody_confirms_is_refused(changes):
+    with pytest.raises(UnconfirmedLogin):
+        await login(**changes)
 
 
-@pytest.mark.parametrize("level", list(Level))
-async def test_unconfirmed_login_needs_the_known_commits_at_every_level(level):
-    is_local, _ = await login(limits=SessionLimits(consistency=level), committed_sequence=11)
+async def test_login_waits_for_a_new_leader_if_only_that_will_have_the_accounts():
+    with pytest.raises(UnconfirmedLogin):
+        await login(result=Confirmation.BEHIND, writable=False)
+
+
+@pytest.mark.parametrize("rule", [{"consistency": Level.NODE}, {"user_consistency": {"app": Level.NODE}}])
+async def test_login_that_the_operator_allows_old_rows_needs_only_the_known_commits(rule):
+    limits = SessionLimits(**rule)
+    assert await login(limits=limits, leader=None, writable=False, cut_off=True) == (True, 0)
+    is_local, _ = await login(limits=limits, committed_sequence=11)
     assert not is_local

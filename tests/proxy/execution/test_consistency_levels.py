@@ -7,6 +7,7 @@ from typing import Any
 
 import pymysql
 import pytest
+import trio
 
 from tests.support.proxy.pair import LIMITS, PASSWORD, Cluster, Pair, cluster, rows
 from wolfscale.mysql.mariadb_versions import LOGS_CONNECTION_ID, parse_version
@@ -57,14 +58,14 @@ async def test_strong_read_waits_for_what_a_majority_confirms(servers: Pair) -> 
                 rows(connection, "SET wolfscale_consistency = 'strong'")
                 for _ in range(3):
                     assert rows(connection, COUNT) == [(3,)]
-                proxy.confirmed = None
-                with pytest.raises(pymysql.err.Error, match="needs a majority"):
+                trio.from_thread.run_sync(lambda: proxy.change(cut_off=True))
+                with pytest.raises(pymysql.err.Error, match=r"1290.*a majority"):
                     rows(connection, COUNT)
                 rows(connection, "SET wolfscale_consistency = 'session'")
                 assert rows(connection, COUNT) == [(3,)]
 
         await proxy.run(client)
-        assert proxy.positions_asked == 4
+        assert proxy.positions_asked == 3
         assert local_reads(proxy) >= 4
 
 
@@ -75,9 +76,10 @@ async def test_strong_read_beside_the_leader_is_confirmed_too(servers: Pair) -> 
             with proxy.connect() as connection:
                 assert rows(connection, COUNT) == [(3,)]
                 rows(connection, "SET wolfscale_consistency = 'strong'")
-                with pytest.raises(pymysql.err.Error, match="needs a majority"):
+                trio.from_thread.run_sync(lambda: proxy.change(cut_off=True))
+                with pytest.raises(pymysql.err.Error, match=r"1290.*a majority"):
                     rows(connection, COUNT)
-                proxy.confirmed = 1
+                trio.from_thread.run_sync(lambda: proxy.change(cut_off=False))
                 assert rows(connection, COUNT) == [(3,)]
 
         await proxy.run(client)

@@ -10,13 +10,15 @@ import trio
 
 from tests.support.proxy.fast_path_session import READ_ONLY_QUERY
 from wolfscale.proxy.cluster.acknowledged import Acknowledged
-from wolfscale.proxy.cluster.consistency import SessionConsistency
+from wolfscale.proxy.cluster.consistency import Level, SessionConsistency
 from wolfscale.proxy.cluster.limits import SessionLimits
 from wolfscale.proxy.cluster.view import View, Views
+from wolfscale.proxy.errors import NoReplica
 from wolfscale.proxy.execution.executor import ReadAwaitingLeader, ReplicaAvailable
 from wolfscale.proxy.execution.freshness import Freshness
+from wolfscale.proxy.execution.replica_wait import ReplicaWait
 from wolfscale.proxy.execution.waits import Waits
-from wolfscale.proxy.routing import route, wait_for_replica
+from wolfscale.proxy.routing import LOCAL, Route, route, wait_for_replica
 from wolfscale.proxy.state.facts import RoutingFacts
 from wolfscale.proxy.state.settings_journal import SettingsJournal
 
@@ -31,7 +33,7 @@ def at(applied: int, *, committed: int = 100) -> View:
 
 def freshness(views: Views, written: int) -> Freshness:
     """Of a session that has written up to this sequence."""
-    consistency = SessionConsistency()
+    consistency = SessionConsistency(Level.NODE)
     consistency.on_written(written)
     return freshness_of(views, consistency)
 
@@ -97,7 +99,7 @@ def beside_a_writer(written: int) -> SessionConsistency:
     """A session of a proxy that has told another one of a commit with this sequence."""
     acknowledged = Acknowledged()
     acknowledged.note(written)
-    return SessionConsistency(acknowledged=acknowledged)
+    return SessionConsistency(Level.NODE, acknowledged)
 
 
 @pytest.mark.autojump
@@ -130,6 +132,37 @@ async def test_read_that_loses_the_leader_goes_back_to_a_server_that_lacks_anoth
     read = ReadAwaitingLeader(connections, consistency, routed, SessionLimits().leader_seconds)
     with trio.fail_at(read.until), pytest.raises(ReplicaAvailable):
         await read.until_writable()
+
+
+@pytest.mark.autojump
+async def test_read_that_has_run_for_long_gets_the_whole_wait_for_the_next_leader() -> None:
+    views = Views(at(12, committed=12))
+    connections: Any = SimpleNamespace(backends=SimpleNamespace(views=views), may_read=True)
+    consistency = SessionConsistency(Level.NODE)
+    routed = partial(route, READ_ONLY_QUERY, RoutingFacts(), consistency, views, SessionLimits())
+    read = ReadAwaitingLeader(connections, consistency, routed, SECONDS)
+    await read.until_writable()
+    await trio.sleep(10 * SECONDS)
+    assert read.until == trio.current_time() + SECONDS
+
+
+@pytest.mark.autojump
+async def test_read_without_fallback_waits_anew_once_a_replica_has_run_it() -> None:
+    context: Any = SimpleNamespace(
+        connections=SimpleNamespace(may_read=True, waits=Waits()),
+        consistency=SimpleNamespace(may_fall_back=False),
+        route=lambda _: Route(LOCAL, ""),
+        limits=SessionLimits(leader_seconds=SECONDS),
+        last=SimpleNamespace(used=1.0),
+    )
+    wait = ReplicaWait(context, READ_ONLY_QUERY)
+    assert await wait.tries_again()
+    context.last.used = 2.0
+    await trio.sleep(10 * SECONDS)
+    assert await wait.tries_again()
+    await trio.sleep(SECONDS)
+    with pytest.raises(NoReplica):
+        await wait.tries_again()
 
 
 @pytest.mark.autojump

@@ -15,7 +15,7 @@ from wolfscale.mysql.transport import PacketStream
 from wolfscale.proxy.backend.connection import BackendConnection
 from wolfscale.proxy.backend.credentials import Credentials
 from wolfscale.proxy.backend.pool import ConnectionPool
-from wolfscale.proxy.cluster.consistency import SessionConsistency
+from wolfscale.proxy.cluster.consistency import Level, SessionConsistency
 from wolfscale.proxy.cluster.limits import SessionLimits
 from wolfscale.proxy.cluster.replica_safe_names import ReplicaSafety
 from wolfscale.proxy.cluster.view import View, Views
@@ -94,7 +94,8 @@ def following(
     views = Views()
     views.update(msgspec.structs.replace(View(term=1, writable=True, database_ready=True), **view))
     statistics, classifier = Statistics(), Classifier()
-    journal, facts, limits = SettingsJournal(), RoutingFacts(), SessionLimits(max_lag=max_lag)
+    journal, facts = SettingsJournal(), RoutingFacts()
+    limits = SessionLimits(max_lag=max_lag, consistency=Level.NODE)
     reader, writer = _connection(capabilities, leader=False), _connection(capabilities, leader=True)
     backends = _Backends(views)
     credentials = Credentials(
@@ -176,7 +177,7 @@ class _Nothing(trio.abc.Stream):
 def route_on_follower(statement: Statement, facts: RoutingFacts) -> Route:
     """Route a statement on a follower that is up to date."""
     views = Views(View(term=1, writable=True, database_ready=True))
-    return route(statement, facts, SessionConsistency(), views, SessionLimits())
+    return route(statement, facts, SessionConsistency(Level.NODE), views, SessionLimits())
 
 
 READ_ONLY_QUERY = Statement(kind=Kind.READ, reason="")

@@ -39,6 +39,7 @@ from wolfscale.mysql.results import parse_ok
 from wolfscale.proxy.backend.session_relay import log_in_and_relay
 from wolfscale.proxy.cluster.accounts import Account, parse_accounts
 from wolfscale.proxy.cluster.confirmed_socket import ConfirmedChannel
+from wolfscale.proxy.cluster.consistency import Level
 from wolfscale.proxy.cluster.declared_calls import UNKNOWN_REQUEST
 from wolfscale.proxy.cluster.kill_calls import KillCall, Killed
 from wolfscale.proxy.cluster.limits import SessionLimits
@@ -223,7 +224,10 @@ class Cluster:
             reuse_connections=reuse_connections,
             require_tls=tls is not None and tls.required,
         )
-        self.listener = Listener(self, settings, limits=dataclasses.replace(limits or LIMITS), tls=tls)
+        limits = limits or LIMITS
+        # A pair has no read lease, without which the relay serves no read at `cluster`.
+        limits = dataclasses.replace(limits, consistency=limits.consistency or Level.NODE)
+        self.listener = Listener(self, settings, limits=limits, tls=tls)
         self.tables = TableChanges(NodeCalls(_without_log))
         self.zones = NodeLink(_knows_no_request, None).zones
         self.rebindings = Rebindings()
@@ -243,7 +247,7 @@ class Cluster:
         self.committing = False
         """What runs commits and must not be interrupted."""
         self.confirmed: int | None = None
-        """What a majority confirms as committed; None: nobody does."""
+        """What a majority confirms as committed; None: what the view has."""
         self.positions_asked = 0
         self.log_tells = False
         """Whether a node knows what became of a statement whose response was lost."""
@@ -377,9 +381,9 @@ class Cluster:
 
     async def read_position(self) -> int:
         self.positions_asked += 1
-        if self.confirmed is None:
+        if self.views.current.leader is None:
             raise ControlLost("no majority confirmed a leader")
-        return self.confirmed
+        return self.views.current.committed_sequence if self.confirmed is None else self.confirmed
 
     def let_log_tell(self) -> None:
         """Tell what became of later statements. A new binlog begins, since all of the newest is parsed."""

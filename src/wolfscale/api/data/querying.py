@@ -7,6 +7,7 @@ import msgspec
 import trio
 
 from wolfscale.api.data.gateway import NoLeaderError, NoReplicaError, SqlGateway, StatementSummary
+from wolfscale.api.data.leader_wait import LeaderWait
 from wolfscale.api.data.lost_servers import REPLICA, LostServers
 from wolfscale.api.data.query_models import (
     MAX_RESULT_BYTES,
@@ -20,7 +21,6 @@ from wolfscale.api.data.sql_problems import READ_ONLY_SERVER, SERVER_GOES, UNKNO
 from wolfscale.api.data.values import ValueRefused, encoding, free_parameter, from_value, type_name
 from wolfscale.api.data.write_models import Integers
 from wolfscale.api.data.write_statements import OWN_SCHEMA
-from wolfscale.api.data.writing import no_leader_problem
 from wolfscale.api.problems import Problem
 from wolfscale.mysql.binary import Parameter
 from wolfscale.mysql.binlog.errors import BinlogError
@@ -118,14 +118,14 @@ class Reader:
         consistency = request.consistency
         if consistency is None:
             consistency = ReadConsistency.SESSION if request.after else ReadConsistency.STRONG
-        until = trio.current_time() + self._gateway.write_wait_seconds
+        wait = LeaderWait(self._gateway.write_wait_seconds)
         lost = LostServers(self._gateway, sql)
         if consistency is not ReadConsistency.LEADER and await self._is_seen(request, consistency):
             try:
-                return await self._on_replica(request, sql, parameters, until, lost), "replica"
+                return await self._on_replica(request, sql, parameters, wait, lost), "replica"
             except (NoReplicaError, ConnectionLost, RemoteProtocolError):
                 pass  # this node's server is being cloned or restarted, so use the leader's
-        return await self._on_leader(request, sql, parameters, until, lost), "leader"
+        return await self._on_leader(request, sql, parameters, wait, lost), "leader"
 
     async def _is_seen(self, request: QueryRequest, consistency: ReadConsistency) -> bool:
         """Return whether this node's MariaDB applies, in time, every write that the query must see."""
@@ -144,7 +144,7 @@ class Reader:
             try:
                 sequence = max(sequence, await gateway.confirmed_sequence())
             except NoLeaderError as error:
-                raise no_leader_problem(error) from error
+                raise _no_leader_problem(error) from error
         return await gateway.wait_applied(sequence, gateway.read_wait_seconds)
 
     async def _on_replica(
@@ -152,17 +152,17 @@ class Reader:
         request: QueryRequest,
         sql: str,
         parameters: Sequence[Parameter],
-        until: float,
+        wait: LeaderWait,
         lost: LostServers,
     ) -> TypedResult:
         try:
             async with self._gateway.replica(
-                until=until,
+                until=wait.until,
                 database=request.database or self._gateway.default_database,
                 read_only_seconds=request.timeout_ms / 1000,
                 heeds_locks=request.consistency is not ReadConsistency.EVENTUAL,
             ) as connection:
-                with lost.in_flight(REPLICA):
+                with lost.in_flight(REPLICA), wait.suspended():
                     return await _run(connection, request, sql, parameters)
         except ServerError as error:
             if error.errno in SERVER_GOES:
@@ -174,28 +174,38 @@ class Reader:
         request: QueryRequest,
         sql: str,
         parameters: Sequence[Parameter],
-        until: float,
+        wait: LeaderWait,
         lost: LostServers,
     ) -> TypedResult:
         while True:
             try:
                 async with self._gateway.leader(
-                    until=until,
+                    until=wait.until,
                     database=request.database or self._gateway.default_database,
                     read_only_seconds=request.timeout_ms / 1000,
                 ) as session:
-                    with lost.in_flight(session.term):
+                    with lost.in_flight(session.term), wait.suspended():
                         return await _run(session.connection, request, sql, parameters)
             except NoLeaderError as error:
-                raise no_leader_problem(error) from error
+                raise _no_leader_problem(error) from error
             except (ConnectionLost, RemoteProtocolError) as error:
-                if trio.current_time() > until:
-                    raise no_leader_problem(error) from error
+                if wait.is_over:
+                    raise _no_leader_problem(error) from error
             except ServerError as error:
                 goes = error.errno in SERVER_GOES or error.errno in READ_ONLY_SERVER
-                if not goes or trio.current_time() > until:
+                if not goes or wait.is_over:
                     raise _read_problem(error) from error
             await trio.sleep(_RETRY_PAUSE_SECONDS)
+
+
+def _no_leader_problem(error: Exception) -> Problem:
+    return Problem(
+        503,
+        "no_leader",
+        f"no leader has confirmed or run the query ({error}): ask another node or try again, or read rows "
+        'that may be old with "consistency": "eventual"',
+        headers={"Retry-After": "1"},
+    )
 
 
 def _sequence(gtid: str) -> int:

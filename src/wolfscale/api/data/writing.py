@@ -18,6 +18,7 @@ import trio
 from wolfscale.api.data import idempotency
 from wolfscale.api.data.gateway import LeaderSession, NoLeaderError, OutcomeUnknown, SqlGateway
 from wolfscale.api.data.idempotency import RetryKey
+from wolfscale.api.data.leader_wait import LeaderWait
 from wolfscale.api.data.lost_servers import LostServers
 from wolfscale.api.data.sql_problems import (
     CONFLICTS,
@@ -240,31 +241,31 @@ async def run_on_leader(
     Raises:
         Problem: the error response for the client.
     """
-    until = trio.current_time() + gateway.write_wait_seconds
+    wait = LeaderWait(gateway.write_wait_seconds)
     conflicts, lost = 0, LostServers(gateway, sql)
     unknown: OutcomeUnknown | None = None
     while True:
         try:
-            async with gateway.leader(until=until, database=database) as session:
-                with lost.in_flight(session.term):
+            async with gateway.leader(until=wait.until, database=database) as session:
+                with lost.in_flight(session.term), wait.suspended():
                     return await attempt(session)
         except NoLeaderError as error:
             if unknown is not None:
                 raise unknown_problem(unknown, retry_is_safe=retries_unknown) from error
             raise no_leader_problem(error) from error
         except OutcomeUnknown as error:
-            if not retries_unknown or trio.current_time() > until:
+            if not retries_unknown or wait.is_over:
                 raise unknown_problem(error, retry_is_safe=retries_unknown) from error
             unknown = error
         except (ConnectionLost, RemoteProtocolError) as error:
-            if trio.current_time() > until:
+            if wait.is_over:
                 if unknown is not None:
                     raise unknown_problem(unknown, retry_is_safe=retries_unknown) from error
                 raise no_leader_problem(error) from error
         except ServerError as error:
             conflicts += error.errno in CONFLICTS
             again = is_retryable(error) or (error.errno in CONFLICTS and conflicts <= CONFLICT_RETRIES)
-            if not again or trio.current_time() > until:
+            if not again or wait.is_over:
                 field = "database" if error.errno == UNKNOWN_DATABASE else None
                 raise problem_of(error, field=field) from error
         await trio.sleep(_RETRY_PAUSE_SECONDS)

@@ -22,7 +22,6 @@ from wolfscale.config.reloader import Reloader, ignore_hangups
 from wolfscale.host.security.expiry import ExpiryWatch
 from wolfscale.host.watchdog.service import as_service
 from wolfscale.proxy.cluster.acknowledged import Acknowledged
-from wolfscale.proxy.cluster.consistency import Level
 from wolfscale.proxy.cluster.limits import DRAIN_SECONDS
 from wolfscale.proxy.cluster.reader_choice import DELAY_SECONDS, Limits
 from wolfscale.proxy.cluster.settings import ProxySettings
@@ -54,8 +53,7 @@ def run_proxy(config: Config, listen: str, peers: tuple[str, ...], source: Path 
 
 
 def _settings(config: Config) -> ProxySettings:
-    section = config.proxy.model_dump(mode="json")
-    return ProxySettings.of(section | {"consistency": config.proxy.consistency or Level.NODE})
+    return ProxySettings.of(config.proxy.model_dump(mode="json"))
 
 
 async def _run(reloader: Reloader, listen: str, peers: tuple[str, ...]) -> int:

@@ -22,6 +22,8 @@ from wolfscale.proxy.errors import (
     SessionLost,
     TransactionLost,
 )
+from wolfscale.proxy.execution.access import UnconfirmedLogin
+from wolfscale.proxy.execution.freshness import Unconfirmed
 from wolfscale.proxy.execution.prepared_requests import LongDataLost
 from wolfscale.proxy.login.client_tls import InsecureTransport
 
@@ -86,6 +88,16 @@ PROXY: Final = (
         "up.",
     ),
     Row(
+        Unconfirmed(),
+        "No leader has [confirmed the read](consistency.md#without-a-majority) within `write_wait_ms`.",
+        "Connect to another node. If you prefer old rows, choose the level `node`.",
+    ),
+    Row(
+        UnconfirmedLogin(),
+        "No leader has [confirmed the accounts](security.md#when-a-change-takes-effect) for a login.",
+        "Connect to another node, or as an administrator.",
+    ),
+    Row(
         DataTooOld(0),
         "The node's data may be [older than `max_staleness_seconds`](consistency.md#how-old-a-read-can-be),"
         " and no leader could run the read.",
@@ -114,7 +126,7 @@ PROXY: Final = (
     ),
     Row(
         Errno.UNKNOWN_ERROR,
-        "No majority has confirmed a read or a `SET GLOBAL`. Or the node [gives no "
+        "No majority has confirmed a `SET GLOBAL`. Or the node [gives no "
         "ids](#when-a-node-gives-no-ids), `KILL` has waited 5 s for a commit, sessions cannot be listed, or "
         "the node in `wolfscale_node` is unavailable.",
         "Try again. The message says what was not done.",
@@ -481,7 +493,7 @@ make it run a write twice.
 * **A write that was under way** gets its real outcome once its node hears a new leader. It gets
   error 1180 if the node hears the same leader again, or none within `write_wait_ms`.
 * **Once a node has been cut off for `write_wait_ms`** (15 s), its writes fail at once with error
-  1290 or HTTP status 503. Reads at the level `strong` fail with error 1105.
+  1290 or HTTP status 503. So do [its reads and logins](consistency.md#without-a-majority).
 
 A node whose process is only busy or paused keeps its transactions. A statement that is already
 running on the leader holds its locks until it ends, and may still commit with `autocommit`.

@@ -1,6 +1,6 @@
 """The gateway runs the HTTP API's SQL on this node's MariaDB or the leader's (`api.data.gateway`)."""
 
-from collections.abc import AsyncIterator, Collection
+from collections.abc import AsyncIterator, Callable, Collection
 from contextlib import asynccontextmanager
 
 import trio
@@ -189,6 +189,7 @@ class Gateway:
         write_wait_seconds: how long a request waits for a leader.
         read_wait_seconds: how long a read waits for the local server.
         staleness: the limit on the age of the local server's data for reads.
+        has_lease: a function that returns whether the node has a read lease.
     """
 
     def __init__(
@@ -207,11 +208,13 @@ class Gateway:
         write_wait_seconds: float,
         read_wait_seconds: float,
         staleness: Staleness,
+        has_lease: Callable[[], bool],
     ) -> None:
         self.default_database = default_database
         self.write_wait_seconds = write_wait_seconds
         self.read_wait_seconds = read_wait_seconds
         self._staleness = staleness
+        self._has_lease = has_lease
         self._node = node
         self._views = views
         self._acknowledged = acknowledged
@@ -324,10 +327,15 @@ class Gateway:
         while True:
             with trio.move_on_at(until), views.unless_cut_off():
                 await views.changes.wait_until(lambda: views.current.writable and not views.current.replaying)
+                term = views.current.term
+                if views.current.is_leader and not self._has_lease():
+                    # Even an error or a count of rows may show what a successor has changed.
+                    reason = "no majority has confirmed that this node leads"
+                    await self.confirmed_sequence()
                 try:
                     with trio.fail_after(OPEN_SECONDS):
-                        connection = await pool.get(views.current.term, setup, database)
-                    if pool.epoch_of(connection) == views.current.term:
+                        connection = await pool.get(term, setup, database)
+                    if pool.epoch_of(connection) == views.current.term == self._node.term:
                         return connection
                     await connection.aclose_forcefully()
                     reason = "the leader has just changed"
@@ -408,6 +416,8 @@ class Gateway:
                     continue
                 except NodeError as error:
                     raise NoLeaderError(str(error)) from error
+                if node.commit_index < index:
+                    node.reads.hurry_leader()
                 await node.log.changes.wait_until(lambda seen=index: node.commit_index >= seen)  # type: ignore[misc]
                 return self._committed.value
         if self._views.current.cut_off:

@@ -14,6 +14,7 @@ import trio
 
 from wolfscale.common import logs
 from wolfscale.common.tasks.changes import Changes
+from wolfscale.host.clock import boot_seconds
 from wolfscale.node.node import Node
 from wolfscale.proxy.cluster.read_lease import RESPONSE
 from wolfscale.proxy.cluster.shared_numbers import SharedNumbers
@@ -30,15 +31,15 @@ class ReadLeases:
     """This class publishes the node's lease, responds to its workers, and notices when no leader does.
 
     Attributes:
-        is_cut_off: reads have waited in vain for a leader, or would; they are served without one now.
-        confirms_reads: the leader confirms reads: all members know leases, and the node is not cut off.
-        changes: the notifier that fires when `confirms_reads` has changed.
+        is_cut_off: reads have waited in vain for a leader, or would. Only status and health go by this.
+        are_supported: all members know leases.
+        changes: the notifier that fires when `are_supported` has changed.
     """
 
     def __init__(
         self, node: Node, numbers: SharedNumbers, election_seconds: float, is_slow: Callable[[], bool]
     ) -> None:
-        self.is_cut_off, self.confirms_reads = False, True
+        self.is_cut_off, self.are_supported = False, True
         self.changes = Changes()
         self._node = node
         self._numbers = numbers
@@ -54,6 +55,12 @@ class ReadLeases:
     def has_readers(self) -> bool:
         """Return whether reads have lately relied on what this node has received."""
         return monotonic() < self._read_until
+
+    def holds(self) -> bool:
+        """Return whether the node has a lease in its current term, and have it keep one for a while."""
+        self._read_until = self._lease_wanted_until = monotonic() + IDLE_SECONDS
+        self._work.notify()
+        return boot_seconds() < self._node.reads.lease.until
 
     async def run(self) -> None:
         """Send the requests, and publish their results, until cancelled."""
@@ -108,8 +115,8 @@ class ReadLeases:
         elif self.is_cut_off and not is_cut_off:
             log.info("reads are confirmed by a leader again")
         self.is_cut_off = is_cut_off
-        if self.confirms_reads != (is_supported and not is_cut_off):
-            self.confirms_reads = not self.confirms_reads
+        if self.are_supported != is_supported:
+            self.are_supported = is_supported
             self.changes.notify()
 
     def _on_request(self, worker: socket.socket) -> None:

@@ -229,7 +229,6 @@ class ViewPublisher:
             node=node.id,
             address=member.address if member is not None else "",
             number=node.number,
-            votes=member is not None and member.votes,
             term=node.term,
             leader=leader.id if leader else None,
             leader_address=leader.address if leader else None,
@@ -247,7 +246,7 @@ class ViewPublisher:
             locks_first=self._locks_first,
             cut_off=self._is_cut_off(),
             is_slow=bool(self._announcement.slowness.cause),
-            confirms_reads=self.leases.confirms_reads,
+            knows_leases=self.leases.are_supported,
             election_seconds=self._election_seconds,
         )
         if database is None or lifecycle is None:

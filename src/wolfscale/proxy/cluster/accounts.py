@@ -28,6 +28,8 @@ _SOCKET_PLUGINS = frozenset({"unix_socket", "auth_socket", "named_pipe"})
 """These server plugins authenticate the operating system user at the other end of the server's socket."""
 # These are bits of `access` in mysql.global_priv (MariaDB's sql/privilege.h).
 _GRANT_OPTION, _SUPER, _CONNECTION_ADMIN = 1 << 10, 1 << 15, 1 << 32
+_ADMINISTRATOR = 1 << 0 | 1 << 25 | 1 << 8 | 1 << 6 | _GRANT_OPTION
+"""These are the bits of `mysql.privileges.ADMINISTRATOR_PRIVILEGES`, and that of GRANT OPTION."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,6 +74,11 @@ class Account:
     def is_superuser(self) -> bool:
         """Return whether the account has SUPER and may grant it."""
         return self.has_super and bool(self.access & _GRANT_OPTION)
+
+    @property
+    def is_administrator(self) -> bool:
+        """Return whether the account itself has the privileges of an administrator."""
+        return self.access & _ADMINISTRATOR == _ADMINISTRATOR
 
     @property
     def administers_connections(self) -> bool:

@@ -10,7 +10,7 @@ class Level(StrEnum):
     """A consistency level says which writes a read must see."""
 
     CLUSTER = "cluster"
-    """A read sees all writes that any proxy has acknowledged; without a leader, what it sees at `node`."""
+    """A read sees all writes that any proxy has acknowledged, or fails if no leader confirms that."""
     NODE = "node"
     """A read sees all writes that the same proxy has acknowledged, and all that its session has seen."""
     SESSION = "session"
@@ -24,6 +24,8 @@ class Level(StrEnum):
 
 
 _CLUSTER, _NODE = Level.CLUSTER, Level.NODE
+ALLOW_OLD_ROWS = frozenset({Level.NODE, Level.SESSION, Level.EVENTUAL})
+"""At these levels a read needs no leader."""
 
 
 def sequence_of(gtid: str) -> int:
@@ -41,6 +43,8 @@ class SessionConsistency:
             several, since a job may note its progress before the proxy hears of its large commit.
         leader_was_read: a statement on the leader may have shown commits newer than `required`, whose numbers
             are unknown. The next local read asks the leader for its position first.
+        has_unconfirmed_login: an administrator has logged in by accounts that no leader has confirmed.
+        level: the session's consistency level.
         hint: the current statement's own level; None if it has none.
         sync_wait: the session's `wsrep_sync_wait` covers reads.
         may_fall_back: a read that no replica can run now goes to the leader; otherwise it waits.
@@ -50,10 +54,11 @@ class SessionConsistency:
         "_acknowledged",
         "_default",
         "_is_chosen",
-        "_level",
         "_views",
+        "has_unconfirmed_login",
         "hint",
         "leader_was_read",
+        "level",
         "may_fall_back",
         "required",
         "sync_wait",
@@ -69,26 +74,20 @@ class SessionConsistency:
         """Begin to track a new session.
 
         Args:
-            default: the session's level until it chooses another; None is `cluster` on a voter, else `node`.
+            default: the session's level until it chooses another; None is `cluster`.
             acknowledged: the proxy's acknowledged writes; None if this is its only session.
-            views: the views that show whether the node votes, which may change while the session lasts.
+            views: the views that say what the local server has shown before.
         """
         self._acknowledged = acknowledged or Acknowledged()
         self.required = 0
         self.written = (0, 0, 0)
         self.leader_was_read = False
-        self._default = default
-        self._level = default
-        self._is_chosen = False
+        self._default = self.level = default or _CLUSTER
+        self._is_chosen = self.has_unconfirmed_login = False
         self.may_fall_back = True
         self._views = views
         self.hint: Level | None = None
         self.sync_wait = False
-
-    @property
-    def level(self) -> Level:
-        """Return the session's consistency level."""
-        return self._level or (_CLUSTER if self._views and self._views.current.votes else _NODE)
 
     @property
     def now(self) -> Level:
@@ -99,13 +98,13 @@ class SessionConsistency:
 
     def choose(self, level: Level | None) -> None:
         """Set the session's consistency level; None restores the default."""
-        self._level, self._is_chosen = level or self._default, level is not None
+        self.level, self._is_chosen = level or self._default, level is not None
 
     def set_default(self, level: Level | None) -> None:
         """Change the default level, which a level that the session has chosen overrides."""
-        self._default = level
+        self._default = level or _CLUSTER
         if not self._is_chosen:
-            self._level = level
+            self.level = self._default
 
     @property
     def bound(self) -> int:
@@ -137,6 +136,8 @@ class SessionConsistency:
 
     def on_never_applied(self, committed_sequence: int) -> None:
         """Stop requiring acknowledged writes that a read has waited for in vain and that are not in the log.
+
+        That lets `node` serve old rows without a leader. No read at `cluster` relies on these positions.
 
         Args:
             committed_sequence: the commit position that this node knows. Later writes are given up, since no

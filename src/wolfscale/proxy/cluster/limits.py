@@ -30,7 +30,7 @@ class SessionLimits:
             It is no longer than a promotion, since the barrier waits for that statement's transaction.
         outcome_seconds: the wait for the term to end after the connection to the leader broke.
         transaction_replay: whether an open transaction is replayed on a new leader.
-        consistency: a session's consistency level until it chooses another; None lets the node's vote decide.
+        consistency: a session's consistency level until it chooses another; None is `cluster`.
         user_consistency: the levels that replace `consistency`, by user name.
         users_without_fallback: the users whose reads wait for a replica instead of going to the leader.
         local_transaction_reads: whether a transaction's reads before its first write may run locally.
@@ -69,6 +69,10 @@ class SessionLimits:
     def node_seconds(self) -> float:
         """Return how long a read waits for its node or its replica where the leader is no way out."""
         return max(self.replica_seconds, MIN_NODE_SECONDS)
+
+    def level_of(self, user: str) -> Level | None:
+        """Return the default consistency level of a user's sessions."""
+        return self.user_consistency.get(user, self.consistency)
 
     def exceeds_max_lag(self, progress: Progress) -> bool:
         """Return whether the local MariaDB lacks more transactions than `max_lag` allows."""

@@ -47,7 +47,6 @@ class View(msgspec.Struct, frozen=True, kw_only=True):
         tls_1_3_only: one of these two has `tls_version=TLSv1.3`.
         peers: the addresses of all members.
         hosts: the last good IP addresses of their host names; only the node's own workers get them.
-        votes: this node is a voter.
         readable: standalone proxies may read from this node: its MariaDB serves, and it is neither a learner
             nor stopping.
         is_slow: this node is far slower than the others, so standalone proxies avoid it.
@@ -57,7 +56,7 @@ class View(msgspec.Struct, frozen=True, kw_only=True):
             choose again.
         cut_off: no leader has been reachable for as long as a statement waits, so statements no longer wait.
         election_seconds: the node's election timeout; the default if an older node does not report it.
-        confirms_reads: all members know read leases, and a leader is expected to confirm this node's reads.
+        knows_leases: all members know read leases. A standalone proxy of 0.7.0 needs its name in messages.
         closed: the databases that an import closes to clients' writes.
         time_zone: the name of the global time zone of this node's MariaDB; empty when unknown.
         locks_first: transactions must defer no locks, since the leader may not ask this node for them.
@@ -90,14 +89,13 @@ class View(msgspec.Struct, frozen=True, kw_only=True):
     tls_1_3_only: bool = False
     peers: tuple[str, ...] = ()
     hosts: Hosts = ()
-    votes: bool = False
     readable: bool = False
     is_slow: bool = False
     elsewhere: bool = False
     crowded: bool = False
     cut_off: bool = False
     election_seconds: float = 2.0
-    confirms_reads: bool = False
+    knows_leases: bool = msgspec.field(default=False, name="confirms_reads")
     closed: tuple[str, ...] = ()
     locks_first: bool = False
     locked_until: int = 0
@@ -124,6 +122,7 @@ class Views:
     Attributes:
         current: the newest view.
         relayed_term: the term whose leader the relay may send to; None while the task must check statements.
+        is_primary: this node's MariaDB has been the primary in the current term, even if it is no longer.
         changes: the broadcast for each change of `current`.
         moves: the same, and for each change of `progress` while this process waits for one.
         progress: the log's commit position and the applied position of the node's MariaDB.
@@ -141,6 +140,7 @@ class Views:
         "changes",
         "current",
         "follow_server",
+        "is_primary",
         "lease",
         "missed_sequence",
         "moves",
@@ -169,10 +169,12 @@ class Views:
         self.follow_server: Callable[[], None] = lambda: None
         self.on_unchecked_read: Callable[[], None] = lambda: None
         self._comes_with_views = progress is None
+        self.current, self.is_primary = View(), False
         self.update(view or View())
 
     def update(self, view: View) -> None:
         """Replace the current view, and notify the waiters."""
+        self.is_primary = view.is_leader or (self.is_primary and view.term == self.current.term)
         self.current = view
         self.relayed_term = None if view.closed or view.replaying else view.term
         if not view.database_ready:

@@ -13,7 +13,7 @@ from wolfscale.proxy.cluster.lock_demand import LockDemand
 from wolfscale.proxy.cluster.statement_totals import StatementTable
 from wolfscale.proxy.cluster.view import Views
 from wolfscale.proxy.errors import OutcomeUnknown, ProxyError
-from wolfscale.proxy.execution.access import Access
+from wolfscale.proxy.execution.access import Access, LoginAccess
 from wolfscale.proxy.execution.connections import Connections
 from wolfscale.proxy.execution.diagnostics import Diagnostics
 from wolfscale.proxy.execution.exchange import Exchange
@@ -138,14 +138,24 @@ class SessionContext:
         """Wait as a read of this session does, and return whether the local server may check access."""
         return await Access(self.connections, self.consistency, self.limits).is_local()
 
-    async def is_login_local(self) -> bool:
-        """Wait as a new client's login does, and return whether the local server should check access."""
-        return await Access.is_login_local(self._backends, self.limits)
+    async def is_login_local(self, user: str | None = None) -> bool:
+        """Wait as a new client's login does, and return whether the local server should check access.
+
+        Args:
+            user: the user who logs in, if that is not the session's.
+
+        Raises:
+            UnconfirmedLogin: the user needs a leader's confirmation, and there is none.
+        """
+        access = LoginAccess(self._backends, self.limits)
+        is_local = await access.is_local()
+        await access.admit(self.connections.user_name if user is None else user)
+        return is_local
 
     def take_user_rules(self) -> None:
         """Look up how the reads of the session's user are routed by default; no transaction may be open."""
         limits, user = self.limits, self.connections.user_name
-        self.consistency.set_default(limits.user_consistency.get(user, limits.consistency))
+        self.consistency.set_default(limits.level_of(user))
         self.consistency.may_fall_back = user not in limits.users_without_fallback
 
     def begin_anew(self, *, was_reset: bool) -> None:

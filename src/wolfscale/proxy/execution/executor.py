@@ -49,8 +49,7 @@ class ReplicaAvailable(Exception):
 class ReadAwaitingLeader:
     """A read that no replica could run waits for a leader, or for a replica to become available.
 
-    Attributes:
-        until: the deadline of the whole wait, on trio's clock.
+    The time for which a server has run the read does not count towards the timeout.
     """
 
     def __init__(
@@ -66,12 +65,17 @@ class ReadAwaitingLeader:
             connections: the session's connections.
             consistency: the writes that the session's reads must see.
             route: a function that decides where the read would run now.
-            timeout: the total time to wait, in seconds.
+            timeout: the time to wait for each leader, in seconds.
         """
-        self.until = trio.current_time() + timeout
+        self._timeout = self._seconds_left = timeout
         self._connections = connections
         self._consistency = consistency
         self._route = route
+
+    @property
+    def until(self) -> float:
+        """Return the deadline of a wait that begins now, on trio's clock."""
+        return trio.current_time() + self._seconds_left
 
     async def until_writable(self) -> None:
         """Wait until the cluster has a writable leader; this is a trio checkpoint.
@@ -79,6 +83,7 @@ class ReadAwaitingLeader:
         Raises:
             ReplicaAvailable: a replica can run the read now.
         """
+        until = self.until
         await trio.lowlevel.checkpoint()
         connections = self._connections
         served, retry_at = self._serves(), trio.current_time() + RETRY_SECONDS
@@ -87,6 +92,7 @@ class ReadAwaitingLeader:
                 await connections.backends.views.changes.wait()
             if await connections.reselect_reader():
                 served = False
+            self._seconds_left = until - trio.current_time()
             if trio.current_time() >= retry_at:
                 self._consistency.on_never_applied(connections.backends.views.progress.committed_sequence)
                 if self._route().wait is Wait.RECEIVED:
@@ -95,6 +101,7 @@ class ReadAwaitingLeader:
             if serves and (not served or trio.current_time() >= retry_at):
                 raise ReplicaAvailable
             served = served and serves
+        self._seconds_left = self._timeout
 
     def _serves(self) -> bool:
         connections, chosen = self._connections, self._route()

@@ -1,7 +1,7 @@
 """A local read first learns which commits it must see, and waits until its server has applied them."""
 
 import contextlib
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from functools import partial
 from time import monotonic
 from typing import Protocol
@@ -12,14 +12,23 @@ from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.proxy.backend.connection import BackendConnection
 from wolfscale.proxy.cluster.backends import Backends
-from wolfscale.proxy.cluster.consistency import Level, SessionConsistency, sequence_of
+from wolfscale.proxy.cluster.consistency import SessionConsistency, sequence_of
 from wolfscale.proxy.cluster.fallback import wait_unless_leader_is_sooner
-from wolfscale.proxy.cluster.limits import SessionLimits
+from wolfscale.proxy.cluster.limits import MIN_NODE_SECONDS, SessionLimits
 from wolfscale.proxy.cluster.read_lease import Confirmation, ReadLease
-from wolfscale.proxy.errors import ControlLost, NoReplica, ProxyError
+from wolfscale.proxy.errors import ControlLost, NoLeader, NoReplica, ProxyError
 from wolfscale.proxy.execution.steps import Await, Confirm, Steps, Until
 from wolfscale.proxy.execution.waits import Waits
-from wolfscale.proxy.routing import LOCAL, NO_WAIT, Route, Wait, route, tables_to_see
+from wolfscale.proxy.routing import (
+    FALLBACK,
+    LOCAL,
+    NO_WAIT,
+    Route,
+    Wait,
+    may_be_deposed,
+    route,
+    tables_to_see,
+)
 from wolfscale.proxy.rules.statement import Statement
 from wolfscale.proxy.rules.sync_wait import has_own_mask
 from wolfscale.proxy.state.facts import RoutingFacts
@@ -27,23 +36,21 @@ from wolfscale.proxy.state.settings_journal import SettingsJournal
 
 CONFIRMATION = "Waiting for a majority to confirm what is committed"
 CATCHING_UP = "Waiting for the local server to catch up"
-CONFIRM_SECONDS = 10.0
-"""A read waits this long for a confirmation, beyond the time in which a node notices that it is cut off."""
 RETRY_SECONDS = 0.05
 RELAYED_WAIT_SECONDS = 0.5
 """The relay leaves a longer wait to the task, which notices a client that has left, or a stop."""
 
 
 class Unconfirmed(ProxyError):
-    """A read cannot learn which commits it must see."""
+    """No leader has confirmed which commits a read must see (1290, HY000)."""
 
-    def __init__(self, level: Level, reason: object) -> None:
+    def __init__(self) -> None:
         super().__init__(
-            Errno.UNKNOWN_ERROR,
+            Errno.OPTION_PREVENTS_STATEMENT,
             "HY000",
-            f"A {level} read needs a majority of the cluster to confirm what is "
-            f"committed, and none has done so ({reason}): try again, or read with wolfscale_consistency = "
-            "'node' and without wsrep_sync_wait",
+            "No leader with a majority of the cluster has confirmed that this node's data is current, so the "
+            "statement was not executed. Connect to another node, or see `wolfscale status` and try again. "
+            "To read rows that may be old, SET wolfscale_consistency = 'node', without wsrep_sync_wait",
         )
 
 
@@ -129,15 +136,38 @@ class Freshness:
         return lease.tables.newest_change(tables, schema) if is_known else None
 
     async def before_leader(self, read: Statement) -> None:
-        """Make sure that the leader still leads, if a query needs that before it runs there.
+        """Have a majority confirm the leader, if the level of a read that falls back there asks for that.
 
         Raises:
             Unconfirmed: no majority confirms the leader.
         """
-        if (chosen := self._route(read)).confirms and has_own_mask(read.statement_scoped):
-            await self._confirm()
-        elif chosen.confirms:
+        chosen = self._route(read)
+        if chosen.confirms and has_own_mask(read.statement_scoped):
+            with self._confirming(Unconfirmed()):
+                while not await self._ask_position():
+                    pass
+        elif chosen.confirms and chosen.target in (LOCAL, FALLBACK):
             await self._confirmed(read)
+
+    async def before_primary(self, statement: Statement) -> bool:
+        """Make sure that this node still leads; return False if the session must look for the leader again.
+
+        Raises:
+            NoLeader: no majority confirms this node, and it has heard of no successor.
+        """
+        views = self._backends.views
+        if not may_be_deposed(statement, self._facts, views):
+            return True
+        view = views.current
+
+        def has_changed() -> bool:
+            return (views.current.term, views.current.is_leader) != (view.term, view.is_leader)
+
+        failure = NoLeader(self._limits.leader_seconds, "no majority has confirmed that this node leads")
+        with self._confirming(failure), views.changes.move_on_when(has_changed):
+            while await self._ask() is Confirmation.NONE:
+                pass
+        return not has_changed()
 
     async def before_replica(self, read: Statement, chosen: Route) -> bool:
         """Wait for all that a read with a local route needs, and return whether the replica may run it.
@@ -172,54 +202,44 @@ class Freshness:
     def _lease(self) -> ReadLease | None:
         """Return the node's lease if its requests can confirm a read, or else None."""
         views = self._backends.views
-        return views.lease if views.current.confirms_reads else None
+        return views.lease if views.current.knows_leases else None
 
     async def _confirmed(self, read: Statement) -> Route | None:
         """Return a read's route once it needs no more confirmation; None if this node's log is behind."""
-        views, level = self._backends.views, self._consistency.now
-        seconds = CONFIRM_SECONDS + 3 * views.current.election_seconds
-        with self._connections.waits.interruptible(CONFIRMATION), trio.move_on_after(seconds):
+        with self._confirming(Unconfirmed()):
             while (chosen := self._route(read)).confirms:
-                if (lease := self._lease) is not None:
-                    result = await self._ask_unless_cut_off(lease)
-                    if result is Confirmation.BEHIND:
-                        return None
-                    if result is Confirmation.NONE:
-                        continue
-                elif level is not Level.CLUSTER:
-                    await self._confirm()
-                elif not await self._confirm_unless_cut_off():
-                    continue
-                return self._route(read, is_confirmed=True)
-            return chosen
-        raise Unconfirmed(level, f"the node has not responded for {seconds:g} s")
+                if (result := await self._ask()) is Confirmation.BEHIND:
+                    return None
+                if result is Confirmation.RECEIVED:
+                    return self._route(read, is_confirmed=True)
+        return chosen
 
-    async def _confirm(self) -> None:
-        """Have a majority confirm the commit position.
+    @contextlib.contextmanager
+    def _confirming(self, failure: ProxyError) -> Iterator[None]:
+        """Let a block wait for a confirmation as long as a write waits for a leader, and then fail."""
+        views, seconds = self._backends.views, max(self._limits.leader_seconds, MIN_NODE_SECONDS)
+        if views.current.cut_off:
+            raise failure
+        with self._connections.waits.interruptible(CONFIRMATION):
+            with trio.move_on_after(seconds), views.unless_cut_off():
+                yield
+                return
+            raise failure
 
-        Raises:
-            Unconfirmed: no majority confirms the position.
-        """
+    async def _ask(self) -> Confirmation:
+        """Ask the leader once what is committed."""
+        if (lease := self._lease) is not None:
+            return await lease.confirm(self._backends.views.current.term, is_patient=True)
+        return Confirmation.RECEIVED if await self._ask_position() else Confirmation.NONE
+
+    async def _ask_position(self) -> bool:
+        """Require the commit position that a majority confirms; return False after a pause if none does."""
         try:
-            with self._connections.waits.interruptible(CONFIRMATION):
-                self._consistency.on_position(await self._backends.node.read_position())
-        except ControlLost as error:
-            raise Unconfirmed(Level.STRONG, error) from error
-
-    async def _ask_unless_cut_off(self, lease: ReadLease) -> Confirmation:
-        views = self._backends.views
-        with views.changes.move_on_when(lambda: not views.current.confirms_reads):
-            return await lease.confirm(views.current.term, is_patient=True)
-        return Confirmation.NONE
-
-    async def _confirm_unless_cut_off(self) -> bool:
-        views = self._backends.views
-        with views.changes.move_on_when(lambda: not views.current.confirms_reads):
-            with contextlib.suppress(Unconfirmed):
-                await self._confirm()
-                return True
+            self._consistency.on_position(await self._backends.node.read_position())
+        except ControlLost:
             await trio.sleep(RETRY_SECONDS)
-        return False
+            return False
+        return True
 
     async def _wait_for_tables(self, read: Statement, waited_seconds: float) -> bool:
         """Wait until the received changes of a read's tables are applied, and return whether they are."""
@@ -234,9 +254,7 @@ class Freshness:
         newest = changes.newest_change(tables, schema)
 
         def required() -> int:
-            # An entry that is not committed may be replaced, or wait for a leader that never comes.
-            if consistency.now is Level.CLUSTER and not views.current.confirms_reads:
-                return consistency.bound
+            # An entry that is not committed may be replaced.
             return min(newest, changes.received) if is_received else consistency.required
 
         return await self._wait_applied(required, waited_seconds)

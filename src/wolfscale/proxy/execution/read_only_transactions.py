@@ -142,8 +142,9 @@ class LocalTransactions:
             return True
         uses_tables = Trait.USES_TABLES in statement.traits
         if kind is Kind.READ and context.route(statement).target is not Target.LEADER:
-            is_fresh = state.snapshot is Snapshot.TAKEN or not uses_tables or await self._may_see(statement)
-            if not is_fresh and state.snapshot is Snapshot.UNKNOWN:
+            shows_data = uses_tables or statement.reads is None
+            is_fresh = state.snapshot is Snapshot.TAKEN or not shows_data or await self._may_see(statement)
+            if uses_tables and not is_fresh and state.snapshot is Snapshot.UNKNOWN:
                 self._transaction.on_snapshot(Snapshot.TAKEN)
                 context.facts.locked_snapshot = self._began[1]  # It may be taken at any later position.
                 is_fresh = True

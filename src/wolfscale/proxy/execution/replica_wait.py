@@ -18,12 +18,13 @@ class ReplicaWait:
         read: the read's classification.
     """
 
-    __slots__ = ("_context", "_read", "_until")
+    __slots__ = ("_context", "_read", "_sent_at", "_until")
 
     def __init__(self, context: SessionContext, read: Statement) -> None:
         self._context = context
         self._read = read
-        self._until: float | None = None
+        self._until = 0.0
+        self._sent_at: float | None = None
 
     async def tries_again(self) -> bool:
         """Pause after an attempt that found no replica; return False at once if the leader is to run it.
@@ -38,7 +39,9 @@ class ReplicaWait:
         if chosen.target is not LOCAL and not chosen.awaits_replica:
             return False
         now = trio.current_time()
-        self._until = self._until or now + context.limits.leader_seconds
+        if context.last.used != self._sent_at:
+            # The wait begins anew if a replica has run the read meanwhile, however long that took.
+            self._sent_at, self._until = context.last.used, now + context.limits.leader_seconds
         if now >= self._until:
             raise NoReplica
         with connections.waits.interruptible("Waiting for a replica that can run the read"):

@@ -184,6 +184,10 @@ class Runner:
                 # The switchover began during the login, so the leader may have stopped counting what is open.
                 await self._connections.drop_pending_login()
                 continue
+            # The level of a read that a replica may also run has decided whether it needs the lease.
+            needs_lease = read is None and self._views.is_primary
+            if needs_lease and not await self.context.freshness.before_primary(statement):
+                continue
             if self._views.current.closed:
                 await self._check_open(writer, statement, request, sql)
             if waits_for_replays(statement, self._facts, self._views.current):

@@ -18,7 +18,7 @@ class LeaderWait(Protocol):
 
     @property
     def until(self) -> float:
-        """Return the deadline of the whole wait, on trio's clock."""
+        """Return the deadline of a wait that begins now, on trio's clock."""
         ...
 
     async def until_writable(self) -> None:

@@ -61,6 +61,7 @@ from wolfscale.proxy.login.authentication import (
 from wolfscale.proxy.login.client_tls import ClientTls, InsecureTransport, is_secure, secure
 from wolfscale.proxy.login.compression import begin_compression
 from wolfscale.proxy.login.login_server import (
+    RETRY_SECONDS,
     LoginServer,
     ask_leader,
     open_server,
@@ -92,8 +93,6 @@ Clients are still offered TLS and compression, which end at the proxy.
 """
 _RETRIES = 2
 """A login begins again so often if its server is lost after the greeting."""
-_RETRY_SECONDS = 0.1
-"""A server that has closed the connection before its greeting is tried again after this long."""
 _SERVER_LOST = "MariaDB has closed the connection during this login. See `wolfscale status`, then try again"
 
 
@@ -104,11 +103,13 @@ class LoggedIn(msgspec.Struct, frozen=True, kw_only=True):
         connection: the connection to the server that handled the login.
         credentials: the credentials that open further connections.
         database: the default schema that the client asked for, in UTF-8.
+        is_unconfirmed: an administrator has logged in by accounts that no leader has confirmed.
     """
 
     connection: BackendConnection
     credentials: Credentials
     database: bytes
+    is_unconfirmed: bool = False
 
 
 class _Handshake(msgspec.Struct, frozen=True, kw_only=True):
@@ -319,7 +320,7 @@ async def _connect(
             raise BackendUnavailable(_SERVER_LOST)
         if leader or not backends.reject_reader():
             # The view names a server that has ended until its node has noticed, or another one leads.
-            await trio.sleep(_RETRY_SECONDS)
+            await trio.sleep(RETRY_SECONDS)
 
 
 async def _shake_hands(

@@ -21,6 +21,8 @@ log = logs.logger("wolfscale.proxy.login.answering_server")
 
 _without_files = logs.Repetition()
 _NO_PLUGIN = b"wolfscale"
+RETRY_SECONDS = 0.1
+"""A server that has failed before its greeting is tried again after this long."""
 
 
 @dataclass(slots=True)
@@ -55,10 +57,9 @@ async def open_server(
     Returns:
         The stream, whether the server is the leader's, and the term.
     """
-    is_leader_lost = False
     while True:
         backends.reselect_reader()
-        behind = not is_leader_lost and not await is_local()
+        behind = not await is_local()
         views = backends.views
         view = views.current
         if view.database_ready and not behind:
@@ -75,7 +76,7 @@ async def open_server(
                 stream = await backends.open_leader(proxy_header)
             except OSError as error:
                 if behind:
-                    is_leader_lost = True
+                    await trio.sleep(RETRY_SECONDS)
                     continue
                 if view is views.current:
                     raise BackendUnavailable(

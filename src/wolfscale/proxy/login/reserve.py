@@ -4,9 +4,11 @@ Only the login shows who a client is. So further clients log in, few at a time a
 take no place meanwhile. A client that does not respond holds up only the logins of its own address.
 """
 
+from collections.abc import Callable
+
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.proxy.backend.connection import BackendConnection
-from wolfscale.proxy.cluster.accounts import matched
+from wolfscale.proxy.cluster.accounts import Account, matched
 from wolfscale.proxy.cluster.backends import Backends
 from wolfscale.proxy.errors import ProxyError
 from wolfscale.proxy.login.admission import Admission
@@ -47,14 +49,22 @@ class Reserve:
 
 
 async def reserved_for(backends: Backends, connection: BackendConnection, user: str) -> int:
-    """Return how many places beyond the limit are open to the account that a connection has logged in to.
+    """Return how many places beyond the limit are open to the account that a connection has logged in to."""
+    is_open = await has_account(backends, connection, user, lambda account: account.administers_connections)
+    return RESERVED_SESSIONS * is_open
+
+
+async def has_account(
+    backends: Backends, connection: BackendConnection, user: str, is_wanted: Callable[[Account], bool]
+) -> bool:
+    """Return whether a condition holds for the account that a connection has logged in to.
 
     Raises:
         BackendUnavailable: the accounts cannot be read now.
         ServerError, ConnectionLost: the server has not named the account.
     """
     accounts = await find_accounts(backends, user, on_leader=connection.leader)
-    if not any(account.administers_connections for account in accounts):
-        return 0
+    if not any(is_wanted(account) for account in accounts):
+        return False
     current = (await connection.value("CURRENT_USER()") or b"").decode()
-    return RESERVED_SESSIONS * any(account.administers_connections for account in matched(accounts, current))
+    return any(is_wanted(account) for account in matched(accounts, current))

@@ -40,7 +40,7 @@ class CachedRoute:
         self.status = _AUTOCOMMIT | (0 if context.settings.mode.backslash_escapes else _NO_BACKSLASH_ESCAPES)
         self._view = self._views.current
         self._consistency = context.consistency
-        self._needs_lease = level is _CLUSTER and self._view.confirms_reads
+        self._needs_lease = level is _CLUSTER
         self._limits = limits if limits.max_lag or limits.staleness.max_seconds else None
 
     def admits(self, read: Statement) -> bool:
@@ -84,7 +84,7 @@ def cached_route_for(
         and facts.transaction.is_clean
         and read.relayable
         and read.one_result
-        and not context.user_variable_reads.is_active
+        and not (context.user_variable_reads.is_active or context.consistency.has_unconfirmed_login)
         and (level := context.consistency.now) is not _STRONG
     ):
         return CachedRoute(context, connection, level)

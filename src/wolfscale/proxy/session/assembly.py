@@ -126,6 +126,7 @@ def assemble(
         statements=worker.statements,
         lock_demand=worker.lock_demand,
     )
+    context.consistency.has_unconfirmed_login = logged_in.is_unconfirmed
     context.settings.on_schema(logged_in.connection, logged_in.database)
     runner = Runner(context, client, credentials.client_capabilities, StatementRecovery)
     splits = SplitTransactions(runner)

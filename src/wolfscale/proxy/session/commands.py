@@ -5,6 +5,7 @@ protocol, COM_REFRESH; the bits are mysql_com.h's REFRESH_*.
 """
 
 import re
+from functools import partial
 
 from wolfscale.mysql.auth import AUTH_RESPONSE_BYTES
 from wolfscale.mysql.changed_tables import TableName
@@ -29,6 +30,7 @@ from wolfscale.proxy.rules.statement import Kind, Statement
 from wolfscale.proxy.session.admin.kill import Killing
 from wolfscale.proxy.session.binlog_dump import BinlogDump
 from wolfscale.proxy.session.queries import QueryHandler
+from wolfscale.proxy.sql.node_choice import user_and_node
 from wolfscale.proxy.state.reuse import REUSABLE_AFTER
 from wolfscale.proxy.statistics import Statistics
 
@@ -244,10 +246,11 @@ class Commands:
         command = parse_command(payload, self._capabilities)
         if not isinstance(command, ChangeUser) or len(command.auth_response) not in (0, AUTH_RESPONSE_BYTES):
             raise RemoteProtocolError("a malformed change of user")
-        connection = self._connections.any
+        user = self._connections.credentials.response.text(user_and_node(command.user)[0])
+        connection, is_local = self._connections.any, partial(self._context.is_login_local, user)
         if connection is None or connection.closed:
-            connection = await self._connections.local(self._context.is_login_local)
-        if connection is None or not (connection.leader or await self._context.is_login_local()):
+            connection = await self._connections.local(is_local)
+        if connection is None or not (await is_local() or connection.leader):
             connection = await self._connections.leader()
         try:
             connection, credentials, ok = await relay_change_user(

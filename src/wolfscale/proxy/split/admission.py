@@ -269,8 +269,8 @@ class Admission:
     def _receive_commits(self) -> Steps[None]:
         """Make sure that the published changes include all that is committed now."""
         view, lease = self._context.views.current, self._context.views.lease
-        if lease is None or not view.confirms_reads:
-            raise InDoubt("no leader confirms this node's reads")
+        if lease is None or not view.knows_leases:
+            raise InDoubt("this node cannot have a read lease")
         if self._context.consistency.now is Level.STRONG or not lease.holds(view.term):
             yield Confirm(lease, view.term)
         if not lease.tables.is_scanned:

@@ -16,7 +16,7 @@ class NoWrites(Alert):
         "there is no leader, so nothing can be written: {voters_up}, and an election needs {majority}",
         "start {nodes}, or repair the network between the members. If a majority of the machines is lost "
         "for good, see Disasters in docs/troubleshooting.md",
-        note="[Most reads continue](consistency.md#without-a-majority).",
+        note="[Reads fail too](consistency.md#without-a-majority), unless their level allows old rows.",
     )
     CUT_OFF = error(
         "{node} does not hear from {leader}, which leads {followers}, so only the clients of {node} cannot "
