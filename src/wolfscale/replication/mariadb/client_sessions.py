@@ -1,7 +1,7 @@
 """The node lists its server's client sessions and their open transactions, and kills sessions safely."""
 
 import contextlib
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Collection
 from dataclasses import dataclass
 from typing import NamedTuple
 
@@ -9,6 +9,7 @@ from wolfscale.mysql.client import Connection, Result
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ServerError
 from wolfscale.mysql.literals import literal
+from wolfscale.replication.mariadb.interruptions import Kill, harmless_kill, is_committing
 from wolfscale.replication.mariadb.lock_waits import waits_for_session
 
 _NO_SUCH_THREAD = Errno.NO_SUCH_THREAD
@@ -67,6 +68,8 @@ class ClientSessions:
         self._own_user = own_user
         self.marked: set[int] = set()
         """These sessions hold the DDL marker. They count as clients, as a command has the node's account."""
+        self.programs: set[int] = set()
+        """These marked sessions may run several statements in one command, as a CALL does."""
 
     async def open_transactions(self) -> set[OpenTransaction]:
         """Return the open transactions of client sessions, except those that are committing."""
@@ -104,7 +107,7 @@ class ClientSessions:
             ClientSession(
                 connection_id=int(row["Id"] or 0),
                 idle=row["Command"] == "Sleep",
-                committing=_is_committing(row["State"] or ""),
+                committing=is_committing(row["State"] or ""),
                 waiting=waits_for_session(row["State"]),
                 rolling_back=_is_rolling_back(row["Command"], row["State"] or ""),
                 sending=row["State"] == "Writing to net",
@@ -137,6 +140,36 @@ class ClientSessions:
         if session is not None:
             await (self.kill if connection else self.kill_query)(connection_id)
         return True
+
+    async def interrupt_harmlessly(
+        self, connection_ids: Collection[int], *, connection: bool = False
+    ) -> set[int]:
+        """End the statements of these sessions where that does no harm, so that they commit nothing more.
+
+        A session ends too if it would survive KILL QUERY. A statement that finishes between the check and the
+        KILL commits as usual, with a majority.
+
+        Args:
+            connection_ids: the sessions; one that is gone is skipped.
+            connection: end the sessions in any case, also idle ones.
+
+        Returns:
+            The sessions that were left alone, since they are committing or a KILL would do harm. That may
+            change, so ask again for as long as they must not go on.
+        """
+        spared = set()
+        for thread in (await self._query("SHOW FULL PROCESSLIST")).mappings():
+            number = int(thread["Id"] or 0)
+            if number not in connection_ids:
+                continue
+            if thread["Command"] == "Sleep":
+                if connection:
+                    await self._kill(Kill.CONNECTION.value, number)
+            elif kill := await harmless_kill(self._query, thread, is_program=number in self.programs):
+                await self._kill((Kill.CONNECTION if connection else kill).value, number)
+            else:
+                spared.add(number)
+        return spared
 
     async def kill(self, connection_id: int) -> None:
         """Kill a session (KILL CONNECTION), unless it is already gone."""
@@ -188,10 +221,6 @@ async def make_room(connection: Connection, own_user: str) -> None:
     if idle.value is not None:
         with contextlib.suppress(ServerError):  # the session has just ended
             await connection.query(f"KILL {idle.value}")
-
-
-def _is_committing(state: str) -> bool:
-    return "ommit" in state or "semi-sync" in state
 
 
 def _is_rolling_back(command: str | None, state: str) -> bool:

@@ -24,6 +24,7 @@ A session that waits for its ACK, for the preceding commit or for the disk shows
 """
 _STRONG = re.compile(r"MDL_(BACKUP_(FTWRL|START|FLUSH|WAIT|BLOCK)|SHARED_(READ_ONLY|NO_)|EXCLUSIVE)")
 """These lock modes block other sessions' reads or writes; ordinary statements use the rest (sql/mdl.h)."""
+_FOR_CHANGES = "l.lock_mode REGEXP 'WRITE|UPGRADABLE|EXCLUSIVE'"
 _BACKUP = "l.lock_type = 'Backup lock'"
 _WAITING_BACKUPS = (
     "SELECT id, user, host FROM information_schema.processlist "
@@ -123,6 +124,12 @@ async def is_backup_awaited(query: Query, own_user: str) -> bool:
         "AND COALESCE(info, '') NOT LIKE 'BACKUP %'"
     )
     return bool(result.rows)
+
+
+async def written_tables(query: Query, connection_id: int) -> set[tuple[str, str]]:
+    """Return those of `used_tables` that the session has locked in order to change them; it raises alike."""
+    condition = f"l.lock_type = 'Table metadata lock' AND l.thread_id = {connection_id} AND {_FOR_CHANGES}"
+    return {(row[5] or "", row[6] or "") for row in await _held(query, condition)}
 
 
 async def used_tables(query: Query, connection_id: int) -> list[tuple[str, str]]:

@@ -53,6 +53,8 @@ class MarkedSessions:
             OSError: the disk is nearly full, or the mark cannot be written; the statement must not be sent.
         """
         self._database.sessions.marked.add(connection_id)
+        if tables is None:
+            self._database.sessions.programs.add(connection_id)
         await check_room_for_ddl(self._database.data_directory)
         await self._begin(connection_id, tables)
 
@@ -99,6 +101,7 @@ class MarkedSessions:
     def forget_all(self) -> None:
         """Unmark all sessions after the server was killed; recovery relies on the DDL marker on disk."""
         self._database.sessions.marked.clear()
+        self._database.sessions.programs.clear()
         for connection_id in list(self._open):
             while connection_id in self._open:
                 self._close(connection_id)
@@ -126,6 +129,7 @@ class MarkedSessions:
         if count == 1:
             del self._open[connection_id]
             self._database.sessions.marked.discard(connection_id)
+            self._database.sessions.programs.discard(connection_id)
             self._changed |= dict.fromkeys(self._named.pop(connection_id), connection_id)
             self._changes.notify()
         else:
