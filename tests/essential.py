@@ -39,7 +39,12 @@ PROMISES = {
         "proxy/failover/test_failover.py",
         "proxy/session/test_stop.py",
     ],
+    "A KILL QUERY reaches its statement, and the node's own interruption does no harm": [
+        "proxy/session/test_kill_at_every_step.py",
+        "replication/mariadb/test_interruptions_mariadb.py",
+    ],
     "A statement ends at most two servers": [
+        "proxy/failover/test_deadly_statements.py::test_each_death_of_a_single_server_counts_and_nothing_else",
         "proxy/failover/test_deadly_statements.py::test_each_statement_has_its_own_two_servers",
     ],
     "A failover takes seconds": [

@@ -114,6 +114,35 @@ async def deadly_statement(statements: Sequence[str], faults: Faults, number: in
     assert await cluster.on_writable(["SELECT id FROM demo.doomed"]) == [()], "a failed transaction has a row"
 
 
+@asynccontextmanager
+async def killed_statement(faults: Faults, number: int) -> AsyncIterator[None]:
+    """Send a read through a node, and kill its connection at the socket of each server that runs it."""
+    stage, cluster, mark = faults.stage, faults.stage.cluster, next(_marks)
+    kills, error = [], None
+
+    async def kill_connections(server: int) -> None:
+        sql = f"SELECT id FROM processlist WHERE state = 'User sleep' AND INSTR(info, '{mark}')"
+        while True:
+            with suppress(pymysql.MySQLError, OSError):
+                for (id,) in await cluster.query(server, sql, "information_schema"):
+                    kills.append(server)
+                    await cluster.query(server, f"KILL {id}")
+            await trio.sleep(0.2)
+
+    stage.timeline.tell("fault", f"a read through node-{number} is killed at its server's socket")
+    async with trio.open_nursery() as nursery:
+        for server in cluster.shape.servers:
+            nursery.start_soon(kill_connections, server)
+        try:
+            await run(cluster, number, [sql.format(mark) for sql in READ])
+        except pymysql.MySQLError as caught:
+            error = caught.args
+        nursery.cancel_scope.cancel()
+    if len(kills) != 1 or error is None or error[0] != pymysql.constants.CR.CR_SERVER_LOST:
+        stage.timeline.finding(f"a read was killed on {kills}, and its client has got {error}")
+    yield
+
+
 def _is_honest(error: Sequence | None, *, may_lose_transaction: bool) -> bool:
     numbers = [Errno.QUERY_INTERRUPTED, Errno.ERROR_DURING_COMMIT]
     numbers += [Errno.LOCK_DEADLOCK] if may_lose_transaction else []

@@ -128,6 +128,7 @@ ROTATING = {
     **_on_both("hung-disk", partial(noticed, sickness.hung_disk), 20),
     **_on_both("kill-mariadb", partial(Faults.killed, part=Part.MARIADB), 2, ends_node=True),
     **_on_both("restart", Faults.stopped, 12, ends_node=True),
+    "killed-read": Single(strike=bad_clients.killed_statement, leads=False, promised_seconds=3),
 }
 SINGLES = SILENCES | ROTATING
 

@@ -1,16 +1,21 @@
 """A query that kills each MariaDB on which it runs kills two, and the log and status name it."""
 
+import pymysql
 import pytest
 import trio
 
 from tests.support.cluster.http import Http
+from tests.support.cluster.proxy import standalone_proxy
 from tests.support.waiting import until
 from wolfscale.mysql.errors import ServerError
 
 pytestmark = pytest.mark.cluster
 
 REPORT = "SELECT BENCHMARK(1e12, id + 1) FROM demo.deadly"
-RUNNING = f"SELECT 1 FROM information_schema.processlist WHERE info = '{REPORT}' AND time_ms > 100"
+RUNNING = (
+    "SELECT id FROM information_schema.processlist WHERE info LIKE 'SELECT %FROM demo.deadly' "
+    "AND command = 'Query' AND time_ms > 100"
+)
 LOST_TWICE = "was in flight on two servers that were lost"
 
 
@@ -57,3 +62,30 @@ async def test_query_kills_two_servers_and_is_named(cluster, send, user):
     assert f"{statement.digest} {LOST_TWICE}" in message
     await until(lambda: f"{LOST_TWICE} digest={statement.digest}" in cluster.log_tail(node, 1000))
     await cluster.wait_serving()
+
+
+async def test_query_killed_at_a_servers_socket_ends_with_its_session(cluster):
+    await cluster.on_writable(["CREATE OR REPLACE TABLE demo.deadly (id INT PRIMARY KEY) SELECT 1 AS id"])
+    await cluster.wait_level()
+    node = cluster.followers(await cluster.wait_writable())[0]
+
+    async def kill_when_it_runs(number):
+        while True:
+            [(id,)] = await until(lambda: cluster.query(number, RUNNING))
+            killed.append(number)
+            await cluster.query(number, f"KILL {id}")
+
+    def report(connect, sql):
+        with connect() as client, pytest.raises(pymysql.OperationalError, match="2013"):
+            client.query(sql)
+
+    async with standalone_proxy(cluster) as proxy:
+        for connect in (lambda: cluster.clients.connect(node), proxy.connect):
+            for sql in (REPORT, REPORT.replace("SELECT", "SELECT SQL_CALC_FOUND_ROWS")):
+                killed = []
+                async with trio.open_nursery() as nursery:
+                    for number in cluster.numbers:
+                        nursery.start_soon(kill_when_it_runs, number)
+                    await trio.to_thread.run_sync(report, connect, sql)
+                    nursery.cancel_scope.cancel()
+                assert len(killed) == 1

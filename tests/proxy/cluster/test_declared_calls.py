@@ -11,7 +11,8 @@ from wolfscale.proxy.cluster.node_calls import NodeCalls
 def handlers() -> Handlers:
     handlers = Handlers()
     handlers.add(
-        NodeCalls.set_mark, lambda connection_id, term, tables: (connection_id, term, tables[0].name)
+        NodeCalls.set_mark,
+        lambda connection_id, term, tables, is_program: (connection_id, term, tables[0].name),
     )
     return handlers
 

@@ -28,7 +28,15 @@ class _Node:
         self.is_there = True
         self.hanging_term = 0
 
-    async def ask(self, name: str, *, connection_id: int, term: int = 1, finished: bool = False) -> None:
+    async def ask(
+        self,
+        name: str,
+        *,
+        connection_id: int,
+        term: int = 1,
+        finished: bool = False,
+        is_program: bool = False,
+    ) -> None:
         await trio.sleep(0.001)
         if name == "intent_end" and term == self.hanging_term:
             await trio.sleep_forever()
@@ -124,7 +132,7 @@ async def test_leader_that_hangs_keeps_no_mark_of_the_next_one() -> None:
 
 async def test_lent_mark_stands_until_it_is_given_back_and_is_not_lent_when_old() -> None:
     async with running() as (node, marks):
-        await marks.begin(7, 1)
+        await marks.begin(7, 1, is_program=True)
         assert not marks.can_lend(7, 1)
         assert marks.lend(7, 1) is None
         await marks.end(7, 1, finished=True)

@@ -31,7 +31,7 @@ async def test_next_leader_runs_it_or_it_says_what_is_lost(
     """That the leader is gone may be known a moment later than that it has not responded."""
     servers.primary.execute("DROP TABLE IF EXISTS demo.next_ones")
 
-    async def begin(self: Cluster, connection_id: int, *, term: int, tables) -> None:
+    async def begin(self: Cluster, connection_id: int, *, term: int, **_mark) -> None:
         if term == 1:
             news.start_soon(succeed, self)
             raise ControlLost("the node did not answer")
@@ -76,7 +76,7 @@ async def test_leader_that_stays_runs_it_when_the_proxy_turns_to_another_node(
     servers.primary.execute("CREATE OR REPLACE TABLE demo.moved (a INT KEY)")
     marked = []
 
-    async def begin(self, connection_id, *, term, tables):
+    async def begin(self, connection_id, *, term, **_mark):
         marked.append(connection_id)
         if len(marked) == 1:
             raise ControlMoved("the node was lost")
@@ -99,7 +99,7 @@ async def test_statement_that_loses_node_after_node_ends_in_time_or_by_a_kill(
 ):
     servers.primary.execute("DROP TABLE IF EXISTS demo.next_ones")
 
-    async def begin(self, connection_id, *, term, tables):
+    async def begin(self, connection_id, *, term, **_mark):
         await proxy.run(rows, other, f"KILL QUERY {client.thread_id()}" if is_killed else "DO 1")
         raise ControlMoved("the node was lost")
 

@@ -8,6 +8,9 @@ import trio
 from tests.support.proxy.pair import Cluster, cluster
 from tests.support.proxy.raw_client import execution, raw_client
 from tests.support.proxy.replays import errno_of, fail_over, run
+from tests.support.waiting import until
+from wolfscale.common.reports.deadly_statements import Ending
+from wolfscale.mysql.errors import ConnectionLost
 from wolfscale.mysql.results import parse_error
 
 pytestmark = pytest.mark.mariadb
@@ -82,3 +85,57 @@ async def test_replayed_statement_reaches_two_servers(servers, monkeypatch):
             error = parse_error((await client.query("COMMIT"))[-1])
         assert (error.errno, len(ended), len(proxy.deadly)) == (1213, 2, 1)
         assert LOST_TWICE in error.message
+
+
+async def end_connection(proxy, ending):
+    """End the connection that runs the endless statement, for a reason that its node will tell."""
+    servers = (proxy.pair.replica, proxy.pair.primary)
+    [(server, id)] = await until(lambda: [(each, id) for each in servers for (id,) in each.execute(RUNNING)])
+    proxy.endings = {id: ending}
+    server.execute(f"KILL {id}")
+    await until(lambda: (id,) not in server.execute("SELECT id FROM information_schema.processlist"))
+
+
+async def start(client, sql, *, relayed):
+    if relayed:
+        await run(client, sql.replace("1e12", "1"))
+    await client.send(b"\x03" + sql.encode())
+
+
+@pytest.mark.parametrize("relayed", [False, True])
+@pytest.mark.parametrize("leads", [False, True])
+@pytest.mark.parametrize("sql", [READ, f"{READ} FOR UPDATE"])
+async def test_statement_killed_at_its_servers_socket_ends_with_its_session(servers, sql, leads, relayed):
+    async with cluster(servers, leads=leads) as proxy, raw_client(proxy) as client:
+        await start(client, sql, relayed=relayed)
+        await end_connection(proxy, Ending.KILL)
+        with pytest.raises(ConnectionLost):
+            await client.packets.read()
+        assert (proxy.deadly, servers.primary.execute(RUNNING)) == ([], ())
+
+
+@pytest.mark.parametrize("relayed", [False, True])
+async def test_each_death_of_a_single_server_counts_and_nothing_else(servers, relayed):
+    async with cluster(servers, leads=True) as proxy, raw_client(proxy) as client:
+        await start(client, READ, relayed=relayed)
+        for ending in (Ending.NODE, Ending.PROCESS, Ending.LINK, Ending.NODE, Ending.PROCESS):
+            await end_connection(proxy, ending)
+        assert LOST_TWICE in parse_error(await client.packets.read()).message
+
+
+async def test_broken_links_to_a_leader_that_stays_are_no_lost_servers(servers):
+    async with cluster(servers) as proxy, raw_client(proxy) as client, trio.open_nursery() as links:
+        await start(client, READ.replace("SELECT", "SELECT SQL_CALC_FOUND_ROWS"), relayed=False)
+        await end_connection(proxy, Ending.PROCESS)
+        for _ in range(2):
+            [(id,)] = await until(lambda: servers.primary.execute(RUNNING))
+            proxy.endings = {id: Ending.KILL}  # The statement may have ended before its node is asked.
+            proxy.link.close()
+            proxy.link_to_leader(links)
+            servers.primary.execute(f"KILL {id}")
+            await until(lambda old=(id,): old not in servers.primary.execute(RUNNING))
+        [(id,)] = await until(lambda: servers.primary.execute(RUNNING))
+        servers.primary.execute(f"KILL QUERY {id}")
+        await client.read_response(3)
+        assert proxy.deadly == []
+        links.cancel_scope.cancel()

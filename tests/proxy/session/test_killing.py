@@ -394,7 +394,7 @@ async def test_statement_killed_while_its_ddl_marker_is_written_is_not_sent_and_
 ) -> None:
     begun, go_on = trio.Event(), trio.Event()
 
-    async def slow(self: Cluster, connection_id: int, *, term: int, tables) -> None:
+    async def slow(self: Cluster, connection_id: int, *, term: int, **_mark: Any) -> None:
         begun.set()
         await go_on.wait()
         self.ddl_markers.append(("begin", connection_id))
@@ -418,7 +418,7 @@ async def test_statement_killed_while_its_ddl_marker_is_written_is_not_sent_and_
 async def test_mark_that_is_not_known_to_be_written_goes_with_its_connection(
     servers: Pair, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    async def lost(self: Cluster, connection_id: int, *, term: int, tables) -> None:
+    async def lost(self: Cluster, connection_id: int, *, term: int, **_mark: Any) -> None:
         raise ControlLost("the node did not answer")
 
     monkeypatch.setattr(Cluster, "intent_begin", lost)

@@ -128,3 +128,32 @@ async def test_commit_gets_its_ok_or_is_said_to_be_unknown(
         else:
             assert response == _packet(UnfinishedAtStop())
     assert _value(servers, table) == 1 + relayed
+
+
+async def test_procedure_whose_handler_would_go_on_is_ended_and_its_client_is_told(servers: Pair) -> None:
+    table = _new_table(servers)
+    handler = "DECLARE CONTINUE HANDLER FOR SQLEXCEPTION BEGIN END"
+    body = f"BEGIN {handler}; SELECT SLEEP(600) INTO @slept; {UPDATE.format(t=table)}; END"
+    servers.change(f"CREATE OR REPLACE PROCEDURE demo.{table}() {body}")
+    async with cluster(servers) as proxy, raw_client(proxy) as client:
+        await client.send(f"\3CALL {table}()".encode())
+        await _until_busy(proxy, "Running")
+        proxy.listener.end_drain()
+        assert await client.packets.read() == _packet(InterruptedByStop())
+    assert _value(servers, table) == 0
+
+
+async def test_insert_that_waits_for_a_named_lock_is_not_cut_short(
+    servers: Pair, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(session, "INTERRUPT_SECONDS", 600)
+    table = _new_table(servers)
+    async with cluster(servers) as proxy, raw_client(proxy) as client:
+        async with await servers.primary.connect() as holder:
+            await holder.query("DO GET_LOCK('stopped', 0)")
+            await client.send(f"\3REPLACE {table} VALUES (1, GET_LOCK('stopped', 600))".encode())
+            await _until_busy(proxy, "Running")
+            proxy.listener.end_drain()
+            await until(lambda: len(proxy.interrupted) > 1)
+        assert (await client.packets.read())[0] == 0
+    assert _value(servers, table) == 1

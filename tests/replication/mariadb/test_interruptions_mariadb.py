@@ -8,6 +8,7 @@ import trio
 
 from tests.support.mariadb import ScratchMariaDB
 from tests.support.waiting import until
+from wolfscale.common.reports.deadly_statements import Ending
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.replication.mariadb.client_sessions import ClientSessions
@@ -161,6 +162,21 @@ async def test_interruption_idle_session_ends_only_if_connections_are_to_end(ser
         assert await sessions.interrupt_harmlessly(ids, connection=True) == set()
         with pytest.raises((ConnectionLost, ServerError)):
             await client.query("SELECT 1")
+
+
+async def test_ending_of_a_connection_tells_a_kill_from_the_node_and_from_a_lost_server(server):
+    async with await server.connect() as node, await server.connect() as one, await server.connect() as two:
+        sessions = ClientSessions(node.query, own_user="nobody")
+        assert await sessions.ending_of(one.connection_id, seconds=0) is Ending.LINK
+        await node.query(f"KILL {one.connection_id}")
+        assert await sessions.ending_of(one.connection_id, seconds=0) is Ending.KILL
+        await sessions.kill(two.connection_id)
+        assert await sessions.ending_of(two.connection_id, seconds=0) is Ending.NODE
+        sessions.on_start()
+        assert await sessions.ending_of(node.connection_id, seconds=600) is Ending.PROCESS
+    assert await sessions.ending_of(two.connection_id, seconds=0) is Ending.PROCESS
+    sessions.on_shutdown()
+    assert await sessions.ending_of(two.connection_id, seconds=0) is Ending.NODE
 
 
 async def _is_idle(sessions: ClientSessions, client: Connection) -> bool:

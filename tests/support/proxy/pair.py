@@ -19,7 +19,7 @@ import trio
 from tests.support.mariadb import SCHEMAS_AND_ACCOUNTS, ScratchMariaDB
 from tests.support.waiting import until
 from wolfscale.cluster.proxy_calls.name_lookup import NameLookup
-from wolfscale.common.reports.deadly_statements import DeadlyStatement
+from wolfscale.common.reports.deadly_statements import DeadlyStatement, Ending
 from wolfscale.common.reports.statements import StatementReport
 from wolfscale.host.net.reactor import EventLoop
 from wolfscale.host.net.shared_link import SharedLink
@@ -244,6 +244,9 @@ class Cluster:
         """Why none can be spread, if so."""
         self.interrupted: list[tuple[int, bool, bool]] = []
         """Connections as the node was told to interrupt them: whether the leader's, whether for good."""
+        self.programs: set[int] = set()
+        self.endings: dict[int, Ending] = {}
+        """Why connections have ended. Of others the node cannot tell, so a KILL can stand for any loss."""
         self.committing = False
         """What runs commits and must not be interrupted."""
         self.confirmed: int | None = None
@@ -373,7 +376,8 @@ class Cluster:
             )
         return result.mappings()
 
-    async def intent_begin(self, connection_id: int, *, term: int, tables=None) -> None:
+    async def intent_begin(self, connection_id: int, *, term: int, tables=None, is_program=False) -> None:
+        (self.programs.add if is_program else self.programs.discard)(connection_id)
         self.ddl_markers.append(("begin", connection_id))
 
     async def intent_end(self, connection_id: int, *, term: int, finished: bool) -> None:
@@ -447,19 +451,30 @@ class Cluster:
         response = await self.listener.respond("kill", {"call": msgspec.to_builtins(call)})
         return msgspec.convert(response, Killed)
 
-    async def interrupt(self, connection_id: int, *, leader: bool, term: int, connection: bool) -> bool:
+    async def interrupt(
+        self, connection_id: int, *, leader: bool, term: int, connection: bool, unasked: bool = False
+    ) -> bool:
         """As a node does it, without the look whether it commits: `committing` says so."""
         self.interrupted.append((connection_id, leader, connection))
         if self.committing:
             return False
         server = self.pair.primary if leader else self.local
         async with await server.connect() as admin:
+            if unasked:
+                sessions = ClientSessions(admin.query, own_user="root")
+                sessions.programs, self.endings[connection_id] = self.programs, Ending.NODE
+                return not await sessions.interrupt_harmlessly({connection_id})
             try:
                 await admin.query(f"KILL {'CONNECTION' if connection else 'QUERY'} {connection_id}")
             except ServerError as error:
                 if error.errno != Errno.NO_SUCH_THREAD:
                     raise
         return True
+
+    async def ending_of(self, connection_id: int, *, leader: bool, term: int, seconds: float) -> Ending:
+        if connection_id not in self.endings:
+            raise ControlLost("the node does not respond")
+        return self.endings[connection_id]
 
     async def report_error(self, report) -> None:
         """There is no node that would check the data."""

@@ -10,6 +10,7 @@ from collections.abc import Mapping, Sequence
 import trio
 
 from tests.support.proxy.pair import PASSWORD
+from wolfscale.common.reports.deadly_statements import Ending
 from wolfscale.host.net.streams import open_unix_stream
 from wolfscale.host.security.certificates import ServerCertificate
 from wolfscale.mysql.auth import double_sha1, sha1_of_password, stored_hash
@@ -63,7 +64,7 @@ class OneServer:
         stored = stored_hash(double_sha1(sha1_of_password(PASSWORD)))
         return [Account(user=user, host="%", methods=(Method(NATIVE_PASSWORD, stored),))]
 
-    async def intent_begin(self, connection_id: int, *, term: int, tables=None) -> None:
+    async def intent_begin(self, connection_id: int, *, term: int, tables=None, is_program=False) -> None:
         pass
 
     async def intent_end(self, connection_id: int, *, term: int, finished: bool) -> None:
@@ -103,8 +104,13 @@ class OneServer:
     async def kill(self, call: KillCall) -> Killed:
         return Killed()
 
-    async def interrupt(self, connection_id: int, *, leader: bool, term: int, connection: bool) -> bool:
+    async def interrupt(
+        self, connection_id: int, *, leader: bool, term: int, connection: bool, unasked: bool = False
+    ) -> bool:
         return True
+
+    async def ending_of(self, connection_id: int, *, leader: bool, term: int, seconds: float) -> Ending:
+        return Ending.LINK
 
     async def report_error(self, report) -> None:
         """There is no node that would check the data."""

@@ -71,6 +71,7 @@ def call_handlers(
     handlers.add(NodeCalls.kill, sessions.kill)
     handlers.add(NodeCalls.interrupt, sessions.interrupt)
     handlers.add(NodeCalls.interrupt_at, sessions.interrupt_at)
+    handlers.add(NodeCalls.ending_of, sessions.ending_of)
     handlers.add(NodeCalls.report_error, errors.report)
     handlers.add(NodeCalls.report_deadly, deadly.note)
     handlers.add(NodeCalls.is_applying_blocked, sessions.is_applying_blocked)

@@ -215,9 +215,9 @@ PROXY: Final = (
     Row(
         InterruptedByStop(),
         "The node or proxy [is being stopped](#when-a-node-is-stopped), and has interrupted the "
-        "statement. It is rolled back, as after `KILL QUERY`.",
-        "Run it again on another node. First check how far it came if it is a procedure, several statements, "
-        "or a change of a MyISAM or Aria table.",
+        "statement. It is rolled back.",
+        "Run it again on another node. First check how far it came if it is a procedure or several "
+        "statements.",
     ),
     Row(
         NotRetried(),
@@ -477,11 +477,14 @@ gets its response before its connection is closed.
 * **The usual response** means that the statement has ended all the same, as a commit does that was
   already under way.
 * **Error 1053** means that the statement was not run.
-* **Error 1317** means that the statement is rolled back. As after `KILL QUERY`, a procedure's
-  earlier commits stay, and so do changes of MyISAM and Aria tables.
+* **Error 1317** means that the statement is rolled back. A procedure's earlier commits stay.
 * **Error 1180** means that the statement has not ended within 6 s, as without a majority, and may
   still commit. If it has already sent a part of its response, no error can follow, and the
   connection is closed instead.
+
+Neither a stop nor a switchover interrupts a statement that `KILL` would harm. That is one which
+changes or repairs a table without transactions, such as a MyISAM or Aria table, or a write that
+waits in `GET_LOCK()` or calls `BENCHMARK()`, since MariaDB would commit their early result.
 
 Laravel repeats a statement after error 1053, but not after 1317 or 1180, so a planned stop does not
 make it run a write twice.

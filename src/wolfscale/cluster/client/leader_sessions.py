@@ -103,7 +103,7 @@ class LeaderSessions:
         session = {"connection_id": connection.connection_id, "term": self._terms.get(connection, -1)}
         with as_lost():
             named = None if tables is None else list(tables)
-            await self.cluster.control.set_mark(tables=named, **session)
+            await self.cluster.control.set_mark(tables=named, is_program=False, **session)
         finished = False
         try:
             yield

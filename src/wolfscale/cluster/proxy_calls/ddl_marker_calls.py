@@ -27,12 +27,14 @@ class DdlMarkerCall(msgspec.Struct, frozen=True, kw_only=True):
         term: the term in which the statement began, since the next leader's MariaDB uses the same connection
             ids; 0 if not given.
         tables: the tables whose rows the statement may change; None if they are not known.
+        is_program: whether the command may run several statements, as a CALL does.
     """
 
     connection_id: int
     finished: bool = False
     term: int = 0
     tables: list[TableName] | None = None
+    is_program: bool = False
 
 
 class DdlMarkerCalls:
@@ -56,7 +58,12 @@ class DdlMarkerCalls:
             node.handle_rpc(END, self._on_end)
 
     async def begin(
-        self, connection_id: int, *, term: int = 0, tables: Iterable[Sequence[str]] | None = None
+        self,
+        connection_id: int,
+        *,
+        term: int = 0,
+        tables: Iterable[Sequence[str]] | None = None,
+        is_program: bool = False,
     ) -> None:
         """Have the leader persist its DDL-in-progress marker; the statement may be sent only afterwards.
 
@@ -64,7 +71,8 @@ class DdlMarkerCalls:
             RpcUnavailable, RpcUncertain, RpcFailed: the marker may not be on disk.
         """
         names = None if tables is None else [TableName(str(schema), str(name)) for schema, name in tables]
-        await self._call(BEGIN, DdlMarkerCall(connection_id=connection_id, term=term, tables=names))
+        call = DdlMarkerCall(connection_id=connection_id, term=term, tables=names, is_program=is_program)
+        await self._call(BEGIN, call)
 
     async def end(self, connection_id: int, *, term: int = 0, finished: bool) -> None:
         """Report to the leader that a statement under its DDL-in-progress marker has ended.
@@ -85,7 +93,7 @@ class DdlMarkerCalls:
             await lifecycle.changes.wait_until(lambda: not lifecycle.throttled.ddl)
         # That wait is long enough for a switchover.
         await self._primary_of(call)
-        await lifecycle.marked_sessions.begin(call.connection_id, call.tables)
+        await lifecycle.marked_sessions.begin(call.connection_id, call.tables, is_program=call.is_program)
         await self._locks.demand()
         return b""
 

@@ -6,6 +6,7 @@ import msgspec
 import trio
 
 from wolfscale.cluster.proxy_calls.member_calls import ask_others
+from wolfscale.common.reports.deadly_statements import Ending
 from wolfscale.errors import WolfScaleError
 from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.node.node import Node
@@ -29,6 +30,7 @@ from wolfscale.replication.mariadb.client_sessions import ClientSessions
 KILL = "sessions.kill"
 INTERRUPT = "sessions.interrupt"
 INTERRUPT_READ = "sessions.interrupt_read"
+ENDING = "sessions.ending"
 UPLOADS = "sessions.uploads"
 PROCESSES = "sessions.processes"
 HAS_THREAD = "sessions.has_thread"
@@ -49,6 +51,15 @@ class InterruptCall(msgspec.Struct, frozen=True, kw_only=True):
     connection_id: int
     term: int
     connection: bool
+    unasked: bool = False
+
+
+class EndingCall(msgspec.Struct, frozen=True, kw_only=True):
+    """This RPC request asks the leader of a term why a connection to its MariaDB has ended."""
+
+    connection_id: int
+    term: int
+    seconds: float
 
 
 async def sessions_on_leader(node: Node) -> dict[str, dict[str, str]]:
@@ -85,6 +96,7 @@ class SessionCalls:
         node.handle_rpc(KILL, self._on_kill)
         node.handle_rpc(INTERRUPT, self._on_interrupt)
         node.handle_rpc(INTERRUPT_READ, self._on_interrupt_read)
+        node.handle_rpc(ENDING, self._on_ending)
         node.handle_rpc(UPLOADS, self._on_uploads)
         node.handle_rpc(PROCESSES, self._on_processes)
         node.handle_rpc(HAS_THREAD, self._on_has_thread)
@@ -106,15 +118,17 @@ class SessionCalls:
         )
         return sum(found, Killed())
 
-    async def interrupt(self, connection_id: int, *, leader: bool, term: int, connection: bool) -> bool:
-        """Interrupt a connection on the local or the leader's MariaDB; return False if it is committing.
+    async def interrupt(
+        self, connection_id: int, *, leader: bool, term: int, connection: bool, unasked: bool = False
+    ) -> bool:
+        """Interrupt a connection on the local or the leader's MariaDB; see `NodeCalls.interrupt`.
 
         Raises:
             WolfScaleError: the connection may not have been interrupted.
         """
         if not leader:
-            return await self._interrupt_here(connection_id, connection=connection)
-        call = InterruptCall(connection_id=connection_id, term=term, connection=connection)
+            return await self._interrupt_here(connection_id, connection=connection, unasked=unasked)
+        call = InterruptCall(connection_id=connection_id, term=term, connection=connection, unasked=unasked)
         response = await self._node.call(
             None, INTERRUPT, msgspec.msgpack.encode(call), timeout=INTERRUPT_SECONDS
         )
@@ -127,6 +141,17 @@ class SessionCalls:
             return await self._interrupt_here(connection_id, connection=connection)
         call = msgspec.msgpack.encode((connection_id, connection))
         return await self._node.call(address, INTERRUPT_READ, call, timeout=INTERRUPT_SECONDS) == b"\x01"
+
+    async def ending_of(self, connection_id: int, *, leader: bool, term: int, seconds: float) -> Ending:
+        """Return why a connection to the local or the leader's MariaDB has ended; see `NodeCalls.ending_of`.
+
+        Raises:
+            WolfScaleError: that is not known.
+        """
+        if not leader:
+            return await self._ending_here(connection_id, seconds)
+        call = msgspec.msgpack.encode(EndingCall(connection_id=connection_id, term=term, seconds=seconds))
+        return Ending((await self._node.call(None, ENDING, call, timeout=SERVER_SECONDS)).decode())
 
     async def uploads(self) -> int:
         """Return how many commands the proxies of all nodes are streaming to the leader and cannot resend.
@@ -215,11 +240,25 @@ class SessionCalls:
             killed += msgspec.convert(response, Killed)
         return killed
 
-    async def _interrupt_here(self, connection_id: int, *, connection: bool) -> bool:
+    async def _interrupt_here(self, connection_id: int, *, connection: bool, unasked: bool = False) -> bool:
         try:
+            if unasked:
+                return not await self._clients.interrupt_harmlessly({connection_id}, connection=connection)
             return await self._lifecycle.interrupt(connection_id, connection=connection)
         except (ServerError, ConnectionLost) as error:
             raise DatabaseUnavailable(str(error)) from error
+
+    async def _ending_here(self, connection_id: int, seconds: float) -> Ending:
+        try:
+            return await self._clients.ending_of(connection_id, seconds=seconds)
+        except ServerError as error:
+            raise DatabaseUnavailable(str(error)) from error
+
+    async def _on_ending(self, payload: bytes) -> bytes:
+        call = msgspec.msgpack.decode(payload, type=EndingCall)
+        if self._node.term != call.term:
+            raise DatabaseUnavailable("the leader has changed meanwhile")
+        return (await self._ending_here(call.connection_id, call.seconds)).value.encode()
 
     async def _uploads_here(self) -> int:
         count = 0
@@ -253,5 +292,7 @@ class SessionCalls:
         call = msgspec.msgpack.decode(payload, type=InterruptCall)
         if self._lifecycle.primary_term != call.term:
             raise DatabaseUnavailable("the leader has changed meanwhile")
-        done = await self._interrupt_here(call.connection_id, connection=call.connection)
+        done = await self._interrupt_here(
+            call.connection_id, connection=call.connection, unasked=call.unasked
+        )
         return b"\x01" if done else b"\x00"

@@ -6,6 +6,7 @@ the last that has the data.
 
 import time
 from collections.abc import Callable
+from enum import Enum
 
 import msgspec
 
@@ -16,6 +17,19 @@ DEADLY = f"a statement {LOST_TWICE}"
 RECENT_SECONDS = 900.0
 MAX_SHOWN = 3
 MAX_TEXT_CHARACTERS = 200
+
+
+class Ending(Enum):
+    """A server's node gives one of these reasons for the end of a connection; only the first is a loss."""
+
+    PROCESS = "process"
+    """The server's process has ended."""
+    NODE = "node"
+    """The node has killed the connection or shut the server down, as in a switchover or a stop."""
+    KILL = "kill"
+    """The server runs, and no longer has the connection."""
+    LINK = "link"
+    """The server still has the connection."""
 
 
 class DeadlyStatement(msgspec.Struct, frozen=True, kw_only=True):

@@ -6,7 +6,7 @@ from typing import Any
 
 import msgspec
 
-from wolfscale.common.reports.deadly_statements import DeadlyStatement
+from wolfscale.common.reports.deadly_statements import DeadlyStatement, Ending
 from wolfscale.common.reports.statements import StatementOrder, StatementReport
 from wolfscale.mysql.binlog.rows import WrittenGroup
 from wolfscale.mysql.changed_tables import TableName
@@ -118,7 +118,12 @@ class NodeCalls:
 
     @call("intent_begin", needs_leader=True, on_new_term=OnNewTerm.FAIL)
     async def set_mark(
-        self, connection_id: int, *, term: int = 0, tables: Sequence[TableName] | None = None
+        self,
+        connection_id: int,
+        *,
+        term: int = 0,
+        tables: Sequence[TableName] | None = None,
+        is_program: bool = False,
     ) -> None:
         """Have the leader's node write its DDL marker to disk before a statement other than ordinary DML.
 
@@ -126,6 +131,7 @@ class NodeCalls:
             connection_id: the id of the connection to the leader, by which `clear_mark` names the mark.
             term: that leader's term; 0 stands for any.
             tables: the tables whose rows the statement may change; None if its text does not show them.
+            is_program: the command may run several statements, as a CALL does.
         """
 
     @call("intent_end", needs_leader=True, on_new_term=OnNewTerm.FAIL)
@@ -250,15 +256,22 @@ class NodeCalls:
         """Kill the matching sessions anywhere in the cluster."""
 
     @call("interrupt")
-    async def interrupt(self, connection_id: int, *, leader: bool, term: int, connection: bool) -> bool:
-        """Have MariaDB interrupt one of this proxy's connections; return false if it is committing.
+    async def interrupt(
+        self, connection_id: int, *, leader: bool, term: int, connection: bool, unasked: bool = False
+    ) -> bool:
+        """Have MariaDB interrupt one of this proxy's connections; return false if it is left alone.
 
         Args:
             connection_id: MariaDB's own id of the connection.
             leader: the connection is to the leader's MariaDB, not the local one.
             term: the term in which the connection was opened.
             connection: end the connection, not only its statement.
+            unasked: no user has asked for it, so besides a commit all is left alone that a KILL would harm.
         """
+
+    @call("ending")
+    async def ending_of(self, connection_id: int, *, leader: bool, term: int, seconds: float) -> Ending:
+        """Return why a connection has ended, which was open so many seconds ago; see `interrupt`."""
 
     @call("interrupt_at")
     async def interrupt_at(self, address: str, connection_id: int, *, connection: bool) -> bool:

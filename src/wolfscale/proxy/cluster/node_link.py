@@ -54,10 +54,15 @@ class NodeLink(NodeCalls):
         return await self._id_requests.take(count)
 
     async def intent_begin(
-        self, connection_id: int, *, term: int, tables: frozenset[TableName] | None = None
+        self,
+        connection_id: int,
+        *,
+        term: int,
+        tables: frozenset[TableName] | None = None,
+        is_program: bool = False,
     ) -> None:
         """Set the connection's DDL marker as `set_mark` does, unless it still stands."""
-        await self.marks.begin(connection_id, term, tables)
+        await self.marks.begin(connection_id, term, tables, is_program=is_program)
 
     async def intent_end(self, connection_id: int, *, term: int, finished: bool) -> None:
         """Clear the connection's DDL marker as `clear_mark` does, unless another statement soon needs it."""

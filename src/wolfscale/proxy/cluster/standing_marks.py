@@ -34,6 +34,7 @@ _Key = tuple[int, int]
 class _Mark:
     began: float
     tables: frozenset[TableName] | None
+    is_program: bool
     served: int = 0
     until: float | None = None
     """The mark is ended at this time; None means that a statement is using it."""
@@ -47,22 +48,29 @@ class StandingMarks:
         self._marks: dict[_Key, _Mark] = {}
         self._changes = Changes()
 
-    async def begin(self, connection_id: int, term: int, tables: frozenset[TableName] | None = None) -> None:
+    async def begin(
+        self,
+        connection_id: int,
+        term: int,
+        tables: frozenset[TableName] | None = None,
+        *,
+        is_program: bool = False,
+    ) -> None:
         """Make sure that the connection's DDL marker for these tables is on the leader's disk.
 
         Raises:
             ControlLost: the mark is not known to be on disk.
         """
         mark = self._marks.get((term, connection_id))
-        if mark is not None and mark.tables == tables:
+        if mark is not None and (mark.tables, mark.is_program) == (tables, is_program):
             mark.until = None
             return
         if self._marks.pop((term, connection_id), None) is not None:
             await self._end(term, connection_id)
         began = trio.current_time()
         named = {} if tables is None else {"tables": sorted(tables)}
-        await self._node.set_mark(connection_id, term=term, **named)
-        self._marks[term, connection_id] = _Mark(began, tables)
+        await self._node.set_mark(connection_id, term=term, is_program=is_program, **named)
+        self._marks[term, connection_id] = _Mark(began, tables, is_program)
 
     async def end(self, connection_id: int, term: int, *, finished: bool) -> None:
         """End a connection's DDL marker soon, or at once if the proxy did not see the statement's end.
@@ -87,6 +95,7 @@ class StandingMarks:
             mark is not None
             and mark.until is not None
             and mark.tables is None
+            and mark.is_program
             and trio.current_time() < mark.began + MAX_SECONDS
         )
 

@@ -57,7 +57,7 @@ class Phase(Enum):
 
     OPEN = auto()
     OUTDATED = auto()
-    """The proxy has new settings: the session's task runs all commands until it can take them."""
+    """After new settings or a KILL QUERY, the session's task runs all commands until a transaction ends."""
     FINISHING = auto()
     """The proxy is stopping: the session goes on, so that its application can finish a request."""
     DRAINING = auto()

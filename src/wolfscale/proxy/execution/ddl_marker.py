@@ -17,7 +17,7 @@ from wolfscale.proxy.backend.requests import Request
 from wolfscale.proxy.cluster.backends import Backends
 from wolfscale.proxy.cluster.limits import SessionLimits
 from wolfscale.proxy.cluster.lock_demand import LockDemand
-from wolfscale.proxy.errors import ControlLost, ControlMoved, ProxyError
+from wolfscale.proxy.errors import ControlLost, ControlMoved, NotRetried, ProxyError, QueryInterrupted
 from wolfscale.proxy.execution.connections import Connections
 from wolfscale.proxy.state.tracking import SettingsTracker
 
@@ -47,7 +47,7 @@ class DdlMarker:
 
     @asynccontextmanager
     async def around(
-        self, writer: BackendConnection, request: Request, payload: bytes
+        self, writer: BackendConnection, request: Request, payload: bytes, *, is_program: bool = False
     ) -> AsyncIterator[None]:
         """Hold the DDL marker while the enclosed block sends the request and receives its whole response.
 
@@ -56,18 +56,24 @@ class DdlMarker:
             ProxyError: the mark could not be confirmed, and nothing was sent.
         """
         number, waits = writer.connection_id, self._connections.waits
-        waits.check()
         term, tables = writer.term, None if request.once else self._tables(writer, payload)
         with waits.named("Writing the intent mark"):
-            await self.ask(lambda: self._backends.node.intent_begin(number, term=term, tables=tables), term)
+            await self.ask(
+                lambda: self._backends.node.intent_begin(
+                    number, term=term, tables=tables, is_program=is_program
+                ),
+                term,
+            )
         finished = True
         try:
             # If the session was killed meanwhile, the statement is not sent and the mark is removed.
             await trio.lowlevel.checkpoint_if_cancelled()
-            waits.check()
             finished = False
             yield
             finished = True
+        except (QueryInterrupted, NotRetried):
+            finished = True  # It was not sent.
+            raise
         finally:
             # A node that is down need not be notified: its workers' marks stay.
             with (
@@ -100,7 +106,6 @@ class DdlMarker:
                 if writes:
                     await self.ask(report, term)
                 await self.ask(lambda: backends.node.lock_tables(term=term, begins=True), term)
-            waits.check()
             demand.on_lock_tables()
             yield
             if locks and self._settings.facts.has_write_locks:

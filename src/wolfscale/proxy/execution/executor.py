@@ -21,7 +21,6 @@ from wolfscale.proxy.errors import (
     NoLeader,
     NotOnChosenNode,
     OutcomeUnknown,
-    QueryInterrupted,
     TransactionLost,
 )
 from wolfscale.proxy.execution.access import checks_access
@@ -146,7 +145,7 @@ class Executor:
         await self._context.follower_waits.before_statement(statement)
         self._context.statistics.unparsed_reads += statement.unparsed
         while True:
-            self._context.exchange.lost_servers.check(statement)
+            await self._context.exchange.lost_servers.check(statement)
             try:
                 return await self._dispatch(statement, request, sql)
             except (TransactionLost, OutcomeUnknown) as error:
@@ -180,8 +179,6 @@ class Executor:
         is_split = chosen.wait is Wait.SPLIT or isinstance(transaction.state, Split)
         if is_split and await self._splits.run(statement, request, sql, chosen):
             return
-        if self._connections.waits.was_killed_in_relay:
-            raise QueryInterrupted  # No wait may be left that would notice.
         target = chosen.target
         if target is Target.LOCAL or target is Target.FALLBACK:
             if not statement.unparsed:
@@ -210,7 +207,6 @@ class Executor:
         """Run a read or START TRANSACTION READ ONLY locally, falling back to the leader if necessary."""
         run_here = self._local_transactions.begin if statement.read_only_start else self._runner.run_locally
         waiting = None
-        self._connections.waits.check()  # No server hears of a KILL QUERY while the task prepares a read.
         while not await run_here(statement, request, sql):
             waiting = waiting or ReadAwaitingLeader(
                 self._connections,

@@ -320,6 +320,7 @@ class LeaderRows:
         """Remove what the steps have left. The client may have its response, so no error is raised."""
         writer, unlocked = self._writer, False
         expected = (ServerError, ProxyError, ConnectionLost, LeaderReplaced, NotExact)
+        was_interrupted = self._connections.waits.is_interrupted
         try:
             if self._has_helpers and not writer.closed:
                 # The KILL QUERY that has ended a step is not meant for this one.
@@ -334,6 +335,8 @@ class LeaderRows:
                     await self._run("UNLOCK TABLES")
                     unlocked = True
         finally:
+            if was_interrupted:
+                self._connections.waits.interrupt()  # The client's statement must not begin again.
             if not unlocked:
                 await writer.abort()
 
@@ -343,10 +346,10 @@ class LeaderRows:
     async def _run(self, sql: str, *, is_ddl: bool = False) -> None:
         """Run a step, and apply its response to the session like that of a client's statement."""
         writer, failure = self._writer, None
-        self._connections.waits.check()
         # The mark names the table to the node, also if the client's statement is prepared or long.
         marked = _QUERY + f"ALTER TABLE {self._table}".encode("latin-1")
         async with self._ddl_marker(marked) if is_ddl else nullcontext():
+            self._connections.waits.check()
             try:
                 await self._keepalive.while_away(writer.run((_QUERY + sql.encode("latin-1"),)), writer)
             except ServerError as error:

@@ -21,7 +21,7 @@ from wolfscale.mysql.prepared_commands import LAST_PREPARED_STATEMENT, statement
 from wolfscale.proxy.backend.connection import BackendConnection
 from wolfscale.proxy.backend.upload import EndlessCommand, Upload
 from wolfscale.proxy.cluster.consistency import Level
-from wolfscale.proxy.errors import ProxyError
+from wolfscale.proxy.errors import ProxyError, QueryInterrupted
 from wolfscale.proxy.execution.context import SessionContext
 from wolfscale.proxy.execution.executor import Executor
 from wolfscale.proxy.execution.prepared_requests import (
@@ -227,6 +227,10 @@ class PreparedStatements:
         consistency.hint, facts.node_hint, facts.prepared_in = prepared.level, prepared.node, prepared.schema
         try:
             await self._execute_with_counts(statement, prepared, payload, upload, long_data)
+        except QueryInterrupted:
+            if long_data is not None:
+                await self._forget(prepared)  # The leader would add that data to the next execution's.
+            raise
         finally:
             consistency.hint, facts.node_hint, facts.prepared_in = None, "", None
         prepared.cursor = self._context.last if cursor else None

@@ -26,7 +26,7 @@ from wolfscale.proxy.backend.requests import CommandCutShort, NotExecuted, Reque
 from wolfscale.proxy.backend.response import PartlySent, relay_response
 from wolfscale.proxy.cluster.view import Views
 from wolfscale.proxy.delays import FOR_SWITCHOVER, alter_wait, waits_for_replays
-from wolfscale.proxy.errors import ClosedDatabase, NoLeader, RefusedStatement
+from wolfscale.proxy.errors import ClosedDatabase, NoLeader, ProxyError, RefusedStatement
 from wolfscale.proxy.execution.context import SessionContext
 from wolfscale.proxy.execution.ddl_marker import DdlMarker, LeaderReplaced
 from wolfscale.proxy.execution.leader_opening import LOGGING_IN, may_follow_login
@@ -131,7 +131,7 @@ class Runner:
                 return await self.run_on(connection, statement, request, sql, may_decline=True)
             except (ConnectionLost, RemoteProtocolError):
                 await self._connections.drop(connection)
-                self.context.exchange.lost_servers.check(statement)
+                await self.context.exchange.lost_servers.check(statement)
             except ServerError:
                 # The replica cannot prepare the statement or rejects a setting, so the leader decides.
                 self._statistics.local_failures += 1
@@ -169,7 +169,7 @@ class Runner:
         pipelined = pipelined and zones.admits(statement, self.context.last, self.context.journal.schema)
         alters, refused_at = Trait.ALTERS in statement.traits, math.inf
         while True:
-            exchange.lost_servers.check(statement)
+            await exchange.lost_servers.check(statement)
             temporary_on = await self._holder_of_temporary(request, sql) if alters else None
             if alters and temporary_on is None:
                 await self.context.follower_waits.before_alter()
@@ -232,7 +232,9 @@ class Runner:
                 )
                 is_marked = statement.needs_marker and writer is not temporary_on
                 around: AbstractAsyncContextManager[None] = (
-                    self._ddl_marker.around(writer, request, payload) if is_marked else nullcontext()
+                    self._ddl_marker.around(writer, request, payload, is_program=not statement.one_result)
+                    if is_marked
+                    else nullcontext()
                 )
                 around = self.recovery.second_run(writer, statement) or around
                 steps: AbstractAsyncContextManager[tuple[Request, bytes]] = nullcontext((request, payload))
@@ -345,6 +347,8 @@ class Runner:
 
         Raises: see `Executor.execute`; also `ConnectionLost`.
         """
+        if not connection.is_alive():
+            raise ConnectionLost("the server has closed the connection while it was idle")
         if connection.may_be_writable and statement.kind is not Kind.DIAGNOSTICS:
             connection.deferred, connection.may_be_writable = (*connection.deferred, READ_ONLY), False
         if connection.deferred:
@@ -359,6 +363,18 @@ class Runner:
             await self.context.user_variable_reads.take_over(connection, statement)
         return done
 
+    async def _check_wanted(self, connection: BackendConnection, statement: Statement) -> None:
+        """Keep a statement from its server if it was killed, or has lost too many servers, since it began."""
+        try:
+            await self.context.exchange.lost_servers.check(statement)
+            # The proxy may have ended its part of the transaction already, and MariaDB too would go on.
+            if not (statement.commit or statement.rollback):
+                self._connections.waits.check()
+        except ProxyError:
+            connection.types_sent.clear()  # The payload's types do not arrive.
+            await self._connections.drop_pending_login()
+            raise
+
     async def _send(
         self,
         connection: BackendConnection,
@@ -371,6 +387,8 @@ class Runner:
     ) -> bool:
         """Send a command and relay its response; return False if it was declined and must run elsewhere."""
         exchange, command = self.context.exchange, request.command
+        if exchange.lost_servers.count or self._connections.waits.is_interrupted:
+            await self._check_wanted(connection, statement)
         with_cursor = opens_cursor(payload)
         prepared = request.repeatable if isinstance(request, ExecuteRequest) else None
         exchange.note_sent(connection, statement, payload, prepared)
@@ -379,8 +397,9 @@ class Runner:
         if command == Command.QUERY and (tag := tag_to_run(statement, sql, connection, self._facts)):
             payload = b"".join((payload[:1], tag, memoryview(payload)[1:]))
         applied = self._views.progress.applied_sequence
+        waits = self._connections.waits
         if connection.is_pending:
-            with self._connections.waits.named(LOGGING_IN):
+            with waits.named(LOGGING_IN):
                 await finish_login(connection, payload)
             all_sent = True
         elif request.once:
@@ -388,7 +407,11 @@ class Runner:
             with self._connections.receiving():
                 all_sent = await request.send(connection, payload)
         else:
-            all_sent = await request.send(connection, payload)
+            waits.is_sending = True
+            try:
+                all_sent = await request.send(connection, payload)
+            finally:
+                waits.is_sending = False
         exchange.begin(connection, statement, command, sql, opens_cursor=with_cursor, applied=applied)
         try:
             check = self.context.name_checks.confirm if statement.opens else None
@@ -397,6 +420,7 @@ class Runner:
             )
             data, sent = await self.context.keepalive.while_away(response, connection)
         except ConnectionLost as error:
+            connection.closed = True
             if not all_sent:
                 raise CommandCutShort("the connection broke in the middle of the command") from error
             raise

@@ -32,29 +32,28 @@ class Waits:
     Attributes:
         state: the current wait as SHOW WOLFSCALE SESSIONS shows it, or "" if the session is not waiting.
         since: when the outermost of the current waits began, by the monotonic clock.
-        was_killed_in_relay: whether the current command was interrupted before the task began it.
+        is_sending: whether the task is sending the command to a server, which would not hear a KILL yet.
         outlasts_client: whether the command has steps left that must run even if its client leaves.
     """
 
     def __init__(self) -> None:
         self.state = ""
         self.since = 0.0
-        self.outlasts_client = False
+        self.is_sending = self.outlasts_client = False
         self._scope: trio.CancelScope | None = None
         self._interrupted: type[ProxyError] | None = None
-        self._is_early = self.was_killed_in_relay = False
+
+    @property
+    def is_interrupted(self) -> bool:
+        """Return whether a KILL has interrupted the current command."""
+        return self._interrupted is not None
 
     def begin_command(self) -> None:
         """Clear the previous command's interruption at the start of a new command."""
-        self.was_killed_in_relay, self._is_early = self._is_early, False
-        self._interrupted = QueryInterrupted if self.was_killed_in_relay else None
-
-    def interrupt_next_command(self) -> None:
-        """Interrupt a command that has waited in the relay, and that the session's task is about to begin."""
-        self._is_early = True
+        self._interrupted = None
 
     def interrupt(self) -> bool:
-        """Interrupt this command's current or next wait for KILL QUERY; return whether it is waiting now."""
+        """End this command at its current or next wait or send; return whether it is waiting now."""
         return self._end(QueryInterrupted)
 
     def end(self) -> bool:

@@ -3,6 +3,7 @@
 from contextlib import AbstractAsyncContextManager, suppress
 from typing import NoReturn
 
+from wolfscale.common.reports.deadly_statements import Ending
 from wolfscale.mysql.constants import Command
 from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.mysql.own_queries import select
@@ -11,6 +12,7 @@ from wolfscale.proxy.backend.connection import BackendConnection
 from wolfscale.proxy.backend.requests import CommandCutShort, NotExecuted
 from wolfscale.proxy.cluster.consistency import sequence_of
 from wolfscale.proxy.errors import CutInTwo, DiagnosticsLost, OutcomeUnknown, TransactionLost, is_interruption
+from wolfscale.proxy.execution.connections import Phase
 from wolfscale.proxy.execution.context import SessionContext
 from wolfscale.proxy.failover.commit_markers import mark_commit
 from wolfscale.proxy.failover.lost_responses import LostResponses, Undecidable
@@ -65,6 +67,7 @@ class StatementRecovery:
             ClientGone: the client has disconnected.
         """
         self._connections.check_alive()
+        await self._exchange.lost_servers.examine()
         loss = self._loss(statement, error)
         if remedy_for(loss, at_best=Remedy.ASK_LOG) is Remedy.ASK_LOG:
             schema = self._journal.schema if self._exchange.command == Command.QUERY else self._meter.schema
@@ -86,6 +89,12 @@ class StatementRecovery:
             raise NotExecuted("The cluster's leader was lost", rolled_back=loss.ends_transaction) from error
         if statement.kind is Kind.DIAGNOSTICS:
             raise DiagnosticsLost
+        # The node interrupts a procedure by ending its connection. A session that goes on would take the
+        # error for that of one statement, and commit the rest of its transaction.
+        is_interrupted = self._exchange.lost_servers.ending is Ending.NODE and not statement.one_result
+        if is_interrupted and (not loss.ends_transaction or self._connections.phase is Phase.STOPPED):
+            self._transaction.reset()
+            raise CutInTwo from error
         raise OutcomeUnknown(
             "The connection to the cluster's leader broke before it responded, so it is unknown whether the "
             "statement was executed. Check the data before you run it again"

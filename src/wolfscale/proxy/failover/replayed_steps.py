@@ -225,10 +225,11 @@ class ReplayedSteps:
         try:
             return await self._send_step(step)
         except ConnectionLost as error:
-            step.lost_servers += 1
+            lost_servers, timeout = self._context.exchange.lost_servers, self._context.limits.outcome_seconds
+            step.lost_servers += await lost_servers.has_lost_server(self._writer, timeout=timeout)
             if step.lost_servers < MAX_LOST_SERVERS:
                 raise
-            await self._context.exchange.lost_servers.report(step.statement.digest)
+            await lost_servers.report(step.statement.digest)
             raise ReplayFailed(DEADLY) from error
 
     async def _send_step(self, step: Step) -> Summary:

@@ -63,6 +63,7 @@ class State(Enum):
 
 
 _TASK, _COMMAND, _STEP, _RESPONSE, _HELD, _BLOCKED, _ENDING = State
+_BEGUN = (_STEP, _RESPONSE, _HELD, _BLOCKED)
 
 
 class RelayedSession:
@@ -92,6 +93,7 @@ class RelayedSession:
         "_task",
         "_turn_limit",
         "blocked_since",
+        "has_begun",
     )
 
     def __init__(self, relay: Relay, client: PacketStream, fast_path: FastPath) -> None:
@@ -127,6 +129,8 @@ class RelayedSession:
         self._listening = False
         """This flag is true while the relay watches the client's socket for input."""
         self._state = _TASK
+        self.has_begun = False
+        """The task was last woken for a command that the relay had begun, and a KILL may have named."""
         self._task: trio.lowlevel.Task | None = None
         self._arrival: Arrival | None = None
         self._failure: Exception | None = None
@@ -229,7 +233,7 @@ class RelayedSession:
     def _arrive(self, arrival: Arrival) -> None:
         """Wake the session's task, and stop all relaying for the session until the task has run."""
         if self._arrival is None:
-            self._arrival = arrival
+            self._arrival, self.has_begun = arrival, self._state in _BEGUN
             self._leave()
             task, self._task = self._task, None
             if task is not None:

@@ -98,7 +98,6 @@ class Commands:
 
     async def run(self, payload: bytes) -> None:
         """Run one command, and send the client its response."""
-        self._connections.waits.begin_command()
         self._connections.reusable &= payload[0] in REUSABLE_AFTER
         match payload[0]:
             case Command.QUERY:
@@ -162,7 +161,6 @@ class Commands:
         COM_STMT_SEND_LONG_DATA is always streamed, since one part of a parameter could not be resent alone.
         """
         waits = self._connections.waits
-        waits.begin_command()
         try:
             match upload.head[0]:
                 case Command.STMT_SEND_LONG_DATA:

@@ -2,7 +2,7 @@
 
 The node of the MariaDB that runs the statement sends the KILL, with the node's account. A statement that is
 committing is waited for, because an interrupted commit would complete without a majority. A wait inside the
-proxy (`execution.waits`) is cancelled at once.
+proxy (`execution.waits`) is cancelled at once, and a statement that is not on a server is sent to none.
 """
 
 import contextlib
@@ -10,6 +10,7 @@ import time
 
 import trio
 
+from wolfscale.common.tasks.changes import Changes
 from wolfscale.proxy.backend.connection import BackendConnection
 from wolfscale.proxy.cluster.backends import Backends
 from wolfscale.proxy.errors import ControlLost
@@ -45,6 +46,9 @@ class Interruption:
         self._connections = connections
         self._backends = backends
         self._relayed = relayed
+        self._under_way = 0
+        """This many KILL statements are on their way to a server."""
+        self._changes = Changes()
 
     @property
     def running_on(self) -> BackendConnection | None:
@@ -54,43 +58,57 @@ class Interruption:
                 return connection
         return None
 
-    async def interrupt(self) -> bool:
-        """Interrupt the session's statement, if any; return false if it has not ended within the timeout."""
-        waits = self._connections.waits
-        if self._relayed is not None and self._relayed.stop_waiting():
-            waits.interrupt_next_command()
-            return True
-        if waits.interrupt():
+    async def interrupt(self, *, unasked: bool = False) -> bool:
+        """Interrupt the session's statement, if any; return false if it has not ended within the timeout.
+
+        Args:
+            unasked: no user has asked for it, so return false at once if it would do harm.
+        """
+        connections = self._connections
+        if connections.phase is Phase.OPEN:
+            connections.phase = Phase.OUTDATED  # The relay must begin no command before `forget`.
+        if connections.waits.interrupt() or (self._relayed is not None and self._relayed.stop_waiting()):
             return True
         with trio.move_on_after(COMMIT_SECONDS):
             # The leader runs a command only once it has all of it, and has no id to kill before the login.
             await self._until_past(RECEIVING, LOGGING_IN)
-            return await self._interrupt_until_heard()
+            return await self._interrupt_until_heard(unasked=unasked)
         return False
 
+    async def forget(self) -> None:
+        """Keep a KILL QUERY from the next command. The session's task calls this between two commands."""
+        while self._under_way:
+            await self._changes.wait()
+        self._connections.waits.begin_command()
+
     async def keep_interrupting(self) -> None:
-        """Interrupt whatever the session runs or waits for from now on, until cancelled."""
+        """Interrupt whatever the session runs or waits for, where that does no harm, until cancelled."""
         waits = self._connections.waits
         while True:
             waits.interrupt()
             running = self.running_on
             if running is not None and time.monotonic() - running.used >= _BRIEF_SECONDS:
                 is_in_steps = waits.outlasts_client
-                if await self.interrupt() and is_in_steps:
+                if not await self.interrupt(unasked=True):
+                    await trio.sleep(_BRIEF_SECONDS)
+                elif is_in_steps:
                     await trio.sleep_forever()  # the remaining steps take back the earlier ones
             await trio.sleep(_POLL_SECONDS)
 
     async def _until_past(self, *states: str) -> None:
-        while self._connections.waits.state in states:
+        waits = self._connections.waits
+        while waits.state in states or waits.is_sending:
             await trio.sleep(_POLL_SECONDS)
 
-    async def _interrupt_until_heard(self) -> bool:
-        # MariaDB forgets a KILL QUERY that comes before it has read the command.
+    async def _interrupt_until_heard(self, *, unasked: bool) -> bool:
+        if not self._connections.waits.is_interrupted:
+            return True  # The command has ended meanwhile.
         if self._relayed is not None:
             self._relayed.skip_queue()
         command = self._command()
+        # MariaDB forgets a KILL QUERY that comes before it has read the command.
         for pause in _AGAIN_SECONDS:
-            if not await self._interrupt(command, connection=False):
+            if not await self._interrupt(command, connection=False, unasked=unasked):
                 return False
             if await self._has_ended(command, pause):
                 break
@@ -119,26 +137,29 @@ class Interruption:
             self._connections.phase = Phase.OPEN if before is Phase.KILLED else before
         return done
 
-    async def _interrupt(self, command: _Command | None, *, connection: bool) -> bool:
-        if command is None:
+    async def _interrupt(self, command: _Command | None, *, connection: bool, unasked: bool = False) -> bool:
+        if command is None or command != self._command():
             return True
         running, _ = command
         running.interrupted = time.monotonic()
         done = False
-        # If the leader is being lost, the statement ends with it.
-        with contextlib.suppress(ControlLost):
-            done = await self._send_kill(running, connection=connection)
-        return done or await self._has_ended(command, COMMIT_SECONDS)
+        self._under_way += 1
+        try:
+            # If the leader is being lost, the statement ends with it.
+            with contextlib.suppress(ControlLost):
+                done = await self._send_kill(running, connection=connection, unasked=unasked)
+        finally:
+            self._under_way -= 1
+            self._changes.notify()
+        return done or (not unasked and await self._has_ended(command, COMMIT_SECONDS))
 
-    async def _send_kill(self, running: BackendConnection, *, connection: bool) -> bool:
-        backends, chosen = self._backends, self._connections.chosen
+    async def _send_kill(self, running: BackendConnection, *, connection: bool, unasked: bool) -> bool:
+        backends, chosen, number = self._backends, self._connections.chosen, running.connection_id
         if chosen is not None and running is chosen.connection and chosen.address:
-            return await backends.node.interrupt_at(
-                chosen.address, running.connection_id, connection=connection
-            )
+            return await backends.node.interrupt_at(chosen.address, number, connection=connection)
         node = backends.node if running.leader else backends.reading_node
         return node is not None and await node.interrupt(
-            running.connection_id, leader=running.leader, term=running.term, connection=connection
+            number, leader=running.leader, term=running.term, connection=connection, unasked=unasked
         )
 
     def _command(self) -> _Command | None:

@@ -20,6 +20,7 @@ from wolfscale.proxy.cluster.kill_calls import KillCall
 from wolfscale.proxy.cluster.processes import REPLAYABLE
 from wolfscale.proxy.errors import (
     ConnectionKilled,
+    CutInTwo,
     InterruptedByStop,
     OutcomeUnknown,
     ProxyError,
@@ -168,7 +169,8 @@ class Session:
                     return False  # killed by another session, which MariaDB does without an error packet
                 self._statistics.transactions_lost += isinstance(error, TransactionLost)
                 self._statistics.outcomes_unknown += isinstance(error, OutcomeUnknown)
-                is_stopped = isinstance(error, QueryInterrupted) and self.connections.phase is Phase.STOPPED
+                is_interrupted = isinstance(error, QueryInterrupted | CutInTwo)
+                is_stopped = is_interrupted and self.connections.phase is Phase.STOPPED
                 told = InterruptedByStop() if is_stopped else error
                 await self._context.on_error(told)
                 await self._send_error(told.errno, told.sqlstate, str(told))
@@ -214,8 +216,9 @@ class Session:
     async def stop(self) -> None:
         """Interrupt the session's statement, and end the session once its client has had the response.
 
-        A closed connection would leave the statement running, and some clients would send it again. If it has
-        not ended after `INTERRUPT_SECONDS`, the client is told that its outcome is unknown.
+        A closed connection would leave the statement running, and some clients would send it again. A
+        statement that a KILL would harm goes on. If it has not ended after `INTERRUPT_SECONDS`, the client is
+        told that its outcome is unknown.
         """
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self.interruption.keep_interrupting)
@@ -352,8 +355,12 @@ class Session:
             ProxyError, ServerError: a command that the relay had begun has failed with this error.
         """
         client, relayed, while_away = self._client, self._relayed, self._context.keepalive.while_away
+        waits, is_new = self.connections.waits, True
         while relayed is not None and not client.inside_payload:
+            if waits.is_interrupted:
+                await self.interruption.forget()
             arrival = await while_away(relayed.relay_until_needed())
+            is_new = not relayed.has_begun
             if arrival is Arrival.COMMAND:
                 break
             if arrival is Arrival.RESPONSE or arrival is Arrival.UNKNOWN:
@@ -364,7 +371,7 @@ class Session:
                 del command  # an idle session must not hold it
                 await self._context.user_variable_reads.after_command()
             elif arrival is Arrival.IDLE and self._replay.is_due:
-                self.connections.waits.begin_command()
+                await self.interruption.forget()
                 await self._replay.catch_up()
                 self._held_connections.watch(self)
             elif arrival is Arrival.IDLE:
@@ -376,11 +383,13 @@ class Session:
                 raise PartlySent
         while relayed is None and not await while_away(self._until_command()):
             if self._replay.is_due:
-                self.connections.waits.begin_command()
+                await self.interruption.forget()
                 await self._replay.catch_up()
-        if await while_away(client.next_length()) > HEAD_BYTES:
-            return await Upload.begin(client)
-        return await client.read() or _EMPTY
+        is_long = await while_away(client.next_length()) > HEAD_BYTES
+        payload = await Upload.begin(client) if is_long else await client.read() or _EMPTY
+        if waits.is_interrupted and (is_new or is_long):
+            await self.interruption.forget()
+        return payload
 
     async def _until_command(self) -> bool:
         """Wait until the client begins a command; return False if `wake_if_idle` comes first."""
@@ -390,7 +399,6 @@ class Session:
 
     async def _finish_relayed(self, arrival: Arrival) -> bool:
         """Respond to a command that the relay has sent; return False if it must run again from its start."""
-        self.connections.waits.begin_command()
         try:
             if arrival is Arrival.UNKNOWN:
                 return await self._fast_path.report_lost()

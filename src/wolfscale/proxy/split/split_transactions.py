@@ -54,12 +54,10 @@ class SplitTransactions:
         context = self._context
         if chosen.wait is Wait.SPLIT_END:
             await take_steps(self.before_leader(statement, request.command))
-            if not (statement.commit or statement.rollback):
-                self._connections.waits.check()  # A KILL QUERY has found only the proxy's own commands.
             return False
         try:
             context.meter.route = await take_steps(self.before_read(statement))
-            self._connections.waits.check()
+            self._connections.waits.check()  # A first read that is not sent must leave no split.
             is_done = context.meter.route.target is LOCAL and await self._read(statement, request, sql)
         except ProxyError:
             await take_steps(self._end())
@@ -138,7 +136,6 @@ class SplitTransactions:
         except ServerError:
             pass  # The statement cannot be prepared on the replica.
         await take_steps(self._end())
-        self._connections.waits.check()
         return False
 
     def _settle(self, split: LocalPart) -> Steps[None]:

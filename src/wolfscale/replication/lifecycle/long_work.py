@@ -143,11 +143,9 @@ class LongWork:
         return list(interrupted.values())
 
     async def _interrupt(self, work: Work) -> bool:
-        """Interrupt a statement, and return False if it has ended or is committing."""
+        """Interrupt a statement, and return False if that would do harm now."""
         with suppress(ServerError, ConnectionLost):
-            sessions = await self._database.sessions.present()
-            if any(each.connection_id == work.connection_id and not each.committing for each in sessions):
-                await self._database.query(f"KILL QUERY ID {work.query_id}")
+            if not await self._database.sessions.interrupt_harmlessly({work.connection_id}):
                 log.info("interrupted a schema change for a switchover", work=str(work))
                 return True
         return False

@@ -146,8 +146,7 @@ async def drain(
     Open transactions, and statements that proxies cannot resend to another leader, get
     `OPEN_TRANSACTIONS_SECONDS`. Running statements then get `STATEMENT_SECONDS` before they are interrupted.
     Finally sessions are killed, idle ones too, since read_only does not stop an account with all privileges.
-    A session that waits for its acknowledgement is never killed, because KILL would commit its transaction
-    without a quorum.
+    A statement that a KILL would harm is waited for, as is a commit.
 
     Args:
         database: the primary.
@@ -186,11 +185,10 @@ async def _end_statements(database: Database) -> None:
     """
     await _until_idle(database)
     sessions = await _running(database)
-    for session in sessions:
-        await database.sessions.kill_query(session.connection_id)
     if sessions:
+        spared = await database.sessions.interrupt_harmlessly({session.connection_id for session in sessions})
         await _until_idle(database)
-        interrupted = {session.connection_id for session in sessions if not session.sending}
+        interrupted = {session.connection_id for session in sessions if not session.sending} - spared
         with trio.move_on_after(FILE_SECONDS):
             while interrupted & {session.connection_id for session in await _running(database)}:
                 await trio.sleep(DRAIN_RETRY_SECONDS)
@@ -236,9 +234,9 @@ async def _stop_writes(database: Database) -> None:
         log.info("killing the sessions whose open transactions or locks block SET GLOBAL read_only")
         await database.sessions.kill_with_open_transactions()
         overdue = trio.current_time() > deadline
-        for session in await database.sessions.present():
-            if session.idle or (overdue and not session.committing and not session.waiting):
-                await database.sessions.kill(session.connection_id)
+        present = await database.sessions.present()
+        due = {each.connection_id for each in present if each.idle or (overdue and not each.waiting)}
+        await database.sessions.interrupt_harmlessly(due, connection=True)
 
 
 async def _end_sessions_past_proxies(database: Database) -> None:
@@ -264,15 +262,14 @@ async def _end_sessions(database: Database, sessions: list[ClientSession], *, ru
         database: the sessions' server.
         sessions: the sessions, in their current state.
         running_too: whether to also kill sessions that still run a statement after `STATEMENT_SECONDS`,
-            unless they are committing; otherwise those are left alone.
+            unless that does harm; otherwise those are left alone.
     """
     numbers = {session.connection_id for session in sessions}
     deadline = trio.current_time() + STATEMENT_SECONDS
     while sessions:
         overdue = trio.current_time() > deadline
-        for session in sessions:
-            if session.idle or (running_too and overdue and not session.committing):
-                await database.sessions.kill(session.connection_id)
+        due = {session.connection_id for session in sessions if session.idle or (running_too and overdue)}
+        await database.sessions.interrupt_harmlessly(due, connection=True)
         if overdue and not running_too:
             return
         await trio.sleep(DRAIN_RETRY_SECONDS)

@@ -1,18 +1,25 @@
 """The node lists its server's client sessions and their open transactions, and kills sessions safely."""
 
 import contextlib
+import time
+from collections import deque
 from collections.abc import Awaitable, Callable, Collection
 from dataclasses import dataclass
 from typing import NamedTuple
 
+from wolfscale.common.reports.deadly_statements import Ending
 from wolfscale.mysql.client import Connection, Result
 from wolfscale.mysql.error_numbers import Errno
-from wolfscale.mysql.errors import ServerError
+from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.mysql.literals import literal
 from wolfscale.replication.mariadb.interruptions import Kill, harmless_kill, is_committing
 from wolfscale.replication.mariadb.lock_waits import waits_for_session
 
 _NO_SUCH_THREAD = Errno.NO_SUCH_THREAD
+_REMEMBERED_KILLS = 100_000
+"""A server has no more connections than this, and a drain ends them all at once."""
+_TRIES = 4
+"""Whoever kills clients may have killed the connections that the node keeps, and each try uses one up."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -70,6 +77,30 @@ class ClientSessions:
         """These sessions hold the DDL marker. They count as clients, as a command has the node's account."""
         self.programs: set[int] = set()
         """These marked sessions may run several statements in one command, as a CALL does."""
+        self._killed: deque[int] = deque(maxlen=_REMEMBERED_KILLS)
+        self._started, self._is_shut_down = 0.0, False
+
+    def on_start(self) -> None:
+        """Note that a new process of the server starts, which uses the same connection ids again."""
+        self._killed.clear()
+        self._started, self._is_shut_down = time.monotonic(), False
+
+    def on_shutdown(self) -> None:
+        """Note that the node shuts the server down."""
+        self._is_shut_down = True
+
+    async def ending_of(self, connection_id: int, *, seconds: float) -> Ending:
+        """Return why a connection has ended, which was still open so many seconds ago."""
+        if self._started > time.monotonic() - seconds:
+            return Ending.PROCESS
+        if self._is_shut_down or connection_id in self._killed:
+            return Ending.NODE
+        for _ in range(_TRIES):
+            with contextlib.suppress(ConnectionLost):
+                threads = (await self._query("SHOW PROCESSLIST")).mappings()
+                commands = {row["Command"] for row in threads if int(row["Id"] or 0) == connection_id}
+                return Ending.LINK if commands - {"Killed", "Busy"} else Ending.KILL
+        return Ending.PROCESS
 
     async def open_transactions(self) -> set[OpenTransaction]:
         """Return the open transactions of client sessions, except those that are committing."""
@@ -95,9 +126,9 @@ class ClientSessions:
         return any(open.connection_id == connection_id for open in await self.open_transactions())
 
     async def kill_with_open_transactions(self) -> None:
-        """Kill the sessions with open transactions, except those that are committing or wait for an ACK."""
-        for transaction in await self.open_transactions():
-            await self.kill(transaction.connection_id)
+        """Kill the sessions with open transactions, where that does no harm."""
+        ids = {transaction.connection_id for transaction in await self.open_transactions()}
+        await self.interrupt_harmlessly(ids, connection=True)
 
     async def present(self) -> list[ClientSession]:
         """Return the server's current sessions, except the node's own."""
@@ -124,7 +155,7 @@ class ClientSessions:
         return result.columns, [[_readable(value) for value in row] for row in result.rows]
 
     async def interrupt(self, connection_id: int, *, connection: bool) -> bool:
-        """Interrupt a client's statement (KILL QUERY), or kill its session as well.
+        """Interrupt a client's statement (KILL QUERY), or kill its session as well, as a user has asked.
 
         Returns:
             True if the KILL was sent or the session is gone. False if the session is committing or waits for
@@ -138,7 +169,7 @@ class ClientSessions:
         if session is not None and session.committing:
             return False
         if session is not None:
-            await (self.kill if connection else self.kill_query)(connection_id)
+            await self._kill("CONNECTION" if connection else "QUERY", connection_id)
         return True
 
     async def interrupt_harmlessly(
@@ -172,14 +203,16 @@ class ClientSessions:
         return spared
 
     async def kill(self, connection_id: int) -> None:
-        """Kill a session (KILL CONNECTION), unless it is already gone."""
-        await self._kill("CONNECTION", connection_id)
+        """Kill a session that cannot be writing, unless it is already gone."""
+        await self._kill(Kill.CONNECTION.value, connection_id)
 
     async def kill_query(self, connection_id: int) -> None:
-        """Interrupt a session's statement (KILL QUERY), unless the session is already gone."""
-        await self._kill("QUERY", connection_id)
+        """Interrupt a statement that cannot be writing, unless its session is already gone."""
+        await self._kill(Kill.QUERY.value, connection_id)
 
     async def _kill(self, what: str, connection_id: int) -> None:
+        if what.endswith("CONNECTION"):
+            self._killed.append(connection_id)
         try:
             await self._query(f"KILL {what} {connection_id}")
         except ServerError as error:

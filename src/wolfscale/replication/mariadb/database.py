@@ -146,6 +146,7 @@ class Database:
         self.applier.forget()
         await self._drop_idle()
         self.unsynced_file_system = await trio.to_thread.run_sync(make_synchronous, self.data_directory)
+        self.sessions.on_start()
         await self.server.start(boot)
         await exempt_from_expiry(self.query, self.account.user)
         version = await self.value("SELECT VERSION()") or ""
@@ -173,6 +174,7 @@ class Database:
 
     async def stop(self) -> bool:
         """Shut the server down cleanly (see `Server.stop`); no commit may be waiting for an ACK."""
+        self.sessions.on_shutdown()
         await self._drop_idle()
         return await self.server.stop()
 

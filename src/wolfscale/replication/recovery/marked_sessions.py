@@ -40,7 +40,9 @@ class MarkedSessions:
         """Return whether a session is running a non-transactional statement."""
         return connection_id in self._open
 
-    async def begin(self, connection_id: int, tables: Collection[TableName] | None = None) -> None:
+    async def begin(
+        self, connection_id: int, tables: Collection[TableName] | None = None, *, is_program: bool = False
+    ) -> None:
         """Make the DDL marker durable before a session's non-transactional statement is sent.
 
         While the session is marked, a switchover ends it, even one of the node's account.
@@ -48,12 +50,13 @@ class MarkedSessions:
         Args:
             connection_id: the session's connection id in this MariaDB.
             tables: the tables whose rows the statement may change; None if its text does not show them.
+            is_program: whether the command may run several statements, as a CALL does.
 
         Raises:
             OSError: the disk is nearly full, or the mark cannot be written; the statement must not be sent.
         """
         self._database.sessions.marked.add(connection_id)
-        if tables is None:
+        if is_program:
             self._database.sessions.programs.add(connection_id)
         await check_room_for_ddl(self._database.data_directory)
         await self._begin(connection_id, tables)
