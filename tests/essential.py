@@ -38,6 +38,7 @@ PROMISES = {
         "end_to_end/failover/test_lost_commits.py::test_clients_learn_what_became_of_their_commits[autocommit]",
         "proxy/failover/test_failover.py",
         "proxy/session/test_stop.py",
+        "end_to_end/test_linked_sessions.py::test_write_that_waits_for_a_lock",
     ],
     "A KILL QUERY reaches its statement, and the node's own interruption does no harm": [
         "proxy/session/test_kill_at_every_step.py",
@@ -82,6 +83,8 @@ PROMISES = {
         "end_to_end/reads/test_transaction_reads.py::test_snapshot_has",
         "end_to_end/reads/test_deferred_locks.py::test_statement_that",
         "end_to_end/reads/test_fresh_reads.py::test_read_sees",
+        "end_to_end/test_linked_sessions.py::test_standalone_proxy_sees_each_write",
+        "proxy/backend/test_gates.py",
         "end_to_end/reads/test_fresh_reads.py::test_other_tables_are_read",
         "end_to_end/reads/test_unconfirmed_reads.py::test_node_without_a_leader",
         "end_to_end/reads/test_fresh_access.py::test_login_after_an_account_statement",

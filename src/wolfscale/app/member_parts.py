@@ -23,6 +23,7 @@ from wolfscale.cluster.ids import NodeIds, NodePlace
 from wolfscale.cluster.leadership.removal import Removals
 from wolfscale.cluster.leadership.switch_over import SwitchOvers
 from wolfscale.cluster.links.descriptor_passing import DescriptorPassing
+from wolfscale.cluster.links.node_lease import NodeLease
 from wolfscale.cluster.links.peer_sessions import PeerSessions
 from wolfscale.cluster.metrics.registry import build_registry
 from wolfscale.cluster.partitions import Partitions
@@ -32,6 +33,7 @@ from wolfscale.cluster.proxy_calls.ddl_marker_calls import DdlMarkerCalls
 from wolfscale.cluster.proxy_calls.error_calls import ErrorCalls
 from wolfscale.cluster.proxy_calls.global_settings import GlobalSettingCalls
 from wolfscale.cluster.proxy_calls.leader_state import sessions_with_state
+from wolfscale.cluster.proxy_calls.lost_statements import LostStatements
 from wolfscale.cluster.proxy_calls.name_lookup import NameLookup
 from wolfscale.cluster.proxy_calls.node_queries import NodeQueries
 from wolfscale.cluster.proxy_calls.procedure_calls import ProcedureCalls
@@ -184,6 +186,7 @@ class MemberParts:
             parts.lifecycle.wait_for_replays = replays.wait_for_replays
             accounts = AccountLookup(node, parts.database, parts.lifecycle.is_in_doubt)
             procedures = ProcedureCalls(node, parts.lifecycle, parts.database)
+            lost = LostStatements(parts.lifecycle, parts.database)
             if memory is not None:
                 tables = TableWatch(
                     node.log,
@@ -203,6 +206,7 @@ class MemberParts:
                     deadly=announcement.deadly_statements,
                     settings=GlobalSettingCalls(node, parts.lifecycle),
                     sessions=SessionCalls(node, parts.lifecycle, parts.database.sessions, callers),
+                    lost=lost,
                     statements=self._statements,
                     tables=tables,
                     names=NameLookup(parts.database.query, publisher.rebindings, publisher.views),
@@ -227,6 +231,7 @@ class MemberParts:
                     handlers=handlers,
                     callers=callers,
                     tables=tables,
+                    lost=lost,
                     descriptor_passing=DescriptorPassing(node, sizes.workers),
                 )
                 self.takeovers.handle_stream("watch", self.workers.watch)
@@ -236,7 +241,8 @@ class MemberParts:
                 parts.lifecycle,
                 lambda: tuning_of(reloader.current).clone_bytes_per_second,
             ).register()
-            PeerSessions(node.loop, publisher.views).register(self.takeovers.handle_stream)
+            peer_sessions = PeerSessions(node.loop, publisher.views, NodeLease(node), lost.interrupt)
+            peer_sessions.register(self.takeovers.handle_stream)
 
     @property
     def config(self) -> Config:

@@ -36,6 +36,7 @@ from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.mysql.literals import literal
 from wolfscale.mysql.mariadb_versions import Version, parse_version
 from wolfscale.mysql.results import parse_ok
+from wolfscale.proxy.backend.lost_sessions import ConnectionFile, LinkSessions
 from wolfscale.proxy.backend.session_relay import log_in_and_relay
 from wolfscale.proxy.cluster.accounts import Account, parse_accounts
 from wolfscale.proxy.cluster.confirmed_socket import ConfirmedChannel
@@ -46,6 +47,7 @@ from wolfscale.proxy.cluster.limits import SessionLimits
 from wolfscale.proxy.cluster.node_calls import NodeCalls
 from wolfscale.proxy.cluster.node_link import NodeLink
 from wolfscale.proxy.cluster.processes import NodeProcesses, Processes, merged
+from wolfscale.proxy.cluster.read_lease import Confirmation
 from wolfscale.proxy.cluster.settings import ProxySettings
 from wolfscale.proxy.cluster.statement_rows import statement_rows
 from wolfscale.proxy.cluster.statement_totals import Entry
@@ -263,6 +265,7 @@ class Cluster:
         self.hold_applied = False
         self.leader_streams: list[NonblockingStream] = []
         """The proxy's ends of its connections to the leader."""
+        self.leaders_lease = LeadersLease()
         self.link: SharedLink | None = None
         """To the leader's node; None: that is of a release which takes no requests for logins."""
         self.opens_barrier = True
@@ -332,7 +335,8 @@ class Cluster:
             return self._open(self.pair.primary.socket_path, proxy_header)
 
         def serve(_header: bytes, stream: NonblockingStream) -> None:
-            nursery.start_soon(log_in_and_relay, loop, stream, views, open_server)
+            link = LinkSessions(lambda: False, ConnectionFile())
+            nursery.start_soon(log_in_and_relay, loop, stream, views, open_server, self.leaders_lease, link)
 
         ours, theirs = map(NonblockingStream, ends or socket.socketpair())
         self.link, served = SharedLink(loop, ours), SharedLink(loop, theirs, serve)
@@ -567,6 +571,21 @@ class Cluster:
         return pymysql.connect(**(defaults | options))
 
 
+class LeadersLease:
+    """The lease of the leader's node. Once it is over, `confirms` is asked."""
+
+    def __init__(self) -> None:
+        self.is_held = True
+        self.confirms: Callable[[], bool] = lambda: True
+
+    def holds(self, term: int) -> bool:
+        return self.is_held
+
+    async def confirm(self, term: int, *, is_patient: bool = False) -> Confirmation:
+        await trio.lowlevel.checkpoint()
+        return Confirmation.RECEIVED if self.confirms() else Confirmation.NONE
+
+
 class _LeadersViews:
     """A proxy's views as the leader's node has them."""
 
@@ -575,7 +594,7 @@ class _LeadersViews:
 
     @property
     def current(self) -> View:
-        return msgspec.structs.replace(self._views.current, is_leader=True)
+        return msgspec.structs.replace(self._views.current, is_leader=True, leader=self._views.current.node)
 
 
 class _Position:

@@ -5,6 +5,7 @@ from wolfscale.cluster.proxy_calls.account_lookup import AccountLookup
 from wolfscale.cluster.proxy_calls.ddl_marker_calls import DdlMarkerCalls
 from wolfscale.cluster.proxy_calls.error_calls import ErrorCalls
 from wolfscale.cluster.proxy_calls.global_settings import GlobalSettingCalls
+from wolfscale.cluster.proxy_calls.lost_statements import LostStatements
 from wolfscale.cluster.proxy_calls.name_lookup import NameLookup
 from wolfscale.cluster.proxy_calls.node_queries import NodeQueries
 from wolfscale.cluster.proxy_calls.procedure_calls import ProcedureCalls
@@ -33,6 +34,7 @@ def call_handlers(
     deadly: DeadlyStatements,
     settings: GlobalSettingCalls,
     sessions: SessionCalls,
+    lost: LostStatements,
     statements: StatementSource,
     tables: TableWatch,
     names: NameLookup,
@@ -72,6 +74,7 @@ def call_handlers(
     handlers.add(NodeCalls.interrupt, sessions.interrupt)
     handlers.add(NodeCalls.interrupt_at, sessions.interrupt_at)
     handlers.add(NodeCalls.ending_of, sessions.ending_of)
+    handlers.add(NodeCalls.interrupt_lost, lost.interrupt)
     handlers.add(NodeCalls.report_error, errors.report)
     handlers.add(NodeCalls.report_deadly, deadly.note)
     handlers.add(NodeCalls.is_applying_blocked, sessions.is_applying_blocked)

@@ -26,6 +26,7 @@ from wolfscale.host.watchdog.beating import as_child, ignore_interrupts
 from wolfscale.node.peers.acceptor import Acceptor
 from wolfscale.node.peers.dialer import Dialer
 from wolfscale.node.peers.tls import Credentials
+from wolfscale.proxy.backend.lost_sessions import ConnectionFile, greeted_id
 from wolfscale.proxy.cluster.acknowledged import Acknowledged
 from wolfscale.proxy.cluster.control_stream import ControlClient
 from wolfscale.proxy.cluster.follow_requests import FollowRequests
@@ -75,10 +76,20 @@ async def _run(options: WorkerOptions) -> None:
     control.views.on_waits_for_server, control.views.on_unchecked_read = bell.ring, unchecked_reads.want
     acknowledged = Acknowledged(numbers, options.place)
     os.close(options.numbers_descriptor)
+    connections = ConnectionFile(options.connections_descriptor)
+
+    async def open_local(view: View, proxy_header: bytes) -> trio.abc.Stream:
+        stream = await open_local_socket(view, proxy_header)
+        try:
+            connections.note(stream, await greeted_id(stream))
+        except BaseException:
+            stream.close()
+            raise
+        return stream
 
     async def open_leader(view: View, proxy_header: bytes) -> trio.abc.Stream:
         if view.is_leader:
-            return await open_local_socket(view, proxy_header)
+            return await open_local(view, proxy_header)
         return await leader_links.open(view, proxy_header)
 
     async def open_own_log(view: View, request: bytes) -> trio.abc.Stream:
@@ -98,13 +109,16 @@ async def _run(options: WorkerOptions) -> None:
                     open_own_log,
                     leader_links.request_login,
                     partial(open_read_session, dialer),
+                    open_local,
                 ),
                 options.settings,
                 tls=client_tls(options.tls, options.secret),
                 acknowledged=acknowledged,
             )
             control.handler = listener.respond
-            nursery.start_soon(_serve_peers, peers, credentials, control, options.place - 1)
+            nursery.start_soon(
+                _serve_peers, peers, credentials, control, lease, connections, options.place - 1
+            )
             nursery.start_soon(_report, control, listener.statistics)
             nursery.start_soon(_follow_server, control.views, listener)
             nursery.start_soon(_drain_on_sigterm, listener)
@@ -146,11 +160,16 @@ async def _report(control: ControlClient, statistics: Statistics) -> None:
 
 
 async def _serve_peers(
-    peers: socket.socket, credentials: Credentials, control: ControlClient, number: int
+    peers: socket.socket,
+    credentials: Credentials,
+    control: ControlClient,
+    lease: ReadLease,
+    connections: ConnectionFile,
+    number: int,
 ) -> None:
     """Serve the sessions that other nodes' proxies have on this node's MariaDB."""
     loop = EventLoop()
-    sessions = PeerSessions(loop, control.views)
+    sessions = PeerSessions(loop, control.views, lease, control.interrupt_lost, connections)
     acceptor = Acceptor(credentials)
     sessions.register(acceptor.handle)
     async with trio.open_nursery() as nursery:

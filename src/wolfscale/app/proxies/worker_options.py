@@ -26,6 +26,7 @@ class WorkerOptions(msgspec.Struct, frozen=True, kw_only=True):
         tls: the TLS options for clients; None if TLS is off.
         log_format: the format of log lines.
         log_level: the lowest level that is logged.
+        connections_descriptor: the worker's `ConnectionFile`; a node of 0.7.0 gives none.
     """
 
     name: str
@@ -42,3 +43,4 @@ class WorkerOptions(msgspec.Struct, frozen=True, kw_only=True):
     tls: TlsOptions | None
     log_format: LogFormat
     log_level: int
+    connections_descriptor: int | None = None

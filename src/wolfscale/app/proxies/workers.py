@@ -18,6 +18,7 @@ from wolfscale.app.proxies.tls_settings import tls_options
 from wolfscale.app.proxies.worker_options import WorkerOptions
 from wolfscale.cluster.identity import certificate_files
 from wolfscale.cluster.links.descriptor_passing import DescriptorPassing
+from wolfscale.cluster.proxy_calls.lost_statements import LostStatements
 from wolfscale.cluster.proxy_calls.split.table_watch import TableWatch
 from wolfscale.cluster.proxy_calls.views import ViewPublisher
 from wolfscale.common import logs
@@ -27,6 +28,7 @@ from wolfscale.errors import first_leaf
 from wolfscale.host.child_messages import encoded
 from wolfscale.host.children import Child
 from wolfscale.host.watchdog.children import watched_child
+from wolfscale.proxy.backend.lost_sessions import ConnectionFile, end_sessions, new_connection_file
 from wolfscale.proxy.cluster.control_stream import Caller, serve_control
 from wolfscale.proxy.cluster.declared_calls import Handlers
 from wolfscale.proxy.cluster.node_calls import NodeCalls
@@ -86,6 +88,7 @@ class Workers:
         handlers: the handlers of the calls that any proxy may send.
         callers: a set that holds a caller for each proxy while it follows this node.
         tables: the publisher of the changes of tables; `run` runs it.
+        lost: the interrupter of the statements that a worker leaves behind when it dies.
         descriptor_passing: the sender of other nodes' sessions to the workers; `run` closes it.
 
     Raises:
@@ -104,6 +107,7 @@ class Workers:
         handlers: Handlers,
         callers: set[Caller],
         tables: TableWatch,
+        lost: LostStatements,
         descriptor_passing: DescriptorPassing,
     ) -> None:
         self._config = config
@@ -117,6 +121,7 @@ class Workers:
         self._callers = callers
         self._places: set[int] = set()
         self._tables = tables
+        self._lost = lost
         self._descriptor_passing = descriptor_passing
         self._reports: dict[int, dict[str, int]] = {}
         self._past: Counter[str] = Counter()
@@ -135,7 +140,7 @@ class Workers:
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(self._tables.run)
                 for number in range(self._count):
-                    nursery.start_soon(self._keep_running, number)
+                    nursery.start_soon(self._keep_running, number, nursery)
         finally:
             os.close(self._numbers_descriptor)
             self._descriptor_passing.close()
@@ -177,12 +182,14 @@ class Workers:
         """Return the process id of each worker, or None for one that is not running."""
         return [child.pid if (child := self._children.get(number)) else None for number in range(self._count)]
 
-    async def _keep_running(self, number: int) -> None:
+    async def _keep_running(self, number: int, nursery: trio.Nursery) -> None:
         ends = logs.Repetition()
         while not self._draining:
-            with self._publisher.leases.serving() as reads:
+            with self._publisher.leases.serving() as reads, new_connection_file() as connections:
                 async with self._publisher.readers.bell_of(number + 1) as bell:
-                    code = await self._run_one(number, reads, bell)
+                    code = await self._run_one(number, reads, bell, connections)
+                left = self._lost.left_in(ConnectionFile(connections))
+            nursery.start_soon(end_sessions, self._lost.interrupt, self._publisher.views.current.term, left)
             report = self._reports.pop(number, {})
             report.pop("sessions", None)
             self._past.update(report)
@@ -192,7 +199,7 @@ class Workers:
                 )
             await trio.sleep(RESTART_SECONDS)
 
-    async def _run_one(self, number: int, reads: socket.socket, bell: socket.socket) -> int:
+    async def _run_one(self, number: int, reads: socket.socket, bell: socket.socket, connections: int) -> int:
         ours, theirs = socket.socketpair()
         descriptors = (
             self._listener.fileno(),
@@ -201,6 +208,7 @@ class Workers:
             bell.fileno(),
             self._descriptor_passing.descriptor,
             self._numbers_descriptor,
+            connections,
         )
         with theirs:
             async with watched_child(
@@ -236,6 +244,7 @@ class Workers:
         bell_descriptor: int,
         peers_descriptor: int,
         numbers_descriptor: int,
+        connections_descriptor: int,
         place: int,
     ) -> WorkerOptions:
         return WorkerOptions(
@@ -248,6 +257,7 @@ class Workers:
             bell_descriptor=bell_descriptor,
             peers_descriptor=peers_descriptor,
             numbers_descriptor=numbers_descriptor,
+            connections_descriptor=connections_descriptor,
             place=place,
             settings=self._settings.for_new_worker(place - 1),
             tls=self._tls,

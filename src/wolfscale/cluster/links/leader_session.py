@@ -5,12 +5,15 @@ import trio
 from wolfscale.host.net.streams import NonblockingStream
 from wolfscale.node.errors import NodeError
 from wolfscale.node.peers.dialer import Dialer
+from wolfscale.proxy.cluster.checked_reads import MARK
 from wolfscale.proxy.cluster.confirmed_socket import take_rebound
 from wolfscale.proxy.cluster.progress import Progress
 from wolfscale.proxy.cluster.view import View
 
 REBOUND_KIND = "rebound-read-session"
 """On a stream of this kind the node puts `Progress.rebound` before all that its MariaDB sends."""
+CHECKED_KIND = "checked-read-session"
+"""Such a stream also takes checks (`checked_reads`), whose mark precedes the PROXY header."""
 
 
 async def open_leader_session(dialer: Dialer, view: View, proxy_header: bytes) -> trio.abc.Stream:
@@ -32,16 +35,24 @@ async def open_leader_session(dialer: Dialer, view: View, proxy_header: bytes) -
 
 
 async def open_read_session(
-    dialer: Dialer, address: str, proxy_header: bytes, progress: Progress | None = None
+    dialer: Dialer,
+    address: str,
+    proxy_header: bytes,
+    progress: Progress | None = None,
+    *,
+    checks: bool = False,
 ) -> NonblockingStream:
     """Open a stream to the MariaDB of any node that serves, for a read-only connection.
 
     If `progress` is given, each response brings its `rebound` up to date, which a view might do too late.
+    With `checks` too, the node takes checked reads.
 
     Raises:
         OSError: the node cannot be reached.
     """
     kind = "read-session" if progress is None else REBOUND_KIND
+    if checks:
+        kind, proxy_header = CHECKED_KIND, MARK + proxy_header
     try:
         stream = await dialer.open_nonblocking_stream(address, kind, proxy_header)
     except NodeError as error:

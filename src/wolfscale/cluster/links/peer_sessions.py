@@ -11,15 +11,18 @@ from collections.abc import Callable
 import trio
 
 from wolfscale.cluster.links.leader_links import KIND, LOGIN_KIND
-from wolfscale.cluster.links.leader_session import REBOUND_KIND
+from wolfscale.cluster.links.leader_session import CHECKED_KIND, REBOUND_KIND
 from wolfscale.common import logs
 from wolfscale.common.tasks.changes import Changes
 from wolfscale.host.net.reactor import EventLoop
 from wolfscale.host.net.shared_link import SharedLink
 from wolfscale.host.net.streams import NonblockingStream
 from wolfscale.node.peers.acceptor import Acceptor, StreamHandler
+from wolfscale.proxy.backend.gates import Gate, LeaderGate, Lease
+from wolfscale.proxy.backend.lost_sessions import ConnectionFile, Interrupt, LinkSessions
 from wolfscale.proxy.backend.session_relay import log_in_and_relay, relay_session
-from wolfscale.proxy.cluster.confirmed_socket import Confirmer, confirmed
+from wolfscale.proxy.cluster.checked_reads import MARK_BYTES, ReadGate
+from wolfscale.proxy.cluster.confirmed_socket import WITHHELD, Confirmer, confirmed
 from wolfscale.proxy.cluster.node_backends import open_local_socket
 from wolfscale.proxy.cluster.view import View, Views
 from wolfscale.proxy.entrance import GIVE_WAY_SECONDS
@@ -38,17 +41,30 @@ class PeerSessions:
     Args:
         loop: the event loop that serves the sessions' sockets.
         views: the cluster views, which show the leader and the commit position.
+        lease: the node's lease, which each command for the primary needs.
+        interrupt: the function that interrupts the statements of a lost link.
+        file: the file in which a worker notes its connections.
 
     Attributes:
         open: the number of open sessions.
         changes: the notifier that signals a change of `open`.
     """
 
-    def __init__(self, loop: EventLoop, views: Views) -> None:
+    def __init__(
+        self,
+        loop: EventLoop,
+        views: Views,
+        lease: Lease,
+        interrupt: Interrupt,
+        file: ConnectionFile | None = None,
+    ) -> None:
         self.open = 0
         self.changes = Changes()
         self._loop = loop
         self._views = views
+        self._lease = lease
+        self._interrupt = interrupt
+        self._file = file or ConnectionFile()
 
     def register(self, handle: Callable[[str, StreamHandler], None]) -> None:
         """Register a handler for each kind of stream that carries sessions."""
@@ -56,6 +72,7 @@ class PeerSessions:
         handle(KIND, self.serve_shared)
         handle("read-session", self.serve_reading)
         handle(REBOUND_KIND, self.serve_reading)
+        handle(CHECKED_KIND, self.serve_reading)
         # Proxies of older releases open these kinds.
         handle("confirmed-session", self.serve_confirmed)
         handle("session", self.serve_unconfirmed)
@@ -63,21 +80,29 @@ class PeerSessions:
     async def serve_unconfirmed(self, _kind: str, header: bytes, stream: NonblockingStream) -> None:
         """Relay an older proxy's session to the primary; that proxy learns of commits from its own node."""
         if await self._is(lambda view: view.is_leader):
-            await self._relay(header, stream)
+            await self._relay(
+                header, stream, None, LeaderGate(self._views, self._lease, self._views.current.term)
+            )
 
-    async def serve_confirmed(self, _kind: str, header: bytes, stream: NonblockingStream) -> None:
+    async def serve_confirmed(
+        self, _kind: str, header: bytes, stream: NonblockingStream, link: LinkSessions | None = None
+    ) -> None:
         """Relay a session to the primary, and send the committed GTID sequence with each response."""
         if not await self._is(lambda view: view.is_leader):
             return
-        await self._relay(header, stream, Confirmer(self._views.progress, self._views.current.term).confirm)
+        views, term = self._views, self._views.current.term
+        gate = LeaderGate(views, self._lease, term, WITHHELD)
+        await self._relay(header, stream, Confirmer(views.progress, term).confirm, gate, link)
 
     async def serve_shared(self, kind: str, _header: bytes, stream: NonblockingStream) -> None:
         """Relay many sessions to the primary, each on its own channel of a shared stream."""
 
         async def serve_one(header: bytes, channel: NonblockingStream) -> None:
             try:
-                if not header.startswith(_POSITIONS):
-                    await (self.serve_confirmed(kind, header, channel) if header else self._log_in(channel))
+                if not header:
+                    await self._log_in(channel, sessions)
+                elif not header.startswith(_POSITIONS):
+                    await self.serve_confirmed(kind, header, channel, sessions)
             except trio.BrokenResourceError as error:
                 log.debug("a stream ended", kind=kind, reason=str(error))
             finally:
@@ -85,23 +110,28 @@ class PeerSessions:
 
         async with trio.open_nursery() as nursery:
             link = SharedLink(self._loop, stream, lambda *opened: nursery.start_soon(serve_one, *opened))
+            sessions = LinkSessions(link.ended.is_set, self._file)
             try:
                 await link.close_when_unresponsive(self._views.current.election_seconds)
             finally:
                 link.close()
+            await sessions.end(self._interrupt, self._views.current.term)
 
     async def serve_reading(self, kind: str, header: bytes, stream: NonblockingStream) -> None:
         """Relay a session to this node's MariaDB; the remote proxy restricts the session to reads."""
+        gate = None
+        if kind == CHECKED_KIND:
+            gate, header = ReadGate(self._views, header[:MARK_BYTES]), header[MARK_BYTES:]
         if await self._is(lambda view: view.database_ready or view.inspectable):
-            await self._relay(header, stream, self._with_rebound if kind == REBOUND_KIND else None)
+            await self._relay(header, stream, None if kind == "read-session" else self._with_rebound, gate)
 
     def _with_rebound(self, data: bytes) -> bytes:
         return confirmed(data, self._views.progress.rebound)
 
-    async def _log_in(self, stream: NonblockingStream) -> None:
+    async def _log_in(self, stream: NonblockingStream, link: LinkSessions) -> None:
         self._count(1)
         try:
-            await log_in_and_relay(self._loop, stream, self._views, open_local_socket)
+            await log_in_and_relay(self._loop, stream, self._views, open_local_socket, self._lease, link)
         finally:
             self._count(-1)
 
@@ -111,13 +141,18 @@ class PeerSessions:
         return not waiting.cancelled_caught
 
     async def _relay(
-        self, header: bytes, stream: NonblockingStream, confirm: Callable[[bytes], bytes] | None = None
+        self,
+        header: bytes,
+        stream: NonblockingStream,
+        confirm: Callable[[bytes], bytes] | None,
+        gate: Gate | None,
+        link: LinkSessions | None = None,
     ) -> None:
-        path = self._views.current.database_socket
+        path, term = self._views.current.database_socket, self._views.current.term
         assert path is not None, "this node has no MariaDB, so it cannot run statements"
         self._count(1)
         try:
-            await relay_session(self._loop, stream, path, header, confirm)
+            await relay_session(self._loop, stream, path, header, confirm, gate, link=link, term=term)
         except OSError as error:
             log.warning(
                 "a session from another node's proxy could not connect to this node's MariaDB",

@@ -124,7 +124,9 @@ class SessionBackends:
         if node is None:
             return await self.open_leader(proxy_header)
         progress = None if node.view.rebound is None else node.views.progress
-        stream = await open_read_session(self._cluster.dialer, node.address, proxy_header, progress)
+        stream = await open_read_session(
+            self._cluster.dialer, node.address, proxy_header, progress, checks=node.view.checks_reads
+        )
         if node.lost.is_set():
             stream.close()
             raise OSError(f"the node {node.id} has just been lost")

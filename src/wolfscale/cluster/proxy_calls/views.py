@@ -209,6 +209,7 @@ class ViewPublisher:
             readable=view.readable and not self._is_stopping,
             database_socket=None,
             hosts=(),
+            checks_reads=True,
             rebound=self._progress.rebound,
             locked_until=self._progress.locked_until,
             locked_slots=self._locks,

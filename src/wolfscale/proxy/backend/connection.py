@@ -151,6 +151,11 @@ class BackendConnection:
         return self._heads.definitions_version if self._heads is not None else 0
 
     @property
+    def is_withheld(self) -> bool:
+        """Return whether the leader's node has ended the connection, and has kept its last command back."""
+        return self._heads is not None and self._heads.is_withheld and not self.tracker.asked_for_file
+
+    @property
     def needs_markers(self) -> bool:
         """Return whether the server logs this connection's transactions without its id."""
         return self.leader and self.version < LOGS_CONNECTION_ID.since

@@ -28,6 +28,7 @@ from wolfscale.mysql.mariadb_versions import OLDEST, parse_version
 from wolfscale.mysql.transport import PacketStream
 from wolfscale.proxy.backend.connection import RECEIVE_BYTES, BackendConnection
 from wolfscale.proxy.backend.credentials import Credentials
+from wolfscale.proxy.backend.gates import LeaderGate, Lease
 from wolfscale.proxy.backend.login import log_in
 from wolfscale.proxy.cluster.node_backends import StreamOpener
 from wolfscale.proxy.cluster.view import View, Views
@@ -78,7 +79,11 @@ class Refused(msgspec.Struct, frozen=True, kw_only=True, tag="refused"):
     message: str
 
 
-class RemoteLoginRefused(ConnectionLost):
+class CommandWithheld(ConnectionLost):
+    """The leader's node has ended the connection without passing the command on, so it has not run."""
+
+
+class RemoteLoginRefused(CommandWithheld):
     """The leader's node has relayed no command, so a statement behind the request has not run.
 
     Attributes:
@@ -170,7 +175,7 @@ async def finish_login(connection: BackendConnection, statement: bytes | None = 
 
 
 async def serve_login(
-    peer: PacketStream, views: Views, open_server: StreamOpener
+    peer: PacketStream, views: Views, open_server: StreamOpener, lease: Lease
 ) -> tuple[LoginRequest, bytes, BackendConnection | None]:
     """Read a proxy's login request, and log in to the local MariaDB on its behalf.
 
@@ -178,6 +183,7 @@ async def serve_login(
         peer: the stream from the proxy; the bytes after the request stay unread.
         views: the views that show whether this node leads.
         open_server: a function that opens a stream to this node's MariaDB, with a PROXY header.
+        lease: the node's lease, without which its MariaDB may have outdated accounts.
 
     Returns:
         The request, the response packet, and the connection unless the response is a refusal.
@@ -188,7 +194,7 @@ async def serve_login(
     request = _decoded(_REQUESTS, await peer.read())
     try:
         with trio.fail_after(LOGIN_SECONDS):
-            connection = await _open(request, views, open_server)
+            connection = await _open(request, views, open_server, lease)
     except ServerError as error:
         refused = Refused(errno=error.errno, sqlstate=error.sqlstate, message=error.message)
         return request, _packet(refused), None
@@ -206,11 +212,15 @@ async def serve_login(
     return request, _packet(accepted), connection
 
 
-async def _open(request: LoginRequest, views: Views, open_server: StreamOpener) -> BackendConnection:
+async def _open(
+    request: LoginRequest, views: Views, open_server: StreamOpener, lease: Lease
+) -> BackendConnection:
     term = request.term
     with trio.move_on_after(TERM_SECONDS):
         await views.changes.wait_until(lambda: _leads(views.current, term) or views.current.term > term)
     _check_leads(views.current, term)
+    if not await LeaderGate(views, lease, term).is_confirmed():
+        raise ConnectionLost(f"no majority confirms that {views.current.node} is the leader in term {term}")
     stream = await open_server(views.current, request.proxy_header)
     connection = await log_in(stream, _credentials(request), leader=True, term=term)
     try:

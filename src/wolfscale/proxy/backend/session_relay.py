@@ -11,15 +11,16 @@ from collections.abc import Callable
 from functools import partial
 from select import EPOLLIN, EPOLLOUT
 
-import trio
-
+from wolfscale.common.tasks.changes import Changes
 from wolfscale.host.net.channels import Channel
 from wolfscale.host.net.reactor import EventLoop
 from wolfscale.host.net.streams import NOT_NOW, NonblockingStream, open_unix_stream
 from wolfscale.mysql.errors import ConnectionLost, RemoteProtocolError
 from wolfscale.mysql.transport import PacketStream
+from wolfscale.proxy.backend.gates import Gate, LeaderGate, Lease
+from wolfscale.proxy.backend.lost_sessions import LinkSessions, greeted_id
 from wolfscale.proxy.backend.remote_login import serve_login
-from wolfscale.proxy.cluster.confirmed_socket import Confirmer, confirmed
+from wolfscale.proxy.cluster.confirmed_socket import WITHHELD, Confirmer, confirmed
 from wolfscale.proxy.cluster.node_backends import StreamOpener
 from wolfscale.proxy.cluster.view import Views
 
@@ -33,6 +34,10 @@ async def relay_session(
     socket_path: str,
     proxy_header: bytes,
     confirm: Callable[[bytes], bytes] | None = None,
+    gate: Gate | None = None,
+    *,
+    link: LinkSessions | None = None,
+    term: int = 0,
 ) -> None:
     """Relay bytes between a peer's stream and MariaDB's Unix socket until either side closes.
 
@@ -44,17 +49,28 @@ async def relay_session(
         socket_path: the path of MariaDB's Unix socket.
         proxy_header: the PROXY protocol header (v1 or v2), which is sent to MariaDB first.
         confirm: see `Confirmer.confirm`; None if the peer's proxy expects no headers.
+        gate: the gate for the peer's bytes; None if they need none.
+        link: the sessions of the link that carries the stream, if one does.
+        term: the term in which such a session is opened.
 
     Raises:
         OSError: MariaDB's socket cannot be reached.
     """
     async with stream, await open_unix_stream(socket_path) as database:
         await database.send_all(proxy_header)
-        await _Session(loop, stream, database, confirm).run()
+        async with (
+            link.holding(database, term, await greeted_id(database)) if link else contextlib.nullcontext()
+        ):
+            await _Session(loop, stream, database, confirm, gate, link).run()
 
 
 async def log_in_and_relay(
-    loop: EventLoop, stream: NonblockingStream, views: Views, open_server: StreamOpener
+    loop: EventLoop,
+    stream: NonblockingStream,
+    views: Views,
+    open_server: StreamOpener,
+    lease: Lease,
+    link: LinkSessions,
 ) -> None:
     """Log in to MariaDB as a peer's stream requests, then relay the session until either side closes.
 
@@ -63,30 +79,36 @@ async def log_in_and_relay(
         stream: the stream from the peer; closed on return.
         views: the cluster views, which show whether this node leads and what is committed.
         open_server: the function that opens a `NonblockingStream` to MariaDB.
+        lease: the node's lease, which the login and each command need.
+        link: the sessions of the link that carries the stream.
     """
     async with stream:
         with contextlib.suppress(ConnectionLost, RemoteProtocolError):
             peer = PacketStream(stream, receive_bytes=CHUNK_BYTES)
-            request, response, connection = await serve_login(peer, views, open_server)
+            request, response, connection = await serve_login(peer, views, open_server, lease)
             if connection is None:
                 await peer.send_raw(confirmed(response, 0))
                 return
-            database = connection.packets.stream
-            confirm = Confirmer(views.progress, connection.term, versions=request.takes_versions).confirm
+            database, term = connection.packets.stream, connection.term
+            confirm = Confirmer(views.progress, term, versions=request.takes_versions).confirm
+            gate = LeaderGate(views, lease, term, WITHHELD)
             assert isinstance(database, NonblockingStream)
-            async with database:
+            async with database, link.holding(database, term, connection.connection_id):
                 await peer.send_raw(confirm(response))
+                # These bytes came with the request, and so before the login checked the lease.
                 if statement := peer.take_buffered():
                     await connection.packets.send_raw(statement)
-                await _Session(loop, stream, database, confirm).run()
+                await _Session(loop, stream, database, confirm, gate, link).run()
 
 
 class _End:
     """Each end of a relayed session has a socket, and the bytes that did not fit into its send buffer."""
 
-    __slots__ = ("confirm", "descriptor", "is_database", "mask", "other", "sends", "socket", "unsent")
+    __slots__ = ("convert", "descriptor", "is_database", "mask", "other", "sends", "socket", "unsent")
 
-    def __init__(self, stream: NonblockingStream, *, is_database: bool) -> None:
+    def __init__(
+        self, stream: NonblockingStream, convert: Callable[[bytes], bytes | None] | None, *, is_database: bool
+    ) -> None:
         self.is_database = is_database
         self.socket = stream.socket
         self.descriptor = stream.descriptor
@@ -94,7 +116,8 @@ class _End:
         self.sends = True
         self.mask = 0
         self.other = self
-        self.confirm: Callable[[bytes], bytes] | None = None
+        self.convert = convert
+        """This function returns what the end gets for the other end's bytes, or None if they are held."""
 
 
 class _Session:
@@ -106,22 +129,52 @@ class _Session:
         peer: NonblockingStream,
         database: NonblockingStream,
         confirm: Callable[[bytes], bytes] | None,
+        gate: Gate | None,
+        link: LinkSessions | None,
     ) -> None:
-        self.ended = trio.Event()
         self._loop = loop
         self._database = database
-        self._ends = first, second = [_End(peer, is_database=False), _End(database, is_database=True)]
-        first.confirm = confirm
+        self._gate, self._link = gate, link
+        self._held = b""
+        """These bytes of the peer wait at the gate, and the peer is not read meanwhile."""
+        self._has_ended = False
+        self._changes = Changes()
+        self._ends = first, second = (
+            _End(peer, confirm, is_database=False),
+            _End(database, None if gate is None else gate.at_once, is_database=True),
+        )
         first.other, second.other = second, first
         self._watch(first)
         self._watch(second)
 
     async def run(self) -> None:
         """Relay bytes between the peer and MariaDB until either side closes."""
+        peer, gate = self._ends[0], self._gate
         try:
-            await self.ended.wait()
+            while not self._has_ended:
+                if gate is not None and self._held:
+                    with self._changes.move_on_when(lambda: self._has_ended):
+                        self._release(gate, await gate.later(self._held))
+                else:
+                    await self._changes.wait()
         finally:
             self._leave()
+        if gate is not None and self._held and not peer.unsent and (refusal := gate.refusal()):
+            with contextlib.suppress(OSError):
+                peer.socket.send(refusal)
+
+    def _release(self, gate: Gate, passed: bytes | None) -> None:
+        """Act on the gate's decision about the bytes that were held."""
+        peer, database = self._ends
+        if self._has_ended:
+            return
+        if (passed is None and gate.is_final) or (self._link is not None and self._link.is_lost()):
+            self._end()
+            return
+        self._held, peer.sends = b"", True
+        end, data = (peer, gate.refusal()) if passed is None else (database, passed)
+        end.unsent += data
+        self._flush(end)
 
     def _leave(self) -> None:
         """Unregister both sockets from the event loop, which must happen before they are closed."""
@@ -153,8 +206,13 @@ class _Session:
             self._on_eof(end)
             return
         other = end.other
-        if other.confirm is not None:
-            data = other.confirm(data)
+        if (convert := other.convert) is not None:
+            if (converted := convert(data)) is None:
+                self._held, end.sends = data, False
+                self._watch(end)
+                self._changes.notify()
+                return
+            data = converted
         try:
             sent = other.socket.send(data)
         except OSError:
@@ -166,7 +224,7 @@ class _Session:
     def _resume(self, end: _End) -> None:
         """Serve an end that has pending bytes, and may be ready in either direction."""
         self._flush(end)
-        if end.mask & EPOLLIN and not self.ended.is_set():
+        if end.mask & EPOLLIN and not self._has_ended:
             self._forward(end)
 
     def _flush(self, end: _End) -> None:
@@ -197,4 +255,5 @@ class _Session:
 
     def _end(self) -> None:
         self._leave()
-        self.ended.set()
+        self._has_ended = True
+        self._changes.notify()

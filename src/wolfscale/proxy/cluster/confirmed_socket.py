@@ -5,7 +5,8 @@ leader puts a header before everything that its MariaDB sends. Bytes towards the
 
 A header without data tells each new value of `Progress.redefined`. An older proxy takes it for a commit
 position, which the next header replaces before any data has arrived. For a proxy that asks at its login,
-another one with the highest bit set tells each new `Progress.definitions_version`.
+another one with the highest bit set tells each new `Progress.definitions_version`. `WITHHELD` is the last
+header of a stream whose last command MariaDB has not got.
 """
 
 import struct
@@ -18,6 +19,9 @@ from wolfscale.proxy.cluster.progress import Progress
 _HEAD = struct.Struct(">QI")
 _HEAD_BYTES = _HEAD.size
 _IS_VERSION = 1 << 63
+_IS_WITHHELD = (1 << 64) - 1
+WITHHELD = _HEAD.pack(_IS_WITHHELD, 0)
+"""A proxy of 0.7.0 takes this header for a version that no definitions have, and finds the stream's end."""
 
 
 def confirmed(data: bytes, committed_sequence: int) -> bytes:
@@ -58,11 +62,16 @@ class Heads:
         committed_sequence: the GTID sequence in the newest header.
         redefined_sequence: the newest value of `Progress.redefined`; None if the leader tells none.
         definitions_version: the newest version of the definitions; 0 if the leader tells none.
+        is_withheld: the leader has ended the stream, and MariaDB has not got the last bytes that were sent.
     """
 
-    __slots__ = ("_beginning", "_left", "committed_sequence", "definitions_version", "redefined_sequence")
+    __slots__ = (
+        *("_beginning", "_left", "committed_sequence", "definitions_version", "redefined_sequence"),
+        "is_withheld",
+    )
 
     def __init__(self) -> None:
+        self.is_withheld = False
         self.committed_sequence = self.definitions_version = 0
         self.redefined_sequence: int | None = None
         self._beginning = b""
@@ -87,6 +96,8 @@ class Heads:
                 number, self._left = _HEAD.unpack_from(data)
                 if self._left:
                     self.committed_sequence = number
+                elif number == _IS_WITHHELD:
+                    self.is_withheld = True
                 elif number & _IS_VERSION:
                     self.definitions_version = number ^ _IS_VERSION
                 else:

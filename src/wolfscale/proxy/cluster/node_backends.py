@@ -11,7 +11,7 @@ from typing import TypeVar
 import msgspec
 import trio
 
-from wolfscale.host.net.streams import open_unix_stream
+from wolfscale.host.net.streams import NonblockingStream, open_unix_stream
 from wolfscale.mysql.binlog.log_request import LogRequest
 from wolfscale.proxy.cluster.control_stream import ControlClient
 from wolfscale.proxy.cluster.view import View, Views
@@ -23,7 +23,7 @@ LoginRequester = Callable[[View, bytes, bool], Awaitable[trio.abc.Stream | None]
 """A login requester implements `Backends.request_login`, given the newest view."""
 
 
-async def open_local_socket(view: View, proxy_header: bytes) -> trio.abc.Stream:
+async def open_local_socket(view: View, proxy_header: bytes) -> NonblockingStream:
     """Open a stream to the local MariaDB, through the unix socket that the view names.
 
     Raises:

@@ -277,6 +277,10 @@ class NodeCalls:
     async def interrupt_at(self, address: str, connection_id: int, *, connection: bool) -> bool:
         """Interrupt a connection on the MariaDB of the member at a peer address; see `interrupt`."""
 
+    @call("interrupt_lost")
+    async def interrupt_lost(self, term: int, connection_ids: Sequence[int]) -> Sequence[int]:
+        """Have this node, as a term's leader, end a lost link's connections; return those that it spares."""
+
     @call("report_error")
     async def report_error(self, report: ErrorReport) -> None:
         """Report an error that may show damage to a server's data."""

@@ -170,6 +170,7 @@ def leader_view(base: View, *, alone: bool) -> View:
         elsewhere=True,
         is_leader=leads,
         database_ready=leads,
+        checks_reads=base.checks_reads and base.node == base.leader,
         applied_sequence=base.committed_sequence,
     )
 
@@ -192,6 +193,7 @@ def reader_view(base: View, view: View, *, ready: bool, crowded: bool = False) -
         is_leader=False,
         database_ready=ready,
         rebound=view.rebound,
+        checks_reads=view.checks_reads,
         applied_sequence=view.applied_sequence,
         locked_until=max(base.locked_until, view.locked_until),
         locked_slots=_newer_locks(base, view),

@@ -57,6 +57,7 @@ class View(msgspec.Struct, frozen=True, kw_only=True):
         cut_off: no leader has been reachable for as long as a statement waits, so statements no longer wait.
         election_seconds: the node's election timeout; the default if an older node does not report it.
         knows_leases: all members know read leases. A standalone proxy of 0.7.0 needs its name in messages.
+        checks_reads: the node checks its lease for a standalone proxy's reads; false in 0.7.0.
         closed: the databases that an import closes to clients' writes.
         time_zone: the name of the global time zone of this node's MariaDB; empty when unknown.
         locks_first: transactions must defer no locks, since the leader may not ask this node for them.
@@ -96,6 +97,7 @@ class View(msgspec.Struct, frozen=True, kw_only=True):
     cut_off: bool = False
     election_seconds: float = 2.0
     knows_leases: bool = msgspec.field(default=False, name="confirms_reads")
+    checks_reads: bool = False
     closed: tuple[str, ...] = ()
     locks_first: bool = False
     locked_until: int = 0

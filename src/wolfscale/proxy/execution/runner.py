@@ -21,7 +21,7 @@ from wolfscale.mysql.lexer import decode_sql
 from wolfscale.mysql.prepared_commands import opens_cursor
 from wolfscale.mysql.transport import PacketStream
 from wolfscale.proxy.backend.connection import READ_ONLY, BackendConnection
-from wolfscale.proxy.backend.remote_login import RemoteLoginRefused, finish_login
+from wolfscale.proxy.backend.remote_login import CommandWithheld, finish_login
 from wolfscale.proxy.backend.requests import CommandCutShort, NotExecuted, Request, TextRequest
 from wolfscale.proxy.backend.response import PartlySent, relay_response
 from wolfscale.proxy.cluster.view import Views
@@ -265,7 +265,7 @@ class Runner:
                         sql,
                         may_decline=not transaction.state.dies_with_connection,
                     )
-            except (LeaderReplaced, RemoteLoginRefused):
+            except (LeaderReplaced, CommandWithheld):
                 continue
             except (ConnectionLost, RemoteProtocolError) as error:
                 writer.closed = True
@@ -421,8 +421,10 @@ class Runner:
             data, sent = await self.context.keepalive.while_away(response, connection)
         except ConnectionLost as error:
             connection.closed = True
-            if not all_sent:
+            if not all_sent or (connection.is_withheld and request.once):
                 raise CommandCutShort("the connection broke in the middle of the command") from error
+            if connection.is_withheld:
+                raise CommandWithheld("its node has ceased to lead") from error
             raise
         if not all_sent:
             connection.closed = True

@@ -14,8 +14,11 @@ from time import monotonic
 from wolfscale.mysql.constants import Command
 from wolfscale.mysql.framing import packet
 from wolfscale.proxy.backend.connection import BackendConnection
+from wolfscale.proxy.cluster.checked_reads import check_for
+from wolfscale.proxy.cluster.consistency import Level
 from wolfscale.proxy.delays import waits_for_followers
 from wolfscale.proxy.execution.connections import Phase
+from wolfscale.proxy.execution.freshness import RELAYED_WAIT_SECONDS
 from wolfscale.proxy.execution.prepared import PreparedStatements, preparing
 from wolfscale.proxy.execution.prepared_requests import executed_in_place
 from wolfscale.proxy.execution.runner import Runner
@@ -26,7 +29,7 @@ from wolfscale.proxy.failover.divided_queries import may_divide
 from wolfscale.proxy.relay.cached_route import CachedRoute, cached_route_for
 from wolfscale.proxy.relay.deferred import MAX_SET_BYTES, Deferral, DeferredResponses, ok_packet
 from wolfscale.proxy.relay.response_path import DONE, FALL_BACK, SEND, STEP, ResponsePath, Verdict
-from wolfscale.proxy.routing import LOCAL, NO_WAIT, Route, Wait, route, wait_for_leader
+from wolfscale.proxy.routing import LOCAL, NO_WAIT, Route, Wait, route, tables_to_see, wait_for_leader
 from wolfscale.proxy.rules.classifier import Classifier
 from wolfscale.proxy.rules.digest import Digests
 from wolfscale.proxy.rules.statement import Effect, Kind, Statement
@@ -178,7 +181,7 @@ class FastPath(ResponsePath):
         connection = self._connection_for(statement)
         if connection is None:
             send = partial(self._send_text, code, statement, sql, data)
-            return self._begin_steps(code, statement, self._schema, send)
+            return self._begin_steps(code, statement, self._schema, send, len(data))
         if statement.kind is _TRANSACTION and code == _QUERY and self._defers(connection, statement, sql):
             return DONE
         if statement.kind is _READ and self._context.facts.transaction.state is IDLE:
@@ -218,7 +221,7 @@ class FastPath(ResponsePath):
         connection = self._connection_for(routed)
         if connection is None:
             send = partial(self._send_execution, prepared, data)
-            return self._begin_steps(_STMT_EXECUTE, routed, prepared.schema, send)
+            return self._begin_steps(_STMT_EXECUTE, routed, prepared.schema, send, len(data))
         if routed.kind is _TRANSACTION and self._defers(connection, routed, prepared.sql):
             return DONE
         if routed.kind is _READ and self._context.facts.transaction.state is IDLE:
@@ -287,13 +290,17 @@ class FastPath(ResponsePath):
             return None
         return connection if connection.is_relayable(context.journal.last_number) else None
 
-    def _begin_steps(self, code: int, statement: Statement, schema: bytes, send: _Sender) -> Verdict:
+    def _begin_steps(
+        self, code: int, statement: Statement, schema: bytes, send: _Sender, size: int
+    ) -> Verdict:
         """Begin a read's confirmation or wait, or the steps of a split transaction, if these suffice."""
         wait, reader = self._meter.route.wait, self._context.connections.reader
         steps: Steps[Route | None]
         if self._keeps_diagnostics(statement):
             return FALL_BACK
         if self._meter.route.confirms and statement.kind is _READ:
+            if self._views.current.checks_reads:
+                return self._send_checked(statement, send, size)
             steps = self._context.freshness.confirm_at_once(statement, self._meter.route)
         elif (wait is _RECEIVED or wait is _APPLY) and statement.kind is _READ:
             steps = self._context.freshness.wait_at_once(statement, self._meter.route)
@@ -314,6 +321,31 @@ class FastPath(ResponsePath):
         if code != _STMT_PREPARE and statement.kind is _READ:
             self._meter.begin(statement.digest, schema, self.since)
         return self.advance()
+
+    def _send_checked(self, read: Statement, send: _Sender, size: int) -> Verdict:
+        """Send a standalone proxy's read at `cluster` to a node that confirms it by its own lease."""
+        context, chosen = self._context, self._meter.route
+        if context.consistency.now is not Level.CLUSTER or chosen.asks_names or self._views.current.crowded:
+            return FALL_BACK
+        if chosen.target is not LOCAL:
+            is_ready = chosen.wait is NO_WAIT and self._views.current.is_leader
+            writer = self._writer_for(read) if is_ready else None
+            return FALL_BACK if writer is None else send(writer)  # The leader checks every command.
+        reader, seconds = (
+            context.connections.reader,
+            min(context.limits.replica_seconds, RELAYED_WAIT_SECONDS),
+        )
+        if reader is None or reader.deferred or not reader.is_relayable(context.journal.last_number):
+            return FALL_BACK
+        self.exchange.safe_at = self._views.names.rebound
+        check = check_for(
+            reader.packets.stream, size, tables_to_see(read, context.facts), self._schema, seconds
+        )
+        if check is None:
+            return FALL_BACK
+        if (verdict := send(reader)) is SEND:
+            self.data = check + self.data
+        return verdict
 
     def _connection_after(self, statement: Statement, chosen: Route | None) -> BackendConnection | None:
         """Return the connection that takes a statement after its steps, which may have chosen its route."""

@@ -163,7 +163,8 @@ class ResponsePath:
 
     def lost(self) -> Verdict:
         """Decide what happens to a command whose connection broke: RETRY, UNKNOWN or BROKEN."""
-        self.exchange.lost_servers.note(self.exchange.connection, self.exchange.statement)
+        if not self.exchange.connection.is_withheld:
+            self.exchange.lost_servers.note(self.exchange.connection, self.exchange.statement)
         return self._give_up()
 
     def _give_up(self) -> Verdict:
@@ -173,7 +174,7 @@ class ResponsePath:
         connection.closed = True
         if self.sent:
             return BROKEN
-        if not connection.leader:
+        if not connection.leader or connection.is_withheld:
             return RETRY
         if self._runner.recovery.can_run_again(self.exchange.statement):
             self.exchange.runs_again = True
@@ -238,6 +239,7 @@ class ResponsePath:
     def _declined(self, connection: BackendConnection) -> Verdict:
         """Decide how the task takes over a statement that another server should run."""
         if not connection.leader:
+            connection.types_sent.clear()  # The server has not got a read that its node has refused.
             return RETRY  # The task gets the same error, counts it, and turns to the leader.
         if self.exchange.statement.calls is not None and not self.sent:
             # A procedure may have committed something, which `report_lost` checks.
