@@ -40,7 +40,7 @@ def without_ids(response: Response) -> Response:
 
 def errors_after_loss(status: int, history: Sequence[tuple[str, Response]]) -> set[int]:
     """Return the errors by which a session may learn that its leader is lost (errors.md)."""
-    errors = {ROLLED_BACK} if _may_be_in_transaction(status) else set()
+    errors = {ROLLED_BACK} if may_be_in_transaction(status) else set()
     for sql, (*_, last) in history:
         if _lives_on_leader(sql) or (_may_assign_unseen(sql) and (last.errno or last.warnings)):
             errors.add(SESSION_ENDED)
@@ -67,5 +67,6 @@ def may_be_chance(expected: Response, got: Response) -> bool:
     return (expected[-1].errno == LOCK_TIMEOUT) != (got[-1].errno == LOCK_TIMEOUT)
 
 
-def _may_be_in_transaction(status: int) -> bool:
+def may_be_in_transaction(status: int) -> bool:
+    """Return whether a session with this status may have a transaction, even if its last statement failed."""
     return bool(status & Status.IN_TRANS) or not status & Status.AUTOCOMMIT

@@ -57,6 +57,11 @@ class Result:
 Response = tuple[Result, ...]
 
 
+def shown(response: Response) -> str:
+    """Return a response in one short line."""
+    return ", ".join(map(str, response))
+
+
 class Client:
     """A client keeps its prepared statements, as drivers do."""
 

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 import trio
 
 from tests.support.differential import allowances
-from tests.support.differential.client import Client, Response
+from tests.support.differential.client import Client, Response, shown
 from tests.support.differential.events import ReadAmongEvents
 from tests.support.differential.program import HOLD, KILL, RELEASE, Loss, Program, Step
 from tests.support.differential.servers import ORACLE, Servers
@@ -234,9 +234,9 @@ class _Run:
             expected, got = allowances.without_ids(expected), allowances.without_ids(got)
         self._sessions[session].history.append((sql, expected))
         if got == expected:
-            self._transcript.append(f"{line}  -> {_shown(got)}")
+            self._transcript.append(f"{line}  -> {shown(got)}")
             return
-        show = repr if _shown(got) == _shown(expected) else _shown
+        show = repr if shown(got) == shown(expected) else shown
         self.difference = Difference(
             program=self._program,
             step=step,
@@ -259,7 +259,3 @@ class _Run:
         if result.errno:
             for sql in XA_ROLLBACK.format(xid=xid_of(session)).split(" | "):
                 await client.run(sql.replace("$", self._number))
-
-
-def _shown(response: Response) -> str:
-    return ", ".join(map(str, response))

@@ -2,7 +2,8 @@
 
 from collections import Counter
 from collections.abc import AsyncIterator, Iterable
-from contextlib import asynccontextmanager
+from contextlib import AsyncExitStack, asynccontextmanager
+from dataclasses import replace
 from functools import partial
 
 import trio
@@ -14,6 +15,8 @@ from tests.support.differential import schema, stops
 from tests.support.differential.allowances import FINAL_ROWS
 from tests.support.differential.brakes import Brakes
 from tests.support.differential.program import Loss
+from tests.support.differential.statements import PROBE
+from tests.support.forked_nodes import run_command
 from tests.support.mariadb import ScratchMariaDB
 from tests.support.proxy.raw_client import MODERN_CLIENT
 from tests.support.waiting import TIMEOUT, until
@@ -42,7 +45,13 @@ _SETTINGS = {
     # A comparison would take metadata locks.
     "cluster": {"verify_percent": 0},
 }
-_ORACLE_OPTIONS = ("--log-bin=bin", "--binlog-format=ROW", "--innodb-flush-log-at-trx-commit=0")
+_ORACLE_OPTIONS = (
+    "--log-bin=bin",
+    "--binlog-format=ROW",
+    "--innodb-flush-log-at-trx-commit=0",
+    "--max-connections=1000",
+)
+_MARKED = "last_to_release"
 
 
 class Servers:
@@ -57,7 +66,7 @@ class Servers:
 
     def __init__(self, cluster: ClusterUnderTest, oracle: ScratchMariaDB) -> None:
         self.places: list[int] = []
-        self.brakes = Brakes(cluster, self._query)
+        self.brakes = Brakes(cluster, self.query)
         self.directory = cluster.plan.directory
         self.reached: Counter[tuple[str, str, str]] = Counter()
         self._cluster = cluster
@@ -123,13 +132,13 @@ class Servers:
     async def create_account(self, user: str, database: str) -> None:
         """Create an account with all privileges on a database, on both sides."""
         for number in (self.places[0], ORACLE):
-            await self._query(number, f"GRANT ALL ON {database}.* TO {user} IDENTIFIED BY '{PASSWORD}'")
+            await self.query(number, f"GRANT ALL ON {database}.* TO {user} IDENTIFIED BY '{PASSWORD}'")
 
     async def wait_applied(self, number: int) -> None:
         """Wait until a node's MariaDB has all that is committed, if the oracle has committed anything new."""
-        position = await self._query(ORACLE, "SELECT @@gtid_binlog_pos")
+        position = await self.query(ORACLE, "SELECT @@gtid_binlog_pos")
         if self._applied.get(number) != position:
-            await self._query(number, "SELECT 1 FROM users")
+            await self.query(number, "SELECT 1 FROM users")
             self._applied[number] = position
 
     async def wait_calm(self, number: int, *, is_stirred: bool) -> None:
@@ -139,21 +148,21 @@ class Servers:
             number: the follower's number.
             is_stirred: whether a statement since the last call may have made the leader demand locks.
         """
-        leader, position = self.places[0], await self._query(ORACLE, "SELECT @@gtid_binlog_pos")
+        leader, position = self.places[0], await self.query(ORACLE, "SELECT @@gtid_binlog_pos")
         if self._calm.get(number) == position and not is_stirred:
             return
         if not self._calm:
             for table in ("probe", "owed"):
-                await self._query(leader, f"CREATE OR REPLACE TABLE {table} (n INT PRIMARY KEY) SELECT 0 n")
-        await self._query(leader, "UPDATE owed SET n = n + 1")
+                await self.query(leader, f"CREATE OR REPLACE TABLE {table} (n INT PRIMARY KEY) SELECT 0 n")
+        await self.query(leader, "UPDATE owed SET n = n + 1")
         held = "SELECT 1 FROM information_schema.metadata_lock_info WHERE table_name = 'owed'"
         before = await self._counts_of_own_worker(number)
 
         async def defers_its_locks() -> bool:
             for sql in ("BEGIN", "SELECT n FROM probe", "SELECT n FROM owed"):
-                await self._query(number, sql)
-            is_locked = await self._query(leader, held)
-            await self._query(number, "COMMIT")
+                await self.query(number, sql)
+            is_locked = await self.query(leader, held)
+            await self.query(number, "COMMIT")
             return not is_locked
 
         await until(defers_its_locks)
@@ -164,7 +173,7 @@ class Servers:
         """Return the committed rows of each table on one server."""
         queries = (FINAL_ROWS.format(table=f"{database}.{table}") for table in schema.TABLES)
         union = " UNION ALL ".join(f"SELECT {n}, t.* FROM ({sql}) t" for n, sql in enumerate(queries))
-        rows = await self._query(number, f"{union} ORDER BY 1, 2, 3")
+        rows = await self.query(number, f"{union} ORDER BY 1, 2, 3")
         return {name: [row[1:] for row in rows if row[0] == str(n)] for n, name in enumerate(schema.TABLES)}
 
     async def lose_leader(self, loss: Loss) -> None:
@@ -191,6 +200,26 @@ class Servers:
             await until(lambda: self._has_leader_after(term), "the next leader")
             self.brakes.on_loss()
 
+    async def release_idle_sessions(self) -> None:
+        """Make the proxies ask each idle session to give its connections back."""
+        leader, *followers = self.places
+        await self.query(leader, f"CREATE DATABASE IF NOT EXISTS {_MARKED}")
+        async with AsyncExitStack() as stack:
+            # A worker asks the longest idle first, so these sessions are the last.
+            for number in followers * 2 * WORKERS:
+                session = await stack.enter_async_context(await self.connect(number, _MARKED, MODERN_CLIENT))
+                await session.query(PROBE)
+            await self._reload(server_connections=1)
+            marked = f"SELECT 1 FROM information_schema.processlist WHERE db = '{_MARKED}'"
+            await self._cluster.wait_row_count(leader, marked, 0)
+            await self._reload()
+
+    async def _reload(self, **proxy: int) -> None:
+        for node in map(self._cluster.node, self.places):
+            self._cluster.plan.write_node(replace(node, settings={**node.settings, "proxy": proxy}))
+            code, _, errors = await run_command("reload", "--config", str(node.config_path))
+            assert not code, errors
+
     async def _has_leader_after(self, term: int) -> bool:
         found = await self._cluster.statuses()
         for number, status in found.items():
@@ -216,10 +245,11 @@ class Servers:
         return Counter({name: counters[name] for name in COUNTERS})
 
     async def _counts_of_own_worker(self, number: int) -> Counter[str]:
-        status = dict(await self._query(number, "SHOW WOLFSCALE STATUS"))
+        status = dict(await self.query(number, "SHOW WOLFSCALE STATUS"))
         return Counter({name: int(status[f"Wolfscale_{name}"]) for name in COUNTERS})
 
-    async def _query(self, number: int, sql: str) -> list[Row]:
+    async def query(self, number: int, sql: str) -> list[Row]:
+        """Run a statement on a connection that belongs to no program, and sees all commits."""
         # Reads that were stopped for a loss go on together.
         async with self._own_turn:
             if number not in self._own:
