@@ -1,5 +1,6 @@
 """These are all the documented differences from one MariaDB that the differential test allows.
 
+The comparison of session state has its own, in `session_state/excuses.py`.
 Programs avoid four more by their shape:
 
 * A replay has a new snapshot (consistency.md). So while the transactions that will lose their leader
@@ -20,9 +21,6 @@ from wolfscale.mysql.constants import Status
 
 ROLLED_BACK, SESSION_ENDED, LOCK_TIMEOUT, INTERRUPTED = 1213, 1927, 1205, 1317
 
-RESET_HIDDEN_VARIABLES = "SET @due = 0, @editor = 0"
-"""Variables that only a trigger or a function has assigned end with the leader (differences.md)."""
-
 LATE_INSERTS = ("INSERT INTO ticket (n) VALUES (-{n})", "INSERT INTO line (n) VALUES (-{n}), (-1)")
 FINAL_ROWS = "SELECT IF(n < 0, 0, id), n FROM {table}"
 """A new leader has other gaps in AUTO_INCREMENT (differences.md). Negative values mark its rows."""
@@ -31,6 +29,8 @@ _lives_on_leader = re.compile(r"GET_LOCK|TEMPORARY").search
 _needs_leader = re.compile(r"@[vw]|mine|missing|WHERE$|lateral|qualify|;").search
 """This finds user variables, also in views, names that a replica may lack, and unparsed or joined SQL."""
 _may_assign_unseen = re.compile(r"^(CALL|EXECUTE)|;").search
+_assigns_in_a_program = re.compile(r"sign_in|INTO line|CALL pay").search
+_uses_variable = re.compile(r"(?<!@)@\w|sign_in|editor|mine|replaced|INTO line|CALL pay").search
 
 
 def without_ids(response: Response) -> Response:
@@ -47,19 +47,20 @@ def errors_after_loss(status: int, history: Sequence[tuple[str, Response]]) -> s
     return errors
 
 
+def needs_unknown_variable(sql: str, before_kill: Sequence[tuple[str, Response]]) -> bool:
+    """Return whether a statement may get 1927 since a stored program has set a variable (errors.md)."""
+    return bool(_uses_variable(sql)) and any(_assigns_in_a_program(earlier) for earlier, _ in before_kill)
+
+
 def may_lose_snapshot(sql: str, status: int) -> bool:
     """Return whether a read-only transaction may get 1213 since it needs the leader (consistency.md)."""
     return bool(status & Status.IN_TRANS_READONLY) and bool(_needs_leader(sql))
 
 
-def lacks_warnings(sql: str, history: Sequence[tuple[str, Response]]) -> bool:
-    """Return whether a statement asks for the warnings of one that got 1213, which the oracle never ran."""
-    return sql == "SHOW WARNINGS" and any(response[-1].errno == ROLLED_BACK for _, response in history[-2:])
-
-
-def lacks_found_rows(sql: str, history: Sequence[tuple[str, Response]]) -> bool:
-    """Return whether a statement asks for FOUND_ROWS() of a query that has failed (differences.md)."""
-    return sql == "SELECT FOUND_ROWS()" and any(response[-1].errno for _, response in history[-1:])
+def lacks_diagnostics(sql: str, history: Sequence[tuple[str, Response]]) -> bool:
+    """Return whether a statement asks about one that got 1213, which the oracle never ran."""
+    is_asking = sql in ("SHOW WARNINGS", "SELECT FOUND_ROWS()")
+    return is_asking and any(response[-1].errno == ROLLED_BACK for _, response in history[-2:])
 
 
 def may_be_chance(expected: Response, got: Response) -> bool:

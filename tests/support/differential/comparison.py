@@ -84,6 +84,7 @@ class _Twins:
 
     Attributes:
         allowed: the errors that may yet tell the session of a lost leader.
+        before_kill: the history up to the kill of the leader, if there was one.
     """
 
     node: int
@@ -91,6 +92,7 @@ class _Twins:
     oracle: Client
     history: list[tuple[str, Response]] = field(default_factory=list)
     allowed: set[int] = field(default_factory=set)
+    before_kill: tuple[tuple[str, Response], ...] = ()
     has_ended: bool = False
 
     async def may_get(self, sql: str, errno: int) -> bool:
@@ -99,6 +101,8 @@ class _Twins:
             [pong] = await self.oracle.run("COM_PING")
             if allowances.may_lose_snapshot(sql, pong.status):
                 return True
+        if errno == allowances.SESSION_ENDED and allowances.needs_unknown_variable(sql, self.before_kill):
+            return True
         return errno in self.allowed
 
 
@@ -150,6 +154,8 @@ class _Run:
             [pong] = await twins.oracle.run("COM_PING")
             if not self._program.is_replayable:
                 twins.allowed = allowances.errors_after_loss(pong.status, twins.history)
+            if self._program.loss is Loss.KILL:
+                twins.before_kill = tuple(twins.history)
         if self._has_retaken and self._program.loss is not Loss.NONE and not self.awaits_loss.is_set():
             self._servers.reached[self._program.loss.value, "either", "after a further try"] += 1
         self.awaits_loss.set()
@@ -210,7 +216,7 @@ class _Run:
             if sql == HOLD and twins.node != self._servers.places[0]:
                 await brakes.hold(twins.node)
             return
-        if allowances.lacks_warnings(sql, twins.history) or allowances.lacks_found_rows(sql, twins.history):
+        if allowances.lacks_diagnostics(sql, twins.history):
             return
         if self._program.is_calm and "SELECT" in sql and twins.node != self._servers.places[0]:
             await self._servers.wait_calm(twins.node, is_stirred=self._is_stirred)

@@ -5,7 +5,7 @@ import re
 from collections.abc import Sequence
 
 from tests.support.differential import statements as sql
-from tests.support.differential.allowances import LATE_INSERTS, RESET_HIDDEN_VARIABLES
+from tests.support.differential.allowances import LATE_INSERTS
 from tests.support.differential.program import Loss, Program, Session, Step
 from tests.support.differential.schema import ODD_TABLES
 
@@ -58,9 +58,7 @@ class Generator:
         sessions = self._sessions
         if not self._is_calm:
             sessions += (sessions[_OUTSIDER],)
-            # Reads may be stale until a probe has shown that the node knows the new leader.
-            probed = len(self._sessions) + 1
-            before, after = self._watched(before), after[:probed] + self._watched(after[probed:])
+            before, after = self._watched(before), self._watched(after)
         return Program(
             name=f"{self._loss.value}:{self._seed}",
             loss=self._loss,
@@ -179,10 +177,9 @@ class Generator:
 
         # Until it is replayed a transaction has no locks, so only the last session may begin with any step.
         *others, last = _OUTSIDER, *self._actors
-        probe = f"{sql.PROBE} | {RESET_HIDDEN_VARIABLES}"
-        after = [self._step(session, probe, needed=True) for session in others]
+        after = [self._step(session, sql.PROBE, needed=True) for session in others]
         after.append(self._step(last, sql.UPDATE) if self._happens(0.3) else endings[-1].pop(0))
-        after.append(self._step(last, probe, needed=True))
+        after.append(self._step(last, sql.PROBE, needed=True))
         after.append(self._step(_OUTSIDER, "SELECT IS_FREE_LOCK('job$')"))
         self._kinds = [LATE_INSERTS if kind is sql.GENERATED_IDS else kind for kind in self._kinds]
         after += self._interleave([*endings, self._steps(_OUTSIDER, [[sql.UPDATE], LATE_INSERTS], 1, 4)])

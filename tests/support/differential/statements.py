@@ -7,8 +7,8 @@ statements of one step.
 Rows are deleted only from tables that are never locked by key: which gap a lock covers would depend on purge.
 """
 
-PROBE = "DO LAST_INSERT_ID()"
-"""This statement needs the session's connection to the leader, and changes nothing."""
+PROBE = "DO @@GLOBAL.port"
+"""This statement needs the session's connection to the leader, and neither uses nor changes its state."""
 NO_WAITS = "SET lock_wait_timeout = 0, innodb_lock_wait_timeout = 0"
 LEVELS = ("SERIALIZABLE", "SERIALIZABLE", "READ COMMITTED", "REPEATABLE READ", "READ UNCOMMITTED")
 
