@@ -8,8 +8,10 @@ from contextlib import asynccontextmanager, suppress
 import pymysql
 import trio
 
+from tests.network.network_cluster import NetworkCluster
 from tests.support.cluster.clients import Client
 from tests.support.cluster.comparing import assert_identical
+from tests.support.cluster.proxy import rows
 from tests.support.cluster.under_test import ClusterUnderTest
 from tests.support.cluster.writing import TABLES, WriteKey, Writers, written_wholly
 from tests.support.waiting import POLL_SECONDS, until
@@ -18,12 +20,15 @@ NOT_RUN = frozenset({1053, 1213, 1290})
 """docs/errors.md says of these errors that nothing was executed."""
 IN_DOUBT = frozenset({1180, 2006, 2013})
 """After these the write may be there or not. Any other error is a fault: a write that ran twice gets 1062."""
-LEVELS = ("strong", "node")
-NEWEST = "SELECT /* wolfscale_consistency = {} */ writer, MAX(number) FROM written GROUP BY writer"
+NO_LEADER = 1290
+DEFAULT = "default"
+FRESH_LEVELS = ("strong", DEFAULT)
+"""A read at these levels must see every acknowledged write, whatever is cut."""
+NEWEST = "SELECT {} writer, MAX(number) FROM written GROUP BY writer"
 
 
 class History(Writers):
-    """Each of the nodes has its writers, and a reader at each of `LEVELS` that pauses between its reads."""
+    """Each of the nodes has its writers, and a reader at each level that pauses between its reads."""
 
     def __init__(
         self,
@@ -39,19 +44,33 @@ class History(Writers):
         self._seen: set[WriteKey] = set()
         self._strong: dict[int, dict[int, int]] = {node: {} for node in nodes}
         """What the last strong read on each node returned."""
-        self._strong_reads: Counter[int] = Counter()
+        self._reads: Counter[tuple[int, str]] = Counter()
+        self._refusals: Counter[tuple[int, str]] = Counter()
+        """Both count by node and level."""
         self._stale_reads: list[str] = []
         self._threads += [
             threading.Thread(target=self._read_until_stopped, args=(node, level), daemon=True)
             for node in nodes
-            for level in LEVELS
+            for level in self.levels_of(node)
         ]
 
     def nodes_of(self, writer: int) -> list[int]:
         return [self._nodes[writer % len(self._nodes)]]
 
+    def levels_of(self, node: int) -> Sequence[str]:
+        """Return the levels of a node's readers."""
+        return (*FRESH_LEVELS, "node")
+
+    async def wait_refused(self, *nodes: int) -> None:
+        """Wait until each of these nodes has refused another read at the default level."""
+        before = self._refusals.copy()
+        await until(
+            lambda: self._stale_reads or all((self._refusals - before)[node, DEFAULT] for node in nodes),
+            f"nodes {nodes} to refuse reads",
+        )
+
     async def wait_served(self, *nodes: int) -> None:
-        """Wait until each of these nodes (default: all) has served some more writes and strong reads."""
+        """Wait until each of these nodes (default: all) has served some more writes and fresh reads."""
         before = {node: self._served(node) for node in nodes or self._nodes}
 
         def idle() -> list[int]:
@@ -71,10 +90,10 @@ class History(Writers):
     async def check(self) -> None:
         """Check the history against each server; the clients have stopped."""
         record = self.record
-        print(f"{len(record.acknowledged)} writes, {self._strong_reads.total()} strong reads")
+        print(f"{len(record.acknowledged)} writes, {self._reads.total()} reads")
         print(f"errors of writes: {dict(Counter(record.failures.values()))}")
         await assert_identical(self._cluster)
-        await self.check_on(*self._nodes)
+        await self.check_on(*self._cluster.numbers)
         assert set(record.failures.values()) <= NOT_RUN | IN_DOUBT, dict(record.errors)
 
     async def check_on(self, *nodes: int) -> None:
@@ -90,7 +109,8 @@ class History(Writers):
 
     def _served(self, node: int) -> list[int]:
         writers = [writer for writer in self.writers if self.nodes_of(writer) == [node]]
-        return [self._strong_reads[node], *(self.record.newest.get(writer, 0) for writer in writers)]
+        reads = [self._reads[node, level] for level in self.levels_of(node) if level in FRESH_LEVELS]
+        return [*reads, *(self.record.newest.get(writer, 0) for writer in writers)]
 
     def _read_until_stopped(self, node: int, level: str) -> None:
         while not self._stop.wait(self._pause_seconds):
@@ -103,26 +123,33 @@ class History(Writers):
 
     def _read_through(self, connection: Client, node: int, level: str) -> None:
         """Read the newest number of each writer: it must not be less than what was known before the read."""
+        sql = NEWEST.format("" if level == DEFAULT else f"/* wolfscale_consistency = {level} */")
         found: dict[int, int] = {}
         while not self._stop.wait(self._pause_seconds):
             # Without a leader, level `node` promises only that a session never goes back.
-            known = [self.record.newest.copy(), *self._strong.values()] if level == "strong" else [found]
-            with connection.cursor() as cursor:
-                cursor.execute(NEWEST.format(level))
-                found = dict(cursor.fetchall())
+            known = [found]
+            if level in FRESH_LEVELS:
+                known.append(self.record.newest.copy())
+            if level == "strong":
+                known += self._strong.values()
+            try:
+                found = dict(rows(connection, sql))
+            except pymysql.err.MySQLError as error:
+                self._refusals[node, level] += error.args[0] == NO_LEADER
+                raise
             self._seen.update(found.items())
             if any(found.get(writer, 0) < number for each in known for writer, number in each.items()):
                 self._stale_reads.append(f"a read at level {level} on node-{node} gave {found} after {known}")
             if level == "strong":
                 self._strong[node] = found
-                self._strong_reads[node] += 1
+            self._reads[node, level] += 1
 
 
 @asynccontextmanager
-async def checked_history(cluster: ClusterUnderTest) -> AsyncIterator[History]:
+async def checked_history(cluster: NetworkCluster) -> AsyncIterator[History]:
     """Run clients during the block. Then every node must serve them again, and their history must hold."""
     await cluster.on_writable(TABLES)
-    history = History(cluster, cluster.numbers)
+    history = History(cluster, cluster.entrances)
     history.start()
     try:
         await history.wait_served()

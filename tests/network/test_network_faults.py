@@ -35,7 +35,7 @@ class Scene:
         )
 
     async def wait_served_without(self, *numbers: int) -> None:
-        """Wait until all other nodes serve their clients."""
+        """Wait until all other members serve their clients."""
         await self.history.wait_served(*(set(self.cluster.numbers) - set(numbers)))
 
 
@@ -43,6 +43,30 @@ async def leader_isolated(scene: Scene) -> None:
     scene.cluster.network.isolate(scene.leader)
     await scene.cluster.wait_successor(scene.leader)
     await scene.wait_served_without(scene.leader)
+    await scene.history.wait_refused(scene.leader)
+
+
+async def leader_isolated_with_the_proxy(scene: Scene) -> None:
+    await _isolate_with_the_proxy(scene, scene.leader)
+
+
+async def follower_isolated_with_the_proxy(scene: Scene) -> None:
+    await _isolate_with_the_proxy(scene, scene.follower)
+
+
+async def _isolate_with_the_proxy(scene: Scene, node: int) -> None:
+    minority = node, scene.cluster.proxy.number
+    scene.cluster.network.isolate(*minority)
+    await scene.history.wait_refused(*minority)
+    await scene.wait_served_without(node)
+    await scene.history.wait_refused(*minority)
+
+
+async def follower_reached_only_by_the_proxy(scene: Scene) -> None:
+    for other in scene.cluster.followers(scene.follower):
+        scene.cluster.network.cut(scene.follower, other)
+    await scene.history.wait_refused(scene.follower)
+    await scene.history.wait_served(*(set(scene.cluster.entrances) - {scene.follower}))
 
 
 async def leader_in_largest_minority(scene: Scene) -> None:
@@ -56,6 +80,7 @@ async def follower_isolated(scene: Scene) -> None:
     scene.cluster.network.isolate(scene.follower)
     await scene.wait_noticed(scene.follower, scene.leader)
     await scene.wait_served_without(scene.follower)
+    await scene.history.wait_refused(scene.follower)
 
 
 async def leader_cannot_dial(scene: Scene) -> None:
@@ -133,10 +158,17 @@ async def all_cut(scene: Scene) -> None:
 
 
 Fault = Callable[[Scene], Awaitable[None]]
-SHORT: list[Fault] = [leader_isolated, leader_cannot_dial, all_cut]
+SHORT: list[Fault] = [
+    leader_isolated,
+    leader_isolated_with_the_proxy,
+    follower_reached_only_by_the_proxy,
+    leader_cannot_dial,
+    all_cut,
+]
 LONG: list[Fault] = [
     leader_in_largest_minority,
     follower_isolated,
+    follower_isolated_with_the_proxy,
     leader_cannot_be_dialled,
     follower_cannot_dial,
     packets_of_leader_dropped,
@@ -155,7 +187,7 @@ async def test_cluster_with_a_network_fault_keeps_its_history_and_serves_again(
     nodes: int, fault: Fault
 ) -> None:
     chance = chance_from(1)
-    async with network_cluster(nodes) as cluster, checked_history(cluster) as history:
+    async with network_cluster(nodes, has_proxy=True) as cluster, checked_history(cluster) as history:
         leader = await cluster.wait_writable()
         follower = chance.choice(cluster.followers(leader))
         await fault(Scene(cluster=cluster, history=history, chance=chance, leader=leader, follower=follower))

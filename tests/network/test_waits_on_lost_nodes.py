@@ -86,7 +86,7 @@ async def test_requests_that_wait_for_a_leader_which_is_cut_off_are_served_by_th
             client.close()
 
 
-async def test_node_that_is_cut_off_refuses_writes_without_waiting_until_it_hears_a_leader() -> None:
+async def test_node_that_is_cut_off_refuses_all_without_waiting_until_it_hears_a_leader() -> None:
     async with _prepared({"proxy": {"write_wait_ms": WRITE_WAIT_MS}}) as (cluster, leader, [lost, _]):
         in_flight = await _session(cluster, lost, COUNT.format(1))
         writer = await _session(cluster, lost)
@@ -102,9 +102,10 @@ async def test_node_that_is_cut_off_refuses_writes_without_waiting_until_it_hear
             for _ in range(REFUSALS):
                 await _expect(writer, COUNT.format(2), NOT_EXECUTED)
                 await _expect(writer, "CREATE TABLE refused (id INT PRIMARY KEY)", NOT_EXECUTED)
-                await _expect(reader, NUMBERS, 1105)
+                for client in (writer, reader):
+                    await _expect(client, NUMBERS, NOT_EXECUTED)
                 assert (await http.post(lost, "/write/insert", insert)).status == 503
-        await _expect(writer, NUMBERS, [(1,), (0,)])
+        await _expect(writer, f"/* wolfscale_consistency = node */ {NUMBERS}", [(1,), (0,)])
 
         cluster.network.heal()
         await until_equal(

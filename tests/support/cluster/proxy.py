@@ -94,15 +94,8 @@ async def standalone_proxy(
     log.write_bytes(b"")  # an earlier one may have had the same port
     process = ForkedCommand(["proxy", "--config", str(config)], log, patch=patch)
     proxy = StandaloneProxy(port, log, process.terminate, process.pid)
-
-    def follows_all() -> bool:
-        assert process.poll() is None, proxy.log
-        return proxy.log.count("this proxy has opened a control connection to a node") >= (
-            servers or len(cluster.numbers)
-        )
-
     try:
-        await until(follows_all, "the proxy to follow the nodes")
+        await wait_following(process, log, servers or len(cluster.numbers))
         yield proxy
     except BaseException:
         print(proxy.log)
@@ -111,6 +104,17 @@ async def standalone_proxy(
         process.terminate()
         with trio.fail_after(TIMEOUT, shield=True):
             await wait_ended(process.pid)
+
+
+async def wait_following(process: ForkedCommand, log: Path, nodes: int) -> None:
+    """Wait until a standalone proxy has reached so many nodes."""
+
+    def follows_all() -> bool:
+        text = log.read_text(encoding="utf-8")
+        assert process.poll() is None, text
+        return text.count("this proxy has opened a control connection to a node") >= nodes
+
+    await until(follows_all, "the proxy to follow the nodes")
 
 
 def rows(client: Client, sql: str) -> list[tuple[Any, ...]]:

@@ -6,8 +6,8 @@ A history is valid if the events have an order that agrees with all of this. In 
 has one snapshot, and in READ COMMITTED one for each read.
 
 A change of the leader permits two things more: the errors of a failover, and a replay, which takes the
-snapshot again. All reads of a replayed transaction must still agree with one snapshot. A leader that does not
-know of its successor may give an old snapshot to a transaction that commits no change.
+snapshot again. All reads of a replayed transaction must still agree with one snapshot. A leader of 0.7.0 that
+does not know of its successor may give an old snapshot to a transaction that commits no change.
 """
 
 import graphlib

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from enum import Enum, auto
 from typing import NamedTuple
 
-RECORD_CHANGED, OUTCOME_UNKNOWN, DEADLOCK = 1020, 1180, 1213
+RECORD_CHANGED, OUTCOME_UNKNOWN, DEADLOCK, NO_LEADER = 1020, 1180, 1213, 1290
 
 
 class Span(NamedTuple):
@@ -91,7 +91,7 @@ class History:
         snapshot_isolation: This is the value of `innodb_snapshot_isolation`.
         leader_changes: The cluster changed its leader within each of these spans.
         failover_errors: A transaction may get these errors within such a span.
-        silences: Within each of these spans a leader may not have known of its successor.
+        silences: Within each of these spans a leader of 0.7.0 may not have known of its successor.
     """
 
     snapshot_isolation: bool

@@ -13,7 +13,16 @@ import trio
 from tests.support.cluster.clients import Client
 from tests.support.cluster.proxy import rows
 from tests.support.snapshots import bank
-from tests.support.snapshots.history import DEADLOCK, History, Outcome, Read, Span, Transaction, Write
+from tests.support.snapshots.history import (
+    DEADLOCK,
+    NO_LEADER,
+    History,
+    Outcome,
+    Read,
+    Span,
+    Transaction,
+    Write,
+)
 from tests.support.waiting import until
 
 TRANSFER_SHARES = (0.1,) * 20 + (0.6,) * 20
@@ -76,7 +85,7 @@ class Tellers:
                 except pymysql.MySQLError:
                     if not client.open:
                         raise
-                    client.rollback()
+                    _roll_back(client)
 
     def transact(self, client: Client, chance: random.Random, transfer_share: float, *, begins: bool) -> None:
         """Run a random transaction and add it to the history, also if its error is raised."""
@@ -139,3 +148,12 @@ class Tellers:
         span = Span(sent, self.now())
         assert sorted(row[0] for row in found) == statement.accounts, (statement, found)
         return Read(span=span, rows=bank.parse(found))
+
+
+def _roll_back(client: Client) -> None:
+    try:
+        client.rollback()
+    except pymysql.MySQLError as error:
+        # With autocommit off even an empty transaction needs a leader to end.
+        if error.args[0] != NO_LEADER:
+            raise
