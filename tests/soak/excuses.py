@@ -13,7 +13,7 @@ IN_DOUBT = network_history.IN_DOUBT | {1317, 1927}
 DISK_FULL = {3, 1005, 1021, 1026, 1030, 1114}
 """MariaDB has these errors for a full disk, beside others that name the cause in their message."""
 UNCONFIRMED = 1105
-"""A read gets this error, among other causes, if no majority has confirmed it."""
+"""In 0.7.0 a read gets this error, among other causes, if no majority has confirmed it."""
 OF_FAULTS = frozenset({*NOT_RUN, *IN_DOUBT, *DISK_FULL, UNCONFIRMED})
 """A workload's own checker leaves these errors to the judge."""
 DISCONNECTED = {2003, 2006, 2013}
@@ -24,7 +24,8 @@ STALLED_SECONDS = 1.0
 CUT_OFF_SECONDS = 2.0
 """A node that has not heard the leader for so long gives its transactions up; see docs/errors.md."""
 WRITE_WAIT_SECONDS = 15.0
-LOGIN_WAIT_SECONDS = 5.0
+LOGIN_WAIT_SECONDS = {1053: 5.0, 1290: 10.0}
+"""A login waits so long for a server, and for a leader's confirmation of its node's accounts."""
 LOOK_UP_SECONDS = 10.0
 """A proxy waits so long for its node to find a commit in the log."""
 UNMARKED_COMMIT = "COMMIT /* of a stored program's changes alone */"
@@ -87,7 +88,8 @@ def _by_faults(error: Sequence, attempt: Attempt, risks: Risks, faults: Injectio
     number, node = error[0], attempt.node
     on_leader, upheaval = faults.on_leader(attempt), faults.upheaval(attempt)
     # The run judges the pause itself, so a wait that has run out is not judged again.
-    has_waited = attempt.seconds >= (LOGIN_WAIT_SECONDS if number == 1053 else WRITE_WAIT_SECONDS)
+    waits = LOGIN_WAIT_SECONDS if number == 1053 or not attempt.sql else {}
+    has_waited = attempt.seconds >= waits.get(number, WRITE_WAIT_SECONDS)
     if _is_for_space(error):
         full = faults.during(attempt, Harm.FULL)
         is_met = any(each.deposes or upheaval or node in (*each.nodes, faults.shape.proxy) for each in full)
@@ -96,7 +98,8 @@ def _by_faults(error: Sequence, attempt: Attempt, risks: Risks, faults: Injectio
         is_waited_out = "strong" in attempt.sql and (
             upheaval or faults.on(node, attempt) or (on_leader and has_waited)
         )
-        return "no leader within reach" if faults.cutting_off(node, attempt) or is_waited_out else None
+        is_met = node == faults.shape.released and (faults.cutting_off(node, attempt) or is_waited_out)
+        return "no leader within reach of the last release" if is_met else None
     keeps_session = number not in DISCONNECTED or "timed out" in str(error)
     is_looked_up = number == 1180 and attempt.sql.endswith("COMMIT")
     is_unnamed = number == 1180 and risks.unnamed_writer and not is_looked_up

@@ -10,6 +10,8 @@ from tests.soak.shape import Shape
 ELECTION = "an election that nobody has injected"
 RECONNECT_SECONDS = 10.0
 """Nodes hear each other within this time after a silence, however long a repair takes."""
+WORKERS_SECONDS = 2.0
+"""Even on a starved machine, workers that are not frozen learn their node's state within this time."""
 
 
 class Harm(Flag):
@@ -181,6 +183,14 @@ class Injections:
         return [each for each in self._silences(period) if node in each.nodes] or self.on_unresponsive_leader(
             period
         )
+
+    def may_read_old_rows(self, node: int, period: Period) -> bool:
+        """Return whether a node's client may have met a member of 0.7.0, which reads on without a leader."""
+        released = self.shape.released
+        if node != released:
+            return any(released in each.nodes for each in self.on_unresponsive_leader(period))
+        lately = Period(began=period.began - WORKERS_SECONDS, ended=period.ended)
+        return bool(self.on_leader(lately) or self.on(node, lately) or self.stalled_seconds(lately, node))
 
     def on_data_of(self, node: int, period: Period) -> list[Injection]:
         """Return the faults that may have left a member's data behind or in doubt."""

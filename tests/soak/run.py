@@ -42,6 +42,7 @@ from tests.soak.workloads.refills import Refills
 from tests.soak.workloads.requests import Requests
 from tests.soak.workloads.scripted import Accounts, Exports, LongMigrations, Migrations, Orders
 from tests.soak.workloads.searches import Searches
+from tests.soak.workloads.session_state import SessionState
 from tests.soak.workloads.settings import Settings
 from tests.soak.workloads.tenants import Tenants
 from tests.soak.workloads.turns import Turns
@@ -78,6 +79,7 @@ WORKLOADS = (
     Settings,
     Prices,
     Turns,
+    SessionState,
 )
 ROUND_SECONDS = 120.0
 """The faults of a round last so long. Rounds bound the histories, and the log that a restore applies."""

@@ -74,6 +74,25 @@ def test_loss_of_the_leader_excuses_only_the_workloads_risks_and_no_unknown_comm
     assert excused(faults, sql=UNMARKED_COMMIT, failover={1180}) == {1180}
 
 
+@pytest.mark.parametrize("harm", list(Harm))
+@pytest.mark.parametrize("hit", [LEADER, FOLLOWER, OTHER])
+def test_read_or_login_may_lack_a_leader_exactly_where_a_write_may(harm, hit):
+    faults = faults_of((harm, hit))
+    for seconds, login_seconds in ((1, 1), (14, 9), (15, 10)):
+        write = 1290 in excused(faults, seconds=seconds, sql="UPDATE t SET n = 1")
+        assert (1290 in excused(faults, seconds=seconds, sql="SELECT n FROM t")) == write
+        assert (1290 in excused(faults, seconds=login_seconds)) == write
+
+
+@pytest.mark.parametrize("released", [FOLLOWER, OTHER])
+def test_only_the_last_release_has_an_error_of_its_own_for_an_unconfirmed_read(released):
+    faults = faults_of((Harm.CUT_OFF, FOLLOWER))
+    faults.shape = replace(faults.shape, released=released)
+    attempt = Attempt(began=15, ended=16, node=FOLLOWER, sql="SELECT 1")
+    excuse = excuse_for((1105, "A strong read needs a majority"), attempt, Risks(), faults)
+    assert bool(excuse) == (released == FOLLOWER)
+
+
 def test_stall_beside_a_failover_excuses_only_timeouts():
     faults = faults_of((Harm.ENDED, LEADER))
     faults.stalls.append(Stall(began=0, ended=60))

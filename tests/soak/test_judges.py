@@ -10,7 +10,7 @@ import pytest
 from tests.soak import node_logs, resources
 from tests.soak.copies import differences_from
 from tests.soak.shape import Shape
-from tests.soak.timeline import Event, Timeline
+from tests.soak.timeline import Event, Timeline, log_events
 from tests.soak.workloads.base import Ledger
 
 ACKNOWLEDGED, REFUSED, IN_DOUBT = 1, 2, 3
@@ -119,3 +119,8 @@ def test_first_seeds_have_each_part_of_a_shape_and_lack_it():
     assert {(shape.voters, shape.workers) for shape in shapes} == {(3, 1), (3, 2), (5, 1), (5, 2)}
     for part in ("witness", "learner", "proxy", "released"):
         assert {getattr(shape, part) is None for shape in shapes} == {True, False}, part
+
+
+def test_log_is_searched_for_messages(tmp_path):
+    (log := tmp_path / "log").write_text("other\n1970-01-01T00:00:10.000+00:00 the second\n")
+    assert list(log_events("", log, ["first", "second"])) == [Event(10, "", "the second")]

@@ -65,6 +65,15 @@ class Stage:
         is_leaderless = not is_writable and (causes or self.faults.stalled_seconds(period, node))
         return "" if is_leaderless or self.faults.cutting_off(node, period) else term
 
+    def may_have_old_accounts(self, client: Client, term: str, since: float, *, refuses_login: bool) -> bool:
+        """Return whether a node may have gone by outdated accounts, given its `term_of` at that time.
+
+        A node that reaches no leader admits nobody by them, but its MariaDB still refuses a login.
+        """
+        has_kept_leader = term and term == self.term_of(client, since)
+        is_released = self.faults.may_read_old_rows(last_attempt().node, Period(began=since))
+        return not has_kept_leader and (refuses_login or is_released)
+
 
 class Ledger:
     """A ledger records what clients were told of writes that each leave one key in a table."""

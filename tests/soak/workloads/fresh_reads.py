@@ -1,7 +1,6 @@
 """This workload writes through one node, and reads at once through all others."""
 
 import itertools
-import math
 import queue
 import random
 import time
@@ -10,8 +9,7 @@ from contextlib import suppress
 from tests.soak import freshness
 from tests.soak.excuses import Risks
 from tests.soak.freshness import Form, Read, Verdict
-from tests.soak.injections import Period
-from tests.soak.timeline import Event, log_events
+from tests.soak.timeline import Event
 from tests.soak.workloads.base import Stage, Workload
 from tests.soak.workloads.packets import execute, prepare
 from tests.support.cluster.clients import Client
@@ -30,7 +28,6 @@ _QUERIES = dict.fromkeys(Form, _SELECT.format("parents")) | {
     Form.PREPARED_JOIN: _JOIN,
 }
 _PREPARED = (Form.PREPARED, Form.PREPARED_JOIN)
-_MESSAGES = (freshness.UNCONFIRMED, freshness.CONFIRMED)
 
 
 class FreshReads(Workload):
@@ -69,17 +66,12 @@ class FreshReads(Workload):
         self._reads: list[Read] = []
 
     async def wait_served(self) -> None:
-        """Wait until enough reads are checked, and each node serves and is confirmed again."""
+        """Wait until enough reads are checked, and each node serves them again."""
         before = len(self._reads)
 
         def lacking() -> list[str]:
             served = {read.node for read in self._reads[before:]}
             found = [f"a read through node-{node}" for node in self._nodes if node not in served]
-            if found:
-                return found
-            for node in self._nodes:
-                if any(period.ended == math.inf for period in freshness.unconfirmed(self._events(node))):
-                    found.append(f"node-{node} to be confirmed")
             return found or self._verdict().lacking(self._nodes)
 
         await until(
@@ -91,8 +83,8 @@ class FreshReads(Workload):
 
     async def check(self, leader: int) -> None:
         stale = (verdict := self._verdict()).stale
-        self.stage.availability.count("stale reads", times=sum(read.is_stale for read in verdict.excused))
-        self._count_fallbacks()
+        excused = sum(read.is_stale for read in verdict.excused)
+        self.stage.availability.count("stale reads of the last release", times=excused)
         shown = (
             Event(r.began, f"node-{r.node}", f"{r.form}: {r.seen} after {r.required}") for r in stale[:10]
         )
@@ -103,29 +95,8 @@ class FreshReads(Workload):
     def summary(self) -> str:
         return f"fresh reads {self._verdict()}"
 
-    def _count_fallbacks(self) -> None:
-        """Count how often a node has fallen back to old reads in this round, by the faults under way."""
-        began, faults = min(read.began for read in self._reads), self.stage.faults
-        for node in self._nodes:
-            for period in freshness.unconfirmed(self._events(node)):
-                if period.began >= began:
-                    kinds = {
-                        each.kind for each in faults.during(Period(began=period.began, ended=period.began))
-                    }
-                    self.stage.availability.count(
-                        "a fallback to old reads", " + ".join(sorted(kinds)) or "no fault"
-                    )
-
     def _verdict(self) -> Verdict:
-        # The reads are copied first, so that the logs have all that excuses them.
-        reads = list(self._reads)
-        events = {node: self._events(node) for node in self._nodes}
-        return freshness.judge(reads, events, self.stage.faults)
-
-    def _events(self, number: int) -> list[Event]:
-        cluster, node = self.stage.cluster, self.stage.cluster.node(number)
-        starts = (Event(at, node.name, freshness.STARTED) for at in cluster.starts[number])
-        return [*starts, *log_events(node.name, node.log_path, _MESSAGES)]
+        return freshness.judge(list(self._reads), self.stage.faults)
 
     def _entrance(self, place: int, chance: random.Random) -> int:
         return self._nodes[place % len(self._nodes)]
@@ -136,8 +107,8 @@ class FreshReads(Workload):
                 self._write(client, number)
                 self.stopping.wait(2 * chance.random() * len(self._nodes) / self.WRITES_A_SECOND)
             return
-        # The veteran tests the default. Another voter may lose its disk, and its vote with it.
-        if number != self._shape.veteran:
+        # In 0.7.0 a voter that loses its disk, and its vote with it, has a weaker default.
+        if number == self._shape.released:
             rows(client, "SET wolfscale_consistency = 'cluster'")
         statement_ids = {form: prepare(client, _QUERIES[form]) for form in _PREPARED}
         while not self.stopping.is_set():

@@ -2,12 +2,13 @@
 
 import random
 import time
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
 
 import pymysql
 import sqlalchemy
 
+from tests.network.network_history import DEFAULT
 from tests.network.network_history import History as WrittenHistory
 from tests.soak.attempts import last_attempt, trace
 from tests.soak.excuses import DISK_FULL, IN_DOUBT, OF_FAULTS, Attempt, Risks, is_conflict
@@ -28,6 +29,10 @@ class _NotedHistory(WrittenHistory):
         super().__init__(cluster, cluster.shape.entrances, writers_a_node=1, pause_seconds=0.4)
         self._judge = workload.judge
 
+    def levels_of(self, node: int) -> Sequence[str]:
+        is_released = node == self._cluster.shape.released
+        return [level for level in super().levels_of(node) if level != DEFAULT or not is_released]
+
     def _count(self, error: Exception) -> None:
         super()._count(error)
         self._judge(error)
@@ -40,7 +45,7 @@ class _NotedHistory(WrittenHistory):
 
 
 class Writers(Workload):
-    """Writers and readers stay with their node; reads are `strong`, or must never go back in time."""
+    """Writers and readers stay with their node; reads are fresh, or at least never go back in time."""
 
     SCHEMA = (
         "DROP TABLE IF EXISTS demo.children, demo.parents, demo.written, demo.keyless, demo.totals",
@@ -110,9 +115,9 @@ class Transfers(Workload):
             if faults.on_leader(attempt) or faults.on(attempt.node, attempt):
                 self._history.leader_changes.append(span)
                 count("transfers that may have been replayed")
-            if faults.on_unresponsive_leader(attempt):
+            if faults.on_unresponsive_leader(attempt) and faults.may_read_old_rows(attempt.node, attempt):
                 self._history.silences.append(span)
-                count("transfers that may have an old snapshot")
+                count("transfers that may have an old snapshot of the last release")
         self._history.final = bank.parse(await self.rows_on(leader, bank.select_all(list(bank.TABLES)).sql))
         await in_thread(checker.check, self._history)
 

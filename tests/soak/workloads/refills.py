@@ -4,10 +4,12 @@ import itertools
 import random
 import time
 
+from tests.soak.attempts import last_attempt
 from tests.soak.excuses import Risks
+from tests.soak.injections import Period
 from tests.soak.workloads.base import Stage, Workload
 from tests.support.cluster.clients import Client
-from tests.support.cluster.proxy import rows
+from tests.support.cluster.proxy import rows, status
 
 SHARE_OF_REFILLS = 0.03
 """Refills are rare, since each moves the new read-only transactions of all workloads to the leader."""
@@ -16,8 +18,7 @@ SHARE_OF_REFILLS = 0.03
 class Refills(Workload):
     """Each refill first leaves one row with its negated number, which tells a reader whose work it has seen.
 
-    A refill that fails stays half done, as on one MariaDB. Nothing is promised to a node that reaches no
-    leader.
+    A refill that fails stays half done, as on one MariaDB.
     """
 
     SCHEMA = ("CREATE OR REPLACE TABLE demo.refilled (id INT PRIMARY KEY, refill INT) SELECT 1 id, 0 refill",)
@@ -34,7 +35,7 @@ class Refills(Workload):
         """Both sets have refills with the term in which that happened."""
 
     def step(self, client: Client, chance: random.Random) -> None:
-        term = self.stage.term_of(client, began := time.time())
+        period, term = Period(began=time.time()), status(client, "term")
         if chance.random() < SHARE_OF_REFILLS:
             number, found = next(self._numbers), self._finished
             rows(client, "LOCK TABLES refilled WRITE WAIT 5")
@@ -44,7 +45,8 @@ class Refills(Workload):
             rows(client, "UNLOCK TABLES")
         else:
             [(number,)], found = rows(client, "SELECT -refill FROM refilled"), self._seen_half_done
-        if number > 0 and term and term == self.stage.term_of(client, began):
+        is_released = self.stage.faults.may_read_old_rows(last_attempt().node, period)
+        if number > 0 and not is_released and term == status(client, "term"):
             found.add((number, term))
         elif number > 0 and found is self._seen_half_done:
             self.stage.availability.count("a read of a half-done refill")

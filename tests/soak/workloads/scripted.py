@@ -4,11 +4,12 @@ import random
 import re
 import time
 from collections import deque
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from functools import partial
 
 import pymysql
 
+from tests.soak.attempts import last_attempt
 from tests.soak.excuses import NOT_RUN, Risks, is_of_faults
 from tests.soak.hurried_node import BACKUP_SECONDS
 from tests.soak.workloads.base import Ledger, Stage, Workload, in_thread, run_on_plain
@@ -16,11 +17,14 @@ from tests.soak.workloads.migration_list import LARGE, LONG_MIGRATIONS, MIGRATIO
 from tests.support.cluster.clients import Client
 from tests.support.cluster.proxy import rows
 from tests.support.contents import Contents, contents, differences
+from tests.support.waiting import TIMEOUT
 from wolfscale.demo.plan import LOOPBACK
 
 ALREADY_DONE = {1050, 1051, 1054, 1060, 1061, 1068, 1091, 1146, 1176, 1826, 1141, 1147, 4092}
 """A statement gets one of these errors if an attempt whose outcome was unknown has been executed."""
 ACCOUNT_PREFIX = "soak_"
+REFUSALS = (1045, 4151)
+"""A login gets these errors for a wrong password, and for a locked account."""
 
 
 class Scripted(Workload):
@@ -195,18 +199,22 @@ class Accounts(Scripted):
         term = self.stage.term_of(client, began := time.time())
         super().step(client, chance)
         password = chance.choice(self.PASSWORDS)
-        found, wanted = (self._try(port, password) for port in (client.port, self.stage.oracle.port))
+        logins = (
+            partial(self.stage.cluster.clients.connect, last_attempt().node, read_timeout=int(3 * TIMEOUT)),
+            partial(pymysql.connect, host=LOOPBACK, port=self.stage.oracle.port),
+        )
+        found, wanted = (self._try(log_in, password) for log_in in logins)
         if found != wanted:
-            # A node that reaches no leader decides a login by the accounts that it has.
+            # This waits until the node knows of the leader that it may have missed.
             rows(client, "SELECT /* wolfscale_consistency = leader */ id FROM secrets")
-            assert not term or self.stage.term_of(client, began) != term, (
+            assert self.stage.may_have_old_accounts(client, term, began, refuses_login=found in REFUSALS), (
                 f"{self._user} with {password} gets {found}, and {wanted} on a plain server"
             )
             self.stage.availability.count("old accounts")
 
-    def _try(self, port: int, password: str) -> object:
+    def _try(self, log_in: Callable[..., Client], password: str) -> object:
         try:
-            with pymysql.connect(host=LOOPBACK, port=port, user=self._user, password=password) as client:
+            with log_in(user=self._user, password=password, database=None) as client:
                 return rows(client, "SELECT id FROM vault.secrets")
         except pymysql.MySQLError as error:
             if is_of_faults(error.args):

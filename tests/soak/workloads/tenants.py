@@ -18,7 +18,7 @@ DENIED = 1044
 
 
 class Tenants(Scripted):
-    """At the level `cluster`, USE and a login succeed after a GRANT, and are refused after a REVOKE."""
+    """USE and a login succeed after a GRANT, and are refused after a REVOKE."""
 
     SCHEMA = (
         f"CREATE OR REPLACE USER {USER} IDENTIFIED BY '{PASSWORD}'",
@@ -44,7 +44,9 @@ class Tenants(Scripted):
 
     def step(self, client: Client, chance: random.Random) -> None:
         cluster = self.stage.cluster
-        other = chance.choice([n for n in cluster.shape.servers if cluster.node(n).mysql_port != client.port])
+        other = chance.choice(
+            [n for n in cluster.shape.entrances if cluster.node(n).mysql_port != client.port]
+        )
         connect = partial(cluster.clients.connect, other, user=USER, password=PASSWORD)
         pooled = connect(database=None)
         try:
@@ -57,10 +59,14 @@ class Tenants(Scripted):
             way = chance.choice(list(ways))
             rows(pooled, "SELECT 1")
             term = self.stage.term_of(pooled, began := time.time())
-            is_promised = status(pooled, "consistency") == "cluster"
+            # In 0.7.0 a member without a vote has a weaker default.
+            is_promised = other != cluster.shape.released or status(pooled, "consistency") == "cluster"
             super().step(client, chance)
             is_admitted = _is_admitted(ways[way])
-            if is_promised and term and term == self.stage.term_of(pooled, began):
+            refuses = way == "a login" and not is_admitted
+            if is_promised and not self.stage.may_have_old_accounts(
+                pooled, term, began, refuses_login=refuses
+            ):
                 self._checked += 1
                 assert is_admitted == self._is_granted, (
                     f"{way} through node-{other} has missed a {'GRANT' if self._is_granted else 'REVOKE'}"
