@@ -208,6 +208,18 @@ class SessionLost(ProxyError):
         )
 
 
+class DefinitionsUnread(ProxyError):
+    """The leader's node has not said which session state a statement's stored programs use (1290)."""
+
+    def __init__(self, why: str) -> None:
+        super().__init__(
+            Errno.OPTION_PREVENTS_STATEMENT,
+            "HY000",
+            "The statement was not run, since the cluster's leader could not read the definitions of the "
+            f"stored programs that this session uses ({why}): see `wolfscale status`, then try again",
+        )
+
+
 class SettingsRefused(ProxyError):
     """The leader rejects settings that the session made elsewhere, and would at every statement (1927)."""
 

@@ -32,7 +32,6 @@ from wolfscale.proxy.cluster.statement_totals import StatementTable
 from wolfscale.proxy.entrance import accept_clients
 from wolfscale.proxy.errors import ProxyError
 from wolfscale.proxy.execution.access import LoginAccess
-from wolfscale.proxy.execution.sequences import Sequences
 from wolfscale.proxy.failover.replay_starter import replay_all
 from wolfscale.proxy.login.admission import Admission
 from wolfscale.proxy.login.authentication import LoginRefused
@@ -118,7 +117,6 @@ class Listener:
             idle_sessions=IdleSessions(),
             held_connections=HeldConnections(self._share_of_connections),
             pool=ConnectionPool(),
-            sequences=Sequences(),
         )
         self._sessions: dict[int, Session] = {}
         self._recent_accounts = RecentAccounts()
@@ -153,12 +151,22 @@ class Listener:
             if self._reuse_connections:
                 nursery.start_soon(worker.pool.run)
             nursery.start_soon(worker.held_connections.run)
+            nursery.start_soon(self._save_states)
             nursery.start_soon(Reaper(self._all_sessions, self._backends.views, worker.limits).run)
             task_status.started()
             gives_way = worker.acknowledged.has_more_than_its_share
             await accept_clients(sockets, worker.relay, self._welcome, gives_way, until=self._draining.wait)
             await self._end_sessions()
             nursery.cancel_scope.cancel()
+
+    async def _save_states(self) -> None:
+        """Have the sessions save their state as soon as a leader stops taking writes."""
+        views = self._backends.views
+        while True:
+            await views.changes.wait_until(lambda: views.current.writable)
+            await views.changes.wait_until(lambda: not views.current.writable)
+            for session in self._all_sessions():
+                session.save_state()
 
     async def _end_sessions(self) -> None:
         """Let the sessions finish until the drain is over, and then stop those that are left."""
@@ -240,7 +248,8 @@ class Listener:
                 self.end_drain()
                 return True
             case "uploads":
-                return sum(session.connections.passing_on for session in self._sessions.values())
+                # A leader that steps down waits for these sessions.
+                return sum(each.connections.passing_on or each.save_state() for each in self._all_sessions())
         raise WolfScaleError(f"a proxy worker knows no request {name!r}: worker and node differ in version")
 
     async def _kill(self, call: KillCall) -> Killed:

@@ -109,7 +109,9 @@ _CLUSTER, _STRONG, _ON_LEADER, _EVENTUAL = Level.CLUSTER, Level.STRONG, Level.LE
 _READ_ONLY_QUERY = Statement(kind=_READ, reason="a replica-safe read")
 ACCESS = Statement(kind=_READ, reason="checks access", reads=frozenset())
 """A login, USE and SET ROLE are routed as this read of the accounts and databases, and of no table."""
-_PINNED = int(Effect.TEMPORARY_TABLES | Effect.PERHAPS_TEMPORARY_TABLES | Effect.TABLE_LOCKS)
+_PINNED = int(
+    Effect.TEMPORARY_TABLES | Effect.PERHAPS_TEMPORARY_TABLES | Effect.TABLE_LOCKS | Effect.USER_LOCKS
+)
 THIS_NODE_LEADS = ", and this node is the leader"
 _TOO_OLD = ", but the data of {here} may be too old (max_staleness_seconds)"
 _TOO_FAR = ", but this node's MariaDB is {lag} behind (max_lag)"
@@ -399,7 +401,8 @@ def _why_pinned(facts: RoutingFacts) -> str:
     if int(facts.effects) & _PINNED:
         if facts.effects & (Effect.TEMPORARY_TABLES | Effect.PERHAPS_TEMPORARY_TABLES):
             return "the session has, or may have, a temporary table"
-        return "the session has locked tables"
+        is_named = not facts.effects & Effect.TABLE_LOCKS
+        return "the session holds a named lock" if is_named else "the session has locked tables"
     if facts.isolation == READ_UNCOMMITTED:
         return "the session reads uncommitted rows, which only the leader has"
     if facts.system_schema:

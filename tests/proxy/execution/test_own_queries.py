@@ -32,7 +32,7 @@ STATEMENTS = (
     "SELECT 1 FROM t WHERE id = 2 LIMIT 1",
     "SET @b = FOUND_ROWS()",
     "SELECT writes() LIMIT 1",
-    "EXECUTE IMMEDIATE CONCAT('SET @c = ', '3')",
+    "EXECUTE IMMEDIATE 'SET @c = 3'",
     "BEGIN",
     "DROP TABLE no_such_table",
     "ROLLBACK",
@@ -87,6 +87,10 @@ async def test_session_outlives_its_connections_under_any_setting(servers: Pair,
             errors = await proxy.run(run, proxied)
             await proxy.until_sessions(lambda found: not found[0]["Leader_id"])
             assert (errors, await proxy.run(rows, proxied, STATE)) == expected
+            # SQL that is built may have used a sequence, so from here on the session keeps its connections.
+            await proxy.run(rows, proxied, "EXECUTE IMMEDIATE CONCAT('SET @c = ', '3')")
+            await proxy.switch_over()
+            assert await proxy.run(rows, proxied, STATE) == expected[1]
         await until(lambda: not statistics.sessions)
         assert statistics.sessions_failed == 0
 

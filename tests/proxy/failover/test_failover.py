@@ -25,6 +25,7 @@ from wolfscale.proxy.backend.connection import BackendConnection
 from wolfscale.proxy.cluster.limits import SessionLimits
 from wolfscale.proxy.execution.connections import Connections
 from wolfscale.proxy.execution.responses import Responses
+from wolfscale.proxy.execution.state_checks import EXAMINING
 
 pytestmark = pytest.mark.mariadb
 
@@ -74,11 +75,28 @@ async def test_user_variables_set_to_literals_are_there_again_on_the_new_leader(
 
 
 @pytest.mark.parametrize(
-    ("before", "returning"), [("", ""), ("", " RETURNING v"), ("SET sql_mode = ''; ", "")]
+    "insert",
+    [
+        "INSERT INTO parents (id, v) VALUES (50, 1)",
+        "INSERT INTO parents VALUES (NULL, 1)",
+        "INSERT INTO parents (v) VALUES (1) ON DUPLICATE KEY UPDATE v = 2",
+        "SET sql_mode = ''; INSERT INTO parents (v) VALUES (1)",
+    ],
 )
-async def test_last_insert_id_is_there_again_on_the_new_leader(
-    servers: Pair, before: str, returning: str
-) -> None:
+async def test_uncertain_last_insert_id_is_an_error_only_for_a_statement_that_needs_it(servers, insert):
+    servers.primary.execute("CREATE OR REPLACE TABLE demo.parents (id INT AUTO_INCREMENT PRIMARY KEY, v INT)")
+    async with cluster(servers) as proxy:
+        connect = functools.partial(proxy.connect, autocommit=True, client_flag=CLIENT.MULTI_STATEMENTS)
+        connection = await proxy.run(connect)
+        await proxy.run(rows, connection, insert)
+        proxy.change(term=2)
+        await proxy.run(rows, connection, "UPDATE parents SET v = 3")
+        await proxy.run(_expect, connection, "SELECT LAST_INSERT_ID()", 1927)
+        connection._force_close()
+
+
+@pytest.mark.parametrize("returning", ["", " RETURNING v"])
+async def test_last_insert_id_is_there_again_on_the_new_leader(servers: Pair, returning: str) -> None:
     """A client may give it to the row that belongs to the one before."""
     servers.primary.execute("CREATE OR REPLACE TABLE demo.parents (id INT AUTO_INCREMENT PRIMARY KEY, v INT)")
     async with cluster(servers) as proxy:
@@ -86,7 +104,7 @@ async def test_last_insert_id_is_there_again_on_the_new_leader(
         connection = await proxy.run(connect)
         for number in (1, 2):
             # The second time the relay engine carries it.
-            await proxy.run(rows, connection, f"{before}INSERT INTO parents (v) VALUES ({number}){returning}")
+            await proxy.run(rows, connection, f"INSERT INTO parents (v) VALUES ({number}){returning}")
             proxy.change(term=proxy.views.current.term + 1)
             assert await proxy.run(rows, connection, "SELECT LAST_INSERT_ID()") == [(number,)]
         # Nobody has asked on this one, and nothing was inserted.
@@ -110,7 +128,7 @@ async def test_ids_that_were_set_hold_on_the_new_leader_for_one_insert(servers: 
         for term in (2, 3):
             proxy.change(term=term)
             assert await proxy.run(rows, connection, ids) == [(7, 40)]
-        await proxy.run(rows, connection, "INSERT INTO numbered VALUES (NULL)")
+        await proxy.run(rows, connection, "INSERT INTO numbered () VALUES ()")
         for term in (4, 5):
             proxy.change(term=term)
             assert await proxy.run(rows, connection, ids) == [(40, 0)]
@@ -710,7 +728,9 @@ async def test_statement_that_commits_nothing_runs_again_when_its_leader_dies(
         servers.primary.pause()
         try:
             await client.send(b"\x03" + statement.encode())
-            await proxy.until_sessions(lambda found: any(row["Runs_on"] for row in found))
+            await proxy.until_sessions(
+                lambda found: any(row["Runs_on"] or row["State"] == EXAMINING for row in found)
+            )
             proxy.change(term=2)
             for stream in proxy.leader_streams:
                 await trio.aclose_forcefully(stream)

@@ -60,7 +60,6 @@ async def session(servers: Pair) -> AsyncIterator[tuple[Cluster, RawClient]]:
         ["INSERT INTO by_default VALUES ()"],
         ["INSERT INTO kept SELECT v FROM shows_x"],
         ["DO store(@x)"],
-        ["DO store(LAST_INSERT_ID())"],
         ["SET @y = @x", "INSERT INTO kept VALUES (@y)"],
         ["SET @x = get_x()", STORE],
         ["SELECT id INTO @x FROM n WHERE id = 0", STORE],
@@ -89,6 +88,7 @@ async def test_value_that_a_program_may_have_set_loses_the_transaction(
         ["BEGIN", "SET @x = 0", "INSERT INTO line (v) VALUES (40), (2)", STORE],
         ["SET @x = 2", "BEGIN", "INSERT INTO line VALUES (900, 40)", STORE],
         ["SET @x = 42", INSERT, "BEGIN", "INSERT INTO kept VALUES (42)"],
+        ["SET @x = 42, last_insert_id = 42", "BEGIN", "INSERT INTO kept VALUES (LAST_INSERT_ID())"],
     ],
     ids="; ".join,
 )

@@ -248,6 +248,7 @@ async def test_long_data_and_cursors_are_not_replayed(servers: Pair, cursor: boo
         (["BEGIN; DO 1; SET autocommit = 0"], 1213),
         (["BEGIN", "SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED", "COMMIT AND CHAIN"], 1213),
         (["DO LAST_INSERT_ID(7)", "BEGIN", "UPDATE n SET v = LAST_INSERT_ID() WHERE id = 2"], 1213),
+        (["CALL nothing()", "DO 1; DO 2", "BEGIN", "UPDATE n SET v = LAST_INSERT_ID() WHERE id = 2"], 1213),
         (["DO NEXTVAL(numbers)", "BEGIN", "UPDATE n SET v = LASTVAL(numbers) WHERE id = 2"], 1213),
         (["XA START 'x'"], 1213),
         (["BEGIN", *[f"DO '{'x' * 400_000}'"] * 3], 1213),

@@ -320,7 +320,7 @@ def test_change_within_a_transaction_pins_it_and_may_have_shown_others_commits()
     assert session.fast_path.response(ok(status=3) + response) is Verdict.DONE
     assert session.fast_path.data == response
     assert session.context.facts.transaction.state.is_pinned
-    assert session.writer.last_insert_id == 700
+    assert session.context.journal.hidden.insert_id.id == 700
     consistency = session.context.consistency
     assert (consistency.required, consistency.leader_was_read) == (9, True)
     assert session.statistics.leader_statements == session.statistics.relayed_statements == 2

@@ -198,7 +198,7 @@ async def test_what_programs_may_set_stays_as_it_was(servers: Pair) -> None:
             "CALL runs(\"SET time_zone = '+03:00'\")",
         ):
             await proxy.run(rows, connection, statement)
-        await proxy.next_term(connection)
+        await proxy.switch_over()
         assert await proxy.run(rows, connection, "SELECT @@time_zone FOR UPDATE") == [("+03:00",)]
         connection.close()
         assert _failures(proxy) == 0

@@ -662,7 +662,8 @@ async def test_leader_that_goes_waits_until_it_was_asked_what_a_long_command_has
         monkeypatch.setattr(UserVariableReads, "_read", reading)
         await client.command(insert(long_bytes)[0])
         # The response comes before the look has ended.
+        proxy.change(writable=False)
         with trio.fail_after(60):
             while await proxy.listener.respond("uploads", {}):
                 await trio.sleep(0.005)
-        assert uploads == [1]
+        assert set(uploads) == {1}

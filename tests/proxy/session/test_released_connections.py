@@ -175,7 +175,7 @@ HIDDEN = {
     "role": ("SET ROLE hidden", "SELECT CURRENT_ROLE()", True),
     "nothing": ("DO 0", "SELECT LASTVAL(`n\u00fammbers`), @@warning_count", True),
     "sequence": ("DO NEXTVAL(`n\u00fammbers`)", "SELECT LASTVAL(`n\u00fammbers`) > 0", False),
-    "other variable": ("SET max_sort_length = 99", "SELECT @@max_sort_length FOR UPDATE", False),
+    "other variable": ("SET max_sort_length = 99", "SELECT @@max_sort_length FOR UPDATE", True),
     "named lock": ("DO GET_LOCK('hidden', 0)", "SELECT RELEASE_LOCK('hidden')", False),
     "temporary table": ("CREATE TEMPORARY TABLE kept (i INT)", "SELECT COUNT(*) FROM kept FOR UPDATE", False),
 }
@@ -209,22 +209,25 @@ async def test_state_that_a_stored_program_has_left_is_restored_or_keeps_the_con
             with await proxy.run(proxy.connect) as connection:
                 await proxy.run(rows, connection, "SELECT 1 FOR UPDATE")
                 await _until_decided(decided, proxy.run(rows, connection, way))
-                [session] = [row for row in await proxy.sessions() if POOLED not in row]
-                assert (not session["Leader_id"]) is is_released
+                await proxy.until_sessions(
+                    lambda found: (
+                        [not row["Leader_id"] for row in found if POOLED not in row] == [is_released]
+                    )
+                )
                 assert await proxy.run(rows, connection, "SHOW WARNINGS") == []
                 assert await proxy.run(rows, connection, query) == expected
             await until(lambda: not proxy.listener.statistics.sessions)
 
 
 def _note_decisions(monkeypatch: pytest.MonkeyPatch) -> list[float]:
-    """Collect since when each session was idle that gave its connections back, or chose to keep them."""
+    """Collect when each session had sent its last command that gave its connections back, or kept them."""
     decided: list[float] = []
     release = ConnectionRelease.release
 
-    async def noted(self: ConnectionRelease, idle_since: float) -> bool:
-        if is_decided := await release(self, idle_since):
-            decided.append(idle_since)
-        return is_decided
+    async def noted(self: ConnectionRelease) -> None:
+        used = self._context.last.used
+        await release(self)
+        decided.append(used)
 
     monkeypatch.setattr(ConnectionRelease, "release", noted)
     return decided
@@ -234,7 +237,7 @@ async def _until_decided(decided: list[float], command: Awaitable[object]) -> No
     """Run a session's last command, and wait for the decision that follows it."""
     began = time.monotonic()
     await command
-    await until(lambda: any(idle_since >= began for idle_since in decided))
+    await until(lambda: any(each >= began for each in decided))
 
 
 @pytest.mark.mariadb

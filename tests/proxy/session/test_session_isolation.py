@@ -245,13 +245,13 @@ def test_next_session_finds_what_a_new_connection_does(
     trio.run(_compare, servers, steps, before, before if is_same else "guest", leads)
 
 
-@pytest.mark.parametrize("way", ["client", "function"])
+@pytest.mark.parametrize("way", ["client", "trigger"])
 async def test_no_session_variable_reaches_the_next_session(servers: Pair, way: str) -> None:
     count, reused = len(_assignments(servers)), 0
     for first in range(0, count, 4):
         steps = [Step(number, way) for number in range(first, min(first + 4, count))]
         reused += await _compare(servers, steps, "first", "first", leads=first % 8 == 0)
-    if way == "function":
+    if way == "trigger":
         assert reused > count // 8, "the comparison says little where connections are closed"
 
 

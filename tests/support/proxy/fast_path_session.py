@@ -2,6 +2,7 @@
 
 import dataclasses
 import socket
+from types import SimpleNamespace
 
 import msgspec
 import pytest
@@ -18,6 +19,7 @@ from wolfscale.proxy.backend.pool import ConnectionPool
 from wolfscale.proxy.cluster.consistency import Level, SessionConsistency
 from wolfscale.proxy.cluster.limits import SessionLimits
 from wolfscale.proxy.cluster.replica_safe_names import ReplicaSafety
+from wolfscale.proxy.cluster.stored_programs import StoredPrograms
 from wolfscale.proxy.cluster.view import View, Views
 from wolfscale.proxy.execution.connections import Connections
 from wolfscale.proxy.execution.context import SessionContext
@@ -155,6 +157,7 @@ def _connection(capabilities: int, *, leader: bool) -> BackendConnection:
 @dataclasses.dataclass
 class _Backends:
     views: Views
+    node = SimpleNamespace(programs=StoredPrograms(ask=None))
 
     def reselect_reader(self) -> bool:
         return False

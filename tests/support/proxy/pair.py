@@ -19,8 +19,10 @@ import trio
 from tests.support.mariadb import SCHEMAS_AND_ACCOUNTS, ScratchMariaDB
 from tests.support.waiting import until
 from wolfscale.cluster.proxy_calls.name_lookup import NameLookup
+from wolfscale.cluster.proxy_calls.state_lookup import state_uses
 from wolfscale.common.reports.deadly_statements import DeadlyStatement, Ending
 from wolfscale.common.reports.statements import StatementReport
+from wolfscale.errors import WolfScaleError
 from wolfscale.host.net.reactor import EventLoop
 from wolfscale.host.net.shared_link import SharedLink
 from wolfscale.host.net.streams import NonblockingStream, open_unix_stream
@@ -51,6 +53,7 @@ from wolfscale.proxy.cluster.read_lease import Confirmation
 from wolfscale.proxy.cluster.settings import ProxySettings
 from wolfscale.proxy.cluster.statement_rows import statement_rows
 from wolfscale.proxy.cluster.statement_totals import Entry
+from wolfscale.proxy.cluster.stored_programs import StoredPrograms
 from wolfscale.proxy.cluster.table_changes import TableChanges
 from wolfscale.proxy.cluster.view import View, Views
 from wolfscale.proxy.errors import ControlLost
@@ -232,6 +235,7 @@ class Cluster:
         self.listener = Listener(self, settings, limits=limits, tls=tls)
         self.tables = TableChanges(NodeCalls(_without_log))
         self.zones = NodeLink(_knows_no_request, None).zones
+        self.programs = StoredPrograms(self.state_uses)
         self.rebindings = Rebindings()
         """No log fills this index, so a name that a proxy has found replica-safe stays so."""
         self.plain_names = NameLookup(self._query_local, self.rebindings, self.views).plain_names
@@ -246,7 +250,7 @@ class Cluster:
         """Why none can be spread, if so."""
         self.interrupted: list[tuple[int, bool, bool]] = []
         """Connections as the node was told to interrupt them: whether the leader's, whether for good."""
-        self.programs: set[int] = set()
+        self._in_program: set[int] = set()
         self.endings: dict[int, Ending] = {}
         """Why connections have ended. Of others the node cannot tell, so a KILL can stand for any loss."""
         self.committing = False
@@ -297,6 +301,13 @@ class Cluster:
     async def confirm_replay(self, *, term: int, former_term: int) -> bool:
         is_closed = self.views.current.replaying and self.confirms_replays
         return is_closed and self._writable_terms[-2:] == [former_term, term]
+
+    async def switch_over(self) -> None:
+        """Begin a term as a switchover does, once the sessions have asked the old leader for their state."""
+        self.change(writable=False)
+        while await self.listener.respond("uploads", {}):
+            await trio.lowlevel.checkpoint()
+        self.change(term=self.views.current.term + 1, writable=True)
 
     async def next_term(self, *connections: Any) -> None:
         """Begin one when these sessions' user variables are read: behind a response, and before the next."""
@@ -369,6 +380,13 @@ class Cluster:
         except (ConnectionLost, ServerError) as error:
             raise ControlLost(str(error)) from error
 
+    async def state_uses(self, *, term: int, names):
+        try:
+            async with await self.pair.primary.connect() as connection:
+                return await state_uses(connection, names)
+        except (OSError, WolfScaleError) as error:
+            raise ControlLost(str(error)) from error
+
     async def accounts(self, user: str, *, on_leader: bool = False) -> Sequence[Account]:
         return parse_accounts(await self.account_rows(user, on_leader=on_leader))
 
@@ -381,7 +399,7 @@ class Cluster:
         return result.mappings()
 
     async def intent_begin(self, connection_id: int, *, term: int, tables=None, is_program=False) -> None:
-        (self.programs.add if is_program else self.programs.discard)(connection_id)
+        (self._in_program.add if is_program else self._in_program.discard)(connection_id)
         self.ddl_markers.append(("begin", connection_id))
 
     async def intent_end(self, connection_id: int, *, term: int, finished: bool) -> None:
@@ -466,7 +484,7 @@ class Cluster:
         async with await server.connect() as admin:
             if unasked:
                 sessions = ClientSessions(admin.query, own_user="root")
-                sessions.programs, self.endings[connection_id] = self.programs, Ending.NODE
+                sessions.programs, self.endings[connection_id] = self._in_program, Ending.NODE
                 return not await sessions.interrupt_harmlessly({connection_id})
             try:
                 await admin.query(f"KILL {'CONNECTION' if connection else 'QUERY'} {connection_id}")

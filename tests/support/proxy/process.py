@@ -22,6 +22,7 @@ from wolfscale.proxy.cluster.limits import SessionLimits
 from wolfscale.proxy.cluster.processes import Processes
 from wolfscale.proxy.cluster.replica_safe_names import ReplicaSafety
 from wolfscale.proxy.cluster.settings import ProxySettings
+from wolfscale.proxy.cluster.stored_programs import StoredPrograms
 from wolfscale.proxy.cluster.view import View, Views
 from wolfscale.proxy.listener import Listener
 from wolfscale.proxy.login.client_tls import ClientTls
@@ -34,6 +35,7 @@ class OneServer:
         self.views = Views()
         self.views.update(View(term=1, writable=True, database_ready=True, time_zone="SYSTEM"))
         self._path = path
+        self.programs = StoredPrograms(self.state_uses)
 
     @property
     def node(self) -> "OneServer":
@@ -78,6 +80,9 @@ class OneServer:
 
     async def plain_names(self, names, since) -> ReplicaSafety:
         return ReplicaSafety(rebound=0, plain=[True] * len(names))
+
+    async def state_uses(self, *, term: int, names):
+        return []
 
     async def members(self) -> Sequence[Mapping[str, str]]:
         return []

@@ -59,6 +59,7 @@ def call_handlers(
     handlers.add(NodeCalls.set_mark, ddl_markers.begin)
     handlers.add(NodeCalls.clear_mark, ddl_markers.end)
     handlers.add(NodeCalls.is_stateless, procedures.is_stateless)
+    handlers.add(NodeCalls.state_uses, procedures.state_uses)
     handlers.add(NodeCalls.check_zones, zones.check)
     handlers.add(NodeCalls.report_table_locks, locks.lock_tables)
     handlers.add(NodeCalls.report_write_locks, write_locks.report)

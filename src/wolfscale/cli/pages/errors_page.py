@@ -10,6 +10,7 @@ from wolfscale.proxy.errors import (
     ClosedDatabase,
     CutInTwo,
     DataTooOld,
+    DefinitionsUnread,
     InterruptedByStop,
     LeaderFull,
     NoLeader,
@@ -96,6 +97,12 @@ PROXY: Final = (
         UnconfirmedLogin(),
         "No leader has [confirmed the accounts](security.md#when-a-change-takes-effect) for a login.",
         "Connect to another node, or as an administrator.",
+    ),
+    Row(
+        DefinitionsUnread(""),
+        "The leader has not told which state the session's stored programs use, as while DDL locks a "
+        "definition. The statement was not executed.",
+        "Try again.",
     ),
     Row(
         DataTooOld(0),
@@ -419,8 +426,8 @@ failed, and the [metrics](metrics.md#proxy) count replays. These are the other r
   `pseudo_thread_id` set, the log cannot rule that out.
 * **The transaction used something that only the old leader had.** That is a file, a cursor,
   `WITH CONSISTENT SNAPSHOT`, `SET insert_id`, or a system variable that was set to an expression.
-  It is also a write that uses `ROW_COUNT()`, `LASTVAL()`, or the `LAST_INSERT_ID()` of an earlier
-  transaction.
+  It is also a write that uses `ROW_COUNT()`, `LASTVAL()`, or an earlier `LAST_INSERT_ID()` that
+  [was lost](consistency.md#state-that-stored-programs-set).
 * **The proxy has not recorded all of the transaction.** Its statements exceed 1 MiB, where each
   counts 256 bytes extra, or it sent parameters in parts. Or it began by `AND CHAIN` or `BEGIN`
   inside a transaction that had its own isolation level or access mode. Or it sent several
@@ -462,7 +469,8 @@ these cases:
 
 ## Error 1927
 A change of leader ends a session that had
-[a temporary table, a lock or the like](consistency.md#what-survives-a-change-of-leader). It also
+[a temporary table, a lock or the like](consistency.md#what-survives-a-change-of-leader), or that
+needs [state which a stored program had set](consistency.md#state-that-stored-programs-set). It also
 ends a session if the proxy lacks the values of its user variables, as in these cases:
 
 * The leader died before the proxy had read them, as after a `CALL` that left warnings.

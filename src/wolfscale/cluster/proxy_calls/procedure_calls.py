@@ -1,29 +1,36 @@
-"""Proxy workers on any node ask the leader's node whether a procedure is stateless (`rules.procedures`).
+"""Proxy workers on any node ask the leader's node about stored programs.
 
-The node reads the procedure, and every routine, view, table and trigger that one of its words may name. Its
-account sees all of them, whereas a client's may not.
+They ask which session state some names use (`state_lookup`), and whether a procedure is stateless
+(`rules.procedures`). For the latter the node reads the procedure, and every routine, view, table and trigger
+that one of its words may name. Its account sees all of them, whereas a client's may not.
 """
 
 import sys
-from collections.abc import AsyncIterator, Iterable
+from collections.abc import AsyncIterator, Iterable, Sequence
 
 import msgspec
 import trio
 
+from wolfscale.cluster.proxy_calls.state_lookup import state_uses
 from wolfscale.errors import WolfScaleError
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.lexer import LexerMode, Token, tokenize
 from wolfscale.mysql.literals import identifier, literal
 from wolfscale.mysql.names import lower_case
+from wolfscale.node.errors import RpcFailed
 from wolfscale.node.node import Node
+from wolfscale.node.peers.rpc import UNKNOWN_CALL
 from wolfscale.proxy.rules.procedures import Mentions, body_mentions, query_mentions
+from wolfscale.proxy.sql.state_use import Name, StateUse
 from wolfscale.replication.errors import DatabaseUnavailable
 from wolfscale.replication.lifecycle.lifecycle import Lifecycle
 from wolfscale.replication.mariadb.database import Database
 
 IS_STATELESS = "procedure.is_stateless"
+STATE_USES = "procedure.state_uses"
 CALL_SECONDS = 5.0
+NAMES_SECONDS = 30.0
 MAX_PROGRAMS = 200
 MAX_CHARACTERS = 1 << 16
 """A longer program is not examined, since commits wait while the node's process scans it."""
@@ -38,8 +45,15 @@ class ProcedureCall(msgspec.Struct, frozen=True, kw_only=True):
     procedure: TableName
 
 
+class NamesCall(msgspec.Struct, frozen=True, kw_only=True):
+    """This RPC request asks the leader of a term about what is defined under some names."""
+
+    term: int
+    names: Sequence[Name]
+
+
 class ProcedureCalls:
-    """This class is both client and server of the RPC, so it must be created before the node runs."""
+    """This class is both client and server of the RPCs, so it must be created before the node runs."""
 
     def __init__(self, node: Node, lifecycle: Lifecycle, database: Database) -> None:
         self._node = node
@@ -47,6 +61,30 @@ class ProcedureCalls:
         self._database = database
         self._one_at_a_time = trio.Lock()
         node.handle_rpc(IS_STATELESS, self._on_call)
+        node.handle_rpc(STATE_USES, self._on_names)
+
+    async def state_uses(self, *, term: int, names: Sequence[Name]) -> Sequence[tuple[Name, StateUse]]:
+        """Ask the leader which session state some names use; one of release 0.7.0 knows of none.
+
+        Raises:
+            RpcUnavailable, RpcUncertain, RpcFailed: the leader cannot tell now.
+        """
+        call = msgspec.msgpack.encode(NamesCall(term=term, names=names))
+        try:
+            reply = await self._node.call(None, STATE_USES, call, timeout=NAMES_SECONDS)
+        except RpcFailed as error:
+            if error.kind != UNKNOWN_CALL:
+                raise
+            return ()
+        return msgspec.msgpack.decode(reply, type=list[tuple[Name, StateUse]])
+
+    async def _on_names(self, payload: bytes) -> bytes:
+        call = msgspec.msgpack.decode(payload, type=NamesCall)
+        # Sessions also ask a primary that is stepping down.
+        if call.term != self._lifecycle.primary_term:
+            raise DatabaseUnavailable("it is not the primary")
+        async with await self._database.connect() as connection:
+            return msgspec.msgpack.encode(await state_uses(connection, call.names))
 
     async def is_stateless(self, *, term: int, procedure: TableName) -> bool:
         """Ask the leader whether a procedure is stateless by the present definitions.

@@ -77,13 +77,9 @@ class BackendConnection:
         variables: the tracked session variables, as the server last reported them.
         timeouts: the timeouts among those variables.
         last_gtid: the newest GTID that the server reported.
-        last_insert_id: the newest insert id that the server reported.
-        given_insert_id: the INSERT_ID that the session has set (0 if none), and `last_gtid` at that time.
         committed_before: the newest GTID sequence known to be in the log when the current command was sent.
         may_have_logged: a statement has failed since the last reported GTID. It may have committed something,
             since an error reports no GTID.
-        may_have_run_programs: the connection has run more than read-only statements, SETs and transaction
-            control.
         may_be_writable: the connection must be read-only, but a view's function may have changed that.
         tracks_characteristics: the server reports the characteristics of transactions.
         version: the server's version.
@@ -121,12 +117,9 @@ class BackendConnection:
         self.variables: dict[bytes, bytes] = {}
         self.timeouts = Timeouts()
         self.last_gtid = ""
-        self.last_insert_id = 0
-        self.given_insert_id = 0, ""
         self.committed_before = 0
         self._heads = heads_of(packets.stream)
         self.may_have_logged = False
-        self.may_have_run_programs = False
         self.may_be_writable = False
         self.tracks_characteristics = False
         self.used = time.monotonic()

@@ -17,6 +17,7 @@ from wolfscale.proxy.cluster.error_reports import ErrorReport
 from wolfscale.proxy.cluster.kill_calls import KillCall, Killed
 from wolfscale.proxy.cluster.processes import Processes
 from wolfscale.proxy.cluster.replica_safe_names import ReplicaSafety
+from wolfscale.proxy.sql.state_use import Name, StateUse
 
 Ask = Callable[..., Awaitable[Any]]
 """This function sends a request to the node, as `Caller.request` does."""
@@ -141,6 +142,10 @@ class NodeCalls:
     @call("is_stateless")
     async def is_stateless(self, *, term: int, procedure: TableName) -> bool:
         """Return whether the leader of a term finds a procedure stateless by the present definitions."""
+
+    @call("state_uses", needs_leader=True, on_new_term=OnNewTerm.FAIL)
+    async def state_uses(self, *, term: int, names: Sequence[Name]) -> Sequence[tuple[Name, StateUse]]:
+        """Return which session state is used by the definitions of these names, and by all behind them."""
 
     @call("check_zones", needs_leader=True, on_new_term=OnNewTerm.FAIL)
     async def check_zones(self, *, term: int, writes: Sequence[Write]) -> ZoneVerdict:

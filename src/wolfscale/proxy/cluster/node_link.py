@@ -1,6 +1,7 @@
 """`NodeLink` adds to a proxy's calls what it batches, what it remembers, and what older nodes need."""
 
 from collections.abc import Awaitable, Sequence
+from typing import TypeVar
 
 import msgspec
 
@@ -16,9 +17,13 @@ from wolfscale.proxy.cluster.processes import POOLED, Processes
 from wolfscale.proxy.cluster.shared_numbers import SharedNumbers
 from wolfscale.proxy.cluster.standing_marks import StandingMarks
 from wolfscale.proxy.cluster.stateless_procedures import StatelessProcedures
+from wolfscale.proxy.cluster.stored_programs import StoredPrograms
 from wolfscale.proxy.cluster.table_changes import TableChanges
 from wolfscale.proxy.cluster.zone_verdicts import ZoneVerdicts, unchecked
 from wolfscale.proxy.errors import AccountsLost, ControlLost
+from wolfscale.proxy.sql.state_use import Name, StateUse
+
+_Result = TypeVar("_Result")
 
 
 class NodeLink(NodeCalls):
@@ -28,6 +33,7 @@ class NodeLink(NodeCalls):
         tables: what the node publishes of the changes of tables.
         marks: the DDL markers that `intent_begin` has set, and that are still on the leader's disk.
         procedures: what the leader's node has said about procedures.
+        programs: what it has said about the session state that stored programs use.
         zones: what it has said about writes outside the global time zone.
     """
 
@@ -36,6 +42,7 @@ class NodeLink(NodeCalls):
         self.tables = TableChanges(self, numbers)
         self.marks = StandingMarks(self)
         self.procedures = StatelessProcedures(self)
+        self.programs = StoredPrograms(self._state_uses)
         self.zones = ZoneVerdicts(self._check_zones)
         self._id_requests = IdRequests(self.ids)
 
@@ -88,6 +95,9 @@ class NodeLink(NodeCalls):
             )
         )
 
+    async def _state_uses(self, *, term: int, names: Sequence[Name]) -> Sequence[tuple[Name, StateUse]]:
+        return await _unless_unknown(self.state_uses(term=term, names=names)) or ()
+
     async def _check_zones(self, *, term: int, writes: Sequence[Write]) -> ZoneVerdict:
         try:
             return await self.check_zones(term=term, writes=writes)
@@ -131,9 +141,10 @@ class NodeLink(NodeCalls):
         )
 
 
-async def _unless_unknown(call: Awaitable[None]) -> None:
+async def _unless_unknown(call: Awaitable[_Result]) -> _Result | None:
     try:
-        await call
+        return await call
     except ControlLost as error:
         if UNKNOWN_REQUEST not in str(error):
             raise
+        return None

@@ -31,6 +31,7 @@ from wolfscale.proxy.errors import (
     TransactionLost,
 )
 from wolfscale.proxy.execution.leader_opening import LeaderOpening
+from wolfscale.proxy.execution.programs import Programs
 from wolfscale.proxy.execution.restored_settings import restore_settings
 from wolfscale.proxy.execution.waits import RECEIVING, LeaderWait, Waits
 from wolfscale.proxy.state.facts import RoutingFacts
@@ -99,6 +100,7 @@ class Connections:
         passing_on: whether a command that cannot be resent is being streamed to the leader or runs there.
         waits: the session's current wait, which a KILL can interrupt.
         backends: the session's access to the servers and the node.
+        programs: the means to find out which state the session's statements use.
         on_moved: called when the session's reads move to another server.
     """
 
@@ -130,15 +132,19 @@ class Connections:
         self._transaction = facts.transaction
         self._limits = limits
         self._statistics = statistics
-        self._opening = LeaderOpening(backends, journal, facts, limits, pool)
+        self.programs = Programs(backends, journal.hidden, limits)
+        self._opening = LeaderOpening(backends, journal, facts, limits, pool, self.programs)
 
     @property
     def any(self) -> BackendConnection | None:
         """Return the leader connection if it is open and of the current term, otherwise the local one."""
+        return self.writer if self.has_writer else self.reader
+
+    @property
+    def has_writer(self) -> bool:
+        """Return whether the session has an open connection to the leader of the current term."""
         writer = self.writer
-        if writer is not None and not writer.closed and writer.term == self.backends.views.current.term:
-            return writer
-        return self.reader
+        return writer is not None and not writer.closed and writer.term == self.backends.views.current.term
 
     @property
     def held(self) -> list[BackendConnection]:
@@ -339,6 +345,9 @@ class Connections:
                 # During the wait the leader changed or the connection broke, so its state is lost.
                 if self.writer is not None:
                     await self._give_up_writer(rollback=rollback)
+                if not self._journal.hidden.is_known:
+                    await self._opening.carry_over()
+                    continue
                 try:
                     self.writer = await self._opening.open_in(
                         view, self.credentials, None if read else scope, pipelined=pipelined
@@ -467,20 +476,12 @@ class Connections:
         """Close the leader connection."""
         writer, self.writer = self.writer, None
         if writer is not None:
-            self._opening.remember_insert_ids(writer)
             await writer.abort()
 
     async def drop_pending_login(self) -> None:
         """Close the leader connection if its login is pending, since that expects a command at once."""
         if self.writer is not None and self.writer.is_pending:
             await self.drop_writer()
-
-    def forget_insert_id(self) -> None:
-        """Reset LAST_INSERT_ID() and INSERT_ID to 0 when the session is reset."""
-        self._opening.last_insert_id = self._opening.given_insert_id = 0
-        if self.writer is not None:
-            self.writer.last_insert_id = 0
-            self.writer.given_insert_id = 0, ""
 
     def mark_broken(self) -> None:
         """Mark the leader connection as broken; its next use reports what was lost with it."""
@@ -556,13 +557,8 @@ class Connections:
         if self.reader is not None:
             await self.reader.abort()
 
-    async def release(self, last_insert_id: int) -> None:
-        """Close both connections of an idle session until it needs them again; they must hold no state.
-
-        Args:
-            last_insert_id: LAST_INSERT_ID() on the leader connection, or 0 if there is nothing to restore.
-        """
-        self._opening.last_insert_id = last_insert_id or self._opening.last_insert_id
+    async def release(self) -> None:
+        """Close both connections of an idle session until it needs them again; they must hold no state."""
         held = len(self.held)
         await self.aclose()
         self.writer = self.reader = None

@@ -12,7 +12,7 @@ from wolfscale.proxy.cluster.limits import SessionLimits
 from wolfscale.proxy.cluster.lock_demand import LockDemand
 from wolfscale.proxy.cluster.statement_totals import StatementTable
 from wolfscale.proxy.cluster.view import Views
-from wolfscale.proxy.errors import OutcomeUnknown, ProxyError
+from wolfscale.proxy.errors import CutInTwo, OutcomeUnknown, ProxyError, ResponseLost
 from wolfscale.proxy.execution.access import Access, LoginAccess
 from wolfscale.proxy.execution.connections import Connections
 from wolfscale.proxy.execution.diagnostics import Diagnostics
@@ -23,6 +23,7 @@ from wolfscale.proxy.execution.hidden_locks import HiddenLocks
 from wolfscale.proxy.execution.keepalive import Keepalive
 from wolfscale.proxy.execution.name_checks import NameChecks
 from wolfscale.proxy.execution.outcomes import Outcomes
+from wolfscale.proxy.execution.state_checks import StateChecks
 from wolfscale.proxy.execution.statement_meter import StatementMeter
 from wolfscale.proxy.execution.table_checks import TableChecks
 from wolfscale.proxy.execution.user_variable_reads import UserVariableReads
@@ -47,6 +48,7 @@ class SessionContext:
         zone_checks: the checker for writes outside the global time zone.
         diagnostics: the diagnostics of earlier statements, which the next statement may read.
         user_variable_reads: the reader of the session's user variables.
+        state_checks: the checker for the state that stored programs may have set.
         outcomes: the object that applies the leader's responses to the session.
         exchange: the books of the current command, which the relay keeps too.
         lock_demand: the leader's demand for the locks of split transactions.
@@ -85,6 +87,9 @@ class SessionContext:
         self.zone_checks = ZoneChecks(backends, self.settings)
         self.diagnostics = Diagnostics(first, connections, facts)
         self.user_variable_reads = UserVariableReads(connections, journal, self.settings, self.diagnostics)
+        self.state_checks = StateChecks(
+            connections, self.settings, self.diagnostics, self.user_variable_reads
+        )
         self.settings.on_counts = self.diagnostics.note_counts
         self.exchange = Exchange(
             first,
@@ -165,7 +170,6 @@ class SessionContext:
         self.zone_checks = ZoneChecks(self._backends, self.settings)
         self.consistency.choose(None)
         self.take_user_rules()
-        self.connections.forget_insert_id()
         self.journal.clear(was_reset=was_reset)
         self.facts.begin_anew()
         self.facts.node = self.connections.credentials.node
@@ -173,6 +177,9 @@ class SessionContext:
     async def on_error(self, error: ProxyError | ServerError) -> None:
         """Bring the transaction into the state that the client expects after this error."""
         self.exchange.abandon()
+        self.diagnostics.substituted = None
+        if isinstance(error, OutcomeUnknown | ResponseLost | CutInTwo):
+            self.journal.hidden.insert_id = None
         await self.exchange.lost_servers.on_error(error, self.meter.digest)
         is_lost = isinstance(self.facts.transaction.state, Lost)
         # Drivers send no ROLLBACK after a deadlock, and the BEGIN of their retry would commit.

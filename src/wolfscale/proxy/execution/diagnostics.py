@@ -5,17 +5,20 @@ until a statement uses a table or causes new ones. So after a local read and a C
 may be spread over two servers. A statement that reads them runs on the connection that has them. If it also
 needs a value from the other connection, the proxy first queries that value and substitutes it into the SQL
 (`rewrites.row_counts`). The same goes for values that the proxy's own queries have overwritten or that were
-lost with their server.
+lost with their server. A stored program's SQL cannot be changed, so for one that reads them the values are
+reproduced on the server.
 """
 
 import contextlib
 from dataclasses import replace
 
+from wolfscale.mysql.constants import Command
 from wolfscale.mysql.errors import ConnectionLost, RemoteProtocolError, ServerError
 from wolfscale.mysql.own_queries import select
 from wolfscale.proxy.backend.connection import BackendConnection
+from wolfscale.proxy.errors import DiagnosticsLost
 from wolfscale.proxy.execution.connections import Connections
-from wolfscale.proxy.rewrites.row_counts import StatementCounts
+from wolfscale.proxy.rewrites.row_counts import FoundRowsLost, StatementCounts, restoring
 from wolfscale.proxy.rules.diagnostics import Asked
 from wolfscale.proxy.rules.statement import Kind, Statement
 from wolfscale.proxy.state.facts import RoutingFacts
@@ -32,16 +35,32 @@ class Diagnostics:
         found_rows: the connection that has FOUND_ROWS().
         row_count: the connection that has ROW_COUNT().
         warnings: the connection that has the warnings.
+        has_warnings: whether that connection may have any.
         only: the connection that has all three, or None if they are on different connections.
         counts: the values that the proxy must substitute into the next statement, or None.
+        substituted: the values that were due for the current statement, whose stored programs may need them.
     """
 
-    __slots__ = ("_connections", "_facts", "counts", "found_rows", "only", "row_count", "warnings")
+    __slots__ = (
+        *(
+            "_connections",
+            "_facts",
+            "counts",
+            "found_rows",
+            "only",
+            "row_count",
+            "substituted",
+            "warnings",
+            "has_warnings",
+        ),
+    )
 
     def __init__(self, first: BackendConnection, connections: Connections, facts: RoutingFacts) -> None:
         self.found_rows = self.row_count = self.warnings = first
+        self.has_warnings = False
         self.only: BackendConnection | None = first
         self.counts: StatementCounts | None = None
+        self.substituted: StatementCounts | None = None
         self._connections = connections
         self._facts = facts
 
@@ -68,6 +87,22 @@ class Diagnostics:
             if tracker.warnings or not statement.keeps_warnings:
                 self.warnings = connection
         self._note_only(connection)
+
+    def note_warnings(self, connection: BackendConnection, statement: Statement) -> None:
+        """Record whether there are warnings after a response; this can be skipped while there are none."""
+        keeps = statement.keeps_warnings or statement.is_opaque
+        tracker = connection.tracker
+        self.has_warnings = bool(tracker.warnings or tracker.error) or (self.has_warnings and keeps)
+
+    def check_warnings(self, connection: BackendConnection) -> None:
+        """Check that a connection can show the session's warnings.
+
+        Raises:
+            DiagnosticsLost: they were lost with another connection.
+        """
+        if self.has_warnings and self.warnings is not connection and self._is_gone(self.warnings):
+            self.has_warnings = False
+            raise DiagnosticsLost
 
     def note_failed_prepare(self) -> None:
         """Forget the saved values that an error replaces; a statement that runs has used them up by then."""
@@ -114,9 +149,52 @@ class Diagnostics:
             await self._learn(self.warnings)
 
     async def keep_numbers(self) -> None:
-        """Save FOUND_ROWS() and ROW_COUNT() from the connections before they are closed."""
+        """Save FOUND_ROWS() and ROW_COUNT() before their connections are queried or closed."""
         for connection in {self.found_rows, self.row_count}:
+            await self.keep_numbers_of(connection)
+
+    async def keep_numbers_of(self, connection: BackendConnection) -> None:
+        """Save those of FOUND_ROWS() and ROW_COUNT() that one connection has."""
+        self.counts, self.substituted = self.substituted or self.counts, None
+        if connection in (self.found_rows, self.row_count):
             await self._learn(connection)
+
+    def is_whole_on(self, writer: BackendConnection) -> bool:
+        """Return whether a connection has the session's FOUND_ROWS() and ROW_COUNT()."""
+        return self.found_rows is self.row_count is writer and not (self.counts or self.substituted)
+
+    def misplaced(self, writer: BackendConnection) -> Asked:
+        """Return the counts that a statement's SQL has not been given, and that its connection lacks.
+
+        There are some if the leader changes while the statement waits.
+        """
+        given, asked = self.substituted or StatementCounts(), Asked.NOTHING
+        is_saved = self.counts is not None and self.counts.row_count is not None
+        if given.row_count is None and (is_saved or self.row_count is not writer):
+            asked |= Asked.ROW_COUNT
+        if (
+            given.found_rows is None
+            and not given.found_rows_lost
+            and (is_saved or self.found_rows is not writer)
+        ):
+            asked |= Asked.FOUND_ROWS
+        return asked
+
+    async def restore_on(self, writer: BackendConnection, *, found_rows: bool) -> None:
+        """Give a connection the saved ROW_COUNT(), and perhaps FOUND_ROWS(), for a stored program to read.
+
+        Raises:
+            FoundRowsLost: that value is needed and lost.
+            ServerError, ConnectionLost: as `BackendConnection.run`.
+        """
+        counts = self.counts or StatementCounts()
+        if found_rows and counts.found_rows is None:
+            raise FoundRowsLost
+        sql = restoring(counts.row_count or 0, counts.found_rows if found_rows else None)
+        status, variables = writer.tracker.status, dict(writer.variables)
+        await writer.run((bytes((Command.QUERY,)) + sql,))
+        # The response reports the temporary settings of the statement, but not their restoration.
+        writer.tracker.status, writer.variables = status, variables
 
     async def _learn(self, connection: BackendConnection) -> None:
         """Fetch all diagnostic counts from a connection at once, since the query overwrites them."""
@@ -125,6 +203,7 @@ class Diagnostics:
         errors: int | None = None
         response = connection.tracker
         row_count = -1 if response.columns or response.error is not None else response.affected_rows
+        row_count = 0 if connection.deferred else row_count
         if not self._is_gone(connection):
             with contextlib.suppress(ConnectionLost, RemoteProtocolError, ServerError):
                 numbers = await connection.ask(_ASK)

@@ -22,7 +22,7 @@ from wolfscale.proxy.execution.diagnostics import Diagnostics
 from wolfscale.proxy.execution.lost_servers import LostServers
 from wolfscale.proxy.execution.stateless_calls import StatelessCalls
 from wolfscale.proxy.execution.statement_meter import StatementMeter
-from wolfscale.proxy.rules.statement import RUNS_PROGRAMS, UNKNOWN, Effect, Kind, Statement, Trait
+from wolfscale.proxy.rules.statement import UNKNOWN, Effect, Kind, Statement, Trait
 from wolfscale.proxy.sql.set_statement import Scope
 from wolfscale.proxy.state.locked_reads import heeds_write_locks, keeps_snapshot, may_take_snapshot
 from wolfscale.proxy.state.prepared_statement import Prepared
@@ -67,7 +67,7 @@ class Exchange:
         *("_facts", "_meter", "_records", "_rewriter", "_rewrites", "_settings"),
         *("_statistics", "_transaction", "_unlocked", "calls", "command", "connection", "runs_again", "sql"),
         *("_flags", "_opens", "may_be_rebound", "safe_at", "statement"),
-        *("_applied", "_views", "lost_servers"),
+        *("_applied", "_hidden", "_views", "lost_servers"),
     )
 
     def __init__(
@@ -105,7 +105,7 @@ class Exchange:
         self._views = self._backends.views
         """These are the views of the node that served the session's reads when the command began."""
         self._settings = settings
-        self._facts = settings.facts
+        self._facts, self._hidden = settings.facts, settings.journal.hidden
         self._transaction = settings.facts.transaction
         self._consistency = consistency
         self._diagnostics = diagnostics
@@ -115,7 +115,13 @@ class Exchange:
         self.calls = StatelessCalls(connections.backends, settings)
 
     def note_sent(
-        self, connection: BackendConnection, statement: Statement, payload: bytes, prepared: Prepared | None
+        self,
+        connection: BackendConnection,
+        statement: Statement,
+        payload: bytes,
+        prepared: Prepared | None,
+        *,
+        is_upload: bool = False,
     ) -> None:
         """Note that a command is about to be sent; `prepared` is the statement that it executes, or None."""
         connection.used = monotonic()
@@ -129,18 +135,23 @@ class Exchange:
             # The leader's last response may have told of commits that this node has yet to hear of.
             known, told = views.progress.logged_sequence(connection.term), connection.committed_sequence
             connection.committed_before = known if known > told else told
-            connection.may_have_run_programs |= statement.kind in RUNS_PROGRAMS
         transaction = self._transaction
         is_recorded = (transaction.state.on_leader or not self._facts.autocommit) and self._records
         if is_recorded and (writer := self._connections.writer) is not None:
             committed = views.progress.committed_sequence
-            transaction.on_sent(statement, payload, prepared, writer, committed)
+            transaction.on_sent(statement, payload, prepared, writer, committed, self._hidden.insert_id)
             if (record := transaction.record) is not None and not record.steps:
                 record.keep_variables(self._settings.journal)
         elif transaction.record is not None:
             transaction.on_unrecorded()
         if connection.leader and payload[0] != _STMT_PREPARE:
             self._settings.journal.user_variables.on_sent(statement)
+            if not is_upload:
+                self._hidden.on_sent(statement, self._meter)
+
+    def note_uploaded(self, statement: Statement) -> None:
+        """Note that a streamed command may run. One that is cut short before that has set no state."""
+        self._hidden.on_sent(statement, self._meter)
 
     def begin(
         self,
@@ -204,6 +215,8 @@ class Exchange:
                 self._views.progress.committed_sequence, connection.committed_sequence
             )
             self._settings.journal.user_variables.on_sent(read)
+            if read.opens:
+                self._hidden.unexamined.add((self._meter.schema, read.opens))
         else:
             self._applied, self.safe_at = self._views.progress.applied_sequence, self._views.names.rebound
             self._opens = bool(read.opens)
@@ -299,6 +312,8 @@ class Exchange:
         self._meter.note_response(connection)
         if connection is not self._diagnostics.only:
             self._diagnostics.note(connection, statement, prepares=prepares)
+        if connection.tracker.warnings or connection.tracker.error or self._diagnostics.has_warnings:
+            self._diagnostics.note_warnings(connection, statement)
         if prepares and connection.tracker.error is not None:
             self._diagnostics.note_failed_prepare()
         if connection.leader:
@@ -334,9 +349,10 @@ class Exchange:
         self._meter.note_response(connection)
         if connection is not self._diagnostics.only:
             self._diagnostics.note(connection, self.statement)
+        if connection.tracker.warnings or self._diagnostics.has_warnings:
+            self._diagnostics.note_warnings(connection, self.statement)
         if connection.leader:
             self._statistics.leader_statements += 1
-            connection.last_insert_id = connection.tracker.last_insert_id or connection.last_insert_id
             self._consistency.on_leader_read(
                 connection.committed_sequence or self._views.progress.committed_sequence
             )
@@ -351,7 +367,8 @@ class Exchange:
         in_trans = status & _IN_TRANS != 0 if error is None else None
         response = Response(connection, statement, sql, status, error, tracker.rows, in_trans)
         if connection.leader:
-            connection.last_insert_id = tracker.last_insert_id or connection.last_insert_id
+            if statement.may_write:
+                self._hidden.on_written(statement, tracker, self._meter)
             if changes is not None:
                 response.gtid, response.characteristics = changes.gtid, changes.transaction_characteristics
             # Neither an error nor an EOF packet can carry a GTID.

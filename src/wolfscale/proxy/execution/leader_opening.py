@@ -22,11 +22,15 @@ from wolfscale.proxy.backend.requests import Request
 from wolfscale.proxy.cluster.backends import Backends
 from wolfscale.proxy.cluster.limits import SessionLimits
 from wolfscale.proxy.cluster.view import View
+from wolfscale.proxy.errors import SessionLost
+from wolfscale.proxy.execution.programs import Programs
 from wolfscale.proxy.execution.restored_settings import restore_settings
 from wolfscale.proxy.rules.statement import Statement
+from wolfscale.proxy.sql.variable_names import UserVariable
 from wolfscale.proxy.state.facts import RoutingFacts
 from wolfscale.proxy.state.settings_journal import SettingsJournal
 
+SET_INSERT_IDS = bytes((Command.QUERY,)) + b"SET last_insert_id=%d, insert_id=%d"
 LOGGING_IN = "Logging in to the leader"
 """A session shows this wait state while its command is pipelined behind the login to the leader."""
 
@@ -38,12 +42,7 @@ def may_follow_login(statement: Statement, request: Request) -> bool:
 
 
 class LeaderOpening:
-    """This class opens a session's connections to successive leaders, and carries its state over to each.
-
-    Attributes:
-        last_insert_id: LAST_INSERT_ID() on the previous leader connection, or 0 if there is none to restore.
-        given_insert_id: an INSERT_ID that was set on that connection and not used yet, or 0.
-    """
+    """This class opens a session's connections to successive leaders, and carries its state over to each."""
 
     def __init__(
         self,
@@ -52,9 +51,9 @@ class LeaderOpening:
         facts: RoutingFacts,
         limits: SessionLimits,
         pool: ConnectionPool,
+        programs: Programs,
     ) -> None:
-        self.last_insert_id = 0
-        self.given_insert_id = 0
+        self._programs = programs
         self._backends = backends
         self._journal = journal
         self._facts = facts
@@ -63,11 +62,21 @@ class LeaderOpening:
         self._scope: trio.CancelScope | None = None
         """This scope cancels the connection attempt in progress."""
 
-    def remember_insert_ids(self, connection: BackendConnection) -> None:
-        """Save a closing connection's LAST_INSERT_ID() and INSERT_ID for the next leader connection."""
-        self.last_insert_id = connection.last_insert_id or self.last_insert_id
-        given, gtid = connection.given_insert_id
-        self.given_insert_id = given if gtid == connection.last_gtid else 0
+    async def carry_over(self) -> None:
+        """Decide what the next connection gets of the state that the previous one has not told.
+
+        Raises:
+            SessionLost: any statement may depend on such state.
+            DefinitionsUnread: the leader has not said what stored programs may have set.
+        """
+        journal = self._journal
+        await self._programs.examine(None)
+        if lost := journal.lost_with_leader():
+            raise SessionLost(lost)
+        variables = journal.hidden.on_new_connection(await self._programs.insert_id(journal.hidden.insert_id))
+        # The value NULL also replaces one from `init_connect`, and shows later that nothing has set another.
+        journal.user_variables.keep(UserVariable(name, "NULL") for name in variables)
+        journal.note_user_variables(None)
 
     async def leave(self, connection: BackendConnection, credentials: Credentials) -> bool:
         """Pool a connection to the local MariaDB if it holds no state, and return whether it was pooled."""
@@ -113,9 +122,9 @@ class LeaderOpening:
 
     def _settings(self, view: View) -> list[bytes] | None:
         """Return the commands that restore the session, or None if they cannot be sent with the login."""
-        journal, facts = self._journal, self._facts
+        journal, hidden, facts = self._journal, self._journal.hidden, self._facts
         # A leader that is transferring leadership may refuse; the other cases need to see the responses.
-        if view.ending or self.last_insert_id or self.given_insert_id or facts.profiles:
+        if view.ending or hidden.insert_id or hidden.next_insert_id or hidden.lost or facts.profiles:
             return None
         if facts.transaction.characteristics or journal.pending_in_utf8(0, leader=True):
             return None
@@ -137,10 +146,8 @@ class LeaderOpening:
             self._journal.note_applied(writer)
             return writer
         try:
-            if self.last_insert_id:
-                await writer.run((b"%cSET last_insert_id=%d" % (Command.QUERY, self.last_insert_id),))
-            if self.given_insert_id:
-                await writer.run((b"%cSET insert_id=%d" % (Command.QUERY, self.given_insert_id),))
+            if any(ids := (self._journal.hidden.insert_id, self._journal.hidden.next_insert_id)):
+                await writer.run((SET_INSERT_IDS % ids,))
             if begins := self._facts.transaction.opening:
                 await restore_settings(writer, self._journal, self._facts)
                 if self._facts.transaction.characteristics:
@@ -149,8 +156,6 @@ class LeaderOpening:
         except BaseException:
             await writer.abort()
             raise
-        writer.last_insert_id, self.last_insert_id = self.last_insert_id, 0
-        writer.given_insert_id, self.given_insert_id = (self.given_insert_id, ""), 0
         return writer
 
     async def _open_elsewhere(

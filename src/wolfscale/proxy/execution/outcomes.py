@@ -127,7 +127,7 @@ class Outcomes:
         error = writer.tracker.error
         if error is None and statement.effects & Effect.NEW_ACCOUNT:
             await self._begin_anew(writer)
-        elif error is None or not statement.one_result:
+        elif error is None or not statement.one_result or statement.is_opaque:
             had_schema = bool(self._journal.schema)
             await self._settings.on_statement(writer, statement, sql)
             if had_schema and not self._journal.schema:
@@ -233,6 +233,6 @@ class Outcomes:
         """Query a variable after a client's statement, preserving its FOUND_ROWS() and ROW_COUNT()."""
         query = select(variable, "FOUND_ROWS()", "ROW_COUNT()", "LAST_INSERT_ID()")
         [[value, found_rows, row_count, insert_id]] = await writer.run((bytes((Command.QUERY,)) + query,))
-        writer.last_insert_id = int(insert_id or 0)
+        self._journal.hidden.on_insert_id(int(insert_id or 0))
         self._settings.on_counts(found_rows, row_count)
         return value or b""

@@ -41,11 +41,13 @@ from wolfscale.proxy.execution.waits import LeaderWait
 from wolfscale.proxy.routing import Target, Wait, wait_for_leader
 from wolfscale.proxy.rules.closed_databases import closed_database
 from wolfscale.proxy.rules.statement import Effect, Kind, Statement, Trait
+from wolfscale.proxy.sql.state_use import Piece
 from wolfscale.proxy.state.transaction.states import XaPrepared
 
 log = logs.logger("wolfscale.proxy.execution")
 
 _EXECUTIONS = (Command.STMT_EXECUTE, Command.STMT_BULK_EXECUTE)
+_RUNS_SQL = (Command.QUERY, *_EXECUTIONS)
 
 
 class Runner:
@@ -167,6 +169,9 @@ class Runner:
         # A connection reports its time zone only when its login has ended.
         zones = self.context.zone_checks
         pipelined = pipelined and zones.admits(statement, self.context.last, self.context.journal.schema)
+        checks, runs_sql = self.context.state_checks, request.command in _RUNS_SQL
+        pipelined = pipelined and self._connections.writer is None
+        pipelined = pipelined and checks.admits(statement, self.context.last, self.context.journal.schema)
         alters, refused_at = Trait.ALTERS in statement.traits, math.inf
         while True:
             await exchange.lost_servers.check(statement)
@@ -175,6 +180,7 @@ class Runner:
                 await self.context.follower_waits.before_alter()
             if has_waited := self._needs_successor(statement):
                 await self._connections.wait_for_successor()
+            await checks.save_if_ending()
             term = self._views.current.term
             writer = await self._connections.leader(
                 rollback=statement.rollback, read=read, pipelined=pipelined
@@ -196,6 +202,11 @@ class Runner:
             if statement.needs_marker:
                 transaction.on_unrecorded()  # the proxy's own steps before DDL may commit the transaction
             try:
+                counts = frozenset[Piece]()
+                if runs_sql and not writer.is_pending:
+                    statement, counts = await checks.before_leader(writer, statement, sql)
+                    if writer.closed or writer.term != self._views.current.term:
+                        continue
                 if writer.applied_settings != self.context.journal.last_number:
                     await self._connections.bring_up_to_date(writer)
                 if statement.may_set_characteristics and not writer.tracks_characteristics:
@@ -212,6 +223,8 @@ class Runner:
                 )
                 payload = await request.payload_for(writer)
                 await self.recovery.mark_commit(writer, statement)
+                if runs_sql:
+                    await checks.before_sending(writer, statement, counts)
             except LeaderReplaced:
                 continue
             except RefusedStatement as refusal:
@@ -347,6 +360,8 @@ class Runner:
 
         Raises: see `Executor.execute`; also `ConnectionLost`.
         """
+        if not connection.leader:
+            await self.context.state_checks.before_local(statement)
         if not connection.is_alive():
             raise ConnectionLost("the server has closed the connection while it was idle")
         if connection.may_be_writable and statement.kind is not Kind.DIAGNOSTICS:
@@ -391,7 +406,8 @@ class Runner:
             await self._check_wanted(connection, statement)
         with_cursor = opens_cursor(payload)
         prepared = request.repeatable if isinstance(request, ExecuteRequest) else None
-        exchange.note_sent(connection, statement, payload, prepared)
+        is_upload = request.once and not connection.is_pending
+        exchange.note_sent(connection, statement, payload, prepared, is_upload=is_upload)
         if request.once or with_cursor or (command in _EXECUTIONS and prepared is None):
             self._facts.transaction.on_unrecorded()
         if command == Command.QUERY and (tag := tag_to_run(statement, sql, connection, self._facts)):
@@ -406,6 +422,8 @@ class Runner:
             self._connections.passing_on = True
             with self._connections.receiving():
                 all_sent = await request.send(connection, payload)
+            if all_sent:
+                exchange.note_uploaded(statement)
         else:
             waits.is_sending = True
             try:

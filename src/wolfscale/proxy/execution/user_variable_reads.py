@@ -4,12 +4,11 @@ The client gets its response first. Then, before the session's next command, one
 reads the variables that the statement names. That query overwrites FOUND_ROWS() and ROW_COUNT(), so their
 saved values are substituted into SQL that reads them (`rewrites.row_counts`). After a procedure or unseen
 SQL, all variables are listed first. Listing clears the warnings, so if there are any it is deferred until a
-command that clears them anyway; if the leader fails meanwhile, the variables are lost. Nothing is read for a
-session that would be lost with the leader anyway (temporary tables, locks, PREPARE).
+command that clears them anyway; if the leader fails meanwhile, what the program may have set is lost.
+Nothing is read for a session that would be lost with the leader anyway (temporary tables, locks, PREPARE).
 
-Assignments that only a trigger or stored function makes are not noticed. To know which DML may fire such a
-trigger, each node would have to reread all bodies after each DDL statement (information_schema.TRIGGERS opens
-every table), and a listing after each such DML statement would clear its warnings.
+What only a trigger or stored function assigns is not read, since a listing after each such statement would
+clear its warnings. It counts as unknown instead (`state.hidden_state`).
 
 A stored program may also change system variables unreported: an error packet carries no tracking data, and
 after `sql_log_bin = 0` no OK packet has a GTID to report. So the listing is followed by a SET of tracked
@@ -18,6 +17,7 @@ variables to themselves, which forces a report. Without a listing the report com
 """
 
 import contextlib
+from dataclasses import replace
 
 from wolfscale.mysql.constants import Command
 from wolfscale.mysql.error_numbers import Errno
@@ -25,7 +25,7 @@ from wolfscale.mysql.errors import ConnectionLost, RemoteProtocolError, ServerEr
 from wolfscale.mysql.own_queries import select
 from wolfscale.mysql.results import Column
 from wolfscale.proxy.backend.connection import BackendConnection
-from wolfscale.proxy.backend.tracked_variables import ASK_MISREPORTED, LEFT_BY_PROGRAMS
+from wolfscale.proxy.backend.tracked_variables import ASK_MISREPORTED, LEFT_BY_PROGRAMS, is_tracked
 from wolfscale.proxy.execution.connections import Connections
 from wolfscale.proxy.execution.diagnostics import Diagnostics
 from wolfscale.proxy.rewrites.row_counts import (
@@ -38,9 +38,10 @@ from wolfscale.proxy.rewrites.row_counts import (
 from wolfscale.proxy.rewrites.variable_scopes import NEEDED
 from wolfscale.proxy.rules.statement import Effect, Statement
 from wolfscale.proxy.rules.sync_wait import REPORTED_SYNC_WAIT, SYNC_WAIT
+from wolfscale.proxy.sql.state_use import State
 from wolfscale.proxy.sql.variable_names import name_of, utf8_around
 from wolfscale.proxy.state.settings_journal import SettingsJournal
-from wolfscale.proxy.state.tracking import ASK_USER_LOCKS, SettingsTracker
+from wolfscale.proxy.state.tracking import ASK_INSERT_IDS, ASK_USER_LOCKS, SettingsTracker
 from wolfscale.proxy.state.user_variable_values import (
     KEPT_BYTES,
     VARIABLES_A_QUERY,
@@ -105,18 +106,14 @@ class UserVariableReads:
 
     async def after_command(self) -> None:
         """Read the user variables that the command just completed may have assigned."""
+        self._diagnostics.substituted = None
         if self._journal.user_variables.is_unread:
             await self._read(may_clear_warnings=False)
 
-    async def read_all(self) -> bool:
-        """Read all user variables, the role and the named locks, which clears the warnings.
-
-        Returns:
-            Whether the server can list all of these, including the named locks.
-        """
-        self._journal.user_variables.assign(None)
+    async def read_all(self) -> None:
+        """Read all user variables, the role and the named locks, which clears the warnings."""
+        self._journal.user_variables.is_list_due = True
         await self._read(may_clear_warnings=True)
-        return self._sees_locks
 
     async def before(self, sql: bytes, short: bytes) -> bytes:
         """Run a deferred read if the statement allows it, and return the SQL with saved counts substituted.
@@ -128,14 +125,19 @@ class UserVariableReads:
         if self._waits and not leaves_warnings(short, self._settings.mode):
             await self._read(may_clear_warnings=True)
         counts, self._diagnostics.counts = self._diagnostics.counts, None
+        self._diagnostics.substituted = counts
         if counts is None:
             return sql
         if counts.found_rows is not None and leaves_found_rows(short, self._settings.mode):
             self._diagnostics.counts = StatementCounts(found_rows=counts.found_rows)
-        return with_counts(sql, self._settings.mode, counts) if mentions_counts(short) else sql
+        if not mentions_counts(short):
+            return sql
+        if counts.warnings is not None and not leaves_warnings(short, self._settings.mode):
+            counts = replace(counts, warnings=None, errors=None)  # The statement begins by clearing them.
+        return with_counts(sql, self._settings.mode, counts)
 
     def before_retry(self, statement: Statement) -> None:
-        """Drop the counts that a replay has saved, as far as the statement that runs again replaces them."""
+        """Drop the counts that were saved during a command, as far as its statement replaces them."""
         counts, self._diagnostics.counts = self._diagnostics.counts, None
         if counts is not None and counts.found_rows is not None and statement.keeps_found_rows:
             self._diagnostics.counts = StatementCounts(found_rows=counts.found_rows)
@@ -167,7 +169,7 @@ class UserVariableReads:
             or self._journal.effects & _LOST_ANYWAY
         ):
             return
-        if variables.all_unread and variables.warned and not may_clear_warnings:
+        if variables.is_list_due and self._diagnostics.has_warnings and not may_clear_warnings:
             self._waits = True
             return
         status = writer.tracker.status
@@ -183,7 +185,7 @@ class UserVariableReads:
     async def _read_from(self, writer: BackendConnection) -> None:
         variables = self._journal.user_variables
         has_counts = False
-        if variables.all_unread:
+        if variables.is_list_due:
             has_counts = await self._list(writer)
         names = sorted(variables.unread)
         for first in range(0, len(names), VARIABLES_A_QUERY):
@@ -236,7 +238,7 @@ class UserVariableReads:
         # The program may have escaped `rewrites.fixed_variables`.
         values = {name: f"@@{name}" for name in names} | {"unique_checks": "1"}
         force_report = b"SET " + ", ".join(map("=".join, values.items())).encode()
-        queries = [list_query(), force_report]
+        queries = [list_query(), force_report, ASK_INSERT_IDS]
         if misreports := not writer.reports_each_option:
             queries.append(ASK_MISREPORTED)
         if has_mask := REPORTED_SYNC_WAIT in before:
@@ -254,7 +256,7 @@ class UserVariableReads:
                 return await self._list(writer)
             variables.on_unlisted()
             return False
-        [(role, *counts), *rows], _, *others = results
+        [(role, *counts), *rows], _, [(*_, last_id, next_id)], *others = results
         self._diagnostics.note_counts(*counts)
         self._settings.on_role(writer, role)
         if misreports:
@@ -269,4 +271,10 @@ class UserVariableReads:
         if others:
             self._settings.on_user_locks(others[0][0][2] != b"0")
         variables.on_listed([name_of(row[0] or b"") for row in rows])
+        hidden = self._journal.hidden
+        hidden.on_insert_id(int(last_id or 0), int(next_id or 0))
+        hidden.on_read(State.VARIABLE)
+        hidden.on_read(
+            State.SETTING, ["ROLE", *(each.name for each in hidden.unread if is_tracked(each.name))]
+        )
         return True

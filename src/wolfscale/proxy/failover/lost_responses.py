@@ -40,6 +40,7 @@ from wolfscale.proxy.cluster.consistency import sequence_of
 from wolfscale.proxy.cluster.limits import SessionLimits
 from wolfscale.proxy.errors import ControlLost, ProxyError, ResponseLost, TransactionLost
 from wolfscale.proxy.execution.connections import Connections
+from wolfscale.proxy.execution.leader_opening import SET_INSERT_IDS
 from wolfscale.proxy.execution.outcomes import Outcomes
 from wolfscale.proxy.execution.statement_tags import tag_to_run
 from wolfscale.proxy.failover.logged_responses import (
@@ -233,6 +234,8 @@ class LostResponses:
     async def _response_of(self, sql: bytes, group: WrittenGroup) -> Ok | None:
         """Reconstruct the leader's OK packet for logged DML or DDL, or return None if it is uncertain."""
         tokens = self._tokens(sql)
+        if not tokens or tokens[0].word not in ("UPDATE", "DELETE"):
+            self._settings.journal.hidden.insert_id = None
         if not group.plain:
             # A DROP of several tables is logged even if it failed for one. The number of rows that an ALTER
             # TABLE copied is not logged, and clients do not need it.
@@ -292,7 +295,8 @@ class LostResponses:
         """Set LAST_INSERT_ID() on the new leader if the lost INSERT generated its ids."""
         if gives_number(tokens, definition):
             writer = await self._connections.leader()
-            await writer.run((_QUERY + f"SET last_insert_id={id}".encode(),))
+            await writer.run((SET_INSERT_IDS % (id, 0),))
+            self._settings.journal.hidden.on_insert_id(id, 0)
 
 
 class Undecidable(Exception):

@@ -15,6 +15,7 @@ from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.mysql.lexer import Token, decode_sql, tokenize
 from wolfscale.proxy.backend.connection import ROLLBACK, BackendConnection
 from wolfscale.proxy.execution.context import SessionContext
+from wolfscale.proxy.execution.leader_opening import SET_INSERT_IDS
 from wolfscale.proxy.execution.prepared_requests import ExecuteRequest, prepared_id
 from wolfscale.proxy.execution.restored_settings import restore_settings
 from wolfscale.proxy.failover.replay_inquiry import Inquiry, ReplayFailed
@@ -22,6 +23,7 @@ from wolfscale.proxy.failover.replayed_ids import ReplayedIds, WrongGuess
 from wolfscale.proxy.failover.replayed_variables import ReplayedVariables, names_variables
 from wolfscale.proxy.rules.digest import MAX_WHOLE_BYTES
 from wolfscale.proxy.rules.statement import Effect, Kind, Trait
+from wolfscale.proxy.sql.state_use import INSERT_ID, SEQUENCES
 from wolfscale.proxy.sql.variable_names import utf8_around
 from wolfscale.proxy.state.dialect import dialect
 from wolfscale.proxy.state.prepared_statement import Prepared
@@ -35,7 +37,6 @@ MAX_RUNS = 5
 """The steps of a transaction run this often at most on one leader."""
 
 _QUERY = bytes((Command.QUERY,))
-_SET_IDS = _QUERY + b"SET last_insert_id=%d, insert_id=0"
 _HANDLE = -1
 """The replay prepares statements under this key, which no statement of the client has."""
 
@@ -55,6 +56,8 @@ class ReplayedSteps:
         self._lost = transaction.writer
         self._inquiry = Inquiry(writer)
         self._ids = ReplayedIds()
+        self._insert_id: int | None = None
+        """This was LAST_INSERT_ID() before the first step, if that is known."""
 
     def _first_settings(self) -> SettingsJournal:
         variables = UserVariables.of(self._transaction.variables.values)
@@ -91,6 +94,9 @@ class ReplayedSteps:
     async def run(self) -> None:
         """Run all steps, and leave the transaction open on the record's `writer`, which may be a new one."""
         start = self._transaction.variables
+        # A view may have set it before the transaction, which only the definitions have shown since.
+        before = None if INSERT_ID in self._context.journal.hidden.lost else self._transaction.last_insert_id
+        self._insert_id = await self._context.connections.programs.insert_id(before)
         checks_variables, variables = not start.are_all, None
         for run in range(MAX_RUNS):
             if run:
@@ -126,10 +132,9 @@ class ReplayedSteps:
 
     async def _run_steps(self, variables: ReplayedVariables | None) -> None:
         writer, transaction = self._writer, self._transaction
-        writer.may_have_run_programs = True
         if self._context.facts.transaction.characteristics:
             await writer.track_characteristics()
-        await writer.run((_SET_IDS % transaction.last_insert_id, *transaction.opening))
+        await writer.run((SET_INSERT_IDS % (self._insert_id or 0, 0), *transaction.opening))
         self._ids.begin_run()
         groups: list[list[Step]] = []
         for step in transaction.steps:
@@ -148,7 +153,7 @@ class ReplayedSteps:
         """Run a step and those that read its diagnostics, with no query of the proxy between them."""
         statement, writer, ids = step.statement, self._writer, self._ids
         self._check_open()
-        self._check_inputs(step)
+        await self._check_inputs(step)
         expected = step.expected(writer.capabilities)
         tokens = self._tokens(step) if expected.insert_id or names_variables(statement) else None
         targets = await variables.before(statement, tokens) if variables else None
@@ -179,12 +184,17 @@ class ReplayedSteps:
                 to_utf8, back = utf8_around(writer.variables.get(b"character_set_client", b""))
                 statements += (to_utf8[1:], *in_utf8, back[1:])
             await self._inquiry.run(*statements)
+        hidden = context.journal.hidden
+        ids = hidden.insert_id, hidden.next_insert_id
+        if INSERT_ID not in hidden.lost and ids != (self._insert_id or 0, 0):
+            await self._inquiry.run((SET_INSERT_IDS % ids)[1:])
         await self._close_prepared()
         if self._inquiry.counts is not None:
             context.diagnostics.note_counts(*self._inquiry.counts)
         context.journal.note_applied(writer)
         writer.profiles = context.facts.profiles
         context.exchange.connection = writer
+        hidden.on_replayed()
         for step in self._transaction.steps:
             variables.on_sent(step.statement)
             # A value that the client has not seen may have come out differently.
@@ -195,17 +205,21 @@ class ReplayedSteps:
         if self._writer.tracker.status & Status.AUTOCOMMIT and not self._writer.in_transaction:
             raise ReplayFailed("its beginning is not known")
 
-    def _check_inputs(self, step: Step) -> None:
+    async def _check_inputs(self, step: Step) -> None:
         """Refuse a step that may store what only the old leader had, since no response shows it."""
-        statement, traits = step.statement, step.statement.traits
-        if Trait.USES_FILE in traits:
+        statement = step.statement
+        if Trait.USES_FILE in statement.traits:
             raise ReplayFailed("a statement has used a file")
-        # LAST_INSERT_ID() from before the transaction is known only as far as OK packets have shown it.
-        if (statement.may_write or statement.effects) and (
-            Trait.READS_LAST_VALUE in traits
-            or (Trait.READS_INSERT_ID in traits and not self._ids.has_generated)
-        ):
-            raise ReplayFailed("a statement has used an id from before the transaction")
+        lost = self._context.journal.hidden.lost & {SEQUENCES}
+        if self._insert_id is None and not self._ids.has_generated:
+            lost |= {INSERT_ID}
+        if lost and (statement.may_write or statement.effects):
+            context, schema = self._context, (step.prepared or self._journal).schema
+            use = await context.connections.programs.use_of(
+                statement, step.sql, schema, self._writer, context.settings
+            )
+            if {piece.kind for piece in use.needs} & {piece.kind for piece in lost}:
+                raise ReplayFailed("a statement has used an id from before the transaction")
 
     def _tokens(self, step: Step) -> Sequence[Token] | None:
         """Return the tokens of the step that runs next, or None if its SQL is long or ambiguous."""

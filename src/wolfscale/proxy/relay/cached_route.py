@@ -11,6 +11,7 @@ from wolfscale.proxy.cluster.consistency import Level
 from wolfscale.proxy.execution.context import SessionContext
 from wolfscale.proxy.routing import FALLBACK, LOCAL, NO_WAIT, THIS_NODE_LEADS, wait_for_replica
 from wolfscale.proxy.rules.statement import Kind, Statement
+from wolfscale.proxy.state.hidden_state import MAX_UNEXAMINED
 
 SESSION_FLAGS = int(
     Status.IN_TRANS | Status.AUTOCOMMIT | Status.NO_BACKSLASH_ESCAPES | Status.SESSION_STATE_CHANGED
@@ -30,7 +31,7 @@ class CachedRoute:
     """
 
     __slots__ = (
-        *("_consistency", "_limits", "_needs_lease", "_schema", "_view", "_views"),
+        *("_consistency", "_limits", "_needs_lease", "_schema", "_unexamined", "_view", "_views"),
         *("connection", "route", "status"),
     )
 
@@ -39,7 +40,7 @@ class CachedRoute:
         self._views, limits = context.views, context.limits
         self.status = _AUTOCOMMIT | (0 if context.settings.mode.backslash_escapes else _NO_BACKSLASH_ESCAPES)
         self._view = self._views.current
-        self._consistency = context.consistency
+        self._consistency, self._unexamined = context.consistency, context.journal.hidden.unexamined
         self._needs_lease = level is _CLUSTER
         self._limits = limits if limits.max_lag or limits.staleness.max_seconds else None
 
@@ -57,7 +58,7 @@ class CachedRoute:
                 return False
         is_safe = not read.opens or views.names.are_replica_safe(read.opens, self._schema)
         if connection.leader:
-            return is_safe is not False
+            return is_safe is not False and len(self._unexamined) <= MAX_UNEXAMINED
         progress, limits = views.progress, self._limits
         applied = progress.applied_sequence
         if not is_safe or applied < progress.locked_until:
@@ -85,6 +86,7 @@ def cached_route_for(
         and read.relayable
         and read.one_result
         and not (context.user_variable_reads.is_active or context.consistency.has_unconfirmed_login)
+        and not (connection.leader and context.journal.hidden.lost)
         and (level := context.consistency.now) is not _STRONG
     ):
         return CachedRoute(context, connection, level)

@@ -231,7 +231,10 @@ class FastPath(ResponsePath):
     def _send_execution(self, prepared: Prepared, data: bytes, connection: BackendConnection) -> Verdict:
         statement = prepared.statement
         if prepared.schema != self._schema:
-            if not self._context.zone_checks.admits(statement, connection, prepared.schema):
+            context = self._context
+            if not context.zone_checks.admits(statement, connection, prepared.schema) or (
+                connection.leader and not context.state_checks.admits(statement, connection, prepared.schema)
+            ):
                 return FALL_BACK
             statement = prepared.routed  # The response is checked by the tables that it has opened.
         executed = executed_in_place(data, prepared, connection)
@@ -252,6 +255,8 @@ class FastPath(ResponsePath):
             return None
         if chosen.target is not LOCAL:
             return self._writer_for(statement)
+        if context.state_checks.needs_task:
+            return None
         connections, self.exchange.safe_at = context.connections, views.names.rebound
         if (
             views.current.crowded
@@ -285,6 +290,7 @@ class FastPath(ResponsePath):
             or connection.term != self._views.relayed_term
             or connection.variables.get(b"completion_type") == b"RELEASE"
             or (statement.may_write and not context.zone_checks.admits(statement, connection, self._schema))
+            or not context.state_checks.admits(statement, connection, self._schema)
             or waits_for_followers(statement, facts, context.consistency, self._views.current)
         ):
             return None
@@ -337,6 +343,8 @@ class FastPath(ResponsePath):
         )
         if reader is None or reader.deferred or not reader.is_relayable(context.journal.last_number):
             return FALL_BACK
+        if context.state_checks.needs_task:
+            return FALL_BACK
         self.exchange.safe_at = self._views.names.rebound
         check = check_for(
             reader.packets.stream, size, tables_to_see(read, context.facts), self._schema, seconds
@@ -355,6 +363,8 @@ class FastPath(ResponsePath):
         if context.connections.phase is not _OPEN or (chosen is not None and chosen.confirms):
             return None
         if chosen is not None and chosen.target is LOCAL:
+            if context.state_checks.needs_task:
+                return None
             reader, self.exchange.safe_at = context.connections.reader, self._views.names.rebound
             return reader if reader and reader.is_relayable(context.journal.last_number) else None
         waits = wait_for_leader(statement, context.facts, self._views.current) is not NO_WAIT

@@ -93,6 +93,26 @@ def with_counts(sql: bytes, mode: LexerMode, counts: StatementCounts) -> bytes:
     return given + sql[start:]
 
 
+def restoring(row_count: int, found_rows: int | None) -> bytes:
+    """Build a statement that leaves these counts, in a time like that of the statements that first gave them.
+
+    No variable sets them. A block counts a row for each SELECT ... INTO, and a cursor finds rows without
+    counting any. Only the query for FOUND_ROWS() uses a table, and so clears the warnings.
+    """
+    query = "SELECT 1"
+    if found_rows is not None:
+        rows = f"SELECT 1 UNION ALL SELECT n + 1 FROM r WHERE n < {found_rows}"
+        query = (
+            f"WITH RECURSIVE r (n) AS ({rows}) SELECT SQL_CALC_FOUND_ROWS 1 FROM r WHERE n <= {found_rows}"
+        )
+    sql = f"{query} LIMIT 0"
+    if row_count >= 0:
+        counted = f"FOR i IN 1..{row_count} DO SELECT 1 INTO v LIMIT 1; END FOR"
+        sql = f"BEGIN NOT ATOMIC DECLARE v INT; DECLARE c CURSOR FOR {sql}; {counted}; OPEN c; END"
+    settings = "sql_mode='',max_statement_time=0,sql_big_selects=1,max_recursive_iterations=4294967295"
+    return f"SET STATEMENT {settings} FOR EXECUTE IMMEDIATE '{sql}'".encode()
+
+
 def _put_in(sql: bytes, mode: LexerMode, name: str, value: int | None) -> bytes:
     if value is None:
         return sql

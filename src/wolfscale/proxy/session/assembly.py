@@ -16,7 +16,6 @@ from wolfscale.proxy.execution.context import SessionContext
 from wolfscale.proxy.execution.executor import Executor
 from wolfscale.proxy.execution.prepared import PreparedStatements
 from wolfscale.proxy.execution.runner import Runner
-from wolfscale.proxy.execution.sequences import Sequences
 from wolfscale.proxy.failover.recovery import StatementRecovery
 from wolfscale.proxy.failover.transaction_replay import TransactionReplay
 from wolfscale.proxy.login.login import LoggedIn
@@ -54,7 +53,6 @@ class Worker(msgspec.Struct, frozen=True, kw_only=True):
         idle_sessions: the timer that ends sessions that were idle for too long.
         held_connections: the limit on the backend connections that idle sessions hold.
         pool: the connections that ended sessions have left.
-        sequences: the check for whether an idle session has used a sequence.
     """
 
     limits: SessionLimits
@@ -68,7 +66,6 @@ class Worker(msgspec.Struct, frozen=True, kw_only=True):
     idle_sessions: IdleSessions
     held_connections: HeldConnections
     pool: ConnectionPool
-    sequences: Sequences
 
 
 class SessionParts(msgspec.Struct, frozen=True, kw_only=True):

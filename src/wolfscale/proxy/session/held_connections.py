@@ -52,10 +52,6 @@ class HeldConnections:
         """Count a session's connections from now on, since its last command may have opened some."""
         self._sessions.setdefault(session, 0.0)
 
-    def ask_again(self, session: HoldingSession) -> None:
-        """Ask a session again at a later check, because it could not decide yet whether to release."""
-        self._sessions[session] = 0.0
-
     def forget(self, session: HoldingSession) -> None:
         """Stop counting the connections of a session that has ended."""
         self._sessions.pop(session, None)

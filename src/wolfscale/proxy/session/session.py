@@ -71,6 +71,7 @@ class Session:
         self._began = time.monotonic()
         self._leaving: tuple[float, float] | None = None
         """The session was told to leave at this time, and given so many seconds for its request."""
+        self._is_to_release = False
         self._is_given_up = False
         """A stop has ended the session in the middle of a command."""
         self._client = client.packets
@@ -87,7 +88,7 @@ class Session:
         self._commands = parts.commands
         self.interruption = parts.interruption
         self._activity = parts.activity
-        self._release = ConnectionRelease(parts.context, parts.prepared, worker.sequences)
+        self._release = ConnectionRelease(parts.context, parts.prepared)
         self._held_connections = worker.held_connections
         self._relayed = parts.relayed
         self._idle: trio.CancelScope | None = None
@@ -308,7 +309,16 @@ class Session:
 
     def release_connections(self) -> None:
         """Wake the session's task to release its backend connections, if they hold no state."""
+        self._is_to_release = True
         self.wake_if_idle()
+
+    def save_state(self) -> bool:
+        """Have the session ask a leader that steps down for its state; return whether it has yet to."""
+        checks = self._context.state_checks
+        if checks.may_save and not self._activity.is_busy:
+            self.wake_if_idle()
+            return not ((self._relayed and self._relayed.is_sending) or self.interruption.ended.is_set())
+        return checks.is_saving
 
     @property
     def awaits_replay(self) -> bool:
@@ -375,8 +385,7 @@ class Session:
                 await self._replay.catch_up()
                 self._held_connections.watch(self)
             elif arrival is Arrival.IDLE:
-                if not await self._release.release(self._activity.since):
-                    self._held_connections.ask_again(self)
+                await self._on_idle()
             elif arrival is Arrival.GONE:
                 raise ConnectionLost("the client is gone")
             else:
@@ -385,6 +394,8 @@ class Session:
             if self._replay.is_due:
                 await self.interruption.forget()
                 await self._replay.catch_up()
+            else:
+                await self._on_idle()
         is_long = await while_away(client.next_length()) > HEAD_BYTES
         payload = await Upload.begin(client) if is_long else await client.read() or _EMPTY
         if waits.is_interrupted and (is_new or is_long):
@@ -396,6 +407,13 @@ class Session:
         with trio.CancelScope() as self._idle:
             await self._client.next_length()
         return not self._idle.cancelled_caught
+
+    async def _on_idle(self) -> None:
+        """Do what the task of an idle session was woken for."""
+        releases, self._is_to_release = self._is_to_release, False
+        await self._context.state_checks.save_if_ending()
+        if releases:
+            await self._release.release()
 
     async def _finish_relayed(self, arrival: Arrival) -> bool:
         """Respond to a command that the relay has sent; return False if it must run again from its start."""

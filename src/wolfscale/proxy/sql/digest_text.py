@@ -10,6 +10,8 @@ from wolfscale.mysql.lexer import VALUE_KINDS, Token, Tokens
 
 MAX_TEXT_BYTES = 1000
 """A longer text loses its middle, where an ORM lists its columns."""
+_CUT_CHARACTER_BYTES = 2
+"""A shortened text may be this much below the limit, since each cut may fall into a character."""
 
 _DIALECT_WORDS = frozenset({"SQL_MODE", "NAMES", "CHARSET", "CHARACTER", "CHARACTER_SET_CLIENT"})
 """After a statement with one of these words, the server may find other strings than the lexer does."""
@@ -52,6 +54,14 @@ class DigestText(msgspec.Struct, frozen=True, gc=False):
         whole, half = text.encode(), MAX_TEXT_BYTES // 2
         shown = whole if len(whole) <= MAX_TEXT_BYTES else whole[:half] + b" ... " + whole[-half:]
         return cls(hashlib.blake2b(whole, digest_size=8).hexdigest(), shown.decode(errors="ignore"))
+
+    def beginning(self) -> tuple[str, bool]:
+        """Return the text up to the first place where it leaves SQL out, and whether that is all of it."""
+        whole = self.text.encode()
+        if len(whole) > MAX_TEXT_BYTES - _CUT_CHARACTER_BYTES:
+            return whole[: MAX_TEXT_BYTES // 2].decode(errors="ignore"), False
+        # A name that is not UTF-8 has escapes.
+        return self.text, not (self.text.endswith(" ...") or "\\x" in self.text)
 
 
 INVALID = DigestText.of("(statements with a syntax error)")

@@ -24,6 +24,7 @@ from wolfscale.proxy.errors import ProxyError
 from wolfscale.proxy.rules.statement import Effect
 from wolfscale.proxy.sql.set_statement import NAMES_VARIABLES, Assignment, Scope, role_command
 from wolfscale.proxy.sql.splitting import split_statements
+from wolfscale.proxy.state.hidden_state import HiddenState
 from wolfscale.proxy.state.user_variable_values import KEPT_BYTES
 from wolfscale.proxy.state.user_variables import UserVariables
 
@@ -197,6 +198,7 @@ class SettingsJournal:
         effects: the state that exists only on the leader connection.
         last_number: the number of the newest entry.
         user_variables: the known values of the session's user variables.
+        hidden: the state that stored programs may have set, and that no response shows.
         temporary_tables: the session's temporary tables.
         named_objects: the session's handlers, and the statements that it has prepared in SQL.
     """
@@ -204,6 +206,7 @@ class SettingsJournal:
     effects: Effect = Effect.NONE
     last_number: int = 0
     user_variables: UserVariables = field(default_factory=UserVariables)
+    hidden: HiddenState = field(default_factory=HiddenState)
     temporary_tables: TemporaryTables = field(default_factory=TemporaryTables)
     named_objects: NamedObjects = field(default_factory=NamedObjects)
     _entries: dict[frozenset[str], Entry] = field(default_factory=dict)
@@ -289,6 +292,16 @@ class SettingsJournal:
         key = names | {"LEADER ONLY"} if leader_only else names
         self._entries[key] = Entry(self.last_number, names, payload, leader_only, in_utf8)
 
+    @property
+    def has_user_variables(self) -> bool:
+        """Return whether a new leader connection would be given user variables."""
+        return self._has_variables_from > 0
+
+    @property
+    def variable_names(self) -> set[str]:
+        """Return the upper-case names of what the session has set."""
+        return {name for entry in self._entries.values() for name in entry.names}
+
     def sets(self, name: str) -> bool:
         """Return whether the session has set the variable with this upper-case name."""
         return bool(self._entries) and any(name in entry.names for entry in self._entries.values())
@@ -321,6 +334,7 @@ class SettingsJournal:
         kept = (_SCHEMA, frozenset({_ROLE})) if was_reset else ()
         self._entries = {names: entry for names, entry in self._entries.items() if names in kept}
         self.user_variables = UserVariables()
+        self.hidden.clear()
         self.temporary_tables = TemporaryTables()
         self.named_objects = NamedObjects()
         self._has_variables_from = 0
@@ -329,6 +343,11 @@ class SettingsJournal:
     @property
     def lives_on_leader(self) -> bool:
         """Return whether any session state would be lost with the leader connection."""
+        return self.cannot_be_saved or bool(self.hidden.unread and self.hidden.needed_by_all)
+
+    @property
+    def cannot_be_saved(self) -> bool:
+        """Return whether some state would be lost even if the leader's server were asked for it first."""
         return bool(int(self.effects) & _ON_LEADER) or not self.user_variables.is_complete
 
     def lost_with_leader(self) -> str:
@@ -337,7 +356,7 @@ class SettingsJournal:
         if not self.user_variables.is_complete:
             limit = f" of more than {KEPT_BYTES >> 10} KiB" if self.user_variables.is_too_large else ""
             lost.append(UNREAD_VARIABLES + limit)
-        return ", ".join(lost)
+        return ", ".join(dict.fromkeys(lost + self.hidden.needed_by_all))
 
 
 def names_of(assignments: tuple[Assignment, ...]) -> frozenset[str]:

@@ -9,7 +9,7 @@ variables that share their storage, so after a change of `autocommit` the proxy 
 
 import contextlib
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Set
 
 from wolfscale.mysql.constants import Command, Status
 from wolfscale.mysql.errors import ServerError
@@ -25,6 +25,7 @@ from wolfscale.proxy.rules.statement import Effect, Kind, Statement
 from wolfscale.proxy.rules.sync_wait import REPORTED_SYNC_WAIT, SYNC_WAIT, SYNC_WAIT_NAMES, covers_reads
 from wolfscale.proxy.rules.table_engines import REPLICAS_ENGINE
 from wolfscale.proxy.sql.set_statement import Assignment, Scope
+from wolfscale.proxy.sql.state_use import NAMED_LOCK, State
 from wolfscale.proxy.sql.variable_names import literal_variables
 from wolfscale.proxy.state.dialect import dialect
 from wolfscale.proxy.state.facts import RoutingFacts
@@ -161,12 +162,14 @@ class SettingsTracker:
             await self._note_assignments(connection, statement, sql)
 
     def on_failed(self, connection: BackendConnection, statement: Statement) -> None:
-        """Record the user variables that a failed statement may have assigned before its error.
+        """Record the user variables and named locks that a failed statement may have set before its error.
 
         For example, `SELECT ... INTO @a` fails if it finds two rows, but has assigned the first.
         """
         if statement.effects & Effect.USER_VARIABLES:
             self._note_user_variables(connection, statement, b"", self.mode)
+        if statement.effects & Effect.USER_LOCKS:
+            self.journal.hidden.unread.add(NAMED_LOCK)  # A query for them would clear the error.
 
     def on_hidden_changes(self, connection: BackendConnection, variables: dict[bytes, bytes]) -> None:
         """Record the session variables that a stored program was found to have set."""
@@ -190,11 +193,15 @@ class SettingsTracker:
     ) -> None:
         """Record the literals that a statement assigns to user variables, or mark the variables as unread."""
         variables, tracker = self.journal.user_variables, connection.tracker
-        warned = bool(tracker.warnings or tracker.error)
-        variables.warned = warned or (variables.warned and statement.keeps_warnings)
         literals = None
+        if statement.assignments and tracker.error is None:
+            self.journal.hidden.on_assigned(
+                item.name for item in statement.assignments if item.scope is Scope.USER
+            )
         if statement.is_opaque:
-            variables.assign(None)
+            variables.is_list_due = True
+            if statement.effects & Effect.USER_VARIABLES:
+                variables.assign(statement.user_variables)
         elif statement.effects & Effect.USER_VARIABLES:
             short = len(sql) <= MAX_LITERALS_BYTES
             if short and statement.assignments and not self.character_set and tracker.error is None:
@@ -233,6 +240,7 @@ class SettingsTracker:
 
     def on_user_locks(self, holds: bool) -> None:
         """Record whether the leader connection holds named locks."""
+        self.journal.hidden.on_read(State.NAMED_LOCK)
         if holds:
             self.journal.effects |= Effect.USER_LOCKS
         else:
@@ -251,10 +259,7 @@ class SettingsTracker:
             elif item.name == "SESSION_TRACK_TRANSACTION_INFO":
                 connection.tracks_characteristics = False
         if any(item.name in ONE_SHOT_VARIABLES for item in statement.assignments):
-            found_rows, row_count, last, given = await connection.ask(ASK_INSERT_IDS)
-            self.on_counts(found_rows, row_count)
-            connection.last_insert_id = int(last or 0)
-            connection.given_insert_id = int(given or 0), connection.last_gtid
+            await self.ask_insert_ids(connection)
         # As one entry, such a SET would bring back a used INSERT_ID, or keep a time zone from the replica.
         is_mixed = len(statement.assignments) > 1 and belongs_to_leader(statement.assignments)
         # Not every form of SET reports the mask, and the next server may know only one of its names.
@@ -271,15 +276,23 @@ class SettingsTracker:
             await connection.run((keep,))
             self.journal.note_applied(connection)
 
+    async def ask_insert_ids(self, writer: BackendConnection) -> None:
+        """Query and record LAST_INSERT_ID() and INSERT_ID."""
+        found_rows, row_count, last, given = await writer.ask(ASK_INSERT_IDS)
+        self.on_counts(found_rows, row_count)
+        self.journal.hidden.on_insert_id(int(last or 0), int(given or 0))
+
     async def _note_values(self, connection: BackendConnection, assignments: tuple[Assignment, ...]) -> None:
         """Query the values of a SET whose text cannot be repeated, and record each by itself."""
-        names = sorted(
-            _variable_name(name, connection.version) for name in names_of(assignments) if name != "ROLE"
-        )
         if any(item.scope is Scope.ROLE for item in assignments):
             role, found_rows, row_count = await connection.ask(ASK_ROLE)
             self.on_counts(found_rows, row_count)
             self.on_role(connection, role)
+        await self.ask_values(connection, names_of(assignments) - {"ROLE"})
+
+    async def ask_values(self, connection: BackendConnection, variables: Set[str]) -> None:
+        """Query and record the values of the session variables with these upper-case names."""
+        names = sorted(_variable_name(name, connection.version) for name in variables)
         if names and not await self._ask_values(connection, names):
             # If a multi-statement query failed midway, one of the names may not be a variable at all.
             for name in names:

@@ -33,11 +33,13 @@ class UserVariables:
 
     Attributes:
         unread: the variables that may have a new value which the proxy has not read.
-        all_unread: whether a routine, or SQL that the proxy has not seen, may have assigned any variable.
-        warned: whether the latest statement has left warnings or failed.
+        all_unread: whether SQL that the proxy has not seen may have assigned any variable.
+        is_list_due: whether all variables are to be listed. `HiddenState` says which may have changed.
     """
 
-    __slots__ = ("_bytes", "_certain", "_known", "_too_large", "_too_many", "all_unread", "unread", "warned")
+    __slots__ = (
+        *("_bytes", "_certain", "_known", "_too_large", "_too_many", "all_unread", "is_list_due", "unread"),
+    )
 
     def __init__(self) -> None:
         self._known: dict[str, UserVariable] = {}
@@ -46,7 +48,7 @@ class UserVariables:
         self._too_many = False
         self.unread: set[str] = set()
         self.all_unread = False
-        self.warned = False
+        self.is_list_due = False
         self._certain: set[str] | None = None
         """These variables were stored since a program may last have run; None if none has run unseen."""
 
@@ -64,7 +66,7 @@ class UserVariables:
     @property
     def is_unread(self) -> bool:
         """Return whether any user variable still has to be read from the server."""
-        return self.all_unread or bool(self.unread)
+        return self.is_list_due or bool(self.unread)
 
     @property
     def is_complete(self) -> bool:
@@ -119,7 +121,7 @@ class UserVariables:
     def assign(self, names: Set[str] | None) -> None:
         """Mark these user variables as unread; None marks all of them."""
         if names is None:
-            self.all_unread = True
+            self.all_unread = self.is_list_due = True
         elif not self._too_many:
             self.unread |= names
             self._check_number()
@@ -141,7 +143,7 @@ class UserVariables:
 
     def on_listed(self, names: Sequence[str]) -> None:
         """Record the server's complete list of user variables, and mark each as unread."""
-        self.all_unread = False
+        self.all_unread = self.is_list_due = False
         self._certain = None
         self._too_many = len(names) > MAX_VARIABLES
         self.unread = set() if self._too_many else set(names)
@@ -152,7 +154,7 @@ class UserVariables:
 
     def on_unlisted(self) -> None:
         """Record that the server cannot list user variables; if the session has any, they count as lost."""
-        self.all_unread = False
+        self.all_unread = self.is_list_due = False
         self._too_many = self._too_many or len(self) > 0
 
     def _forget(self, name: str) -> None:

@@ -188,6 +188,8 @@ class _Run:
             Client(await servers.connect(number, _DATABASE, capabilities, _USER))
             for number in (servers.places[self.program.place], ORACLE)
         ]
+        if self.program.reads_on_leader:
+            await self._cluster.run("SET wolfscale_consistency = 'leader'")
 
     async def take_turn(self, part: int, sides: _Sides) -> None:
         coming = [statement for step in self.program.parts[part] for statement in step]

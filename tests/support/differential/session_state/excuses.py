@@ -81,7 +81,7 @@ class Excuses:
         if fault is Fault.SWITCHOVER:
             self._fatal |= self._held
         else:
-            self._fatal |= self._uncertain & {State.LOCK, State.TEMPORARY_TABLE}
+            self._fatal |= self._uncertain & {State.LOCK, State.TEMPORARY_TABLE, State.INSERT_ID}
             self._unknown |= self._uncertain
 
     def errors(self, statement: Statement) -> set[int]:

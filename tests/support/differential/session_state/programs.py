@@ -1,6 +1,7 @@
 """A program is one session that sets and reads its state, with faults between its statements."""
 
 import random
+import re
 from dataclasses import dataclass
 from enum import Enum
 
@@ -24,6 +25,9 @@ Step = tuple[Statement, ...]
 
 _OFTEN = (State.VARIABLE, State.LAST_INSERT_ID, State.SETTING)
 _TRANSACTIONS = (("BEGIN", "COMMIT"), ("BEGIN", "ROLLBACK"), ("SET autocommit = 0", "SET autocommit = 1"))
+_NEEDS_ONE_SERVER = re.compile(
+    r"TRIGGER.*(SET ROLE|SET \w+ =|TEMPORARY|ROW_COUNT|FOUND_ROWS)|@@warning_count"
+)
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -49,6 +53,13 @@ class Program:
     def name(self) -> str:
         """Return the faults and the seed, such as "release+kill:7"."""
         return f"{name_of(self.faults)}:{self.seed}"
+
+    @property
+    def reads_on_leader(self) -> bool:
+        """Return whether the program needs the consistency level `leader`, by docs/differences.md."""
+        return any(
+            _NEEDS_ONE_SERVER.search(sql) for statement in self.statements for sql in statement.definitions
+        )
 
     @property
     def statements(self) -> list[Statement]:

@@ -10,6 +10,7 @@ from wolfscale.mysql.constants import Command, Status
 from wolfscale.proxy.backend.connection import BackendConnection
 from wolfscale.proxy.rules.statement import Kind, Statement, Trait
 from wolfscale.proxy.sql.set_statement import CHARACTERISTICS, Scope
+from wolfscale.proxy.state.hidden_state import InsertId
 from wolfscale.proxy.state.prepared_statement import Prepared
 from wolfscale.proxy.state.settings_journal import SettingsJournal
 from wolfscale.proxy.state.transaction.local_part import LocalPart
@@ -127,6 +128,7 @@ class Transaction:
         prepared: Prepared | None,
         writer: BackendConnection,
         committed: int,
+        insert_id: InsertId,
     ) -> None:
         """Record a command that is sent in a transaction, or without autocommit.
 
@@ -136,10 +138,11 @@ class Transaction:
             prepared: the prepared statement that it executes, or None.
             writer: the session's connection to the leader.
             committed: a GTID sequence that is known to be committed.
+            insert_id: the session's LAST_INSERT_ID().
         """
         state = self._before_split
         if isinstance(state, Begun) or (isinstance(state, Idle) and not state.is_in_doubt):
-            self.record = Record(self.opening, writer.last_insert_id, writer, committed, writer.last_gtid)
+            self.record = Record(self.opening, insert_id, writer, committed, writer.last_gtid)
         if self.record is not None and not self.record.begin(statement, payload, prepared):
             self.record = None
 

@@ -9,6 +9,7 @@ import msgspec
 from wolfscale.mysql.constants import Command
 from wolfscale.proxy.backend.connection import BackendConnection
 from wolfscale.proxy.rules.statement import Effect, Kind, Statement, Trait
+from wolfscale.proxy.state.hidden_state import InsertId
 from wolfscale.proxy.state.prepared_statement import Prepared
 from wolfscale.proxy.state.response_checksum import ResponseChecksum, Summary
 from wolfscale.proxy.state.settings_journal import ONE_SHOT_VARIABLES, SettingsJournal, names_of
@@ -87,7 +88,7 @@ class Record(msgspec.Struct):
     """
 
     opening: tuple[bytes, ...]
-    last_insert_id: int
+    last_insert_id: InsertId
     writer: BackendConnection
     committed_before: int
     gtid_before: str
