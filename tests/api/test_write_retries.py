@@ -4,7 +4,6 @@ from contextlib import nullcontext
 from types import SimpleNamespace
 
 import pytest
-import trio
 
 from wolfscale.api.data.gateway import OutcomeUnknown
 from wolfscale.api.data.writing import run_on_leader
@@ -18,10 +17,11 @@ async def test_retry_that_loses_its_connection_after_the_deadline_stays_unknown(
     errors = [OutcomeUnknown("the leader died"), ConnectionLost("the next one too")]
 
     async def attempt(_session):
-        await trio.sleep(0.7)
         raise errors.pop(0)
 
-    gateway = SimpleNamespace(write_wait_seconds=1, leader=lambda **_: nullcontext(SimpleNamespace(term=1)))
+    # The pause between the two attempts is longer than this.
+    session = nullcontext(SimpleNamespace(term=1))
+    gateway = SimpleNamespace(write_wait_seconds=0.001, leader=lambda **_: session)
     with pytest.raises(Problem) as refused:
         await run_on_leader(gateway, attempt, sql="", retries_unknown=True)
     assert refused.value.body.error == "outcome_unknown"

@@ -191,7 +191,8 @@ class ResponseTracker(ResponseStatus):
         if size >= start + _SHORT_OK_BYTES and not data[start + 4]:
             header, rows, insert_id, status, warnings = _SHORT_OK.unpack_from(data, start)
             if start + 4 + (header & 0xFFFFFF) == size:
-                # A write returns a single OK packet.
+                # A write returns a single OK packet, and a CALL ends with one.
+                self.columns = 0
                 if rows > _SHORT or insert_id > _SHORT or status & _CHANGED_OR_MORE:
                     self._on_ok(data, start + 4, size)
                     self._result_ended()
@@ -362,6 +363,7 @@ class ResponseTracker(ResponseStatus):
 
     def _on_first(self, first: int, data: bytes | bytearray, body: int, after: int) -> None:
         if first == 0x00 or (first == 0xFE and after - body > 5):
+            self.columns = 0
             self._on_ok(data, body, after)
             self._result_ended()
         elif first == 0xFE:

@@ -47,7 +47,7 @@ class _Lifecycle:
     async def demand(self) -> None:
         pass
 
-    async def begin(self, connection_id: int, _tables: object) -> None:
+    async def begin(self, connection_id: int, _tables: object, *, is_program: bool) -> None:
         self.open.append(connection_id)
 
     def end(self, connection_id: int, *, finished: bool) -> None:

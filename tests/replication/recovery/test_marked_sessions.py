@@ -18,7 +18,9 @@ async def test_session_that_begins_while_the_sessions_are_listed_stays_marked():
         scope.cancel()
         return set()
 
-    database = SimpleNamespace(sessions=SimpleNamespace(ids=ids, marked=set()), data_directory=".")
+    database = SimpleNamespace(
+        sessions=SimpleNamespace(ids=ids, marked=set(), programs=set()), data_directory="."
+    )
     marked_sessions = MarkedSessions(
         database=database, mark=SimpleNamespace(begin=nothing, end=lambda _session: None)
     )

@@ -15,7 +15,7 @@ import trio
 from wolfscale.common import logs
 from wolfscale.errors import WolfScaleError
 from wolfscale.host.net.streams import NonblockingStream
-from wolfscale.host.system_calls import memfd_create
+from wolfscale.host.system_calls import SO_PEERCRED, memfd_create
 from wolfscale.mysql.errors import RemoteProtocolError, ServerError
 from wolfscale.mysql.handshake import parse_greeting
 
@@ -78,9 +78,7 @@ class ConnectionFile:
         """Note a connection over MariaDB's unix socket."""
         if self._descriptor is not None:
             sock = database.plain_socket
-            peer = _CREDENTIALS.unpack(
-                sock.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, _CREDENTIALS.size)
-            )
+            peer = _CREDENTIALS.unpack(sock.getsockopt(socket.SOL_SOCKET, SO_PEERCRED, _CREDENTIALS.size))
             os.pwrite(self._descriptor, _ENTRY.pack(peer[0], connection_id), sock.fileno() * _ENTRY.size)
 
     def connection_ids(self, server: int) -> list[int]:

@@ -88,9 +88,11 @@ class Diagnostics:
                 self.warnings = connection
         self._note_only(connection)
 
-    def note_warnings(self, connection: BackendConnection, statement: Statement) -> None:
+    def note_warnings(
+        self, connection: BackendConnection, statement: Statement, *, prepares: bool = False
+    ) -> None:
         """Record whether there are warnings after a response; this can be skipped while there are none."""
-        keeps = statement.keeps_warnings or statement.is_opaque
+        keeps = statement.keeps_warnings or statement.is_opaque or prepares
         tracker = connection.tracker
         self.has_warnings = bool(tracker.warnings or tracker.error) or (self.has_warnings and keeps)
 

@@ -313,7 +313,7 @@ class Exchange:
         if connection is not self._diagnostics.only:
             self._diagnostics.note(connection, statement, prepares=prepares)
         if connection.tracker.warnings or connection.tracker.error or self._diagnostics.has_warnings:
-            self._diagnostics.note_warnings(connection, statement)
+            self._diagnostics.note_warnings(connection, statement, prepares=prepares)
         if prepares and connection.tracker.error is not None:
             self._diagnostics.note_failed_prepare()
         if connection.leader:

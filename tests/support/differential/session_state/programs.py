@@ -121,7 +121,14 @@ def _stateful_steps(chance: random.Random) -> tuple[list[Step], int]:
     setting += [*map(setter, states), *some_others()]
     reading = chance.choices(statements.BYSTANDERS, k=int(chance.random() < 0.25))
     reading += [*map(reader, reversed(states)), *some_others(), reader(chance.choice(states))]
+    if State.FOUND_ROWS in states:
+        setting, reading = ([*filter(_defines_found_rows, part)] for part in (setting, reading))
     return [(statement,) for statement in setting + reading], len(setting)
+
+
+def _defines_found_rows(statement: Statement) -> bool:
+    """Return whether FOUND_ROWS() is right after a statement, by docs/differences.md."""
+    return not statement.sql.startswith("CALL") or statement.mentions("FOUND_ROWS|SELECT")
 
 
 def _add_transaction(chance: random.Random, parts: list[list[Step]]) -> None:
