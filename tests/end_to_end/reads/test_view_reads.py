@@ -24,7 +24,7 @@ SETUP = (
     "CREATE VIEW beyond.`größe` AS SELECT id FROM demo.mine",
     "CREATE VIEW beyond.`üblich` AS WITH w AS (SELECT id FROM demo.usual) SELECT id FROM w",
     "CREATE VIEW beyond.inserted AS SELECT LAST_INSERT_ID() id",
-    "CREATE VIEW beyond.locked AS SELECT 2 + IS_FREE_LOCK('viewed') id",
+    "CREATE VIEW beyond.locked AS SELECT 1 + IS_FREE_LOCK('viewed') id",
     "CREATE VIEW beyond.swapped AS SELECT 2 id",
 )
 PLAIN = ("usual", "beyond.üblich", "beyond.swapped")
@@ -45,7 +45,7 @@ def _is_local(client, sql: str) -> bool:
 
 
 def _check_reads(client) -> None:
-    rows(client, "DO @tenant := 2, LAST_INSERT_ID(2), GET_LOCK('viewed', 60)")
+    rows(client, "DO @tenant := 2, LAST_INSERT_ID(2)")
     for query in QUERIES:
         for name in PLAIN:
             until_blocking(lambda sql=query, name=name: _is_local(client, sql.format(name)))

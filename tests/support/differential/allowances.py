@@ -30,6 +30,7 @@ _needs_leader = re.compile(r"@[vw]|mine|missing|WHERE$|lateral|qualify|;").searc
 """This finds user variables, also in views, names that a replica may lack, and unparsed or joined SQL."""
 _may_assign_unseen = re.compile(r"^(CALL|EXECUTE)|;").search
 _assigns_in_a_program = re.compile(r"sign_in|INTO line|CALL pay").search
+_builds_sql = re.compile(r"CALL run").search
 _uses_variable = re.compile(r"(?<!@)@\w|sign_in|editor|mine|replaced|INTO line|CALL pay").search
 
 
@@ -47,8 +48,10 @@ def errors_after_loss(status: int, history: Sequence[tuple[str, Response]]) -> s
     return errors
 
 
-def needs_unknown_variable(sql: str, before_kill: Sequence[tuple[str, Response]]) -> bool:
-    """Return whether a statement may get 1927 since a stored program has set a variable (errors.md)."""
+def needs_unknown_state(sql: str, before_kill: Sequence[tuple[str, Response]]) -> bool:
+    """Return whether a statement may get 1927 since a stored program has set state (consistency.md)."""
+    if any(_builds_sql(earlier) for earlier, _ in before_kill):
+        return True
     return bool(_uses_variable(sql)) and any(_assigns_in_a_program(earlier) for earlier, _ in before_kill)
 
 

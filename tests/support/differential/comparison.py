@@ -101,7 +101,7 @@ class _Twins:
             [pong] = await self.oracle.run("COM_PING")
             if allowances.may_lose_snapshot(sql, pong.status):
                 return True
-        if errno == allowances.SESSION_ENDED and allowances.needs_unknown_variable(sql, self.before_kill):
+        if errno == allowances.SESSION_ENDED and allowances.needs_unknown_state(sql, self.before_kill):
             return True
         return errno in self.allowed
 

@@ -228,8 +228,6 @@ class StateChecks:
             and self._connections.has_writer
             and not (writer.is_pending or self._hidden.is_known)
             and writer.used != self._saved_at
-            # An open transaction may go on here, and ask for the warnings.
-            and not (self._diagnostics.has_warnings and self._settings.facts.transaction.state.is_pinned)
         )
 
     async def save_if_ending(self) -> bool:
@@ -246,7 +244,8 @@ class StateChecks:
     async def save(self) -> None:
         """Read all state that stored programs may have left on the leader connection, as far as it can be.
 
-        That may clear the warnings. What cannot be read stays unknown.
+        That may clear the warnings, except in an open transaction, which may go on and ask for them. What
+        cannot be read stays unknown.
         """
         writer, hidden = self._connections.writer, self._hidden
         assert writer is not None
@@ -255,7 +254,10 @@ class StateChecks:
         with suppress(ConnectionLost, RemoteProtocolError, ServerError):
             await self._diagnostics.keep_numbers_of(writer)
             await self._settings.ask_insert_ids(writer)
-            if any(piece.kind in _LISTED for piece in hidden.unread):
+            if self._diagnostics.has_warnings and self._settings.facts.transaction.state.is_pinned:
+                named = (piece.name for piece in hidden.unread if piece.kind is State.VARIABLE)
+                await self._reads.read_named(frozenset(filter(None, named)))
+            elif any(piece.kind in _LISTED for piece in hidden.unread):
                 status = writer.tracker.status
                 try:
                     await self._read_temporary_tables(writer)

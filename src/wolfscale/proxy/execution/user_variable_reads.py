@@ -115,6 +115,12 @@ class UserVariableReads:
         self._journal.user_variables.is_list_due = True
         await self._read(may_clear_warnings=True)
 
+    async def read_named(self, names: frozenset[str]) -> None:
+        """Read some user variables, which leaves the warnings as they are."""
+        self._journal.user_variables.assign(names)
+        self._journal.hidden.on_read(State.VARIABLE, names)
+        await self._read(may_clear_warnings=False)
+
     async def before(self, sql: bytes, short: bytes) -> bytes:
         """Run a deferred read if the statement allows it, and return the SQL with saved counts substituted.
 

@@ -80,9 +80,10 @@ class Excuses:
         self._lost_counts |= {State.FOUND_ROWS} | (self._held & {State.WARNINGS})
         if fault is Fault.SWITCHOVER:
             self._fatal |= self._held
-        # The old leader is not asked while an open transaction may want to see its warnings.
+        # The queries for these would clear warnings that an open transaction may still want to see.
         if fault is Fault.KILL or (self._in_transaction and State.WARNINGS in self._held):
             self._fatal |= self._uncertain & {State.LOCK, State.TEMPORARY_TABLE, State.INSERT_ID}
+        if fault is Fault.KILL:
             self._unknown |= self._uncertain
 
     def errors(self, statement: Statement) -> set[int]:
