@@ -23,6 +23,7 @@ from wolfscale.mysql.framing import packet
 from wolfscale.mysql.results import parse_error, parse_ok
 from wolfscale.proxy.backend.connection import BackendConnection
 from wolfscale.proxy.cluster.limits import SessionLimits
+from wolfscale.proxy.cluster.stored_programs import StoredPrograms
 from wolfscale.proxy.execution.connections import Connections
 from wolfscale.proxy.execution.responses import Responses
 from wolfscale.proxy.execution.state_checks import EXAMINING
@@ -1030,3 +1031,22 @@ async def test_error_1213_for_what_was_lost_earlier_rolls_the_open_transaction_b
                 await proxy.run(rows, connection, "SELECT FOUND_ROWS()")
             await proxy.run(rows, connection, "BEGIN")
             assert await proxy.run(rows, connection, "SELECT id FROM t WHERE v = 'retried'") == []
+
+
+async def test_definitions_are_asked_of_the_next_leader_if_one_does_not_respond(servers: Pair) -> None:
+    servers.change("CREATE OR REPLACE PROCEDURE demo.unread() DO 1")
+    async with cluster(servers) as proxy, raw_client(proxy) as client:
+        has_asked = trio.Event()
+
+        async def ask(*, term, names):
+            if term == 1:
+                has_asked.set()
+                await trio.sleep_forever()
+            return await proxy.state_uses(term=term, names=names)
+
+        proxy.programs = StoredPrograms(ask)
+        await client.send(b"\x03CALL unread()")
+        await has_asked.wait()
+        proxy.change(term=2)
+        await client.read_response(3)
+        assert client.tracker.error is None

@@ -131,7 +131,9 @@ class Programs:
         with trio.move_on_after(self._limits.leader_seconds), views.unless_cut_off():
             while True:
                 try:
-                    return await self._backends.node.programs.learn(names, *self._as_of(writer))
+                    # A leader that has stopped responding would use up the time of its successor.
+                    with views.while_term_lasts():
+                        return await self._backends.node.programs.learn(names, *self._as_of(writer))
                 except ControlLost as error:
                     failure = str(error)
                 await trio.sleep(RETRY_SECONDS)
