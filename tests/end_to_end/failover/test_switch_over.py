@@ -239,7 +239,9 @@ async def test_switch_overs_under_load_are_no_error_for_any_client(cluster: Clus
                 drained = logged(
                     cluster, old, "MariaDB is no longer primary: it has stepped down as planned"
                 )[-1]["seconds"]
-                promoted = logged(cluster, successor, "MariaDB is primary")[-1]["seconds"]
+                # The response may come before the successor has written this line.
+                lines = await until(lambda number=successor: logged(cluster, number, "MariaDB is primary"))
+                promoted = lines[-1]["seconds"]
                 print(f"switch-over {turn + 1}: {response}, drained {drained} s, promoted {promoted} s")
                 await _wait_operations(clients, [count + 5 for count in before])
                 await cluster.wait_serving()

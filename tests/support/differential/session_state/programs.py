@@ -128,7 +128,7 @@ def _stateful_steps(chance: random.Random) -> tuple[list[Step], int]:
 
 def _defines_found_rows(statement: Statement) -> bool:
     """Return whether FOUND_ROWS() is right after a statement, by docs/differences.md."""
-    return not statement.sql.startswith("CALL") or statement.mentions("FOUND_ROWS|SELECT")
+    return not statement.sql.startswith("CALL") or "rows" in statement.sql or statement.mentions("FOUND_ROWS")
 
 
 def _add_transaction(chance: random.Random, parts: list[list[Step]]) -> None:
