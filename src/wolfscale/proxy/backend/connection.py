@@ -336,6 +336,18 @@ class BackendConnection:
         self.tracker.status = status
         return row
 
+    async def run_scoped(self, sql: bytes) -> Rows:
+        """Run a statement that begins with SET STATEMENT, and return its rows.
+
+        Raises: as `run`.
+        """
+        variables = dict(self.variables)
+        try:
+            return await self.run((_QUERY + sql,))
+        finally:
+            # The response reports the temporary settings of the statement, but not their restoration.
+            self.variables = variables
+
     async def run(self, commands: Iterable[bytes], definitions: list[Column] | None = None) -> Rows:
         """Run the proxy's own commands in one round trip, and return the rows of the last command.
 

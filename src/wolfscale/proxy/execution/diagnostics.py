@@ -12,7 +12,6 @@ reproduced on the server.
 import contextlib
 from dataclasses import replace
 
-from wolfscale.mysql.constants import Command
 from wolfscale.mysql.errors import ConnectionLost, RemoteProtocolError, ServerError
 from wolfscale.mysql.own_queries import select
 from wolfscale.proxy.backend.connection import BackendConnection
@@ -42,17 +41,8 @@ class Diagnostics:
     """
 
     __slots__ = (
-        *(
-            "_connections",
-            "_facts",
-            "counts",
-            "found_rows",
-            "only",
-            "row_count",
-            "substituted",
-            "warnings",
-            "has_warnings",
-        ),
+        *("_connections", "_facts", "counts", "found_rows", "has_warnings"),
+        *("only", "row_count", "substituted", "warnings"),
     )
 
     def __init__(self, first: BackendConnection, connections: Connections, facts: RoutingFacts) -> None:
@@ -193,10 +183,9 @@ class Diagnostics:
         if found_rows and counts.found_rows is None:
             raise FoundRowsLost
         sql = restoring(counts.row_count or 0, counts.found_rows if found_rows else None)
-        status, variables = writer.tracker.status, dict(writer.variables)
-        await writer.run((bytes((Command.QUERY,)) + sql,))
-        # The response reports the temporary settings of the statement, but not their restoration.
-        writer.tracker.status, writer.variables = status, variables
+        status = writer.tracker.status
+        await writer.run_scoped(sql)
+        writer.tracker.status = status
 
     async def _learn(self, connection: BackendConnection) -> None:
         """Fetch all diagnostic counts from a connection at once, since the query overwrites them."""

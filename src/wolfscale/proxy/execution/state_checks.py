@@ -34,12 +34,12 @@ EXAMINING = "Reading the definitions of stored programs"
 _QUERY = bytes((Command.QUERY,))
 _WRITE, _OTHER = Kind.WRITE, Kind.OTHER
 _LISTED = frozenset({State.VARIABLE, State.NAMED_LOCK, State.SETTING, State.TEMPORARY_TABLE})
-_ASK_TEMPORARY_TABLES = _QUERY + select(
+_ASK_TEMPORARY_TABLES = select(
     "VARIABLE_VALUE",
     rest="FROM information_schema.SESSION_STATUS WHERE VARIABLE_NAME='COM_CREATE_TEMPORARY_TABLE'",
     reads_tables=True,
 )
-_ASK_CHANGED_VARIABLES = _QUERY + select(
+_ASK_CHANGED_VARIABLES = select(
     "VARIABLE_NAME",
     rest="FROM information_schema.SYSTEM_VARIABLES "
     "WHERE VARIABLE_SCOPE='SESSION' AND NOT SESSION_VALUE<=>GLOBAL_VALUE",
@@ -269,7 +269,7 @@ class StateChecks:
 
     async def _read_temporary_tables(self, writer: BackendConnection) -> None:
         tables = {piece for piece in self._hidden.unread if piece.kind is State.TEMPORARY_TABLE}
-        if tables and await _rows(writer, _ASK_TEMPORARY_TABLES) == [(b"0",)]:
+        if tables and await writer.run_scoped(_ASK_TEMPORARY_TABLES) == [(b"0",)]:
             self._hidden.on_read(State.TEMPORARY_TABLE)
             return
         for table in tables:
@@ -283,7 +283,7 @@ class StateChecks:
     async def _read_settings(self, writer: BackendConnection) -> None:
         names = {piece.name for piece in self._hidden.unread if piece.kind is State.SETTING}
         if "" in names:
-            changed = {(name or b"").decode() for (name,) in await _rows(writer, _ASK_CHANGED_VARIABLES)}
+            changed = {(name or b"").decode() for (name,) in await writer.run_scoped(_ASK_CHANGED_VARIABLES)}
             unexplained = {name for name in changed - _SET_BY_LOGIN if not is_tracked(name)}
             names |= unexplained | self._journal.variable_names
         await self._settings.ask_values(writer, names - {"", "ROLE"})
@@ -299,15 +299,6 @@ def _is_set(piece: Piece) -> str:
     if piece.kind is State.SEQUENCE:
         return f"LASTVAL({identifier(piece.schema)}.{identifier(piece.name)}) IS NOT NULL"
     return f"{quoted(piece.name)} IS NOT NULL"
-
-
-async def _rows(writer: BackendConnection, query: bytes) -> list[tuple[bytes | None, ...]]:
-    variables = dict(writer.variables)
-    try:
-        return await writer.run((query,))
-    finally:
-        # The response reports the temporary settings of the query, but not their restoration.
-        writer.variables = variables
 
 
 async def _is_temporary(writer: BackendConnection, table: Piece) -> bool:

@@ -356,13 +356,7 @@ class TableChecks:
 
     async def ask(self, writer: BackendConnection, sql: str) -> list[tuple[bytes | None, ...]]:
         """Run a query that contains names from the client's SQL, and return its rows."""
-        text = encode_sql(_SETTINGS + sql, self._settings.character_set)
-        variables = dict(writer.variables)
-        try:
-            return await writer.run((_QUERY + text,))
-        finally:
-            # The response reports the temporary settings of this query, but not their restoration.
-            writer.variables = variables
+        return await writer.run_scoped(encode_sql(_SETTINGS + sql, self._settings.character_set))
 
 
 _BY_ITSELF = "send it as a statement of its own, neither prepared in SQL nor together with others"
