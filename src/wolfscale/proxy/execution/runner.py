@@ -176,11 +176,12 @@ class Runner:
         while True:
             await exchange.lost_servers.check(statement)
             temporary_on = await self._holder_of_temporary(request, sql) if alters else None
+            waits = self._needs_successor(statement) or (alters and self._views.current.alters_wait)
+            await checks.save_if_ending(waits=waits)
             if alters and temporary_on is None:
                 await self.context.follower_waits.before_alter()
             if has_waited := self._needs_successor(statement):
                 await self._connections.wait_for_successor()
-            await checks.save_if_ending()
             term = self._views.current.term
             writer = await self._connections.leader(
                 rollback=statement.rollback, read=read, pipelined=pipelined

@@ -1,9 +1,11 @@
 """A statement runs only if the session has the state that it needs; see `state.hidden_state`.
 
 Most statements are only noted. One is examined before it runs if it calls a routine, if the session has lost
-something, if the proxy holds user variables that a trigger may change, or if no server has its counts.
+something, if the proxy holds user variables that a trigger may change, if no server has its counts, or if it
+may read a view while another server has them.
 """
 
+import time
 from contextlib import suppress
 
 import trio
@@ -29,6 +31,8 @@ from wolfscale.proxy.state.tracking import SettingsTracker
 
 SAVE_SECONDS = 2.0
 """A session waits this long for the definitions before it lets a leader go that is stepping down."""
+COMMAND_SECONDS = 1.0
+"""Such a leader waits this long for a command to end, so that its session can save its state."""
 EXAMINING = "Reading the definitions of stored programs"
 
 _QUERY = bytes((Command.QUERY,))
@@ -89,7 +93,7 @@ class StateChecks:
 
     def admits(self, statement: Statement, writer: BackendConnection, schema: bytes) -> bool:
         """Return whether the leader may get a statement at once; if so, it must get no other first."""
-        if not self._is_examined(statement):
+        if not self._is_examined(statement, writer, schema):
             return True
         use = self._programs.known_use(statement, schema, writer)
         if use is None or use.needs & COUNTS or self._hidden.lost_among(use.needs):
@@ -97,7 +101,7 @@ class StateChecks:
         self._hidden.examined = statement, use.sets
         return len(self._hidden.unexamined) <= MAX_UNEXAMINED and with_effects(statement, use) is statement
 
-    def _is_examined(self, statement: Statement) -> bool:
+    def _is_examined(self, statement: Statement, writer: BackendConnection, schema: bytes) -> bool:
         kind, hidden, diagnostics = statement.kind, self._hidden, self._diagnostics
         if kind is _WRITE:
             if self._journal.has_user_variables:
@@ -106,7 +110,12 @@ class StateChecks:
             return True
         elif kind is not _OTHER and not statement.opens:
             return False
-        elif statement.effects & Effect.NAMED_STATEMENTS:
+        elif statement.effects & Effect.NAMED_STATEMENTS or (
+            # A view's function may read the counts.
+            statement.opens
+            and not diagnostics.is_whole_on(writer)
+            and not self._connections.backends.views.names.are_replica_safe(statement.opens, schema)
+        ):
             return True
         return bool(
             hidden.lost
@@ -131,9 +140,9 @@ class StateChecks:
             ConnectionLost: the connection broke.
         """
         hidden, use = self._hidden, NOTHING
-        if self._is_examined(statement):
-            prepared_in = self._settings.facts.prepared_in
-            schema = self._journal.schema if prepared_in is None else prepared_in
+        prepared_in = self._settings.facts.prepared_in
+        schema = self._journal.schema if prepared_in is None else prepared_in
+        if self._is_examined(statement, writer, schema):
             with self._connections.waits.interruptible(EXAMINING):
                 if len(hidden.unexamined) > MAX_UNEXAMINED:
                     await self._programs.examine(writer)
@@ -230,9 +239,19 @@ class StateChecks:
             and writer.used != self._saved_at
         )
 
-    async def save_if_ending(self) -> bool:
-        """Save the session's state if its leader has stopped taking writes, and return whether it has."""
-        if self._connections.backends.views.current.writable or not self.may_save:
+    @property
+    def may_save_soon(self) -> bool:
+        """Return whether that is so, and the session's command is still young enough to be waited for."""
+        writer = self._connections.writer
+        return writer is not None and self.may_save and time.monotonic() - writer.used < COMMAND_SECONDS
+
+    async def save_if_ending(self, *, waits: bool = False) -> bool:
+        """Save the session's state if its leader has stopped taking writes, and return whether it has.
+
+        Args:
+            waits: the session is about to wait until a switchover is over, when it would be too late.
+        """
+        if (self._connections.backends.views.current.writable and not waits) or not self.may_save:
             return False
         self.is_saving = True
         try:

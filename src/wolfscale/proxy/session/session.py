@@ -315,10 +315,10 @@ class Session:
     def save_state(self) -> bool:
         """Have the session ask a leader that steps down for its state; return whether it has yet to."""
         checks = self._context.state_checks
-        if checks.may_save and not self._activity.is_busy:
-            self.wake_if_idle()
-            return not ((self._relayed and self._relayed.is_sending) or self.interruption.ended.is_set())
-        return checks.is_saving
+        if self._activity.is_busy or not checks.may_save:
+            return checks.is_saving or checks.may_save_soon
+        self.wake_if_idle()
+        return not ((self._relayed and self._relayed.is_sending) or self.interruption.ended.is_set())
 
     @property
     def awaits_replay(self) -> bool:
