@@ -91,6 +91,7 @@ class Run:
         self.usual_view = views.current
         session.context.limits.staleness.max_seconds = chance.choice((0, 1))
         session.reader.used = session.writer.used = 0.0
+        session.reader.opened = session.writer.opened = 0.0
         # The relay meets such a read only if the task has prepared it.
         statements = session.fast_path._prepared
         request = statements.begin(

@@ -179,5 +179,16 @@ async def test_ending_of_a_connection_tells_a_kill_from_the_node_and_from_a_lost
     assert await sessions.ending_of(two.connection_id, seconds=0) is Ending.NODE
 
 
+async def test_connection_has_ended_with_its_process_if_the_next_one_answers_the_query(server):
+    async with await server.connect() as node:
+
+        async def query_after_restart(sql):
+            sessions.on_start()
+            return await node.query(sql)
+
+        sessions = ClientSessions(query_after_restart, own_user="nobody")
+        assert await sessions.ending_of(10**9, seconds=0) is Ending.PROCESS
+
+
 async def _is_idle(sessions: ClientSessions, client: Connection) -> bool:
     return any(each.idle for each in await sessions.present() if each.connection_id == client.connection_id)

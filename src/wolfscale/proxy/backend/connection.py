@@ -83,6 +83,7 @@ class BackendConnection:
         may_be_writable: the connection must be read-only, but a view's function may have changed that.
         tracks_characteristics: the server reports the characteristics of transactions.
         version: the server's version.
+        opened: when the connection was opened, by the monotonic clock.
         used: when the last command began, by the monotonic clock.
         interrupted: when a client's KILL last interrupted a statement here, by the monotonic clock.
         sandboxed: the account's password has expired, and can be changed on the leader only.
@@ -122,7 +123,7 @@ class BackendConnection:
         self.may_have_logged = False
         self.may_be_writable = False
         self.tracks_characteristics = False
-        self.used = time.monotonic()
+        self.opened = self.used = time.monotonic()
         self.interrupted = 0.0
         self.sandboxed = False
         self.profiles = False
@@ -275,7 +276,7 @@ class BackendConnection:
             leader=self.leader,
             server_version=self.server_version,
         )
-        again.challenge = self.challenge
+        again.challenge, again.opened = self.challenge, self.opened
         return again
 
     @property

@@ -276,7 +276,7 @@ class NodeCalls:
 
     @call("ending")
     async def ending_of(self, connection_id: int, *, leader: bool, term: int, seconds: float) -> Ending:
-        """Return why a connection has ended, which was open so many seconds ago; see `interrupt`."""
+        """Return why a connection has ended, which was opened so many seconds ago; see `interrupt`."""
 
     @call("interrupt_at")
     async def interrupt_at(self, address: str, connection_id: int, *, connection: bool) -> bool:

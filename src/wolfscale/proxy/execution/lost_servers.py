@@ -120,7 +120,7 @@ class LostServers:
                     connection.connection_id,
                     leader=connection.leader,
                     term=connection.term,
-                    seconds=time.monotonic() - connection.used,
+                    seconds=time.monotonic() - connection.opened,
                 )
         # A connection also leaves its server if its link breaks, or if the node that relays it stops.
         view = backends.views.current

@@ -90,9 +90,13 @@ class ClientSessions:
         self._is_shut_down = True
 
     async def ending_of(self, connection_id: int, *, seconds: float) -> Ending:
-        """Return why a connection has ended, which was still open so many seconds ago."""
-        if self._started > time.monotonic() - seconds:
-            return Ending.PROCESS
+        """Return why a connection has ended, which was opened so many seconds ago."""
+        opened = time.monotonic() - seconds
+        ending = Ending.PROCESS if self._started > opened else await self._ending_of(connection_id)
+        # The next process may have answered the query, and would not know the connection either.
+        return Ending.PROCESS if self._started > opened else ending
+
+    async def _ending_of(self, connection_id: int) -> Ending:
         if self._is_shut_down or connection_id in self._killed:
             return Ending.NODE
         for _ in range(_TRIES):
