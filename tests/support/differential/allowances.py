@@ -48,11 +48,20 @@ def errors_after_loss(status: int, history: Sequence[tuple[str, Response]]) -> s
     return errors
 
 
-def needs_unknown_state(sql: str, before_kill: Sequence[tuple[str, Response]]) -> bool:
+def needs_unknown_state(sql: str, before_loss: Sequence[tuple[str, Response]], *, is_kill: bool) -> bool:
     """Return whether a statement may get 1927 since a stored program has set state (consistency.md)."""
-    if any(_builds_sql(earlier) for earlier, _ in before_kill):
+    if any(_builds_sql(earlier) for earlier, _ in before_loss):
+        return is_kill or bool(_builds_sql(sql))
+    if not is_kill:
+        return False
+    if _builds_sql(sql) and any(_hides_insert_id(*earlier) for earlier in before_loss):
         return True
-    return bool(_uses_variable(sql)) and any(_assigns_in_a_program(earlier) for earlier, _ in before_kill)
+    may_read = _uses_variable(sql) or _builds_sql(sql)
+    return bool(may_read) and any(_assigns_in_a_program(earlier) for earlier, _ in before_loss)
+
+
+def _hides_insert_id(sql: str, response: Response) -> bool:
+    return "INSERT" in sql and bool(";" in sql or response[-1].errno or response[-1].columns)
 
 
 def may_lose_snapshot(sql: str, status: int) -> bool:

@@ -84,7 +84,8 @@ class _Twins:
 
     Attributes:
         allowed: the errors that may yet tell the session of a lost leader.
-        before_kill: the history up to the kill of the leader, if there was one.
+        before_loss: the history up to the loss of the leader, if there was one.
+        is_kill: whether that loss was a kill.
     """
 
     node: int
@@ -92,7 +93,8 @@ class _Twins:
     oracle: Client
     history: list[tuple[str, Response]] = field(default_factory=list)
     allowed: set[int] = field(default_factory=set)
-    before_kill: tuple[tuple[str, Response], ...] = ()
+    before_loss: tuple[tuple[str, Response], ...] = ()
+    is_kill: bool = False
     has_ended: bool = False
 
     async def may_get(self, sql: str, errno: int) -> bool:
@@ -101,7 +103,9 @@ class _Twins:
             [pong] = await self.oracle.run("COM_PING")
             if allowances.may_lose_snapshot(sql, pong.status):
                 return True
-        if errno == allowances.SESSION_ENDED and allowances.needs_unknown_state(sql, self.before_kill):
+        if errno == allowances.SESSION_ENDED and allowances.needs_unknown_state(
+            sql, self.before_loss, is_kill=self.is_kill
+        ):
             return True
         return errno in self.allowed
 
@@ -154,8 +158,8 @@ class _Run:
             [pong] = await twins.oracle.run("COM_PING")
             if not self._program.is_replayable:
                 twins.allowed = allowances.errors_after_loss(pong.status, twins.history)
-            if self._program.loss is Loss.KILL:
-                twins.before_kill = tuple(twins.history)
+            if self._program.loss is not Loss.NONE:
+                twins.before_loss, twins.is_kill = tuple(twins.history), self._program.loss is Loss.KILL
         if self._has_retaken and self._program.loss is not Loss.NONE and not self.awaits_loss.is_set():
             self._servers.reached[self._program.loss.value, "either", "after a further try"] += 1
         self.awaits_loss.set()
