@@ -14,7 +14,7 @@ pytestmark = pytest.mark.cluster
 REPORT = "SELECT BENCHMARK(1e12, id + 1) FROM demo.deadly"
 RUNNING = (
     "SELECT id FROM information_schema.processlist WHERE info LIKE 'SELECT %FROM demo.deadly' "
-    "AND command = 'Query' AND time_ms > 100"
+    "AND command IN ('Query', 'Execute') AND time_ms > 100"
 )
 LOST_TWICE = "was in flight on two servers that were lost"
 

@@ -118,7 +118,6 @@ class UserVariableReads:
     async def read_named(self, names: frozenset[str]) -> None:
         """Read some user variables, which leaves the warnings as they are."""
         self._journal.user_variables.assign(names)
-        self._journal.hidden.on_read(State.VARIABLE, names)
         await self._read(may_clear_warnings=False)
 
     async def before(self, sql: bytes, short: bytes) -> bytes:
@@ -206,6 +205,7 @@ class UserVariableReads:
             variables.on_read(short, [variable for variable in found if variable is not None])
             for name in sorted(set(some) - set(short)):
                 await self._read_long(writer, name)
+        self._journal.hidden.on_read(State.VARIABLE, names)
 
     async def _read_long(self, writer: BackendConnection, name: str) -> None:
         """Read the long value of one user variable if the cache has space for it."""
