@@ -1033,6 +1033,21 @@ async def test_error_1213_for_what_was_lost_earlier_rolls_the_open_transaction_b
             assert await proxy.run(rows, connection, "SELECT id FROM t WHERE v = 'retried'") == []
 
 
+async def test_statement_waits_for_definitions_as_long_as_nothing_fails(servers: Pair) -> None:
+    servers.change("CREATE OR REPLACE PROCEDURE demo.unread() DO 1")
+    limits = SessionLimits(leader_seconds=1.0)
+    async with cluster(servers, limits=limits) as proxy, raw_client(proxy) as client:
+
+        async def ask_slowly(*, term, names):
+            await trio.sleep(1.5 * limits.leader_seconds)
+            return await proxy.state_uses(term=term, names=names)
+
+        proxy.programs = StoredPrograms(ask_slowly)
+        await client.send(b"\x03CALL unread()")
+        await client.read_response(3)
+        assert client.tracker.error is None
+
+
 async def test_definitions_are_asked_of_the_next_leader_if_one_does_not_respond(servers: Pair) -> None:
     servers.change("CREATE OR REPLACE PROCEDURE demo.unread() DO 1")
     async with cluster(servers) as proxy, raw_client(proxy) as client:

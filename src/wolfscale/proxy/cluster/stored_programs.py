@@ -77,6 +77,8 @@ class StoredPrograms:
         known, wanted = self.known(term, redefined), set(names)
         if wanted.difference(known.by_name):
             async with self._one_at_a_time:
+                # After DDL during the wait, each of the waiting sessions would fill an outdated object.
+                known = self.known(term, redefined)
                 if missing := wanted.difference(known.by_name):
                     found = await self._ask(term=term, names=list(missing))
                     known.by_name |= dict.fromkeys(missing, NOTHING) | dict(found)

@@ -128,8 +128,10 @@ class Programs:
 
     async def _learn(self, names: Iterable[Name], writer: BackendConnection | None) -> Definitions:
         views, names, failure = self._backends.views, set(names), "no response"
-        with trio.move_on_after(self._limits.leader_seconds), views.unless_cut_off():
-            while True:
+        # Only failures use up the time: on a full machine a session may queue for longer behind others.
+        until = trio.current_time() + self._limits.leader_seconds
+        with views.unless_cut_off():
+            while trio.current_time() < until:
                 try:
                     # A leader that has stopped responding would use up the time of its successor.
                     with views.while_term_lasts():
