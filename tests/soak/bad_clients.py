@@ -165,7 +165,9 @@ async def _check_reported(stage: Stage, number: int, mark: str, *, since: float)
     async def is_in_status() -> bool:
         with suppress(ApiError):
             findings = (await fetch_diagnosis(node.endpoint, timeout_seconds=TIMEOUT)).findings
-            return any(logged_digests()[0] in f"{each.what} {each.next_step}" for each in findings)
+            shown = " ".join(f"{each.what} {each.next_step}" for each in findings)
+            # Status has only the newest few, and other statements may have lost the same two servers.
+            return any(digest in shown for digest in logged_digests())
         return False
 
     if await stage.expect(logged_digests, f"the log of {node.name} has the digest of {mark}"):

@@ -108,6 +108,8 @@ def _by_faults(error: Sequence, attempt: Attempt, risks: Risks, faults: Injectio
     lacks_log = any(node in (*each.nodes, faults.shape.proxy) for each in faults.during(attempt, Harm.NO_LOG))
     lost_servers = sum(len(each.nodes) for each in faults.during(attempt, Harm.NO_VOTE | Harm.NO_SERVER))
     on_reader = faults.during(attempt) if node == faults.shape.proxy else faults.on(node, attempt)
+    # A replay needs its node's log and a processor, and has 2 s; see docs/consistency.md.
+    is_replay_late = lacks_log or any(map(attempt.overlaps, faults.overloads))
     excuses = {
         "as on a plain MariaDB": risks.conflicts and is_conflict(error),
         "the client's node was ended": faults.on(node, attempt, Harm.ENDED),
@@ -125,6 +127,7 @@ def _by_faults(error: Sequence, attempt: Attempt, risks: Risks, faults: Injectio
         "a member of the last release has no barrier": number == 1213
         and on_leader
         and faults.shape.released is not None,
+        "a replay missed the barrier": number == 1213 and on_leader and terms and is_replay_late,
         "the leader was out of reach, and stayed": number in LOST
         and not terms
         and any(each.harm & Harm.SILENT for each in on_leader),
