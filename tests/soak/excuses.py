@@ -24,7 +24,7 @@ STALLED_SECONDS = 1.0
 CUT_OFF_SECONDS = 2.0
 """A node that has not heard the leader for so long gives its transactions up; see docs/errors.md."""
 WRITE_WAIT_SECONDS = 15.0
-LOGIN_WAIT_SECONDS = {1053: 5.0, 1290: 10.0}
+LOGIN_WAIT_SECONDS = {1053: 9.0, 1290: 10.0}
 """A login waits so long for a server, and for a leader's confirmation of its node's accounts."""
 LOOK_UP_SECONDS = 10.0
 """A proxy waits so long for its node to find a commit in the log."""

@@ -86,7 +86,7 @@ async def _keep_requesting(stage: Stage, address: Path, over: trio.Event) -> Non
     stage.timeline.tell("balancer", f"{len(failures)} of {count} requests have failed")
     for period, error in failures:
         # Only a long stall lets a login or HAProxy's checks time out.
-        is_late = stage.faults.stalled_seconds(period) >= LOGIN_WAIT_SECONDS
+        is_late = stage.faults.stalled_seconds(period) >= min(LOGIN_WAIT_SECONDS.values())
         stage.availability.demand(is_late, "a failed request behind HAProxy", error)
 
 

@@ -15,6 +15,7 @@ from wolfscale.cluster.proxy_calls.account_lookup import (
 )
 from wolfscale.node.errors import RpcFailed
 from wolfscale.node.node import Node
+from wolfscale.proxy.cluster.control_stream import REQUEST_TIMEOUT_S
 from wolfscale.replication.mariadb.database import Database
 
 
@@ -57,10 +58,24 @@ async def test_look_up_that_hangs_is_given_up_and_few_hang_at_a_time() -> None:
         for _ in range(3 * MAX_LOOK_UPS):
             nursery.start_soon(ask)
     assert trio.current_time() - started == pytest.approx(LOOK_UP_SECONDS)
+    assert LOOK_UP_SECONDS < REQUEST_TIMEOUT_S
     assert database.most == MAX_LOOK_UPS
     assert database.sessions == 0
     database.released.set()
     assert await lookup.accounts("u") == [{"user": "u"}]
+
+
+@pytest.mark.autojump
+async def test_look_up_waits_for_an_account_statement_nearly_as_long_as_the_proxy_does():
+    database = _Hanging()
+
+    async def commit():
+        await trio.sleep(0.8 * REQUEST_TIMEOUT_S)
+        database.released.set()
+
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(commit)
+        assert await AccountLookup(_Registry(), database, lambda: False).accounts("u") == [{"user": "u"}]
 
 
 async def test_accounts_in_doubt_are_looked_up_on_the_leader():

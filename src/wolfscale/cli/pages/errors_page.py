@@ -127,8 +127,9 @@ PROXY: Final = (
     ),
     Row(
         BackendUnavailable(""),
-        "A login found no MariaDB that responds within 10 s, lost its MariaDB, or could not read the "
-        "accounts for 5 s. Logins also wait while a `CREATE USER` or `GRANT` waits for a majority.",
+        "A login has lost its MariaDB, or has waited 10 s for it or 9 s for its accounts. Logins wait while "
+        "a `CREATE USER` or `GRANT` waits for a majority or for "
+        "[flow control](how-it-works.md#lag-and-flow-control).",
         "Try again. If the error stays, look for a node that lags or is down in `wolfscale status`.",
     ),
     Row(

@@ -18,7 +18,8 @@ from wolfscale.replication.mariadb.database import Database
 
 LEADERS = "accounts"
 
-LOOK_UP_SECONDS = 5.0
+LOOK_UP_SECONDS = 9.0
+"""A lookup ends just before the proxy stops waiting for it, so that the client is told the cause."""
 MAX_LOOK_UPS = 16
 """At most this many account lookups run on MariaDB at once; a hung lookup keeps its slot until timeout."""
 
@@ -29,8 +30,8 @@ class AccountsUnreadable(WolfScaleError):
     def __init__(self) -> None:
         super().__init__(
             f"MariaDB's accounts could not be read within {LOOK_UP_SECONDS:g} s: a CREATE USER, GRANT or "
-            "other account statement may be waiting for a majority of the nodes. See `wolfscale status`, "
-            "then try again"
+            "other account statement may be waiting for a majority of the nodes, or for followers that lag. "
+            "See `wolfscale status`, then try again"
         )
 
 

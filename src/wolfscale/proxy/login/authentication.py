@@ -228,8 +228,8 @@ async def server_word(server: PacketStream) -> bytes:
         return await server.read()
     raise BackendUnavailable(
         f"MariaDB has not responded to this login for {SERVER_SECONDS:g} s: it hangs, or an account "
-        "statement (CREATE USER, GRANT) waits for a majority of the nodes. See `wolfscale status`, then try "
-        "again"
+        "statement (CREATE USER, GRANT) waits for a majority of the nodes, or for followers that lag. See "
+        "`wolfscale status`, then try again"
     )
 
 
