@@ -2,8 +2,6 @@
 .DEFAULT_GOAL := help
 SHELL := /bin/bash
 BIN := .venv/bin
-# Debian's is compiled with profile-guided optimisation, one that comes first in PATH perhaps not: a sixth slower.
-PYTHON ?= $(firstword $(wildcard /usr/bin/python3) python3)
 # Every node that a test starts would compile all of the source again.
 unexport PYTHONDONTWRITEBYTECODE
 SLOW := slow or mariadb or browser or cluster or faults
@@ -23,7 +21,7 @@ PARTS = gate test-all compat debian13 newest-python mysql-test image-test kubern
 help: ## Show this list
 	@grep -hE '^[a-z0-9-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 17
 
-packages: ## Install MariaDB's server, client and backup tool, and Python's venv; without apt, name what is missing
+packages: ## Install MariaDB's server, client and backup tool; without apt, name what is missing
 	@docker/install-packages
 
 browser-packages:
@@ -39,10 +37,8 @@ older-mariadb:
 	@docker/older-mariadb
 
 .venv/installed: EXTRA := [dev]
-.venv/installed .venv/product-installed: pyproject.toml requirements.txt
-	@test -x $(BIN)/python || $(PYTHON) -c 'import sys, ensurepip; sys.exit(sys.version_info < (3, 11))' 2>/dev/null || \
-		{ echo "Python 3.11 or later with its module venv is needed, and $(PYTHON) is not; name one with PYTHON=/path/to/python" >&2; exit 1; }
-	@test -x $(BIN)/python || $(PYTHON) -m venv .venv
+.venv/installed .venv/product-installed: pyproject.toml requirements.txt .python-version
+	@PYTHON=$(BIN)/python packaging/find-python &>/dev/null || { python=$$(packaging/find-python) && "$$python" -m venv --clear .venv; }
 	@$(BIN)/pip install --quiet --disable-pip-version-check -c requirements.txt -e '.$(EXTRA)'
 	@touch $@
 
@@ -93,9 +89,7 @@ check: .venv/installed ## For each commit: format, lint, types, imports, fast te
 	@$(MAKE) --no-print-directory -j 2 types lint build/compiled
 	@$(MAKE) --no-print-directory test-fast
 
-# apt and pip work side by side, unless pip is among what apt must bring.
 test: ## That with all examples, and each promise on real servers and clusters; 8 minutes (ARGS for pytest)
-	@$(PYTHON) -c 'import ensurepip' 2>/dev/null || $(MAKE) --no-print-directory fault-packages
 	@$(MAKE) --no-print-directory -j 2 fault-packages .venv/installed
 	@$(MAKE) --no-print-directory -j 2 types lint build/compiled
 	@$(PYTEST) --durations=10 -m "essential or $(FAST)" $(ARGS)
@@ -130,7 +124,7 @@ crash-points: fault-packages setup ## Crash at every rename, unlink and sync of 
 durations: setup test-packages build/compiled ## Run the tests of test and test-all, and merge their times into tests/durations.json (ARGS)
 	@$(PYTEST) --durations=10 -m "($(SLOW) or not (image or compat)) and not soak" --store-durations $(ARGS)
 
-deb: ## Build the package for this machine's Debian or Ubuntu into dist/ (needs dpkg-dev and python3-venv)
+deb: ## Build the package for this machine's Debian or Ubuntu into dist/ (needs dpkg-dev)
 	@packaging/build-deb dist
 
 image-test: setup container-packages ## Build the container image and try the compose file (podman, debootstrap; minutes)
@@ -154,7 +148,7 @@ debian12 debian13:
 # Test tools are those of every day, but for import-linter, which needs a newer rich. Old libraries may warn of newer
 # ones, and an old typer words its help differently.
 lowest: setup ## The fast tests and the tour with the lowest versions of dependencies that pyproject.toml allows
-	@mkdir -p build && $(PYTHON) -m venv --clear build/lowest
+	@mkdir -p build && $(BIN)/python -m venv --clear build/lowest
 	@sed -nE '/^dependencies/,/^]/s/^ *"([A-Za-z0-9-]+)(\[.*\])?>=([0-9.]+).*/\1==\3/p' pyproject.toml > build/lowest.txt
 	@build/lowest/bin/pip install --quiet --disable-pip-version-check -c build/lowest.txt -e . \
 		$$(grep -iE '^(pytest|hypothesis=|mysql-replication|pyyaml|sqlalchemy|hadolint)' requirements.txt)
@@ -164,7 +158,7 @@ lowest: setup ## The fast tests and the tour with the lowest versions of depende
 	@build/lowest/bin/wolfscale demo --tour
 
 # conda-forge builds with old headers of Linux, so its Python lacks calls and constants that Debian's has.
-newest-python: packages ## The tour on conda-forge's newest Python, which is installed with micromamba (CONDA_PYTHON=python=3.11: on another)
+newest-python: packages ## The tour on conda-forge's newest Python, which is installed with micromamba (CONDA_PYTHON=python=3.14: on another)
 	@command -v micromamba >/dev/null || { echo "micromamba is missing: install it, and run this again" >&2; exit 1; }
 	@rm -rf build/newest-python
 	@micromamba create --yes --quiet --prefix "$$PWD/build/newest-python" --override-channels --channel conda-forge \

@@ -37,16 +37,13 @@ install_program() {
   fi
   if [ -n "$in_place" ]; then
     program=$root/.venv/bin/wolfscale
-    [ -x "$program" ] || run "$root/run.sh" --version
+    [ -x "$program" ] && PYTHON=$root/.venv/bin/python "$root/packaging/find-python" &>/dev/null ||
+      run "$root/run.sh" --version
     return
   fi
   program=$prefix/bin/wolfscale
-  # The system's own before one of root's PATH, which may be in root's home, where the service cannot go.
-  local python=${PYTHON:-/usr/bin/python3}
-  [ -x "$python" ] || python=python3
-  if ! "$python" -c 'import sys; sys.exit(sys.version_info < (3, 11))' 2>/dev/null; then
-    fail "Python 3.11 or later is needed, and ${python} is not" "name one with PYTHON=/path/to/python"
-  fi
+  local python
+  python=$("$root/packaging/find-python")
   # Two states of the program may have one version; a build is known by what it was made of.
   local sum build
   sum=$(cd "$root" && find src pyproject.toml requirements.txt -type f ! -name '*.pyc' ! -path '*.egg-info/*' -print0 |

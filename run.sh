@@ -12,16 +12,13 @@ if [ -e "$command" ] && [ ! -x "$environment/bin/python" ]; then
   echo "run.sh: ${environment} was made with a Python that you cannot run; remove it, or run this as its owner" >&2
   exit 1
 fi
-# An upgrade of the system replaces the Python that the environment was made with, which is empty for the new one.
-if [ ! -x "$command" ] || ! "$environment/bin/python" -c 'import wolfscale' 2>/dev/null; then
-  python=${PYTHON:-python3}
-  if ! "$python" -c 'import sys; sys.exit(sys.version_info < (3, 11))' 2>/dev/null; then
-    echo "run.sh: Python 3.11 or later is needed, and ${python} is not; name one with PYTHON=/path/to/python" >&2
-    exit 1
-  fi
+# The environment's Python may be too old, or replaced by an upgrade of the system, for which the environment is empty.
+if [ ! -x "$command" ] || ! PYTHON=$environment/bin/python "$root/packaging/find-python" &>/dev/null ||
+  ! "$environment/bin/python" -c 'import wolfscale' 2>/dev/null; then
+  python=$("$root/packaging/find-python")
   echo "run.sh: making the Python environment in ${environment}" >&2
-  if ! "$python" -m venv "$environment"; then
-    echo "run.sh: no environment could be made; as root, ${root}/docker/install-packages installs what is missing" >&2
+  if ! "$python" -m venv --clear "$environment"; then
+    echo "run.sh: no environment could be made; run this as a user who may write to ${root}" >&2
     exit 1
   fi
   "$environment/bin/pip" install --quiet --disable-pip-version-check -c "$root/requirements.txt" -e "$root"

@@ -110,5 +110,5 @@ def _write(endpoint: Endpoint, client: int, stop: threading.Event, acknowledged:
                 while not stop.is_set():
                     connection.query("INSERT INTO outage () VALUES ()")
                     acknowledged.append(time.monotonic())
-        except (pymysql.Error, OSError):
+        except pymysql.Error, OSError:
             stop.wait(0.02)

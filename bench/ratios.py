@@ -42,7 +42,7 @@ def capacity(cluster: Sequence[Turn], single: Sequence[Turn]) -> Ratio:
 
 def of_best_rate(crowded: Sequence[Turn], usual: Sequence[Turn]) -> Ratio:
     """Return the rate under overload as a share of the higher rate of its round."""
-    return of_rounds(rates(crowded), map(max, rates(crowded), rates(usual)))
+    return of_rounds(rates(crowded), map(max, rates(crowded), rates(usual), strict=False))
 
 
 def local_share(turns: Sequence[Turn]) -> str:

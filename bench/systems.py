@@ -8,7 +8,6 @@ import sys
 import tempfile
 from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
-from typing import TypeVar
 from unittest.mock import patch
 
 import trio
@@ -20,8 +19,6 @@ from wolfscale.app.admin import admin_connection_info
 from wolfscale.demo import ClusterPlan, DemoCluster
 from wolfscale.demo.conditions import level, writable_node
 from wolfscale.demo.plan import free_ports
-
-Figure = TypeVar("Figure")
 
 
 def compile_library(name: str, directory: Path) -> str:
@@ -128,7 +125,7 @@ class Systems:
             finally:
                 os.pwrite(file.fileno(), bytes(4), 0)
 
-    async def take_turns(
+    async def take_turns[Figure](
         self, label: str, work: Callable[[Endpoint], Figure], endpoints: Sequence[Endpoint], rounds: int
     ) -> list[list[Figure]]:
         """Run blocking work at each endpoint in each round, and return the figures of each endpoint."""

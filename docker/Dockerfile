@@ -2,12 +2,7 @@
 #   docker build --file docker/Dockerfile --tag wolfscale .
 # docs/containers.md says how to run it.
 
-FROM debian:13-slim AS build
-# The versions are the ones that Debian 13 has on the day of the build: it keeps them compatible, and the fixes matter.
-# hadolint ignore=DL3008
-RUN apt-get update \
- && apt-get install --yes --no-install-recommends ca-certificates python3-venv \
- && rm -rf /var/lib/apt/lists/*
+FROM python:3.14-slim-trixie AS build
 WORKDIR /source
 # What changes seldom comes first. Every Python package is pinned, and all have wheels: no compiler is needed here either.
 COPY pyproject.toml requirements.txt ./
@@ -19,9 +14,9 @@ RUN python3 -m venv /opt/wolfscale \
 COPY README.md LICENSE ./
 COPY src src
 RUN /opt/wolfscale/bin/pip install --no-cache-dir --disable-pip-version-check --no-deps . \
- && /opt/wolfscale/bin/pip uninstall --yes --quiet pip setuptools
+ && /opt/wolfscale/bin/pip uninstall --yes --quiet pip
 
-FROM debian:13-slim
+FROM python:3.14-slim-trixie
 COPY docker/install-packages /tmp/install-packages
 # The package's own data directory and configuration are not used: a node makes its MariaDB's data itself.
 RUN /tmp/install-packages tini \

@@ -8,6 +8,7 @@ import json
 import os
 import shutil
 import subprocess
+import sys
 import tempfile
 from collections.abc import Mapping, Sequence
 from pathlib import Path
@@ -16,7 +17,7 @@ from typing import Any, Final
 from tests.support.paths import ROOT
 from tests.support.waiting import until_blocking
 
-BASE: Final = "docker.io/library/debian:13-slim"
+BASE: Final = "docker.io/library/python:3.14-slim-trixie"
 IMAGE: Final = "docker.io/library/wolfscale:latest"
 MIRROR: Final = "http://deb.debian.org/debian"
 PROGRAMS: Final = ("podman", "buildah", "runc", "conmon", "debootstrap", "docker-compose")
@@ -67,6 +68,8 @@ class Engine:
         """Make the base, and the image from the Dockerfile."""
         base = self.scratch / "base"
         self._run("debootstrap", "--variant=minbase", "trixie", str(base), MIRROR, seconds=_BUILD_SECONDS)
+        # Python's image is Debian with a Python in /usr/local.
+        shutil.copytree(Path(sys.base_prefix).resolve(), base / "usr" / "local", dirs_exist_ok=True)
         if certificates := os.environ.get("PIP_CERT"):
             # This machine reaches the registry through an authority of its own.
             shutil.copy(certificates, base / "etc" / "registry-authority.pem")

@@ -30,7 +30,7 @@ class Container:
         self.environment = {"PATH": "/usr/bin:/bin", **variables}
         self.name = name
 
-    def sharing(self) -> "Container":
+    def sharing(self) -> Container:
         """The same with a directory that all share."""
         self.environment["WOLFSCALE_CLUSTER_DIR"] = str(self.cluster)
         return self

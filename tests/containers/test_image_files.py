@@ -85,7 +85,7 @@ def test_image_exposes_the_ports_that_a_node_listens_on_by_default() -> None:
 
 def test_image_is_pinned_and_leaves_no_secret() -> None:
     bases = re.findall(r"^FROM (\S+)", DOCKERFILE.read_text(), re.MULTILINE)
-    assert bases == ["debian:13-slim"] * 2
+    assert bases == [f"python:{(ROOT / '.python-version').read_text().strip()}-slim-trixie"] * 2
     assert "requirements.txt" in DOCKERFILE.read_text()
     assert not re.search(r"(SECRET|PASSWORD)", "\n".join(instructions("ENV")))
 

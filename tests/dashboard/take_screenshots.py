@@ -61,7 +61,7 @@ class Clients:
         while not self._stop.is_set():
             try:
                 self._work(connect(self._ports[turn % len(self._ports)]), number)
-            except (pymysql.err.MySQLError, OSError):
+            except pymysql.err.MySQLError, OSError:
                 turn += 1
                 self._stop.wait(RETRY_SECONDS)
 

@@ -275,7 +275,7 @@ class Connection:
     def __init__(self, errors: list[int]) -> None:
         self.errors = errors
 
-    def __enter__(self) -> "Connection":
+    def __enter__(self) -> Connection:
         return self
 
     def __exit__(self, *_: object) -> None:

@@ -607,7 +607,7 @@ async def _until_done(
         number = cluster.numbers[attempt % len(cluster.numbers)]
         try:
             reply = await http_client.post(number, "/write/insert", body, Idempotency_Key=key)
-        except (OSError, http.client.HTTPException, json.JSONDecodeError):
+        except OSError, http.client.HTTPException, json.JSONDecodeError:
             await trio.sleep(POLL_SECONDS)
             continue
         if reply.status == 200:
@@ -664,7 +664,7 @@ async def test_commit_that_never_had_a_majority_is_done_anew_by_its_key(
     async def send() -> None:
         try:
             reply = await http_client.post(leader, "/write/insert", body, Idempotency_Key="key-7")
-        except (OSError, http.client.HTTPException):
+        except OSError, http.client.HTTPException:
             ended.append("lost")
         else:
             ended.append(f"answered {reply}")

@@ -82,7 +82,7 @@ class Selection:
     tables: int | None = None
 
     @classmethod
-    def from_environment(cls, count: int, tables: int | None = None) -> "Selection":
+    def from_environment(cls, count: int, tables: int | None = None) -> Selection:
         """Return what the variables select; `count` applies if they name no number."""
         wanted = os.environ.get("WOLFSCALE_CRASH_POINTS") or count
         return cls(

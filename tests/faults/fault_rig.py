@@ -66,7 +66,7 @@ class Member:
         clone_reasons: why its data had to be repaired or cloned, over all its lives.
     """
 
-    def __init__(self, rig: "Rig", number: int, directory: Path) -> None:
+    def __init__(self, rig: Rig, number: int, directory: Path) -> None:
         self.rig = rig
         self.number = number
         self.directory = directory
@@ -151,7 +151,7 @@ class Member:
                     await self.lifecycle.run()
         except* InvariantError:
             raise
-        except* (WolfScaleError, OSError):
+        except* WolfScaleError, OSError:
             # What a dying server still causes; a lifecycle never ends by itself.
             if not scope.cancel_called:
                 raise

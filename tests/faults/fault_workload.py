@@ -93,7 +93,7 @@ class Workload:
             for writer in range(1, writers + 1)
         ]
 
-    def __enter__(self) -> "Workload":
+    def __enter__(self) -> Workload:
         self._running.set()
         for thread in self._threads:
             thread.start()
@@ -128,7 +128,7 @@ class Workload:
             turn += 1
             try:
                 connection = self._servers[turn % len(self._servers)]()
-            except (pymysql.MySQLError, OSError):
+            except pymysql.MySQLError, OSError:
                 self._ended.wait(RETRY_SECONDS)
                 continue
             try:

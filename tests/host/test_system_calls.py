@@ -18,8 +18,7 @@ from wolfscale.errors import WolfScaleError
 from wolfscale.host import system_calls
 from wolfscale.host.system_calls import memfd_create, pidfd_open, pidfd_send_signal
 
-# Debian's Python 3.11 has these names, but one that was built with other headers of Linux may lack them, as
-# conda-forge's do. mypy finds the names that came after Python 3.11.
+# A Python that was built with old headers of Linux may lack these names, as conda-forge's do.
 OPTIONAL = {
     "fcntl": r"F_(\w+_SEALS|[GS]ETPIPE_SZ|OFD_\w+|SEAL_\w+)",
     "mmap": r"MADV_(FREE|HUGEPAGE|NOHUGEPAGE)",

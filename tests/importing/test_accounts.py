@@ -397,7 +397,7 @@ async def test_restrictions_after_the_copy_are_taken_over_and_named_with_what_un
     begun = await Import(pair, "till_db").start()
     before = everything(pair.new)
     pair.old.execute(
-        *map(str.format, fences, users),
+        *map(str.format, fences, users, strict=False),
         "GRANT SELECT ON till_db.* TO late IDENTIFIED BY 'p'",
         "ALTER USER late, released ACCOUNT LOCK",
     )

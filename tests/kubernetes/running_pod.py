@@ -20,7 +20,7 @@ def http_status(address: str, port: int, path: str, *, token: str = "", timeout:
     try:
         connection.request("GET", path, headers={"Authorization": f"Bearer {token}"} if token else {})
         return connection.getresponse().status
-    except (OSError, http.client.HTTPException):
+    except OSError, http.client.HTTPException:
         return 0
     finally:
         connection.close()

@@ -278,7 +278,7 @@ def test_tracker_fed_any_bytes_stays_within_them_or_raises(command: int, caps: i
     try:
         tracker.begin(command)
         position = tracker.feed(data)
-    except (RemoteProtocolError, LocalProtocolError):
+    except RemoteProtocolError, LocalProtocolError:
         return
     assert 0 <= position <= len(data)
     assert tracker.done or position == len(data)

@@ -25,7 +25,7 @@ async def write(nodes: Cluster, acknowledged: dict[bytes, int]) -> None:
             try:
                 with trio.fail_after(5):
                     acknowledged[data] = await propose(one, data)
-            except (NodeError, RaftError, trio.TooSlowError):
+            except NodeError, RaftError, trio.TooSlowError:
                 break
         await trio.sleep(0.001)
 
@@ -36,7 +36,7 @@ async def write_the_end(nodes: Cluster) -> tuple[Running, int]:
         leader = await nodes.leader()
         try:
             return leader, await propose(leader, b"the end")
-        except (NodeError, RaftError):
+        except NodeError, RaftError:
             await trio.sleep(0.005)
 
 

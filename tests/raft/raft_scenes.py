@@ -1,7 +1,5 @@
 """Scenes that more than one test plays, and what is needed to set them."""
 
-from typing import TypeVar
-
 from tests.support.raft.simulator import Cluster, ids
 from wolfscale.raft import (
     Entry,
@@ -17,10 +15,8 @@ from wolfscale.raft.messages import Append, RequestVote, TimeoutNow, VoteRespons
 
 N1, N2, N3, N4, N5 = ids(1, 2, 3, 4, 5)
 
-MessageType = TypeVar("MessageType")
 
-
-def sent(
+def sent[MessageType](
     cluster: Cluster, kind: type[MessageType], *, by: NodeId | None = None, to: NodeId | None = None
 ) -> list[MessageType]:
     """The messages of a kind that are on their way."""
@@ -61,7 +57,7 @@ def make_leader(cluster: Cluster, id: NodeId) -> None:
     assert cluster.raft(id).is_leader, cluster.describe()
 
 
-def carry(
+def carry[MessageType](
     cluster: Cluster, kind: type[MessageType], *, by: NodeId | None = None, to: NodeId | None = None
 ) -> None:
     """Deliver the messages of a kind, and let the disks of the receivers finish."""

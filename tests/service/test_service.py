@@ -97,6 +97,16 @@ def test_package_passes_lintian_and_needs_each_override(package: Path) -> None:
     assert "libc6 (>= " in subprocess.check_output(["dpkg-deb", "--field", package, "Depends"], text=True)
 
 
+def test_package_is_not_installed_on_a_machine_without_its_python(machine: Machine, package: Path) -> None:
+    python = subprocess.check_output([ROOT / "packaging" / "find-python"], text=True).strip()
+    machine.put(package, "/tmp/wolfscale.deb")
+    machine.run("rm", python)
+    done = machine.run("dpkg", "--install", "/tmp/wolfscale.deb", check=False)
+    assert done.returncode != 0
+    assert f"built with {python}, which this machine lacks" in done.stderr
+    machine.shell("[ ! -e /usr/lib/wolfscale ]")
+
+
 def test_package_built_on_ubuntu_is_named_after_its_release(package: Path, tmp_path: Path) -> None:
     (tmp_path / "os-release").write_text('ID=ubuntu\nVERSION_ID="24.04"\nVERSION_CODENAME=noble\n')
     script = 'mount --bind "$1/os-release" /etc/os-release && "$0" "$1"'
@@ -113,6 +123,8 @@ def test_node_goes_from_the_script_to_the_package_through_an_upgrade_and_a_purge
     machine.shell(
         "mkdir -p /etc/apparmor.d/local; echo '/srv/keys/* r,' >/etc/apparmor.d/local/mariadbd\n"
         "cp -r install_service.sh docker packaging src pyproject.toml requirements.txt README.md /tmp\n"
+        "cp .python-version /tmp\n"
+        "export PYTHON=.venv/bin/python\n"
         "PIP_NO_INDEX=1 PIP_FIND_LINKS=.venv/wheels /tmp/install_service.sh node --bootstrap --"
         " --yes --id db1 --secret-file /etc/wolfscale/secret --make-secret --set proxy.workers=1"
     )

@@ -49,7 +49,7 @@ class Period:
         """Return the period's length."""
         return self.ended - self.began
 
-    def overlaps(self, other: "Period") -> bool:
+    def overlaps(self, other: Period) -> bool:
         """Return whether both periods have a moment in common."""
         return self.began <= other.ended and other.began <= self.ended
 

@@ -27,7 +27,7 @@ class Shape:
     workers: int
 
     @classmethod
-    def picked(cls, chance: random.Random) -> "Shape":
+    def picked(cls, chance: random.Random) -> Shape:
         """Return a random shape."""
         voters = chance.choice((3, 3, 5))
         witness = voters if chance.random() < 0.3 else None

@@ -32,7 +32,7 @@ class _Inode:
 class _Step:
     """One thing that has happened to a file, or to its name in a directory, and is not durable yet."""
 
-    apply: Callable[["FaultyDisk", _Inode], None]
+    apply: Callable[[FaultyDisk, _Inode], None]
     inode: _Inode
     directory: Path | None = None
 
@@ -77,7 +77,7 @@ class FaultyDisk:
         """How many steps a power cut may lose."""
         return len(self._steps)
 
-    def after_power_cut(self, keep: Callable[[int], bool]) -> "FaultyDisk":
+    def after_power_cut(self, keep: Callable[[int], bool]) -> FaultyDisk:
         """The disk as it is found when the power is back; this one is not changed.
 
         Args:
@@ -95,7 +95,7 @@ class FaultyDisk:
         other._repair()
         return other
 
-    def after_kill(self) -> "FaultyDisk":
+    def after_kill(self) -> FaultyDisk:
         """The disk as another process finds it after this one was killed; this one is not changed."""
         other = self.copy()
         for inode in other._names.values():
@@ -108,7 +108,7 @@ class FaultyDisk:
         self.stop_after = None
         self.capacity_bytes = None
 
-    def copy(self) -> "FaultyDisk":
+    def copy(self) -> FaultyDisk:
         """Another disk in the same state."""
 
         # Not by `copy.deepcopy`: a test makes thousands of copies, of hundreds of steps each.
@@ -170,7 +170,7 @@ class FaultyDisk:
         """See `Files`."""
         return sorted(path.name for path in self._names if path.parent == directory)
 
-    def create(self, path: Path) -> "FaultyFile":
+    def create(self, path: Path) -> FaultyFile:
         """See `Files`."""
         if path in self._names:
             raise FileExistsError(errno.EEXIST, "File exists", str(path))
@@ -179,7 +179,7 @@ class FaultyDisk:
         self._steps.append(_Step(partial(_link, path), inode, path.parent))
         return FaultyFile(self, inode)
 
-    def open(self, path: Path, *, writable: bool = False) -> "FaultyFile":
+    def open(self, path: Path, *, writable: bool = False) -> FaultyFile:
         """See `Files`."""
         if path not in self._names:
             raise FileNotFoundError(errno.ENOENT, "No such file", str(path))

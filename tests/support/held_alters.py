@@ -105,7 +105,7 @@ async def held_alter(connect, *statements, client=None):
                 granted.add(connection)
                 if is_held:
                     await connection.query("COMMIT")
-            except (ServerError, ConnectionLost):
+            except ServerError, ConnectionLost:
                 pass  # the test has killed the server
 
         async def waits(connection):

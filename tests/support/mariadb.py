@@ -294,7 +294,7 @@ class ScratchMariaDB:
         self.kill9()
         shutil.rmtree(self.directory, ignore_errors=True)
 
-    def __enter__(self) -> "ScratchMariaDB":
+    def __enter__(self) -> ScratchMariaDB:
         try:
             self.start()
         except BaseException:
@@ -310,7 +310,7 @@ class ScratchMariaDB:
     ) -> None:
         self.remove()
 
-    async def __aenter__(self) -> "ScratchMariaDB":
+    async def __aenter__(self) -> ScratchMariaDB:
         try:
             await trio.to_thread.run_sync(self.start)
         except BaseException:

@@ -26,7 +26,9 @@ def pytest_configure(config) -> None:
     mark = 2**61 + secrets.randbits(60)
     # The watcher must not bear the mark of a run around this one, whose watcher would kill it too early.
     _set_mark(resource.RLIM_INFINITY)
-    pytest_end = os.pidfd_open(os.getpid())
+    from wolfscale.host.system_calls import pidfd_open  # noqa: PLC0415 - the watcher runs without packages
+
+    pytest_end = pidfd_open(os.getpid())
     os.posix_spawn(
         sys.executable,
         [sys.executable, "-I", "-S", __file__, str(mark)],
@@ -36,7 +38,6 @@ def pytest_configure(config) -> None:
             (os.POSIX_SPAWN_DUP2, pytest_end, 0),
             *((os.POSIX_SPAWN_OPEN, output, os.devnull, os.O_WRONLY, 0) for output in (1, 2)),
         ],
-        setsid=True,
     )
     os.close(pytest_end)
     _set_mark(mark)
@@ -58,6 +59,7 @@ def _kill_marked(mark: str) -> set[str]:
 
 
 def _watch(mark: str) -> None:
+    os.setsid()
     select.select([sys.stdin], [], [])
     killed: set[str] = set()
     # A process may have started another while the others were killed.

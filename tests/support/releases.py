@@ -13,6 +13,7 @@ RELEASED = ("7ecdba3", "44db14c", "71020c6f", "c7305a32", "e0a6d8be", "62087bac"
 """These are the commits of the releases, the oldest first."""
 
 EXTRACTED = ROOT / "build" / "releases"
+_SYSTEM_CALLS = Path(__file__).with_name("release_system_calls.py")
 
 
 class MissingReleaseError(Exception):
@@ -35,6 +36,9 @@ def source_of(commit: str) -> Path:
             shutil.rmtree(unfinished, ignore_errors=True)
             unfinished.mkdir()
             subprocess.run(["tar", "-x", "-C", unfinished], input=archive, check=True)
+            for module in unfinished.glob("src/wolfscale/__init__.py"):
+                module.write_text(f"{module.read_text()}import wolfscale.release_system_calls\n")
+                shutil.copy(_SYSTEM_CALLS, module.parent)
             subprocess.run([sys.executable, "-m", "compileall", "-q", unfinished], check=True)
             unfinished.rename(release)
     return release / "src"

@@ -189,7 +189,7 @@ class Node:
         return await self.recover()
 
     @asynccontextmanager
-    async def primary(self, term: int, flow_control: FlowControl | None = None) -> AsyncIterator["Primary"]:
+    async def primary(self, term: int, flow_control: FlowControl | None = None) -> AsyncIterator[Primary]:
         """Promote the running server for as long as the block lasts; it is not demoted at its end."""
         async with trio.open_nursery() as nursery:
             primary = Primary(self, term, nursery)

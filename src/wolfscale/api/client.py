@@ -7,7 +7,7 @@ import ssl
 import urllib.parse
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import h11
 import trio
@@ -38,8 +38,6 @@ DEFAULT_TIMEOUT_SECONDS = 5.0
 _VERIFIER_SECONDS = 30.0
 _HAS_EXPIRED = 10
 """OpenSSL reports an expired certificate with this verify code (x509_vfy.h)."""
-
-_Model = TypeVar("_Model", bound=BaseModel)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -141,8 +139,6 @@ async def _connect(target: _Target, access: Access) -> trio.abc.Stream:
             if access.ca_file is None:
                 raise
             raise AuthorityInvalidError(access.ca_file) from error
-        # A node's own certificate in that file is trusted like its CA's (Python 3.13's default).
-        context.verify_flags |= ssl.VerifyFlags.VERIFY_X509_PARTIAL_CHAIN
     stream = await trio.open_tcp_stream(target.host, target.port, happy_eyeballs_delay=math.inf)
     if context is None:
         return stream
@@ -253,9 +249,9 @@ async def remove_member(
     return _changed(MemberRemoved, RemovalFailed, endpoint, response, access)
 
 
-async def ask_verifier(
-    model: type[_Model], endpoint: str, path: str, *, access: Access, body: BaseModel | None = None
-) -> _Model:
+async def ask_verifier[Model: BaseModel](
+    model: type[Model], endpoint: str, path: str, *, access: Access, body: BaseModel | None = None
+) -> Model:
     """Call a route of `verification`; raise the errors of `ask`, `TokenRefusedError`, or `VerifyFailed`."""
     response = await ask(
         endpoint, path, access=access, timeout_seconds=_VERIFIER_SECONDS, body=body and body.model_dump()
@@ -263,13 +259,13 @@ async def ask_verifier(
     return _changed(model, VerifyFailed, endpoint, response, access)
 
 
-def _changed(
-    model: type[_Model],
+def _changed[Model: BaseModel](
+    model: type[Model],
     failure: type[ClusterChangeFailed],
     endpoint: str,
     response: HttpResponse,
     access: Access,
-) -> _Model:
+) -> Model:
     """Return the result of a cluster change, or raise the failure that the node reported."""
     body = response.body
     if (
@@ -286,7 +282,9 @@ def _changed(
     return _validated(model, endpoint, response, access)
 
 
-def _validated(model: type[_Model], endpoint: str, response: HttpResponse, access: Access) -> _Model:
+def _validated[Model: BaseModel](
+    model: type[Model], endpoint: str, response: HttpResponse, access: Access
+) -> Model:
     if response.status in {401, 403}:
         raise TokenRefusedError(endpoint, status=response.status, token_given=access.token is not None)
     if response.status != 200:

@@ -126,7 +126,7 @@ def write_tokens(path: Path, tokens: Iterable[Token]) -> bool:
     try:
         if path.read_text(encoding="utf-8") == text and not path.stat().st_mode & _OPEN_TO_OTHERS:
             return False
-    except (FileNotFoundError, UnicodeDecodeError):
+    except FileNotFoundError, UnicodeDecodeError:
         pass
     replace_file(path, text.encode(), mode=0o600)
     return True

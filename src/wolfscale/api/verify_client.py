@@ -3,7 +3,6 @@
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
-from typing import TypeVar
 from urllib.parse import quote
 
 import trio
@@ -27,8 +26,6 @@ from wolfscale.common.reports.wording import counted
 _POLL_SECONDS = 0.2
 _SWITCH_SECONDS = 60.0
 _NO_MAJORITY = "no member agrees with a majority of complete and independent copies in all differences"
-
-_Report = TypeVar("_Report", VerifyReport, RepairReport, AcceptReport)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -146,5 +143,7 @@ class VerifyClient:
         say(f"{source} is now the leader, since only a follower can be repaired")
         return source
 
-    async def _ask(self, model: type[_Report], path: str, body: BaseModel | None = None) -> _Report:
+    async def _ask[Report: (VerifyReport, RepairReport, AcceptReport)](
+        self, model: type[Report], path: str, body: BaseModel | None = None
+    ) -> Report:
         return await ask_verifier(model, self._endpoint, path, access=self._access, body=body)

@@ -3,7 +3,7 @@
 import hashlib
 import zlib
 from collections.abc import Iterator
-from typing import BinaryIO, TypeVar
+from typing import BinaryIO
 
 import lz4.block
 import msgspec
@@ -22,7 +22,6 @@ from wolfscale.backup.format import (
     Kind,
 )
 
-_Struct = TypeVar("_Struct", bound=msgspec.Struct)
 _SIZE_BYTES = 4
 """A compressed piece begins with its uncompressed size, a little-endian integer of this many bytes."""
 
@@ -142,7 +141,7 @@ class BackupReader:
             raise self._damaged() from error
         return piece
 
-    def _decode(self, body: bytes, kind: type[_Struct]) -> _Struct:
+    def _decode[Struct: msgspec.Struct](self, body: bytes, kind: type[Struct]) -> Struct:
         try:
             return msgspec.json.decode(body, type=kind)
         except msgspec.MsgspecError as error:

@@ -75,7 +75,7 @@ class Log:
     size: int
     reaches: int = 0
 
-    def batches(self, selection: Selection) -> Generator[list[bytes], None, None]:
+    def batches(self, selection: Selection) -> Generator[list[bytes]]:
         """Yield the entries that a selection takes; see `Selection.batches`."""
         yield from selection.batches(self.files)
         if not selection.stopped and selection.last.sequence < self.reaches:

@@ -112,7 +112,7 @@ class RestoredServer:
     @asynccontextmanager
     async def running(
         cls, like: ManagedServer, data: Path, header: Header, *, apply_threads: int
-    ) -> AsyncIterator["RestoredServer"]:
+    ) -> AsyncIterator[RestoredServer]:
         """Recover prepared data as a clone is recovered, and yield its server, which is killed afterwards.
 
         Args:

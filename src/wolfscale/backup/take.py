@@ -204,7 +204,7 @@ async def _send_in_role(
 async def _has_changed(server: RunningServer, before: ServerResponse) -> bool:
     try:
         return (await ask(server.socket_path, server.account)).server_id != before.server_id
-    except (ConnectionLost, ServerError):
+    except ConnectionLost, ServerError:
         return True
 
 

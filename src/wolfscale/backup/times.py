@@ -39,7 +39,7 @@ def parse_time(text: str) -> datetime | None:
         clock = _OF_DAY.fullmatch(words)
         moment = _on_a_day(*clock.groups()) if clock else datetime.fromisoformat(text.strip())
         earlier, later = sorted(moment.replace(fold=fold).timestamp() for fold in (0, 1))
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         return None
     if earlier != later:
         raise AmbiguousTime(

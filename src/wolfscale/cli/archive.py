@@ -189,7 +189,7 @@ def find(
         raise CommandError(f"no transaction in {place} has {text!r} in it")
 
 
-def _files(place: str, first_time: float, config: Path | None) -> Generator[BinaryIO, None, None]:
+def _files(place: str, first_time: float, config: Path | None) -> Generator[BinaryIO]:
     if not is_store(place):
         with open_archive(Path(place)) as files:
             yield from files

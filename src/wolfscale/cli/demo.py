@@ -106,7 +106,7 @@ class _Scratch:
             directory.chmod(0o711)
         self.path = directory.absolute()
 
-    def __enter__(self) -> "_Scratch":
+    def __enter__(self) -> _Scratch:
         return self
 
     def __exit__(self, *_: object) -> None:

@@ -182,7 +182,7 @@ def _is_taken_over(record: Path) -> bool:
     """Return whether the node has taken over its server; a restore or failed first clone does not count."""
     try:
         return record.exists() and RecordStore.open(record).current.data is DataState.PRESENT
-    except (RecordDamaged, OSError):
+    except RecordDamaged, OSError:
         return True
 
 

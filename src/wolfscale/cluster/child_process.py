@@ -78,7 +78,7 @@ async def send_line(stream: trio.abc.SendStream, message: msgspec.Struct) -> Non
     await stream.send_all(encoded(message) + b"\n")
 
 
-async def lines_of(stream: trio.abc.ReceiveStream) -> AsyncGenerator[bytes, None]:
+async def lines_of(stream: trio.abc.ReceiveStream) -> AsyncGenerator[bytes]:
     """Yield the complete lines of a stream, until it ends."""
     rest = b""
     async for data in stream:

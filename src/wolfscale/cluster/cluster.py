@@ -158,7 +158,7 @@ class NodeCluster:
         """Ask Raft to transfer leadership; if that is not possible now, leave it to the next attempt."""
         try:
             self._node.transfer_leadership(NodeId(to) if to is not None else None, reason=reason)
-        except (RaftError, NodeError):
+        except RaftError, NodeError:
             return
 
     def campaign_late(self, late: bool) -> None:
@@ -206,7 +206,7 @@ class NodeCluster:
         """Wait until this node's commit index reaches the leader's; return False if no leader responded."""
         try:
             index = await self._node.read_index()
-        except (RaftError, NodeError):
+        except RaftError, NodeError:
             return False
         await self._node.log.changes.wait_until(lambda: self._node.commit_index >= index)
         return True

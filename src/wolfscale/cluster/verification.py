@@ -1,7 +1,6 @@
 """Any node passes a request for a comparison to the leader, and one for a repair to the member it names."""
 
 from contextlib import suppress
-from typing import TypeVar
 
 import msgspec
 
@@ -26,8 +25,6 @@ VERIFY = "data.verify"
 OVERRULE = "data.overrule"
 ACCEPT = "data.accept"
 CALL_SECONDS = 15.0
-
-_Report = TypeVar("_Report", VerifyReport, RepairReport, AcceptReport)
 
 
 class _Start(msgspec.Struct, frozen=True, tag="start"):
@@ -159,7 +156,9 @@ class Verifications:
                 return lifecycle.repair.outcome
 
 
-def _decoded(model: type[_Report], response: bytes) -> _Report:
+def _decoded[Report: (VerifyReport, RepairReport, AcceptReport)](
+    model: type[Report], response: bytes
+) -> Report:
     value = msgspec.msgpack.decode(response)
     if isinstance(value, str):
         raise VerifyFailed("refused", 409, value)

@@ -30,7 +30,7 @@ class Address:
         """Return whether the host is a wildcard, which a listener can bind to but no peer can connect to."""
         return self.host in _WILDCARDS
 
-    def overlaps(self, other: "Address") -> bool:
+    def overlaps(self, other: Address) -> bool:
         """Return whether listeners on this address and on `other` would collide."""
         return self.port == other.port and (self.host == other.host or self.is_wildcard or other.is_wildcard)
 

@@ -88,7 +88,7 @@ def request_reloads(path: Path, timeout_seconds: float) -> Iterator[Outcome]:
                 continue
             except TimeoutError:
                 outcome = Outcome(process=process, failure=f"it has not responded in {timeout_seconds:g} s")
-            except (OSError, msgspec.DecodeError):
+            except OSError, msgspec.DecodeError:
                 outcome = Outcome(process=process, failure="it has closed the connection without a response")
         yield outcome
 

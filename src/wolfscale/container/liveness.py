@@ -22,7 +22,7 @@ def probe(address_file: Path = ADDRESS_FILE) -> int:
     """Have a node that hangs log its stack and exit, and return the probe's exit code."""
     try:
         pid = json.loads(address_file.read_text())["pid"]
-    except (OSError, ValueError, KeyError):
+    except OSError, ValueError, KeyError:
         return 0
     if (heartbeat := Heartbeat.of_service(pid)) is None:
         return 0

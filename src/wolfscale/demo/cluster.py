@@ -344,7 +344,7 @@ class DemoCluster:
                 number = await self.wait_writable()
                 try:
                     return await self.run_on(number, statements)
-                except (pymysql.err.OperationalError, pymysql.err.InterfaceError):
+                except pymysql.err.OperationalError, pymysql.err.InterfaceError:
                     # The leader may have changed since its status was fetched.
                     await trio.sleep(_POLL_SECONDS)
         raise WaitedInVainError(

@@ -100,7 +100,7 @@ class ClusterPlan:
         http_port: int = HTTP_PORT,
         peer_port: int = PEER_PORT,
         settings: Settings | None = None,
-    ) -> "ClusterPlan":
+    ) -> ClusterPlan:
         """Return a plan with predictable ports: node n gets each base port plus n - 1."""
         planned = tuple(
             NodePlan(
@@ -122,7 +122,7 @@ class ClusterPlan:
         *,
         settings: Settings | None = None,
         node_settings: Mapping[int, Settings] | None = None,
-    ) -> "ClusterPlan":
+    ) -> ClusterPlan:
         """Return a plan on currently free ports; `node_settings` holds overrides by node number."""
         ports = free_ports(3 * nodes)
         planned = tuple(

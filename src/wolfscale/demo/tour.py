@@ -43,7 +43,7 @@ class Step:
     """A tour step has a title, and a coroutine that performs it and returns a summary of the result."""
 
     title: str
-    play: Callable[["Tour"], Awaitable[str]]
+    play: Callable[[Tour], Awaitable[str]]
 
 
 class Tour:

@@ -9,7 +9,6 @@ import threading
 import time
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
-from typing import TypeAlias
 
 import pymysql
 import pymysql.cursors
@@ -28,7 +27,7 @@ _CONNECT_TIMEOUT_SECONDS = 2
 _READ_TIMEOUT_SECONDS = 30
 _RETRY_SECONDS = 0.02
 
-Client: TypeAlias = "pymysql.Connection[pymysql.cursors.Cursor]"
+type Client = pymysql.Connection[pymysql.cursors.Cursor]
 WriteKey = tuple[int, int]
 """A write is identified by its writer and its number, which are both stored in its row."""
 

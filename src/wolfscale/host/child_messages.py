@@ -2,11 +2,9 @@
 
 import os
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
-
-_Message = TypeVar("_Message", bound=msgspec.Struct)
 
 
 def encoded(message: msgspec.Struct) -> bytes:
@@ -14,7 +12,7 @@ def encoded(message: msgspec.Struct) -> bytes:
     return msgspec.json.encode(message, enc_hook=os.fspath)
 
 
-def decoded(text: bytes, kind: type[_Message]) -> _Message:
+def decoded[Message: msgspec.Struct](text: bytes, kind: type[Message]) -> Message:
     """Decode a message from the JSON that `encoded` produced."""
     return msgspec.json.decode(text, type=kind, dec_hook=_path)
 

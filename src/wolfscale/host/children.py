@@ -15,14 +15,12 @@ from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import Future
 from dataclasses import dataclass
 from pathlib import Path
-from typing import IO, ParamSpec
+from typing import IO
 
 import trio
 
 from wolfscale.host.process import sees_same_paths
 from wolfscale.host.system_calls import pidfd_open, pidfd_send_signal
-
-_Arguments = ParamSpec("_Arguments")
 
 _PR_SET_PDEATHSIG = 1
 _libc = ctypes.CDLL(None, use_errno=True)
@@ -177,8 +175,8 @@ def spawn(
     return Child(process)
 
 
-async def in_own_thread(
-    start: Callable[_Arguments, Child], *values: _Arguments.args, **named: _Arguments.kwargs
+async def in_own_thread[**Arguments](
+    start: Callable[Arguments, Child], *values: Arguments.args, **named: Arguments.kwargs
 ) -> Child:
     """Call a function that spawns a child, in a thread that lasts as long as the child.
 

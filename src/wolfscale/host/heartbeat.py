@@ -24,14 +24,14 @@ class Heartbeat:
         self.descriptor = descriptor
 
     @classmethod
-    def create(cls, name: str) -> "Heartbeat":
+    def create(cls, name: str) -> Heartbeat:
         """Return a new heartbeat whose count is 0."""
         descriptor = memfd_create(name)
         os.write(descriptor, bytes(_COUNT_BYTES))
         return cls(descriptor)
 
     @classmethod
-    def of_service(cls, pid: int) -> "Heartbeat | None":
+    def of_service(cls, pid: int) -> Heartbeat | None:
         """Return the heartbeat of a node or a standalone proxy, or None if the process shows none."""
         with suppress(OSError):
             for link in Path(f"/proc/{pid}/fd").iterdir():

@@ -5,7 +5,6 @@ A row is named after the class of its record. Times are in seconds since 1970.
 
 from collections.abc import Sequence
 from enum import Enum
-from typing import TypeVar
 
 import msgspec
 
@@ -24,8 +23,6 @@ CREATE_TABLE = (
 )
 SELECT_ALL = f"SELECT name, value FROM {TABLE} WHERE name <> 'pending'"
 """Only the copy reads the record `Pending`, which grows with the number of tables."""
-
-_Record = TypeVar("_Record", bound=msgspec.Struct)
 
 
 class Phase(Enum):
@@ -234,7 +231,7 @@ async def read_state(connection: Connection) -> State | None:
         return None
 
 
-async def locked(connection: Connection, kind: type[_Record]) -> _Record | None:
+async def locked[Record: msgspec.Struct](connection: Connection, kind: type[Record]) -> Record | None:
     """Read a record, and lock it until the end of the transaction."""
     value = await connection.value(f"SELECT value FROM {TABLE} WHERE name = {_name(kind)} FOR UPDATE")
     return None if value is None else msgspec.json.decode(value, type=kind)

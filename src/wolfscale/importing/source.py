@@ -48,7 +48,7 @@ class Position(msgspec.Struct, frozen=True, order=True):
     file: str
 
     @classmethod
-    def at(cls, file: str, offset: int) -> "Position":
+    def at(cls, file: str, offset: int) -> Position:
         """Return the position at an offset of a binlog file.
 
         Raises:

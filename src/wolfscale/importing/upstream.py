@@ -41,7 +41,7 @@ class Channel:
     delay_seconds: int
     fault: str
 
-    def lacks(self, earlier: "Channel") -> bool:
+    def lacks(self, earlier: Channel) -> bool:
         """Return whether something is not applied that the channel had received at an earlier time."""
         # With parallel replication, one domain moves the position past another that is held up.
         return self.applied < earlier.received or any(

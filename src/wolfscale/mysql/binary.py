@@ -10,17 +10,16 @@ import struct
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from decimal import Decimal
-from typing import TypeAlias
 
 from wolfscale.mysql.buffer import PacketBuffer, lenenc_bytes
 from wolfscale.mysql.constants import ColumnType
 from wolfscale.mysql.errors import LocalProtocolError, RemoteProtocolError
 from wolfscale.mysql.results import Column
 
-Parameter: TypeAlias = int | float | str | bytes | Decimal | None
+type Parameter = int | float | str | bytes | Decimal | None
 """A parameter has one of these types; `bytes` is bound as binary, `str` as utf8mb4 and `Decimal` exactly."""
 
-Value: TypeAlias = int | float | bytes | str | None
+type Value = int | float | bytes | str | None
 """A value in a binary row has one of these types; the module's docstring says which column gives which."""
 
 UNSIGNED_FLAG = 0x20

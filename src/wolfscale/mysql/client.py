@@ -154,7 +154,7 @@ class Connection:
         stream: trio.abc.Stream | None = None,
         tls: ssl.SSLContext | None = None,
         collation: int = UTF8MB4_GENERAL_CI,
-    ) -> "Connection":
+    ) -> Connection:
         """Connect to a server and log in.
 
         Args:
@@ -271,7 +271,7 @@ class Connection:
             raise parse_error(payload)
 
     @asynccontextmanager
-    async def exchange(self) -> AsyncIterator["Exchange"]:
+    async def exchange(self) -> AsyncIterator[Exchange]:
         """Reserve the connection for one command and its response, which the caller exchanges on `packets`.
 
         On exit the connection is closed, unless the caller has marked the exchange as `over`.
@@ -307,7 +307,7 @@ class Connection:
         finally:
             await self.packets.aclose_forcefully()
 
-    async def __aenter__(self) -> "Connection":
+    async def __aenter__(self) -> Connection:
         return self
 
     async def __aexit__(self, *exception: object) -> None:

@@ -6,7 +6,7 @@ Statements and names stay bytes, in the connection's character set.
 import struct
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from typing import ClassVar, TypeAlias
+from typing import ClassVar
 
 from wolfscale.mysql.buffer import PacketBuffer, lenenc_bytes
 from wolfscale.mysql.constants import Capability, Command
@@ -177,7 +177,7 @@ class BinlogDump:
     SEND_ANNOTATE_ROWS: ClassVar[int] = 2
 
     @classmethod
-    def parse(cls, payload: bytes) -> "BinlogDump":
+    def parse(cls, payload: bytes) -> BinlogDump:
         """Parse the COM_BINLOG_DUMP payload; a truncated one raises `RemoteProtocolError`."""
         body = PacketBuffer(payload, 1)
         return cls(position=body.uint32(), flags=body.uint16(), server_id=body.uint32(), file=body.rest())
@@ -187,7 +187,7 @@ class BinlogDump:
         return struct.pack("<BIHI", self.command, self.position, self.flags, self.server_id) + self.file
 
 
-AnyCommand: TypeAlias = (
+type AnyCommand = (
     Simple
     | Query
     | InitDatabase

@@ -212,7 +212,7 @@ class CompressedReader:
         self._open = self._left > 0
         return data
 
-    def _inflated(self, inflater: "zlib._Decompress", most: int) -> bytes:
+    def _inflated(self, inflater: zlib._Decompress, most: int) -> bytes:
         while True:
             source = inflater.unconsumed_tail or self._take(_INFLATE_FROM_BYTES)
             try:

@@ -107,12 +107,6 @@ def is_multibyte_unsafe(character_set: str) -> bool:
     return character_set in _MULTIBYTE_CODECS
 
 
-ELSE_NOTHING = r"|(?!)"
-"""This regex alternative never matches.
-
-It must end a possessively repeated group (`*+`) in which another alternative can fail after a repetition of
-its own: Python before 3.11.5 would continue from where that alternative failed (CPython issue 106052).
-"""
 # This matches A-Z, a-z, 0-9, _, $ and all non-ASCII characters. A negated class compiles ten times as fast.
 WORD_CHARACTER = r"[^\x00-#%-/:-@\[-^`{-\x7f]"
 # A word may follow a number with a point or an exponent at once: `1.5FROM t`. But `db.1e1x` is a name.
@@ -180,13 +174,13 @@ class LexerMode(msgspec.Struct, frozen=True):
     oracle: bool = False
 
     @classmethod
-    def of(cls, sql_mode: str, server_version: int = _OLDEST_VERSION) -> "LexerMode":
+    def of(cls, sql_mode: str, server_version: int = _OLDEST_VERSION) -> LexerMode:
         """Return the mode for a value of sql_mode as a server shows it, with its combinations spelled out."""
         flags = sql_mode.upper().split(",")
         escapes = "NO_BACKSLASH_ESCAPES" not in flags
         return cls(escapes, "ANSI_QUOTES" in flags, server_version, "ORACLE" in flags)
 
-    def with_other_escapes(self) -> "LexerMode":
+    def with_other_escapes(self) -> LexerMode:
         """Return this mode with NO_BACKSLASH_ESCAPES toggled."""
         return msgspec.structs.replace(self, backslash_escapes=not self.backslash_escapes)
 

@@ -51,7 +51,7 @@ class StatementExecute:
         head = struct.pack("<BIBI", self.command, self.statement_id, self.flags, self.iterations)
         return head + self.parameters
 
-    def split_parameters(self, count: int) -> "BoundParameters":
+    def split_parameters(self, count: int) -> BoundParameters:
         """Split the parameter block into NULL bitmap, types and values, given `count` parameters.
 
         Raises:

@@ -153,7 +153,7 @@ class Node:
         self._rpc_server.handle(EXCHANGE, self.leader_history.on_exchange)
 
     @classmethod
-    async def create(cls, options: NodeOptions, *, storage: RaftStorage) -> "Node":
+    async def create(cls, options: NodeOptions, *, storage: RaftStorage) -> Node:
         """Create a node over an open storage, loading or creating its identity without using the network.
 
         Raises:

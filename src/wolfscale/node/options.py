@@ -74,7 +74,7 @@ def advertised_address(bound: str, peers: Iterable[str]) -> str:
                 with socket.socket(family, socket.SOCK_DGRAM) as probe:
                     probe.connect(target)  # sends nothing, and only selects the source address
                     return format_address(probe.getsockname()[0], port)
-        except (OSError, ValueError):
+        except OSError, ValueError:
             continue
     return format_address("127.0.0.1", port)
 

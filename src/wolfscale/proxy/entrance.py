@@ -55,7 +55,7 @@ async def accept_clients(
     def accept(listening: socket.socket) -> bool:
         try:
             accepted, _ = listening.accept()
-        except (BlockingIOError, ConnectionError):
+        except BlockingIOError, ConnectionError:
             return False  # another process accepted the connection, or the client has left
         except OSError as error:
             if error.errno not in _OUT_OF_RESOURCES:

@@ -31,7 +31,7 @@ class TermStart(msgspec.Struct, frozen=True, kw_only=True, array_like=True):
     """The token is None if that entry is unknown; `index` is then that of a later entry of the term."""
 
     @classmethod
-    def of(cls, entry: Entry) -> "TermStart":
+    def of(cls, entry: Entry) -> TermStart:
         """Return the description of a term's first entry."""
         return cls(term=entry.term, index=entry.index, token=entry.data[:TOKEN_BYTES])
 

@@ -2,9 +2,6 @@
 
 from collections.abc import Iterable, Mapping, Sequence
 from enum import Enum
-from typing import TypeVar
-
-Voter = TypeVar("Voter")
 
 
 class Tally(Enum):
@@ -27,7 +24,7 @@ def reached_by_majority(values: Sequence[int]) -> int:
     return sorted(values, reverse=True)[majority(len(values)) - 1]
 
 
-def tally(voters: Iterable[Voter], votes: Mapping[Voter, bool]) -> Tally:
+def tally[Voter](voters: Iterable[Voter], votes: Mapping[Voter, bool]) -> Tally:
     """Return the state of an election, counting only the votes of the given voters."""
     total = granted = refused = 0
     for voter in voters:

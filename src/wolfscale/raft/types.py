@@ -118,7 +118,7 @@ class Membership:
         """Return the members whose votes and acknowledgements count: voters and witnesses."""
         return tuple(member for member in self.members if member.votes)
 
-    def with_member(self, member: Member) -> "Membership":
+    def with_member(self, member: Member) -> Membership:
         """Return a membership in which `member` is added, or replaces the member with the same id."""
         if self.get(member.id) is None:
             members = (*self.members, member)
@@ -126,7 +126,7 @@ class Membership:
             members = tuple(member if other.id == member.id else other for other in self.members)
         return Membership(members=members, next_number=max(self.next_number, member.number + 1))
 
-    def without(self, id: NodeId) -> "Membership":
+    def without(self, id: NodeId) -> Membership:
         """Return a membership without the given member, whose number is not reused."""
         return Membership(
             members=tuple(member for member in self.members if member.id != id), next_number=self.next_number

@@ -62,7 +62,7 @@ class Base:
         return _BASE.pack(self.index, self.term, self.key, self.number, self.offset, self.append) + self.data
 
     @classmethod
-    def decode(cls, payload: bytes, path: Path) -> "Base":
+    def decode(cls, payload: bytes, path: Path) -> Base:
         """Decode the base from the payload of the base file.
 
         Raises:

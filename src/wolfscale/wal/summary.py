@@ -127,7 +127,7 @@ class SegmentIndex:
         return struct.pack(f"<{len(values)}Q", *values)
 
     @classmethod
-    def decode(cls, body: bytes) -> "SegmentIndex":
+    def decode(cls, body: bytes) -> SegmentIndex:
         """Decode a segment's index from the body of its summary batch.
 
         Raises:

@@ -82,7 +82,7 @@ class Wal:
         options: WalOptions | None = None,
         files: Files | None = None,
         now: Callable[[], float] = time.time,
-    ) -> "Wal":
+    ) -> Wal:
         """Open or create the log in a directory, truncating a torn tail and syncing the rest.
 
         Args:

@@ -92,17 +92,15 @@ class Network:
         return ours
 
     async def _serve(self, node: Node, stream: trio.abc.Stream) -> None:
-        try:
+        with contextlib.suppress(ControlLost):
             await serve_control(stream, node.views, node.respond, callers=node.callers)
-        except* ControlLost:
-            pass
 
     def turn(self, _address: str, _kind: str):
         return contextlib.nullcontext()
 
     async def open_nonblocking_stream(
         self, address: str, kind: str, header: bytes = b"", **_options: object
-    ) -> "Opened":
+    ) -> Opened:
         if kind in ("login-session", "shared-session"):
             raise StreamRefused(address, "a node that does not know it")
         self.opened.append((address, kind, header))

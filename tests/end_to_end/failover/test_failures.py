@@ -142,7 +142,7 @@ async def _watch_forbidden(cluster: ClusterUnderTest, number: int) -> None:
     while True:
         try:
             rows = await cluster.query(number, "SELECT * FROM demo.forbidden")
-        except (pymysql.err.MySQLError, OSError):
+        except pymysql.err.MySQLError, OSError:
             rows = ()  # the old leader's server is killed and recovered meanwhile
         assert rows == (), f"node-{number} shows commits that no majority has"
         await trio.sleep(POLL_SECONDS)

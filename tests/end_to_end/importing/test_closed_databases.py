@@ -160,7 +160,7 @@ async def _close_and_open(cluster: ClusterUnderTest, target: ClusterTarget) -> N
 
 
 async def _connected(cluster: ClusterUnderTest, number: int) -> Client:
-    def connect() -> "Client | None":
+    def connect() -> Client | None:
         with suppress(pymysql.OperationalError):
             return Clients(cluster).connect(number, **SUPERUSER)
         return None

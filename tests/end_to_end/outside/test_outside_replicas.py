@@ -145,7 +145,7 @@ async def test_replica_stops_where_the_cluster_keeps_a_change_that_the_log_lacks
         cluster.remove_files()
 
 
-def changes(cluster: ClusterUnderTest, number: int, position: str) -> Generator[tuple[str, int], None, None]:
+def changes(cluster: ClusterUnderTest, number: int, position: str) -> Generator[tuple[str, int]]:
     """GTIDs and ids of rows written to demo.changes, read as documented; waits for more."""
     stream = BinLogStreamReader(
         connection_settings={

@@ -6,7 +6,6 @@ from collections import Counter
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from functools import partial
-from typing import TypeVar
 
 import pymysql
 import pytest
@@ -33,10 +32,9 @@ LONG_READ = (
     "SELECT 1, COUNT(*) FROM n AS a, n AS b, n AS c"
 )
 """Takes some hundredths of a second."""
-_T = TypeVar("_T")
 
 
-async def _run(work: Callable[..., _T], *arguments: object) -> _T:
+async def _run[T](work: Callable[..., T], *arguments: object) -> T:
     return await trio.to_thread.run_sync(functools.partial(work, *arguments))
 
 

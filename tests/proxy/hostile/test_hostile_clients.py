@@ -96,7 +96,7 @@ async def test_garbage_commands_are_survived(servers: Pair, capabilities: int) -
                     with trio.fail_after(60):
                         while await stream.receive_some():
                             pass
-                except (ConnectionLost, RemoteProtocolError, trio.BrokenResourceError):
+                except ConnectionLost, RemoteProtocolError, trio.BrokenResourceError:
                     pass
         await _still_serves(proxy)
 

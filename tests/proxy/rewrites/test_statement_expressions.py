@@ -47,7 +47,7 @@ STATEMENTS = (
 )
 
 
-def _outcome(connection: "Connection[pymysql.cursors.Cursor]", sql: str) -> tuple[Any, ...]:
+def _outcome(connection: Connection[pymysql.cursors.Cursor], sql: str) -> tuple[Any, ...]:
     try:
         with connection.cursor() as cursor:
             cursor.execute(sql)
@@ -59,7 +59,7 @@ def _outcome(connection: "Connection[pymysql.cursors.Cursor]", sql: str) -> tupl
 
 @pytest.mark.mariadb
 async def test_they_are_what_they_are_without_a_proxy(servers: Pair) -> None:
-    def outcomes(connect: Callable[[], "Connection[pymysql.cursors.Cursor]"]) -> list[object]:
+    def outcomes(connect: Callable[[], Connection[pymysql.cursors.Cursor]]) -> list[object]:
         found: list[object] = []
         with connect() as connection:
             for mode in ("DEFAULT", "'ANSI,NO_BACKSLASH_ESCAPES'", "'EMPTY_STRING_IS_NULL'", "ORACLE"):
@@ -67,7 +67,7 @@ async def test_they_are_what_they_are_without_a_proxy(servers: Pair) -> None:
                 found += [(mode, sql, _outcome(connection, sql)) for sql in STATEMENTS]
         return found
 
-    def direct() -> "Connection[pymysql.cursors.Cursor]":
+    def direct() -> Connection[pymysql.cursors.Cursor]:
         return pymysql.connect(
             unix_socket=str(servers.primary.socket_path), user="app", password=PASSWORD, database="demo"
         )

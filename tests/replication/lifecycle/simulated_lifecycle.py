@@ -46,7 +46,7 @@ class Group:
 class Member:
     """One node and its MariaDB; `boot` begins a life, of which only the data survives."""
 
-    def __init__(self, world: "World", id: NodeId, *, has_database: bool) -> None:
+    def __init__(self, world: World, id: NodeId, *, has_database: bool) -> None:
         self.world, self.id, self.has_database = world, id, has_database
         self.priority = world.random.choice((1, 1, 2))
         self.applied = 0
@@ -258,7 +258,7 @@ class World:
     def running(self) -> list[Member]:
         return [self.members[id] for id in self.cluster.running]
 
-    def run(self, seconds: float) -> "World":
+    def run(self, seconds: float) -> World:
         while self.now < seconds:
             self.now = round(self.now + TICK_SECONDS, 1)
             if self.random.random() < 0.02:

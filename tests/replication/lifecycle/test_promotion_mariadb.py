@@ -83,7 +83,7 @@ async def test_server_full_of_clients_becomes_primary() -> None:
             while True:
                 try:
                     await pool.enter_async_context(await session(node, THROUGH_A_PROXY))
-                except (ServerError, ConnectionLost):
+                except ServerError, ConnectionLost:
                     full.set()
                 await trio.lowlevel.checkpoint()
 

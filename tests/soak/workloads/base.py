@@ -180,7 +180,7 @@ class Workload:
         """Wait until each client has finished another step."""
         before = list(self._steps)
         await until(
-            lambda: self.stage.timeline.problems or all(map(int.__gt__, self._steps, before)),
+            lambda: self.stage.timeline.problems or all(map(int.__gt__, self._steps, before, strict=False)),
             f"{self.name} to be served",
             seconds=2 * TIMEOUT,
             every=0.1,

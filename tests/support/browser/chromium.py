@@ -102,7 +102,7 @@ class Chromium:
         scale: float = 1,
         dark: bool = False,
         touch: bool = False,
-    ) -> AsyncIterator["Page"]:
+    ) -> AsyncIterator[Page]:
         """An empty page with a profile of its own, gone after the block; further ones may be opened within.
 
         Args:

@@ -6,11 +6,11 @@ import os
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
-from typing import Any, TypeAlias
+from typing import Any
 
 import trio
 
-Json: TypeAlias = dict[str, Any]
+type Json = dict[str, Any]
 
 _CHUNK_BYTES = 1 << 20
 _LEFT = "Inspected target navigated or closed"
@@ -29,7 +29,7 @@ class WireState:
     """What outlives one run of trio: a message may have arrived in part when the run ends."""
 
     unread: bytearray = field(default_factory=bytearray)
-    ids: "itertools.count[int]" = field(default_factory=lambda: itertools.count(1))
+    ids: itertools.count[int] = field(default_factory=lambda: itertools.count(1))
 
 
 class Wire:

@@ -1,6 +1,6 @@
 """How the tests' clients reach a cluster: PyMySQL, an independent client, through the nodes' proxies."""
 
-from typing import TYPE_CHECKING, Any, TypeAlias
+from typing import TYPE_CHECKING, Any
 
 import pymysql
 import pymysql.cursors
@@ -12,7 +12,7 @@ from wolfscale.mysql.client import Connection
 if TYPE_CHECKING:
     from tests.support.cluster.under_test import ClusterUnderTest
 
-Client: TypeAlias = "pymysql.Connection[pymysql.cursors.Cursor]"
+type Client = pymysql.Connection[pymysql.cursors.Cursor]
 
 CONNECT_TIMEOUT_SECONDS = 2
 READ_TIMEOUT_SECONDS = 30
@@ -21,7 +21,7 @@ READ_TIMEOUT_SECONDS = 30
 class Clients:
     """Opens connections; any thread may use it."""
 
-    def __init__(self, cluster: "ClusterUnderTest") -> None:
+    def __init__(self, cluster: ClusterUnderTest) -> None:
         self._cluster = cluster
 
     async def open(self, number: int, database: str = DATABASE) -> Connection:

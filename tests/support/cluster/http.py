@@ -33,7 +33,7 @@ class Reply:
 class Http:
     """Sends requests; any task may use it, several at a time."""
 
-    def __init__(self, cluster: "DemoCluster") -> None:
+    def __init__(self, cluster: DemoCluster) -> None:
         self._cluster = cluster
         self._limiter = trio.CapacityLimiter(16)
 

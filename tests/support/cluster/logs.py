@@ -26,14 +26,14 @@ DOUBTS = (
 _FIELD = re.compile(r'(\w+)=("(?:[^"\\]|\\.)*"|\S+)')
 
 
-def logged(cluster: "ClusterUnderTest", number: int, *events: str) -> list[dict[str, str]]:
+def logged(cluster: ClusterUnderTest, number: int, *events: str) -> list[dict[str, str]]:
     """The fields of each line of a node's log with one of these events, oldest first."""
     text = cluster.node(number).log_path.read_text(encoding="utf-8", errors="replace")
     lines = re.findall(rf": (?:{'|'.join(map(re.escape, events))})(?= \w+=|$)(.*)$", text, re.MULTILINE)
     return [dict(_FIELD.findall(line)) for line in lines]
 
 
-def assert_no_secret(cluster: "ClusterUnderTest") -> None:
+def assert_no_secret(cluster: ClusterUnderTest) -> None:
     """No node logged the cluster's secret, a token, or a password; nor did its MariaDB."""
     for number in cluster.numbers:
         node = cluster.node(number)

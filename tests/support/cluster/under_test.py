@@ -193,7 +193,7 @@ class ClusterUnderTest(ForkedCluster):
 
     # Asking
 
-    async def admin(self, number: int) -> "pymysql.Connection[pymysql.cursors.Cursor]":
+    async def admin(self, number: int) -> pymysql.Connection[pymysql.cursors.Cursor]:
         """A connection to a node's own MariaDB with the node's account, for statements that wait."""
         socket, user, password = admin_connection_info(self.node(number).data_dir)
         # With Python 3.13, a TLS write to a killed server fails the thread's next read from any other.

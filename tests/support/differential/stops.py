@@ -185,7 +185,7 @@ class StoppedRead:
         self._present = ExitStack()
         self._accepting = trio.CancelScope()
 
-    def __aiter__(self) -> "StoppedRead":
+    def __aiter__(self) -> StoppedRead:
         return self
 
     async def __anext__(self) -> Stop:

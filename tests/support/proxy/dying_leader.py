@@ -56,7 +56,7 @@ class Dying:
         """This function is called between the loss of the connection and the end of the term."""
 
     @asynccontextmanager
-    async def running(self) -> AsyncIterator["Dying"]:
+    async def running(self) -> AsyncIterator[Dying]:
         async with trio.open_nursery() as self._nursery:
             yield self
             self._nursery.cancel_scope.cancel()

@@ -316,7 +316,7 @@ class Cluster:
         self.change(term=self.views.current.term + 1)
 
     @property
-    def node(self) -> "Cluster":
+    def node(self) -> Cluster:
         return self
 
     reading_node = node
@@ -628,12 +628,12 @@ class _Position:
             if self._connection is None:
                 self._connection = await self._server.connect()
             text = await self._connection.value(self._sql) or ""
-        except (ConnectionLost, ServerError):
+        except ConnectionLost, ServerError:
             self._connection = None
             return 0
         return int(text.rpartition("-")[2] or 0)
 
-    async def __aenter__(self) -> "_Position":
+    async def __aenter__(self) -> _Position:
         return self
 
     async def __aexit__(self, *exception: object) -> None:

@@ -38,7 +38,7 @@ class OneServer:
         self.programs = StoredPrograms(self.state_uses)
 
     @property
-    def node(self) -> "OneServer":
+    def node(self) -> OneServer:
         return self
 
     reading_node = node

@@ -89,7 +89,7 @@ class ChainedLog:
         del self._chains[:dropped]
         self.base = base
 
-    def copy(self) -> "ChainedLog":
+    def copy(self) -> ChainedLog:
         """The same log, independent of this one."""
         other = ChainedLog(self.base)
         other._entries = self._entries.copy()
@@ -141,7 +141,7 @@ class Disk:
         self.shown.compact(base)
         self.durable.compact(base)
 
-    def snapshot(self) -> "Disk":
+    def snapshot(self) -> Disk:
         """An independent disk with what is durable on this one."""
         other = Disk(self.durable.base)
         other.durable, other.hard_state, other.history = self.durable.copy(), self.hard_state, self.history

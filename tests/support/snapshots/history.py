@@ -17,7 +17,7 @@ class Span(NamedTuple):
     start: float
     end: float
 
-    def overlaps(self, other: "Span") -> bool:
+    def overlaps(self, other: Span) -> bool:
         """Return whether the two spans have a moment in common."""
         return self.start <= other.end and other.start <= self.end
 

@@ -130,7 +130,7 @@ async def _claim(session: LeaderSession, key: RetryKey) -> bytes | None:
         if stored is None:
             await _commit_claim(session)
         return stored
-    except (Problem, ServerError):
+    except Problem, ServerError:
         await roll_back(connection)
         raise
 

@@ -123,7 +123,7 @@ class Reader:
         if consistency is not ReadConsistency.LEADER and await self._is_seen(request, consistency):
             try:
                 return await self._on_replica(request, sql, parameters, wait, lost), "replica"
-            except (NoReplicaError, ConnectionLost, RemoteProtocolError):
+            except NoReplicaError, ConnectionLost, RemoteProtocolError:
                 pass  # this node's server is being cloned or restarted, so use the leader's
         return await self._on_leader(request, sql, parameters, wait, lost), "leader"
 

@@ -14,7 +14,7 @@ import struct
 from collections.abc import Callable
 from datetime import UTC, datetime
 from decimal import Decimal, InvalidOperation
-from typing import Any, TypeAlias
+from typing import Any
 
 import msgspec
 
@@ -24,7 +24,7 @@ from wolfscale.mysql.binary import UNSIGNED_FLAG, Parameter, Value
 from wolfscale.mysql.constants import BINARY_COLLATION, ColumnType
 from wolfscale.mysql.results import Column
 
-Json: TypeAlias = Any
+type Json = Any
 """A parsed JSON value is None, a bool, an int, a Decimal, a str, a list or a dict."""
 
 _MAX_DECIMAL_EXPONENT = 100
@@ -160,7 +160,7 @@ def _to_double(value: Json) -> float | None:
         return None
     try:
         number = float(value)
-    except (OverflowError, InvalidOperation):
+    except OverflowError, InvalidOperation:
         return None
     return number if math.isfinite(number) else None
 
@@ -191,7 +191,7 @@ def _to_bytes(value: Json) -> bytes | None:
         return None
     try:
         return base64.b64decode(value.encode("ascii"), validate=True)
-    except (binascii.Error, UnicodeEncodeError):
+    except binascii.Error, UnicodeEncodeError:
         return None
 
 
@@ -215,7 +215,7 @@ def _to_timestamp(value: Json) -> str | None:
         return zoned["local"]
     try:
         moment = datetime.fromisoformat(value).astimezone(UTC)
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         return None
     return moment.replace(tzinfo=None).isoformat(sep=" ")
 
@@ -228,7 +228,7 @@ def _to_year(value: Json) -> int | None:
 def _to_document(value: Json) -> str | None:
     try:
         return _encode_document(value).decode()
-    except (UnicodeEncodeError, msgspec.MsgspecError, RecursionError, ValueError, OverflowError):
+    except UnicodeEncodeError, msgspec.MsgspecError, RecursionError, ValueError, OverflowError:
         return None
 
 
@@ -371,7 +371,7 @@ def _raw_document(text: str) -> Json:
     """Return a JSON document verbatim, with every digit; return invalid JSON as an ordinary string."""
     try:
         json.loads(text, parse_constant=_refuse_constant)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return text
     return msgspec.Raw(text.encode())
 

@@ -10,7 +10,6 @@ import contextlib
 import re
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
-from typing import TypeVar
 
 import msgspec
 import trio
@@ -49,8 +48,6 @@ from wolfscale.mysql.prepared_client import execute
 CONFLICT_RETRIES = 5
 _RETRY_PAUSE_SECONDS = 0.02
 _MATCHED = re.compile(r"Rows matched: (\d+)")
-
-_Result = TypeVar("_Result")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -134,7 +131,7 @@ class Writer:
             results = [await self._write_one(session, placed, tables) for placed in writes]
             if key is not None:
                 await idempotency.remember(connection, key, msgspec.json.encode(_plain(results)))
-        except (Problem, ServerError):
+        except Problem, ServerError:
             await roll_back(connection)
             raise
         return Written(results=results, gtid=await commit(session))
@@ -221,14 +218,14 @@ async def present_gtid(session: LeaderSession) -> str | None:
     return gtid or None
 
 
-async def run_on_leader(
+async def run_on_leader[Result](
     gateway: SqlGateway,
-    attempt: Callable[[LeaderSession], Awaitable[_Result]],
+    attempt: Callable[[LeaderSession], Awaitable[Result]],
     *,
     sql: str,
     retries_unknown: bool,
     database: str | None = None,
-) -> _Result:
+) -> Result:
     """Retry an operation on the leader until it succeeds, is refused, or has an unknown outcome.
 
     Args:

@@ -75,7 +75,7 @@ async def committed_sequence(open_leader: OpenLeader) -> int:
             return await ask()
         except InvariantError:
             raise
-        except (WolfScaleError, OSError):
+        except WolfScaleError, OSError:
             await trio.sleep(RETRY_SECONDS)
     return await ask()
 

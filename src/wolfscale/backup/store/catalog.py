@@ -3,7 +3,6 @@
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from operator import attrgetter
-from typing import TypeVar
 
 import msgspec
 
@@ -19,8 +18,6 @@ from wolfscale.backup.store.names import (
 from wolfscale.backup.times import shown_time
 from wolfscale.mysql.binlog.gtid import Gtid
 from wolfscale.replication.members.backups import Drill, Outcome
-
-_Record = TypeVar("_Record", Manifest, Suspicion)
 
 
 def first_second(backup: Manifest) -> int:
@@ -64,7 +61,7 @@ class Catalog:
     suspicions: list[Suspicion] = field(default_factory=list)
 
     @classmethod
-    def of(cls, sizes: Mapping[str, int], manifests: str, suspicions: str = "") -> "Catalog":
+    def of(cls, sizes: Mapping[str, int], manifests: str, suspicions: str = "") -> Catalog:
         """Return the catalog for a listing and the joined records; what is incomplete is left out."""
         catalog = cls(sizes=dict(sizes), suspicions=list(_records(suspicions, Suspicion)))
         for manifest in _records(manifests, Manifest):
@@ -123,7 +120,7 @@ class Catalog:
         return [*(each.last for each in self.backups), *(each.last for each in self.files)]
 
 
-def _records(text: str, kind: type[_Record]) -> Iterator[_Record]:
+def _records[Record: (Manifest, Suspicion)](text: str, kind: type[Record]) -> Iterator[Record]:
     for line in text.split("\n"):
         try:
             yield msgspec.json.decode(line, type=kind)

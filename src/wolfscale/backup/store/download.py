@@ -16,9 +16,7 @@ BATCH_BYTES: Final = 128 << 20
 """Files that are read once are downloaded together until they have this size."""
 
 
-def one_by_one(
-    directory: Remote, sizes: Mapping[str, int], scratch: Path | None
-) -> Generator[Path, None, None]:
+def one_by_one(directory: Remote, sizes: Mapping[str, int], scratch: Path | None) -> Generator[Path]:
     """Yield downloaded files in order, and delete each when the next is wanted; one batch is fetched ahead.
 
     Args:
@@ -53,9 +51,7 @@ def one_by_one(
             ended.set()
 
 
-def opened(
-    directory: Remote, sizes: Mapping[str, int], scratch: Path | None
-) -> Generator[BinaryIO, None, None]:
+def opened(directory: Remote, sizes: Mapping[str, int], scratch: Path | None) -> Generator[BinaryIO]:
     """Yield downloaded files in order, each open until the next is wanted; see `one_by_one`."""
     with closing(one_by_one(directory, sizes, scratch)) as paths:
         for path in paths:

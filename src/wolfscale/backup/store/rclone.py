@@ -65,7 +65,7 @@ class Remote:
         """Return whether the remote is a directory of this machine."""
         return self.target.startswith("/")
 
-    def within(self, name: str) -> "Remote":
+    def within(self, name: str) -> Remote:
         """Return the remote for a subdirectory or a file."""
         return replace(self, below=(*self.below, name))
 

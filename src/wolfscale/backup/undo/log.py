@@ -210,7 +210,7 @@ class LogReader:
                 return None
             except ServerError:
                 problem = NotInLog("no member's log continues at the requested position")
-            except (OSError, trio.BrokenResourceError, trio.TooSlowError):
+            except OSError, trio.BrokenResourceError, trio.TooSlowError:
                 continue
         raise problem
 

@@ -14,7 +14,7 @@ from wolfscale.mysql.binlog.events import gtid_of
 
 def stored_events(
     store: Remote, oldest: bytes, is_wanted: Callable[[LogFile], bool], after: float
-) -> Generator[bytes, None, None]:
+) -> Generator[bytes]:
     """Yield the events from the first wanted file to the one in which a member's log begins, without a gap.
 
     Args:
@@ -39,7 +39,7 @@ def stored_events(
                     return
 
 
-def _events(directory: Remote, files: Sequence[LogFile]) -> Generator[bytes, None, None]:
+def _events(directory: Remote, files: Sequence[LogFile]) -> Generator[bytes]:
     with closing(opened(directory, {file.name: file.size for file in files}, None)) as downloads:
         for file in downloads:
             with reading(file) as log:

@@ -75,7 +75,7 @@ class Table:
     @cached_property
     def formats(self) -> list[Format]:
         """Return the function that writes each column's values as SQL."""
-        return list(map(literal_format, self.columns, self.layout.metadata))
+        return list(map(literal_format, self.columns, self.layout.metadata, strict=False))
 
     @cached_property
     def primary(self) -> list[int]:

@@ -4,7 +4,7 @@ import sqlite3
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Sequence
 from dataclasses import dataclass
 from functools import partial
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 import trio
 
@@ -31,8 +31,6 @@ from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.mysql.names import lower_case
 from wolfscale.replication.mariadb.settings import SNAPSHOT_ISOLATION
-
-_Result = TypeVar("_Result")
 
 # A piece that waits for a lock holds others, so it soon gives way and begins again.
 _SESSION: Final = (
@@ -253,7 +251,7 @@ class Undo(trio.abc.AsyncResource):
         await self._cluster.log.read(self._start, last, self.history.visit)
         self.history.reach_end()
 
-    async def _on_leader(self, work: Callable[[Connection], Awaitable[_Result]]) -> _Result:
+    async def _on_leader[Result](self, work: Callable[[Connection], Awaitable[Result]]) -> Result:
         """Run work again after each transient error; the session stays if it has only waited for a lock."""
         while True:
             try:

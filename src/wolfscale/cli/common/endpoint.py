@@ -4,7 +4,7 @@ import os
 import tomllib
 from collections.abc import Awaitable, Callable
 from pathlib import Path
-from typing import Annotated, Final, TypeVar
+from typing import Annotated, Final
 
 import trio
 import typer
@@ -23,8 +23,6 @@ from wolfscale.cli.common.configuration import as_command_error
 from wolfscale.cli.common.exits import CommandError, Exit
 from wolfscale.config import Address, Config, ConfigError, find_config, load, parse_address
 from wolfscale.host.text_files import OtherEncoding, read_typed
-
-_Response = TypeVar("_Response")
 
 DEFAULT_ENDPOINT: Final = "http://127.0.0.1:8080"
 TOKEN_VARIABLE: Final = "WOLFSCALE_TOKEN"
@@ -116,7 +114,7 @@ def _own_token(config: Config, right: str) -> str | None:
     path = config.api.tokens_file or config.data_dir / "api-tokens"
     try:
         return _token_in(read_typed(path), right)
-    except (OSError, OtherEncoding):
+    except OSError, OtherEncoding:
         return None
 
 
@@ -137,7 +135,7 @@ def _bind_address(path: Path) -> str | None:
     try:
         address = tomllib.loads(read_typed(path))["api"]["bind_address"]
         parse_address(address)
-    except (OSError, OtherEncoding, ValueError, LookupError, TypeError, AttributeError):
+    except OSError, OtherEncoding, ValueError, LookupError, TypeError, AttributeError:
         return None
     return str(address)
 
@@ -193,7 +191,7 @@ _TOKENS: Final = (
 )
 
 
-def run_request(ask: Callable[[], Awaitable[_Response]]) -> _Response:
+def run_request[Response](ask: Callable[[], Awaitable[Response]]) -> Response:
     """Run an HTTP request to a node, and return its result.
 
     Raises:

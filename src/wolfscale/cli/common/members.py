@@ -1,7 +1,6 @@
 """Commands that call the members on their peer ports, with the cluster secret, share this helper."""
 
 from collections.abc import Awaitable, Callable
-from typing import TypeVar
 
 from wolfscale.cli.common.exits import CommandError, Exit
 from wolfscale.cluster.client.as_owner import own_address
@@ -10,17 +9,15 @@ from wolfscale.cluster.sites.errors import ChangeFailed, SurveyFailed
 from wolfscale.config import Config
 from wolfscale.node.peers.rpc import RpcClient
 
-_Result = TypeVar("_Result")
 
-
-def on_members(config: Config, work: Callable[[RpcClient, str], Awaitable[_Result]]) -> _Result:
+def on_members[Result](config: Config, work: Callable[[RpcClient, str], Awaitable[Result]]) -> Result:
     """Run a coroutine function with an RPC client and the peer address of this machine's node.
 
     Raises:
         CommandError: that node does not respond, or a change of the voters has failed.
     """
 
-    async def run(rpc: RpcClient) -> _Result:
+    async def run(rpc: RpcClient) -> Result:
         try:
             return await work(rpc, own_address(config))
         except SurveyFailed as error:

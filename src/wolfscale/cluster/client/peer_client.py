@@ -1,7 +1,6 @@
 """A process that is no node, such as a command, uses this client to call the cluster's nodes."""
 
 from collections.abc import Awaitable, Callable
-from typing import TypeVar
 
 import trio
 
@@ -9,10 +8,8 @@ from wolfscale.cluster.identity import peer_dialer
 from wolfscale.config import Config, find_secret
 from wolfscale.node.peers.rpc import RpcClient
 
-_Result = TypeVar("_Result")
 
-
-def with_peer_client(config: Config, work: Callable[[RpcClient], Awaitable[_Result]]) -> _Result:
+def with_peer_client[Result](config: Config, work: Callable[[RpcClient], Awaitable[Result]]) -> Result:
     """Run a coroutine function with an RPC client that has the configuration's credentials.
 
     Raises:
@@ -20,7 +17,7 @@ def with_peer_client(config: Config, work: Callable[[RpcClient], Awaitable[_Resu
     """
     rpc = RpcClient(peer_dialer(config, find_secret(config), config.node.id))
 
-    async def run() -> _Result:
+    async def run() -> Result:
         async with trio.open_nursery() as nursery:
             await nursery.start(rpc.run)
             result = await work(rpc)

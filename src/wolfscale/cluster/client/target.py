@@ -2,7 +2,7 @@
 
 from collections.abc import Awaitable, Callable, Collection
 from contextlib import AbstractAsyncContextManager
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 import trio
 
@@ -30,8 +30,6 @@ _TRANSIENT = frozenset(
         Errno.SERVER_SHUTDOWN,
     }
 )
-
-_Result = TypeVar("_Result")
 
 
 class Target(Protocol):
@@ -78,7 +76,7 @@ def is_transient(error: BaseException) -> bool:
     return isinstance(error, ConnectionLost) or (isinstance(error, ServerError) and error.errno in _TRANSIENT)
 
 
-async def on_leader(target: Target, work: Callable[[Connection], Awaitable[_Result]]) -> _Result:
+async def on_leader[Result](target: Target, work: Callable[[Connection], Awaitable[Result]]) -> Result:
     """Run idempotent work in a new session on the leader, and again after each transient error."""
     while True:
         try:

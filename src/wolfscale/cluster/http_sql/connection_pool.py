@@ -61,7 +61,7 @@ class Pool:
                     await self._drop(connection)
                 elif await begin_next_session(connection, setup, database, user=user, password=password):
                     return connection
-            except (ConnectionLost, RemoteProtocolError):
+            except ConnectionLost, RemoteProtocolError:
                 continue  # the connection broke while it was idle
             except ServerError:
                 break  # a new connection reports the error, and the other pooled ones are kept
@@ -90,7 +90,7 @@ class Pool:
         try:
             yield
             kept = True
-        except (ApiError, ServerError):
+        except ApiError, ServerError:
             kept = True
             raise
         finally:

@@ -23,7 +23,7 @@ AVOID_SECONDS = 1.0
 
 
 @contextmanager
-def session_backends(cluster: FollowedCluster) -> Iterator["SessionBackends"]:
+def session_backends(cluster: FollowedCluster) -> Iterator[SessionBackends]:
     """Yield the backends of a new session, and release its read node when the session ends."""
     session = SessionBackends(cluster)
     try:

@@ -1,7 +1,5 @@
 """A node sends all other members the same query about their proxies."""
 
-from typing import TypeVar
-
 import msgspec
 import trio
 
@@ -9,19 +7,17 @@ from wolfscale.errors import WolfScaleError
 from wolfscale.node.errors import NodeError
 from wolfscale.node.node import Node
 
-_Response = TypeVar("_Response")
 
-
-async def ask_others(
-    node: Node, method: str, payload: bytes, response_type: type[_Response], *, timeout: float
-) -> list[_Response]:
+async def ask_others[Response](
+    node: Node, method: str, payload: bytes, response_type: type[Response], *, timeout: float
+) -> list[Response]:
     """Send an RPC to all other members concurrently, and return the responses that arrive in time."""
-    found: list[_Response] = []
+    found: list[Response] = []
 
     async def ask(address: str) -> None:
         try:
             response = await node.call(address, method, payload, timeout=timeout)
-        except (NodeError, WolfScaleError):
+        except NodeError, WolfScaleError:
             return
         found.append(msgspec.msgpack.decode(response, type=response_type))
 

@@ -23,7 +23,7 @@ def thread_times(process_id: int) -> Times | None:
     try:
         running, waiting, *_ = Path(f"/proc/{process_id}/schedstat").read_bytes().split()
         return int(running) / 1e9, int(waiting) / 1e9
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None
 
 

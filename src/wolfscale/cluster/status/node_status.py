@@ -4,7 +4,6 @@ import os
 import time
 from collections.abc import Callable, Collection, Mapping, Sequence
 from pathlib import Path
-from typing import TypeVar
 
 from msgspec import Struct
 from msgspec.structs import asdict
@@ -49,7 +48,6 @@ from wolfscale.replication.members.slowness import SlownessNotice
 MAX_DIFFERING = 20
 """A status names no more objects that differ than this."""
 _PAGE_BYTES = os.sysconf("SC_PAGE_SIZE")
-_Model = TypeVar("_Model", bound=Shown)
 _ROLES = {
     Role.FOLLOWER: RaftRole.FOLLOWER,
     Role.PRE_CANDIDATE: RaftRole.CANDIDATE,
@@ -250,7 +248,7 @@ def _database(notice: MemberNotice) -> DatabaseStatus:
     )
 
 
-def _shown(model: type[_Model], source: Struct, **derived: object) -> _Model:
+def _shown[Model: Shown](model: type[Model], source: Struct, **derived: object) -> Model:
     """Return a model with the derived values, and otherwise the source's fields of the same names."""
     return model.model_validate(asdict(source) | derived, from_attributes=True)
 

@@ -72,7 +72,7 @@ class EventLogger:
         self._logger = logger
         self._bound = dict(bound or {})
 
-    def bind(self, **fields: object) -> "EventLogger":
+    def bind(self, **fields: object) -> EventLogger:
         """Return a logger that adds the given fields to each of its events."""
         return EventLogger(self._logger, {**self._bound, **fields})
 

@@ -22,7 +22,7 @@ class LockedSlots(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
     forgotten: int = 0
 
     @classmethod
-    def unknown(cls, term: int, until: int) -> "LockedSlots":
+    def unknown(cls, term: int, until: int) -> LockedSlots:
         """Return the list for locks whose tables are not named, as by a former leader or an older release."""
         return cls(version=(term, 0), until=((ANY_TABLE, until),))
 

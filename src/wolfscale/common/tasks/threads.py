@@ -2,15 +2,12 @@
 
 import contextlib
 from collections.abc import AsyncIterator, Callable
-from typing import TypeVar
 
 import trio
 
 from wolfscale.common import logs
 
 log = logs.logger("wolfscale.threads")
-
-_Value = TypeVar("_Value")
 
 
 class Refresh:
@@ -65,7 +62,9 @@ class Refresh:
 
 
 @contextlib.asynccontextmanager
-async def in_thread(make: Callable[[], contextlib.AbstractContextManager[_Value]]) -> AsyncIterator[_Value]:
+async def in_thread[Value](
+    make: Callable[[], contextlib.AbstractContextManager[Value]],
+) -> AsyncIterator[Value]:
     """Create, enter and leave a context manager in a thread; it cannot suppress the block's exception."""
     stack = contextlib.ExitStack()
     value = await trio.to_thread.run_sync(lambda: stack.enter_context(make()))

@@ -71,7 +71,7 @@ def has_undelivered(sock: socket.socket) -> bool:
     """Return whether a connection holds sent bytes that the peer's machine has not acknowledged."""
     try:
         return any(fcntl.ioctl(sock, termios.TIOCOUTQ, bytes(4)))
-    except (OSError, ValueError):  # closed already
+    except OSError, ValueError:  # closed already
         return False
 
 

@@ -8,7 +8,6 @@ import contextlib
 import itertools
 from collections import deque
 from collections.abc import Iterator
-from typing import Generic, TypeVar
 
 import msgspec
 import trio
@@ -17,11 +16,8 @@ from wolfscale.host.net.frames import FrameBuffer, FrameError, build_frame
 
 RECEIVE_BYTES = 64 * 1024
 
-_MessageT = TypeVar("_MessageT")
-_ResponseT = TypeVar("_ResponseT")
 
-
-class CallStream(Generic[_MessageT]):
+class CallStream[MessageT]:
     """A call stream lets one task receive messages, and any number of tasks send them while `run` lasts.
 
     A `send_all` that is cancelled may leave half a frame on the wire, which would end the stream for all
@@ -34,7 +30,7 @@ class CallStream(Generic[_MessageT]):
     """
 
     def __init__(
-        self, stream: trio.abc.Stream, decoder: msgspec.msgpack.Decoder[_MessageT], max_bytes: int
+        self, stream: trio.abc.Stream, decoder: msgspec.msgpack.Decoder[MessageT], max_bytes: int
     ) -> None:
         self.stream = stream
         self._decoder = decoder
@@ -56,7 +52,7 @@ class CallStream(Generic[_MessageT]):
         """
         await self._offered.send(build_frame(msgspec.msgpack.encode(message)))
 
-    async def receive(self) -> _MessageT | None:
+    async def receive(self) -> MessageT | None:
         """Return the next message, or None when the stream has ended or is broken.
 
         Raises:
@@ -65,7 +61,7 @@ class CallStream(Generic[_MessageT]):
         while not self._received:
             try:
                 data = await self.stream.receive_some(RECEIVE_BYTES)
-            except (trio.BrokenResourceError, trio.ClosedResourceError):
+            except trio.BrokenResourceError, trio.ClosedResourceError:
                 return None
             if not data:
                 return None
@@ -76,7 +72,7 @@ class CallStream(Generic[_MessageT]):
             raise FrameError(f"a frame holds no valid message: {error}") from error
 
 
-class PendingCall(Generic[_ResponseT]):
+class PendingCall[ResponseT]:
     """A pending call is an RPC that waits for its response.
 
     Attributes:
@@ -88,21 +84,21 @@ class PendingCall(Generic[_ResponseT]):
     def __init__(self, number: int) -> None:
         self.number = number
         self.ended = trio.Event()
-        self.response: _ResponseT | None = None
+        self.response: ResponseT | None = None
 
 
-class PendingCalls(Generic[_ResponseT]):
+class PendingCalls[ResponseT]:
     """This table matches the responses of one stream with the calls that wait for them."""
 
     def __init__(self) -> None:
         self._numbers = itertools.count(1)
-        self._calls: dict[int, PendingCall[_ResponseT]] = {}
+        self._calls: dict[int, PendingCall[ResponseT]] = {}
         self._closed = False
 
     @contextlib.contextmanager
-    def open(self) -> Iterator[PendingCall[_ResponseT]]:
+    def open(self) -> Iterator[PendingCall[ResponseT]]:
         """Register a new call under a new number. A response that comes after the `with` block is dropped."""
-        call: PendingCall[_ResponseT] = PendingCall(next(self._numbers))
+        call: PendingCall[ResponseT] = PendingCall(next(self._numbers))
         self._calls[call.number] = call
         if self._closed:
             call.ended.set()
@@ -111,7 +107,7 @@ class PendingCalls(Generic[_ResponseT]):
         finally:
             del self._calls[call.number]
 
-    def resolve(self, number: int, response: _ResponseT) -> None:
+    def resolve(self, number: int, response: ResponseT) -> None:
         """Deliver a response to its call, if the call is still waiting."""
         if (call := self._calls.get(number)) is not None:
             call.response = response

@@ -99,7 +99,7 @@ class NonblockingStream(trio.abc.Stream):
         while True:
             try:
                 return sock.recv(size)
-            except (BlockingIOError, ssl.SSLWantReadError):
+            except BlockingIOError, ssl.SSLWantReadError:
                 await self._wait(EPOLLIN)
             except ssl.SSLWantWriteError:
                 await self._wait(EPOLLOUT)
@@ -155,7 +155,7 @@ class NonblockingStream(trio.abc.Stream):
             while sent < len(view):
                 try:
                     sent += sock.send(view[sent:])
-                except (BlockingIOError, ssl.SSLWantWriteError):
+                except BlockingIOError, ssl.SSLWantWriteError:
                     await self._wait(EPOLLOUT)
                 except ssl.SSLWantReadError:
                     await self._wait(EPOLLIN)
@@ -297,7 +297,7 @@ class SslSocket(ssl.SSLSocket):
     A connection that ends without close_notify always raises an error.
     """
 
-    _sslobj: "ssl.SSLObject | None"
+    _sslobj: ssl.SSLObject | None
 
     def recv(self, buflen: int = 1024, flags: int = 0) -> bytes:
         """Receive bytes as `ssl.SSLSocket` does, and clear OpenSSL's error queue after a system error."""

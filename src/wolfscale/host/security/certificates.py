@@ -78,7 +78,7 @@ class ServerCertificate:
     fingerprint: bytes
 
     @classmethod
-    def from_secret(cls, secret: bytes, node: str, names: Iterable[str]) -> "ServerCertificate":
+    def from_secret(cls, secret: bytes, node: str, names: Iterable[str]) -> ServerCertificate:
         """Derive a node's certificate from the cluster's secret; equal arguments give the same certificate.
 
         Args:
@@ -253,10 +253,11 @@ def _leaf(
     names: list[x509.GeneralName],
 ) -> x509.Certificate:
     issuer = ca_key.public_key()
-    alternative = x509.SubjectAlternativeName(names)
+    # RFC 5280 forbids the extension without a name.
+    alternative = x509.SubjectAlternativeName(names) if names else None
     # Two certificates of one issuer must not share a serial number, and a certificate changes with its names.
-    serial = _serial(key, alternative.public_bytes())
-    return (
+    serial = _serial(key, alternative.public_bytes() if alternative else b"")
+    builder = (
         x509.CertificateBuilder()
         .subject_name(_common_name(node))
         .issuer_name(authority.subject)
@@ -267,8 +268,11 @@ def _leaf(
         .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
         .add_extension(_key_usage(authority=False), critical=True)
         .add_extension(x509.ExtendedKeyUsage([ExtendedKeyUsageOID.SERVER_AUTH]), critical=False)
-        .add_extension(alternative, critical=False)
-        .add_extension(x509.SubjectKeyIdentifier.from_public_key(key.public_key()), critical=False)
+    )
+    if alternative:
+        builder = builder.add_extension(alternative, critical=False)
+    return (
+        builder.add_extension(x509.SubjectKeyIdentifier.from_public_key(key.public_key()), critical=False)
         .add_extension(x509.AuthorityKeyIdentifier.from_issuer_public_key(issuer), critical=False)
         .sign(ca_key, hashes.SHA256(), ecdsa_deterministic=True)
     )

@@ -3,18 +3,15 @@
 from collections import deque
 from collections.abc import Callable, Sequence
 from pathlib import Path
-from typing import Generic, TypeVar
 
 from wolfscale.common.tasks.threads import Refresh
 from wolfscale.errors import WolfScaleError
-
-_Content = TypeVar("_Content")
 
 WAIT_SECONDS = 0.5
 """A login or a request goes on with the previous content once a check of the files has taken this long."""
 
 
-class WatchedFiles(Generic[_Content]):
+class WatchedFiles[Content]:
     """This class holds the last usable content of some files; its constructor reads them, and blocks.
 
     Args:
@@ -25,12 +22,12 @@ class WatchedFiles(Generic[_Content]):
         content: the last result of `load`; only `refresh` changes it.
     """
 
-    def __init__(self, paths: Sequence[Path], load: Callable[[], _Content]) -> None:
+    def __init__(self, paths: Sequence[Path], load: Callable[[], Content]) -> None:
         self.paths = paths
         self._load = load
         self._seen = list(map(_identity, paths))
         self.content = load()
-        self._loaded: deque[_Content] = deque(maxlen=1)
+        self._loaded: deque[Content] = deque(maxlen=1)
         self._errors: deque[WolfScaleError] = deque(maxlen=1)
         self._check = Refresh(self._load_if_changed)
 

@@ -4,7 +4,6 @@ import os
 import sys
 from collections.abc import Awaitable, Callable
 from contextlib import closing
-from typing import TypeVarTuple
 
 import trio
 
@@ -17,10 +16,9 @@ log = logs.logger("wolfscale.app.watchdog")
 
 RESTART_SECONDS = 5.0
 _STANDARD_ERROR = 2
-_Arguments = TypeVarTuple("_Arguments")
 
 
-async def as_service(main: Callable[[*_Arguments], Awaitable[int]], *arguments: *_Arguments) -> int:
+async def as_service[*Arguments](main: Callable[[*Arguments], Awaitable[int]], *arguments: *Arguments) -> int:
     """Run the process's main task; what it does before it first awaits may take any time."""
     # MariaDB and rclone would tell systemd that the service is stopping whenever they do.
     address = os.environ.pop("NOTIFY_SOCKET", "")

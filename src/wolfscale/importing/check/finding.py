@@ -20,7 +20,7 @@ class Finding:
     remedy: str
     blocks: bool = True
 
-    def about(self, names: Sequence[str]) -> "Finding":
+    def about(self, names: Sequence[str]) -> Finding:
         """Return this finding with all names that it concerns; in a long list each has its own line."""
         space = " " if len(names) <= NAMES_IN_LINE else "\n    "
         return Finding(f"{self.problem}:{','.join(space + name for name in names)}", self.remedy, self.blocks)

@@ -138,7 +138,7 @@ class _TableCopy:
             await self._write(drop)
         try:
             await self._fill()
-        except (WolfScaleError, ExceptionGroup):
+        except WolfScaleError, ExceptionGroup:
             with suppress(WolfScaleError):
                 await definer.create(definitions)
             raise

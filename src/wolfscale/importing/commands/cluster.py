@@ -78,7 +78,7 @@ class Cluster:
 
         await on_leader(self.target, work)
 
-    async def alone(self, plan: Plan) -> "Cluster":
+    async def alone(self, plan: Plan) -> Cluster:
         """End the sessions of earlier commands, and return a cluster whose own last as long as the plan.
 
         An earlier copy may only be suspended, and would otherwise load or empty tables when it wakes.

@@ -40,7 +40,7 @@ class Insert:
     transfer: Transfer
     rows: bytes
     count: int
-    loaded: Callable[["Insert"], None]
+    loaded: Callable[[Insert], None]
 
     async def prepare(self, connection: Connection) -> None:
         """Make a session ready for `run`, outside a transaction.

@@ -81,7 +81,7 @@ async def snapshots_of(
             await session.query("START TRANSACTION READ ONLY")
             await guard.lock()
             position, agreeing = await open_snapshots(*sessions)
-            snapshots = list(map(Snapshot, agreeing, pieces))
+            snapshots = list(map(Snapshot, agreeing, pieces, strict=False))
             for snapshot in snapshots:
                 await snapshot.lock()
             await guard.check()

@@ -47,7 +47,7 @@ class ClusterTarget:
         self._account = account
         self._has_connected = False
 
-    def with_account(self, account: Account) -> "ClusterTarget":
+    def with_account(self, account: Account) -> ClusterTarget:
         """Return a target for the same cluster whose sessions have another account."""
         other = copy.copy(self)
         other._account = account

@@ -268,7 +268,7 @@ def _table(table_map: bytes) -> Table:
     schema, name = _name(body)
     types, metadata = body.lenenc_bytes(), PacketBuffer(body.lenenc_bytes())
     parameters = tuple(metadata.take(_METADATA_BYTES.get(kind, 0)) for kind in types)
-    lengths = tuple(map(_length, types, parameters))
+    lengths = tuple(map(_length, types, parameters, strict=False))
     return Table(schema=schema, name=name, types=types, metadata=parameters, lengths=lengths)
 
 

@@ -63,7 +63,7 @@ class Execution(msgspec.Struct, frozen=True, kw_only=True):
     database: bytes
     sql: bytes
 
-    def in_time_zone(self, name: str) -> "Execution":
+    def in_time_zone(self, name: str) -> Execution:
         """Return this execution with a time zone, unless it has one.
 
         MariaDB logs the time zone only once the statement has used it, which may be after START ALTER.
@@ -73,7 +73,7 @@ class Execution(msgspec.Struct, frozen=True, kw_only=True):
         variables.setdefault(Variable.TIME_ZONE, bytes((len(zone),)) + zone)
         return msgspec.structs.replace(self, variables=variables)
 
-    def covers(self, logged: "Execution") -> bool:
+    def covers(self, logged: Execution) -> bool:
         """Return whether this execution equals the logged one, but for a time zone that was not used."""
         variables = {code: value for code, value in self.variables.items() if code == Variable.TIME_ZONE}
         return self == msgspec.structs.replace(logged, variables=variables | logged.variables)
@@ -102,7 +102,7 @@ def read_alter(slices: Slices) -> LoggedAlter | None:
         events = whole_events(slices)
         gtid = next(events, b"")
         return _read(gtid, list(events)) if _phase_of(gtid) else None
-    except (BinlogError, RemoteProtocolError):
+    except BinlogError, RemoteProtocolError:
         return None
 
 

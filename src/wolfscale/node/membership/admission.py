@@ -7,7 +7,6 @@ import secrets
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
 from enum import Enum
-from typing import TypeVar
 
 import msgspec
 import trio
@@ -281,10 +280,9 @@ class Admission:
         return b""
 
 
-RequestT = TypeVar("RequestT", JoinRequest, PromoteRequest, RemoveRequest)
-
-
-def _decode(payload: bytes, type: type[RequestT]) -> RequestT:
+def _decode[RequestT: (JoinRequest, PromoteRequest, RemoveRequest)](
+    payload: bytes, type: type[RequestT]
+) -> RequestT:
     try:
         return msgspec.msgpack.decode(payload, type=type)
     except msgspec.MsgspecError as error:

@@ -7,7 +7,6 @@ import ssl
 from collections import defaultdict
 from collections.abc import AsyncIterator, Iterator
 from dataclasses import dataclass, field
-from typing import TypeVar
 
 import trio
 
@@ -19,8 +18,6 @@ from wolfscale.host.system_calls import TCP_USER_TIMEOUT
 from wolfscale.node.errors import SecretMismatch, StreamRefused, Unreachable
 from wolfscale.node.peers.hello import Hello, decode_response, encode_hello
 from wolfscale.node.peers.tls import HOSTNAME, Credentials
-
-_StreamT = TypeVar("_StreamT", trio.SSLStream[trio.SocketStream], NonblockingStream)
 
 SESSION_NAME = b"-session." + HOSTNAME.encode()
 """A proxy's connection for sessions on a node's MariaDB has this suffix in its TLS server name.
@@ -179,7 +176,9 @@ class Dialer:
             # Trio's message says that all attempts failed, but not why.
             raise Unreachable(address, describe(error)) from error
 
-    async def _greet(self, stream: _StreamT, address: str, hello: Hello) -> _StreamT:
+    async def _greet[StreamT: (trio.SSLStream[trio.SocketStream], NonblockingStream)](
+        self, stream: StreamT, address: str, hello: Hello
+    ) -> StreamT:
         taken = False
         try:
             if isinstance(stream, NonblockingStream):

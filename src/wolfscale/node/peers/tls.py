@@ -73,7 +73,7 @@ class Credentials:
         return self._contexts.server
 
     @classmethod
-    def from_secret(cls, secret: bytes, name: str) -> "Credentials":
+    def from_secret(cls, secret: bytes, name: str) -> Credentials:
         """Issue a certificate for this process under the CA that the secret determines.
 
         The first use of a secret in a process takes about 50 ms of CPU.
@@ -100,7 +100,7 @@ class Credentials:
             os.close(descriptor)
 
     @classmethod
-    def from_files(cls, files: CertificateFiles) -> "Credentials":
+    def from_files(cls, files: CertificateFiles) -> Credentials:
         """Load the operator's certificates; any certificate under their CA counts as a cluster node.
 
         `refresh` reloads the files when one of them has changed.
@@ -113,7 +113,7 @@ class Credentials:
         return cls(watched.content, watched)
 
     @classmethod
-    def load(cls, files: CertificateFiles | None, secret: bytes, name: str) -> "Credentials":
+    def load(cls, files: CertificateFiles | None, secret: bytes, name: str) -> Credentials:
         """Load the operator's certificates if there are any, and otherwise derive them from the secret.
 
         Raises:
@@ -221,8 +221,6 @@ def _server_context(chain: str, key: str | None, trusted: str | Path) -> ssl.SSL
 
 def _restricted(context: ssl.SSLContext, chain: str, key: str | None, trusted: str | Path) -> ssl.SSLContext:
     context.minimum_version = ssl.TLSVersion.TLSv1_3
-    # Python before 3.11.4 would mistake a broken connection for a cleanly closed one.
-    context.options &= ~getattr(ssl, "OP_IGNORE_UNEXPECTED_EOF", 0)
     context.verify_mode = ssl.CERT_REQUIRED
     if isinstance(trusted, Path):
         # OpenSSL reads the file itself, since it may have a byte-order mark or non-ASCII comments.

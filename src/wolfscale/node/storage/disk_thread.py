@@ -11,14 +11,12 @@ from collections import deque
 from collections.abc import Callable
 from queue import Empty, SimpleQueue
 from time import monotonic
-from typing import Any, TypeVar
+from typing import Any
 
 import trio
 
 from wolfscale.host.net.reactor import EventLoop
 from wolfscale.host.priority import raise_priority
-
-_Result = TypeVar("_Result")
 
 Done = Callable[[Any, Exception | None], None]
 """A completion callback receives a job's result, or the exception that the job raised."""
@@ -97,13 +95,13 @@ class DiskThread:
             self.tells = tells
         return self.collect()
 
-    async def run(self, work: Callable[[], _Result]) -> _Result:
+    async def run[Result](self, work: Callable[[], Result]) -> Result:
         """Execute a job in the disk thread and return its result; cancelling does not stop the job."""
         finished = trio.Event()
-        results: list[_Result] = []
+        results: list[Result] = []
         errors: list[Exception] = []
 
-        def done(result: _Result, error: Exception | None) -> None:
+        def done(result: Result, error: Exception | None) -> None:
             if error is None:
                 results.append(result)
             else:

@@ -42,7 +42,7 @@ class HistoryFile:
         try:
             if payload := self._file.read():
                 self.stored = decode_history(payload)
-        except (WalError, BadMessage):
+        except WalError, BadMessage:
             log.warning("the log's history is damaged, and is rebuilt from the log", path=self._file.path)
 
     async def write(self, history: History) -> None:

@@ -86,7 +86,7 @@ class RaftStorage:
         key_of: Callable[[bytes], int],
         files: Files | None = None,
         cache_bytes: int = CACHE_BYTES,
-    ) -> "RaftStorage":
+    ) -> RaftStorage:
         """Open the storage in a directory, or create one there with an empty log and term 0.
 
         Args:

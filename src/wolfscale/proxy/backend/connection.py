@@ -265,7 +265,7 @@ class BackendConnection:
         self.statement_ids.clear()
         self.types_sent.clear()
 
-    def for_next_session(self) -> "BackendConnection":
+    def for_next_session(self) -> BackendConnection:
         """Return a replacement for this object that has the same stream and none of the session's state."""
         again = BackendConnection(
             self.packets,

@@ -95,7 +95,7 @@ class ConnectionPool:
         try:
             with trio.move_on_after(RESET_SECONDS, shield=True):
                 ended = parse_ended(await connection.run_all(END_SESSION))
-        except (ConnectionLost, ServerError, RemoteProtocolError):
+        except ConnectionLost, ServerError, RemoteProtocolError:
             pass
         finally:
             self._count -= 1

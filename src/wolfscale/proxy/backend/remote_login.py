@@ -15,7 +15,6 @@ fields keep their names, and new fields need defaults.
 """
 
 from collections.abc import Mapping, Sequence
-from typing import TypeVar
 
 import msgspec
 import trio
@@ -36,7 +35,6 @@ from wolfscale.proxy.cluster.view import View, Views
 TERM_SECONDS = 1.0
 """A login waits this long for the requested term: other nodes may hear of it before this process does."""
 LOGIN_SECONDS = 10.0
-_MessageT = TypeVar("_MessageT")
 
 
 class LoginRequest(msgspec.Struct, frozen=True, kw_only=True):
@@ -261,7 +259,7 @@ def _credentials(request: LoginRequest) -> Credentials:
     )
 
 
-def _decoded(decoder: msgspec.msgpack.Decoder[_MessageT], payload: bytes) -> _MessageT:
+def _decoded[MessageT](decoder: msgspec.msgpack.Decoder[MessageT], payload: bytes) -> MessageT:
     try:
         return decoder.decode(payload)
     except msgspec.DecodeError as error:

@@ -33,7 +33,7 @@ class Timeouts(msgspec.Struct, frozen=True):
     net_write: int = 0
 
     @classmethod
-    def of(cls, variables: Mapping[bytes, bytes]) -> "Timeouts":
+    def of(cls, variables: Mapping[bytes, bytes]) -> Timeouts:
         """Read the timeouts from the variables that a server has reported."""
         session, *others = TIMEOUT_VARIABLES
         return cls(

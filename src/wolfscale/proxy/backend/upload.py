@@ -99,7 +99,7 @@ class Upload:
         self.streamable = length >= STREAMED_BYTES
 
     @classmethod
-    async def begin(cls, client: PacketStream) -> "Upload":
+    async def begin(cls, client: PacketStream) -> Upload:
         """Read the beginning of the next command, which is longer than `HEAD_BYTES`.
 
         Raises:
@@ -167,7 +167,7 @@ class Upload:
             await connection.abort()
             raise
 
-    async def _send(self, sender: "_Sender", held: bytes, scan: LongStatementScanner | None) -> None:
+    async def _send(self, sender: _Sender, held: bytes, scan: LongStatementScanner | None) -> None:
         number = 0
         while True:
             # Every packet but the last is full, so a packet's length is known before its content is.

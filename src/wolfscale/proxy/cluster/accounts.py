@@ -236,6 +236,6 @@ def is_signed(key: bytes, challenge: bytes, signature: bytes) -> bool:
         return False
     try:
         Ed25519PublicKey.from_public_bytes(key).verify(signature, challenge)
-    except (InvalidSignature, ValueError):
+    except InvalidSignature, ValueError:
         return False
     return True

@@ -9,7 +9,7 @@ import inspect
 from collections.abc import Awaitable, Callable, Coroutine
 from dataclasses import dataclass
 from functools import wraps
-from typing import Any, Concatenate, ParamSpec, TypeVar, cast, get_type_hints
+from typing import Any, Concatenate, cast, get_type_hints
 
 import msgspec
 
@@ -18,10 +18,6 @@ from wolfscale.proxy.errors import ControlLost
 
 UNKNOWN_REQUEST = "knows no request"
 """The error of every release has these words for a call that it lacks."""
-
-_Arguments = ParamSpec("_Arguments")
-_Result = TypeVar("_Result")
-_Method = TypeVar("_Method", bound=Callable[..., Coroutine[Any, Any, Any]])
 
 
 class OnNewTerm(enum.Enum):
@@ -47,9 +43,9 @@ DECLARATIONS: dict[str, Declaration] = {}
 """This table has all calls by their names on the wire."""
 
 
-def call(
+def call[Method: Callable[..., Coroutine[Any, Any, Any]]](
     name: str, *, needs_leader: bool = False, on_new_term: OnNewTerm = OnNewTerm.WAIT
-) -> Callable[[_Method], _Method]:
+) -> Callable[[Method], Method]:
     """Turn a method without a body into one that sends its arguments with its object's `request`.
 
     Args:
@@ -58,7 +54,7 @@ def call(
         on_new_term: what a standalone proxy does if the term ends first.
     """
 
-    def declare(method: _Method) -> _Method:
+    def declare(method: Method) -> Method:
         types = get_type_hints(method)
         _, *parameters = inspect.signature(method).parameters.values()
         names = [each.name for each in parameters]
@@ -83,7 +79,7 @@ def call(
                 raise ControlLost(f"the node's response to {name} is invalid: {error}") from error
 
         send.__name__ = name
-        return cast(_Method, send)
+        return cast(Method, send)
 
     return declare
 
@@ -91,13 +87,13 @@ def call(
 class Handlers:
     """This table has the node's function for each call; it begins as a copy of `shared`."""
 
-    def __init__(self, shared: "Handlers | None" = None) -> None:
+    def __init__(self, shared: Handlers | None = None) -> None:
         self._functions: dict[str, Callable[..., Any]] = dict(shared._functions) if shared else {}
 
-    def add(
+    def add[**Arguments, Result](
         self,
-        declared: Callable[Concatenate[Any, _Arguments], Awaitable[_Result]],
-        function: Callable[_Arguments, Awaitable[_Result] | _Result],
+        declared: Callable[Concatenate[Any, Arguments], Awaitable[Result]],
+        function: Callable[Arguments, Awaitable[Result] | Result],
     ) -> None:
         """Have a function with the same arguments and result execute a declared call."""
         name = declared.__name__

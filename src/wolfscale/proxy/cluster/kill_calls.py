@@ -42,7 +42,7 @@ class Killed(msgspec.Struct, frozen=True, kw_only=True):
     waiting: int = 0
     ambiguous: int = 0
 
-    def __add__(self, other: "Killed") -> "Killed":
+    def __add__(self, other: Killed) -> Killed:
         """Add the counts of two results."""
         return Killed(
             done=self.done + other.done,

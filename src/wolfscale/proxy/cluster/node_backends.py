@@ -6,7 +6,6 @@ node knows how to do that.
 
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
-from typing import TypeVar
 
 import msgspec
 import trio
@@ -16,7 +15,6 @@ from wolfscale.mysql.binlog.log_request import LogRequest
 from wolfscale.proxy.cluster.control_stream import ControlClient
 from wolfscale.proxy.cluster.view import View, Views
 
-_StreamT = TypeVar("_StreamT")
 StreamOpener = Callable[[View, bytes], Awaitable[trio.abc.Stream]]
 """A stream opener connects to a server, given the newest view and the PROXY header to send first."""
 LoginRequester = Callable[[View, bytes, bool], Awaitable[trio.abc.Stream | None]]
@@ -37,7 +35,7 @@ async def open_local_socket(view: View, proxy_header: bytes) -> NonblockingStrea
     return stream
 
 
-async def open_in_term(views: Views, open_stream: Callable[[View], Awaitable[_StreamT]]) -> _StreamT:
+async def open_in_term[StreamT](views: Views, open_stream: Callable[[View], Awaitable[StreamT]]) -> StreamT:
     """Open a stream to the leader of the newest view, unless its term ends first.
 
     Raises:

@@ -1,7 +1,6 @@
 """`NodeLink` adds to a proxy's calls what it batches, what it remembers, and what older nodes need."""
 
 from collections.abc import Awaitable, Sequence
-from typing import TypeVar
 
 import msgspec
 
@@ -22,8 +21,6 @@ from wolfscale.proxy.cluster.table_changes import TableChanges
 from wolfscale.proxy.cluster.zone_verdicts import ZoneVerdicts, unchecked
 from wolfscale.proxy.errors import AccountsLost, ControlLost
 from wolfscale.proxy.sql.state_use import Name, StateUse
-
-_Result = TypeVar("_Result")
 
 
 class NodeLink(NodeCalls):
@@ -141,7 +138,7 @@ class NodeLink(NodeCalls):
         )
 
 
-async def _unless_unknown(call: Awaitable[_Result]) -> _Result | None:
+async def _unless_unknown[Result](call: Awaitable[Result]) -> Result | None:
     try:
         return await call
     except ControlLost as error:

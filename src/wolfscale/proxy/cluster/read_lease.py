@@ -130,7 +130,7 @@ class ReadLease:
             term, is_covered = RESPONSE.unpack(self._socket.recv(RESPONSE.size))
         except BlockingIOError:
             return False
-        except (OSError, struct.error):
+        except OSError, struct.error:
             return True
         waiting, self._sent, self._is_asking = self._sent, [], False
         if self._next:

@@ -10,7 +10,6 @@ that moment, so an even spread stays even.
 
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
-from typing import TypeVar
 
 import msgspec
 
@@ -129,10 +128,7 @@ def readers(base: View, candidates: Sequence[Candidate], limits: Limits) -> froz
     return frozenset(candidate.node for candidate in found)
 
 
-_T = TypeVar("_T")
-
-
-def least_used(items: Iterable[_T], sessions: Callable[[_T], int]) -> _T | None:
+def least_used[T](items: Iterable[T], sessions: Callable[[T], int]) -> T | None:
     """Return the first of the items that have the fewest sessions, or None if there are no items."""
     return min(items, key=sessions, default=None)
 

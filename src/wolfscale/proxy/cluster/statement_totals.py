@@ -52,7 +52,7 @@ class Totals(msgspec.Struct, gc=False):
         bucket, histogram = bisect_left(_BOUNDS, seconds), self.histogram
         histogram[bucket] = histogram.get(bucket, 0) + 1
 
-    def add(self, other: "Totals") -> None:
+    def add(self, other: Totals) -> None:
         """Add the calls of other totals."""
         now = max(self.last_seen, other.last_seen)
         own, others = self._weight(now), other._weight(now)

@@ -43,7 +43,7 @@ async def run_on_chosen_node(runner: Runner, statement: Statement, request: Requ
         # The metadata locks of an open transaction would keep a follower from applying DDL.
         try:
             await connection.run((ROLLBACK,))
-        except (ConnectionLost, RemoteProtocolError, ServerError):
+        except ConnectionLost, RemoteProtocolError, ServerError:
             await connections.drop_chosen()
 
 

@@ -71,7 +71,7 @@ class DdlMarker:
             finished = False
             yield
             finished = True
-        except (QueryInterrupted, NotRetried):
+        except QueryInterrupted, NotRetried:
             finished = True  # It was not sent.
             raise
         finally:

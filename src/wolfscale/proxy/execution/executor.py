@@ -237,7 +237,7 @@ class Executor:
             ):
                 await self._connections.bring_up_to_date(knows)
             await self._runner.run_on(knows, statement, request, sql)
-        except (ConnectionLost, RemoteProtocolError):
+        except ConnectionLost, RemoteProtocolError:
             await self._connections.drop(knows)
             return False
         return True
@@ -251,7 +251,7 @@ class Executor:
         try:
             await self._connections.bring_up_to_date(connection)
             return await self._runner.run_on(connection, statement, request, sql, may_decline=True)
-        except (ConnectionLost, RemoteProtocolError):
+        except ConnectionLost, RemoteProtocolError:
             await self._connections.drop(connection)
             return False
         except ServerError:

@@ -10,7 +10,6 @@ they add no cost to a client's command.
 
 from collections.abc import Awaitable, Iterator
 from contextlib import contextmanager
-from typing import TypeVar
 
 import trio
 
@@ -20,8 +19,6 @@ from wolfscale.proxy.execution.connections import Connections
 KEPT_PART = 0.4
 """A keepalive is sent after this fraction of the time at which the server would close an idle connection."""
 MAX_SECONDS = 3600.0
-
-_Result = TypeVar("_Result")
 
 
 class Keepalive:
@@ -34,9 +31,9 @@ class Keepalive:
         self._ended: trio.Event | None = None
         """This event is set when the keepalives in progress have been sent, or a loan has ended."""
 
-    async def while_away(
-        self, waiting: Awaitable[_Result], in_use: BackendConnection | None = None
-    ) -> _Result:
+    async def while_away[Result](
+        self, waiting: Awaitable[Result], in_use: BackendConnection | None = None
+    ) -> Result:
         """Allow keepalives while awaiting an operation that sends on no connection other than `in_use`."""
         self._away, self._in_use = True, in_use
         try:

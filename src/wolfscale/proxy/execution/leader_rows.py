@@ -157,7 +157,7 @@ class LeaderRows:
                 request = last_step = _LastStep(payload)
             try:
                 yield request, payload
-            except (ConnectionLost, RemoteProtocolError):
+            except ConnectionLost, RemoteProtocolError:
                 self._writer.closed = True
                 raise
             # After a success no query may follow, since it would clear the statement's warnings.

@@ -152,5 +152,5 @@ def _is_closed_by_peer(connection: BackendConnection) -> bool:
     stream = connection.packets.stream
     try:
         return isinstance(stream, NonblockingStream) and not stream.socket.recv(1)
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return False

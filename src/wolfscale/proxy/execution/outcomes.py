@@ -74,7 +74,7 @@ class Outcomes:
         """
         try:
             await self._complete(response, due)
-        except (ProxyError, ServerError):
+        except ProxyError, ServerError:
             if not response.connection.closed:
                 # The statement has run all the same, but its GTID is not known to be committed.
                 self._transaction.on_unrecorded()
@@ -110,7 +110,7 @@ class Outcomes:
                 response.status, response.in_trans = writer.tracker.status, writer.in_transaction
             if due.asks_characteristics and not response.in_trans:
                 response.characteristics = await self._settings.track_characteristics(writer)
-        except (ConnectionLost, ServerError):
+        except ConnectionLost, ServerError:
             writer.closed = True
         if writer.forbidden_changes:
             await self.end_diverging_session(writer)
@@ -218,7 +218,7 @@ class Outcomes:
     async def _ask_gtid(self, writer: BackendConnection) -> str | None:
         try:
             return (await self._ask(writer, "@@last_gtid")).decode() or None
-        except (ConnectionLost, ServerError):
+        except ConnectionLost, ServerError:
             self._connections.check_alive()  # no OK without its GTID for a client that has half-closed
             return None
 

@@ -309,7 +309,7 @@ class PreparedStatements:
             raise
         except (ProxyError, ServerError) as error:
             prepared.failure = error
-        except (ConnectionLost, RemoteProtocolError):
+        except ConnectionLost, RemoteProtocolError:
             connections.mark_broken()
             prepared.failure = LongDataLost()
 

@@ -131,7 +131,7 @@ class Runner:
                 if connection.applied_settings != self.context.journal.last_number:
                     await self._connections.bring_up_to_date(connection)
                 return await self.run_on(connection, statement, request, sql, may_decline=True)
-            except (ConnectionLost, RemoteProtocolError):
+            except ConnectionLost, RemoteProtocolError:
                 await self._connections.drop(connection)
                 await self.context.exchange.lost_servers.check(statement)
             except ServerError:
@@ -233,7 +233,7 @@ class Runner:
                 is_final = not isinstance(refusal, NotAlone) or request.command != Command.QUERY
                 self._statistics.refused_statements += is_final
                 raise
-            except (ConnectionLost, RemoteProtocolError):
+            except ConnectionLost, RemoteProtocolError:
                 # Nothing has run yet. The retry finds the connection closed and reports what was lost.
                 writer.closed = True
                 exchange.lost_servers.note(writer, statement)  # Preparing it may have ended the server.
@@ -279,7 +279,7 @@ class Runner:
                         sql,
                         may_decline=not transaction.state.dies_with_connection,
                     )
-            except (LeaderReplaced, CommandWithheld):
+            except LeaderReplaced, CommandWithheld:
                 continue
             except (ConnectionLost, RemoteProtocolError) as error:
                 writer.closed = True
@@ -311,7 +311,7 @@ class Runner:
         try:
             await self._connections.bring_up_to_date(writer)
             return writer if await self.context.table_checks.alters_temporary(writer, request, sql) else None
-        except (ConnectionLost, RemoteProtocolError):
+        except ConnectionLost, RemoteProtocolError:
             writer.closed = True
             return None
 

@@ -7,7 +7,6 @@ does the same to a generator that has yielded `Confirm` or `Until`.
 """
 
 from collections.abc import Awaitable, Callable, Generator
-from typing import TypeVar
 
 import msgspec
 
@@ -50,8 +49,7 @@ class Await(msgspec.Struct, frozen=True, gc=False):
 
 
 Step = Run | Confirm | Until | Await
-_Result = TypeVar("_Result")
-Steps = Generator[Step, None, _Result]
+type Steps[Result] = Generator[Step, None, Result]
 FAILURES = (ConnectionLost, RemoteProtocolError, ServerError, ControlLost)
 """A step may fail with these errors."""
 
@@ -62,14 +60,14 @@ def failure_of(confirmation: Confirmation) -> ControlLost | None:
     return None if is_received else ControlLost("this node is not known to have all commits")
 
 
-async def take_steps(steps: Steps[_Result]) -> _Result:
+async def take_steps[Result](steps: Steps[Result]) -> Result:
     """Take all steps of a generator, and return its result."""
     failure: Exception | None = None
     while True:
         try:
             step = next(steps) if failure is None else steps.throw(failure)
         except StopIteration as end:
-            result: _Result = end.value
+            result: Result = end.value
             return result
         try:
             failure = await _take(step)

@@ -64,9 +64,9 @@ async def try_leader(runner: Runner, read: Statement, request: Request, sql: byt
     try:
         await context.freshness.before_leader(read)
         await runner.run_on_leader(read, request, sql, _OneAttempt(context.views))
-    except (QueryInterrupted, ConnectionKilled, ProxyStopping, DivergingProgram):
+    except QueryInterrupted, ConnectionKilled, ProxyStopping, DivergingProgram:
         raise
-    except (ProxyError, ServerError):
+    except ProxyError, ServerError:
         return await parsed(context, read)
     return None
 

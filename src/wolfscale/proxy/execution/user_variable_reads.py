@@ -180,7 +180,7 @@ class UserVariableReads:
         status = writer.tracker.status
         try:
             await self._read_from(writer)
-        except (ConnectionLost, RemoteProtocolError, ServerError):
+        except ConnectionLost, RemoteProtocolError, ServerError:
             variables.assign(None)
             return
         finally:

@@ -52,7 +52,7 @@ def marking(writer: BackendConnection, transaction: Transaction) -> Steps[None]:
         yield Run(writer, (MARKER_COMMAND,))
     except ServerError as error:
         writer.closed |= error.errno not in HARMLESS_ERRORS
-    except (ConnectionLost, RemoteProtocolError):
+    except ConnectionLost, RemoteProtocolError:
         writer.closed = True
     else:
         transaction.on_marker(confirmed=True)

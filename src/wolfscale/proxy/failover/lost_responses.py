@@ -281,7 +281,7 @@ class LostResponses:
             writer = await self._connections.leader()
             await self._connections.bring_up_to_date(writer)
             found, parts = await writer.run_all((_QUERY + columns, _QUERY + keys))
-        except (ProxyError, ServerError, ConnectionLost):
+        except ProxyError, ServerError, ConnectionLost:
             return None
         by_key: dict[bytes | None, set[str]] = {}
         for name, column in parts:

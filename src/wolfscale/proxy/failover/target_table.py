@@ -42,7 +42,7 @@ async def target_table(
     )
     try:
         rows = await connections.ask_leader(query)
-    except (ProxyError, ServerError):
+    except ProxyError, ServerError:
         return None
     told = connections.writer.redefined_sequence if connections.writer is not None else None
     if not rows or max(told or 0, connections.backends.views.progress.redefined) > since:

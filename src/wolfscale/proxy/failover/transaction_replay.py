@@ -166,10 +166,10 @@ class TransactionReplay:
                 await steps.run()
             if scope.cancelled_caught:
                 raise ReplayFailed(TOO_LATE)
-        except (ConnectionLost, RemoteProtocolError):
+        except ConnectionLost, RemoteProtocolError:
             connections.check_alive()
             return False
-        except (ReplayFailed, ServerError):
+        except ReplayFailed, ServerError:
             writer, error = record.writer, record.writer.tracker.error
             if error and decline_of(writer, error, context.views.current, has_writer=True) is Decline.DEMOTED:
                 return False

@@ -247,7 +247,7 @@ async def relay_login(
                 first = wanted.payload
                 try:
                     leader = await ask_leader(backends, proxy_header, response, tls=tls_account)
-                except (ConnectionLost, RemoteProtocolError):
+                except ConnectionLost, RemoteProtocolError:
                     await abandon_login(server.packets)
                     raise
                 if leader is not None:

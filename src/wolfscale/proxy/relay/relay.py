@@ -172,7 +172,7 @@ class BackendSocket:
 
     __slots__ = ("connection", "descriptor", "receive", "send", "stream", "watched")
 
-    def __init__(self, connection: BackendConnection, on_closing: Callable[["BackendSocket"], None]) -> None:
+    def __init__(self, connection: BackendConnection, on_closing: Callable[[BackendSocket], None]) -> None:
         stream = connection.packets.stream
         assert isinstance(stream, NonblockingStream)
         self.connection = connection

@@ -107,7 +107,7 @@ class Classifier:
         rules = functools.partial(text.rules, parses=parses)
         return text.finish(await trio.to_thread.run_sync(rules, abandon_on_cancel=True, limiter=self._apart))
 
-    def _text(self, sql: bytes, mode: LexerMode, prepared: bool, character_set: str) -> "_Text":
+    def _text(self, sql: bytes, mode: LexerMode, prepared: bool, character_set: str) -> _Text:
         is_remembered = len(sql) <= MAX_DIGESTED_BYTES and not is_multibyte_unsafe(character_set)
         digests = self.digests(mode, prepared=prepared)
         rules = functools.partial(self.classify_uncached, sql, mode, character_set=character_set)
@@ -115,7 +115,7 @@ class Classifier:
             sql, digests.digest(sql) if is_remembered else b"", digests, rules, self.budget, self._apart
         )
 
-    def _look_up(self, text: "_Text") -> Statement | None:
+    def _look_up(self, text: _Text) -> Statement | None:
         statement = text.cached()
         self.hits += statement is not None
         self.misses += statement is None

@@ -5,9 +5,8 @@ import hashlib
 import re
 from collections import OrderedDict
 from dataclasses import replace
-from typing import TypeVar
 
-from wolfscale.mysql.lexer import ELSE_NOTHING, LexerMode, decode_sql, is_multibyte_unsafe, tokenize
+from wolfscale.mysql.lexer import LexerMode, decode_sql, is_multibyte_unsafe, tokenize
 from wolfscale.proxy.rules.assignments import FIXED_VALUES
 from wolfscale.proxy.rules.statement import Statement
 from wolfscale.proxy.rules.structures import Structure, Template, structure_of, template_of, unparsed_read_of
@@ -24,7 +23,6 @@ MAX_WHOLE_BYTES = 4 * 1024
 MAX_DESCRIBED_BYTES = 16 * 1024
 """A digest text is made from this much of a digest."""
 
-_Cached = TypeVar("_Cached", Statement, Template)
 _HASH, _SLASH, _DASH, _QUOTE, _DOUBLE_QUOTE, _BACKTICK, _BACKSLASH = b"#/-'\"`\\"
 
 # Each pattern starts with a character or a character class, because the regex engine would otherwise try it
@@ -46,7 +44,7 @@ _is_query = re.compile(rb"\s*+SELECT\b", re.IGNORECASE).match
 _COMMENTS = (
     rb"(?<=#)[^\n]*+",
     rb"(?<=-)-(?=[\x00-\x20\x7f]|\Z)[^\n]*+",
-    rb"(?<=/)\*(?:(M?!)|(?:[^*]++|\*(?!/)" + ELSE_NOTHING.encode() + rb")*+(?:\*/|(\Z)))",
+    rb"(?<=/)\*(?:(M?!)|(?:[^*]++|\*(?!/))*+(?:\*/|(\Z)))",
 )
 _UNREADABLE = b"\0"
 
@@ -267,7 +265,9 @@ class Digests:
             self._put(self.templates, _key(structure.key.encode()), template)
         return statement
 
-    def _put(self, cache: OrderedDict[bytes, _Cached], key: bytes, value: _Cached) -> None:
+    def _put[Cached: (Statement, Template)](
+        self, cache: OrderedDict[bytes, Cached], key: bytes, value: Cached
+    ) -> None:
         cache[key] = value
         if len(cache) > self._entries:
             cache.popitem(last=False)

@@ -110,7 +110,7 @@ def counter_read(opens: frozenset[TableName], *, unparsed: bool) -> Statement:
     )
 
 
-def _checked_tree(tokens: Sequence[Token]) -> "exp.Expr":
+def _checked_tree(tokens: Sequence[Token]) -> exp.Expr:
     try:
         trees = sqlglot.parse(parser_text(tokens), dialect="mysql")
     except (SqlglotError, RecursionError, ValueError, TypeError, AttributeError, IndexError) as error:
@@ -133,7 +133,7 @@ def _is_binary_operator(node: exp.Anonymous) -> bool:
     return node.this == "BINARY" and not isinstance(node.parent, exp.Dot)
 
 
-def _tables_of(tree: "exp.Expr", tokens: Sequence[Token]) -> frozenset[TableName] | None:
+def _tables_of(tree: exp.Expr, tokens: Sequence[Token]) -> frozenset[TableName] | None:
     """Return the tables that a query names, or None unless all are certainly a user's tables or views.
 
     sqlglot takes some names for keywords of other databases, and drops arguments that it does not expect. So

@@ -116,7 +116,7 @@ class PendingParse(Protocol):
         """Return whether `parse` need not wait for this user's share of the parser."""
         ...
 
-    async def parse(self, user: bytes) -> "Statement":
+    async def parse(self, user: bytes) -> Statement:
         """Return the final classification, at this user's expense."""
         ...
 

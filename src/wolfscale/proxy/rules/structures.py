@@ -14,7 +14,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
 from wolfscale.mysql.changed_tables import TableName
-from wolfscale.mysql.lexer import ELSE_NOTHING, WORD_CHARACTER, LexerMode, TokenKind, tokenize
+from wolfscale.mysql.lexer import WORD_CHARACTER, LexerMode, TokenKind, tokenize
 from wolfscale.proxy.rules.classification import classify_tokens
 from wolfscale.proxy.rules.queries import user_tables
 from wolfscale.proxy.rules.query_tokens import may_nest_too_deeply, opened_tokens
@@ -45,7 +45,7 @@ _words_in = re.compile(r"[A-Z_]\w*+").findall
 
 _GROUP = r"\([^()]*+\)"
 for _ in range(2):
-    _GROUP = rf"\((?:[^()]++|{_GROUP}{ELSE_NOTHING})*+\)"
+    _GROUP = rf"\((?:[^()]++|{_GROUP})*+\)"
 _OPERAND = rf"(?!(?:OR|WHEN)\b)(?:-?[\w?`.]++(?:{_GROUP})?|{_GROUP})"
 _COMPARISON = r" ?[<=>!]++ ?| IS (?:NOT )?| (?:NOT )?(?:LIKE|IN|BETWEEN \? AND) ?"
 _PREDICATE = rf"(?:NOT )?{_OPERAND}(?:(?:{_COMPARISON}){_OPERAND})?"

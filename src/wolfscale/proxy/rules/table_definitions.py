@@ -127,7 +127,7 @@ class LoggedTables:
     changes_engine: bool = False
     changes_expressions: bool = False
 
-    def __or__(self, other: "LoggedTables") -> "LoggedTables":
+    def __or__(self, other: LoggedTables) -> LoggedTables:
         """Merge the table DDL of two statements of one multi-statement query."""
         return LoggedTables(
             copies=self.copies + other.copies,

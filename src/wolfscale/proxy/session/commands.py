@@ -175,7 +175,7 @@ class Commands:
                     with waits.interruptible(RECEIVING):
                         payload = await upload.collect()
                     await self.run(payload)
-        except (ProxyError, ServerError):
+        except ProxyError, ServerError:
             # The client reads the response only after it has sent the whole command.
             await upload.drain()
             raise
@@ -230,7 +230,7 @@ class Commands:
                 connection.profiles = False
                 await connection.run((bytes((Command.RESET_CONNECTION,)),))
                 await connection.setup()
-            except (ConnectionLost, ServerError):
+            except ConnectionLost, ServerError:
                 await connections.drop(connection)
             else:
                 self._context.settings.on_new_session(connection)

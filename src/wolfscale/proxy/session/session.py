@@ -123,7 +123,7 @@ class Session:
         except RemoteProtocolError as error:
             with trio.move_on_after(1):
                 await self._try_error(error.errno, error.sqlstate, str(error))
-        except (ConnectionLost, ClientGone, PartlySent):
+        except ConnectionLost, ClientGone, PartlySent:
             pass
         finally:
             self._context.meter.end(time.monotonic(), Errno.QUERY_INTERRUPTED)

@@ -130,7 +130,7 @@ class SplitTransactions:
                 return True
             if state.before is not None and reader.tracker.error is None:
                 read.profile.note_first_read(found_rows=False)
-        except (ConnectionLost, RemoteProtocolError):
+        except ConnectionLost, RemoteProtocolError:
             self._context.statistics.local_failures += 1
             reader.closed = True
         except ServerError:

@@ -49,7 +49,7 @@ class DigestText(msgspec.Struct, frozen=True, gc=False):
     text: str
 
     @classmethod
-    def of(cls, text: str) -> "DigestText":
+    def of(cls, text: str) -> DigestText:
         """Hash and shorten a text that has no literals."""
         whole, half = text.encode(), MAX_TEXT_BYTES // 2
         shown = whole if len(whole) <= MAX_TEXT_BYTES else whole[:half] + b" ... " + whole[-half:]

@@ -7,7 +7,7 @@ linear in the length of the match, plus at most one pass over the rest of the ch
 import functools
 import re
 
-from wolfscale.mysql.lexer import ELSE_NOTHING, WORD_CHARACTER, LexerMode
+from wolfscale.mysql.lexer import WORD_CHARACTER, LexerMode
 
 COUNTS = ("found_rows", "row_count")
 """These functions refer to earlier statements; without a parenthesis the names are columns."""
@@ -35,7 +35,7 @@ _HIDE_QUOTES = ("\\", '"', "`", "#", "--", "/*")
 def kept_whole(mode: LexerMode, longest: int) -> re.Pattern[str]:
     """Return a pattern for a run of SQL that is kept verbatim; it includes short strings, to save steps."""
     strings = "|".join(_short(quote, mode, longest) for quote in ("'", '"', "`"))
-    return re.compile(f"(?:[^'\"`;#/-]++|{strings}|{_MINUS}|/(?=[^*]){ELSE_NOTHING})*+", re.DOTALL)
+    return re.compile(f"(?:[^'\"`;#/-]++|{strings}|{_MINUS}|/(?=[^*]))*+", re.DOTALL)
 
 
 def _short(quote: str, mode: LexerMode, longest: int) -> str:
@@ -76,7 +76,7 @@ def meaningless(
     ]
     if verbs:
         others.append(rf"[\x00-\x20;]++(?i:{'|'.join(verbs)})(?!{WORD_CHARACTER})(?=.)")
-    return re.compile(f"{signs}(?:(?:{'|'.join(others)}{ELSE_NOTHING}){signs})*+", re.DOTALL)
+    return re.compile(f"{signs}(?:(?:{'|'.join(others)}){signs})*+", re.DOTALL)
 
 
 def past_values(text: str, position: int, mode: LexerMode) -> int:
@@ -102,7 +102,7 @@ def past_values(text: str, position: int, mode: LexerMode) -> int:
 def more_commas(mode: LexerMode, number: int) -> re.Pattern[str]:
     """Return a pattern that matches SQL up to and including comma `number + 1`, ignoring quoted commas."""
     strings = "|".join(_string(quote, mode) for quote in ("'", '"', "`"))
-    return re.compile(rf"(?:(?:[^,'\"`]++|{strings}{ELSE_NOTHING})*+,){{{number + 1}}}", re.DOTALL)
+    return re.compile(rf"(?:(?:[^,'\"`]++|{strings})*+,){{{number + 1}}}", re.DOTALL)
 
 
 def name_quotes(mode: LexerMode) -> str:

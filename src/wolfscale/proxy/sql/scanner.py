@@ -14,7 +14,7 @@ executable comment, since `rules.refusals` reads such a literal in several modes
 import math
 import re
 
-from wolfscale.mysql.lexer import ELSE_NOTHING, WORD_CHARACTER, LexerMode, string_value
+from wolfscale.mysql.lexer import WORD_CHARACTER, LexerMode, string_value
 from wolfscale.proxy.sql.runs import (
     COUNTS,
     PHRASES,
@@ -66,7 +66,7 @@ _CUT_SEQUEL = re.compile(r"[\x00-\x20(]*+[A-Za-z]{0,6}\Z")
 _BEFORE_STATEMENT = re.compile(r"(?i)(?<![\w$])(?:FROM|IMMEDIATE(?: ?\(| \w+)?) ?\Z")
 """This pattern matches the SQL before a literal that is a statement, with whitespace collapsed."""
 _SIMPLE_EXECUTABLE = re.compile(
-    r"/\*M?!(?:[^'\"`#/*\\-]++|'[^'\\]*+'|`[^`]*+`" + ELSE_NOTHING + r")*+\*/",
+    r"/\*M?!(?:[^'\"`#/*\\-]++|'[^'\\]*+'|`[^`]*+`)*+\*/",
 )
 """This pattern matches an executable comment that ends at the same place in every lexer mode."""
 
@@ -391,7 +391,7 @@ class LongStatementScanner:
             held = self._shortened(child, quote)
         self._emit(quote + (_PLACEHOLDER if held is None else held) + quote)
 
-    def _shortened(self, child: "LongStatementScanner", quote: str) -> str:
+    def _shortened(self, child: LongStatementScanner, quote: str) -> str:
         """Return a nested scanner's output so far, escaped for use between these quotes."""
         content = child.finish()
         if self._mode.backslash_escapes:

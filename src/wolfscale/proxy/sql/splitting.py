@@ -5,7 +5,7 @@ import itertools
 import re
 from collections.abc import Sequence
 
-from wolfscale.mysql.lexer import ELSE_NOTHING, LexerMode, Token, starts_with, tokenize
+from wolfscale.mysql.lexer import LexerMode, Token, starts_with, tokenize
 
 _COMPOUND_WORDS = frozenset({"IF", "CASE", "LOOP", "REPEAT", "WHILE", "FOR", "DECLARE"})
 _STORED_PROGRAMS = frozenset({"PROCEDURE", "FUNCTION", "TRIGGER", "EVENT", "PACKAGE"})
@@ -56,7 +56,7 @@ def _through_semicolon(mode: LexerMode) -> re.Pattern[bytes]:
     comments = r"(?:#|--(?=[\x00-\x20\x7f]))[^\n]*+|/\*.*?\*/"
     # A square bracket is a quote in sql_mode MSSQL, so nothing is split after one.
     others = r"""[^;'"`#/\[-]++|-|/(?!\*)"""
-    return re.compile(f"(?:{quotes}|{comments}|{others}{ELSE_NOTHING})*+;".encode(), re.DOTALL)
+    return re.compile(f"(?:{quotes}|{comments}|{others})*+;".encode(), re.DOTALL)
 
 
 def _stands_alone(text: bytes, mode: LexerMode) -> bool:

@@ -78,7 +78,7 @@ class StateUse(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     inserts: frozenset[Insert] = frozenset()
     numbered: str = ""
 
-    def __or__(self, other: "StateUse") -> "StateUse":
+    def __or__(self, other: StateUse) -> StateUse:
         return StateUse(
             sets=self.sets | other.sets,
             needs=self.needs | other.needs,

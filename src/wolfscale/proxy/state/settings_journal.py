@@ -212,7 +212,7 @@ class SettingsJournal:
     _entries: dict[frozenset[str], Entry] = field(default_factory=dict)
     _has_variables_from: int = 0
 
-    def copy(self) -> "SettingsJournal":
+    def copy(self) -> SettingsJournal:
         """Return a journal that keeps the current settings and the known values of user variables."""
         return replace(self, _entries=dict(self._entries), user_variables=self.user_variables.known())
 

@@ -53,7 +53,7 @@ class UserVariables:
         """These variables were stored since a program may last have run; None if none has run unseen."""
 
     @classmethod
-    def of(cls, variables: Iterable[UserVariable]) -> "UserVariables":
+    def of(cls, variables: Iterable[UserVariable]) -> UserVariables:
         """Return a new cache with these variables."""
         cache = cls()
         cache.keep(variables)
@@ -78,7 +78,7 @@ class UserVariables:
         """Return whether the session's user variables exceed the limits of the cache."""
         return bool(self._too_large) or self._too_many
 
-    def known(self, without: Set[str] = frozenset()) -> "UserVariables":
+    def known(self, without: Set[str] = frozenset()) -> UserVariables:
         """Return a new cache with the values that this one has now, except those with the given names."""
         return self.of(variable for name, variable in self._known.items() if name not in without)
 

@@ -267,7 +267,7 @@ class FollowerAlters:
             try:
                 if not await self._wait_taken(1, binlog_server, HANG_SECONDS):
                     raise ConnectionLost("no worker thread has taken its START ALTER")
-            except (ServerError, ConnectionLost):
+            except ServerError, ConnectionLost:
                 # A START ALTER that began after the hold would set the position back.
                 await self._close_after_error()
                 raise
@@ -381,5 +381,5 @@ class FollowerAlters:
             try:
                 await self._connection.close(interrupt=not self._attempt.is_committing)
                 return
-            except (ServerError, ConnectionLost):
+            except ServerError, ConnectionLost:
                 await trio.sleep(WATCH_SECONDS)

@@ -81,7 +81,7 @@ class SchemaChanges:
                     with trio.fail_after(TIMEOUT_SECONDS):
                         await self.poll(with_clients=state() in _TAKES_CLIENTS_DDL)
                     continue
-                except (ServerError, ConnectionLost, trio.TooSlowError):
+                except ServerError, ConnectionLost, trio.TooSlowError:
                     pass  # the tasks of the server's role deal with its failures
             self.forget()
 

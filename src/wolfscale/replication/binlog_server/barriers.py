@@ -75,7 +75,7 @@ class BinlogServerBarriers:
         """Wait until a non-transactional group that was served is applied and checkpointed."""
         try:
             await self._until_written(lambda checkpointer: checkpointer.after_non_transactional(gtid, index))
-        except (ServerError, ConnectionLost, WritebackLost):
+        except ServerError, ConnectionLost, WritebackLost:
             # The server is gone or about to go, and so is its connection to the binlog server; nothing more
             # may be sent on it. The checkpointer's next round also detects any writes that the disk lost.
             await trio.sleep_forever()

@@ -5,7 +5,6 @@ from collections.abc import Awaitable, Callable, Iterator
 from dataclasses import dataclass
 from functools import partial
 from math import isinf
-from typing import TypeVar
 
 import msgspec
 import trio
@@ -43,7 +42,6 @@ AHEAD_BYTES = 64 << 20
 Whenever its worker threads start or stop, all unapplied events are sent again.
 """
 
-_T = TypeVar("_T")
 
 NonTransactionalHook = Callable[[Gtid, int], Awaitable[None]]
 """A hook receives a non-transactional group's GTID and the log index of its last fragment."""
@@ -448,7 +446,7 @@ class BinlogServerDump:
         if first and self._position is not None:
             self._queue_event(build_gtid_list(self._position, server_id=BINLOG_SERVER_ID))
 
-    async def _with_heartbeats(self, wait: Callable[[], Awaitable[_T]]) -> _T:
+    async def _with_heartbeats[T](self, wait: Callable[[], Awaitable[T]]) -> T:
         """Await a slow operation, and send the replica heartbeats meanwhile."""
         done, results = trio.Event(), []
 

@@ -9,7 +9,7 @@ from collections.abc import Awaitable, Callable, Hashable, Iterator, Mapping, Se
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from functools import partial
-from typing import Generic, NamedTuple, TypeVar
+from typing import NamedTuple
 
 import trio
 
@@ -53,10 +53,6 @@ _COUNTED = "table_schema NOT IN ('information_schema', 'performance_schema', 'sy
 Bookmarks = dict[tuple[TableName, tuple[Column, ...] | Index], str]
 """A comparison that was interrupted in this key or index of a table goes on with what meets a condition."""
 
-_Result = TypeVar("_Result", bound=Hashable)
-_Part = TypeVar("_Part", bound=Hashable)
-_Any = TypeVar("_Any")
-
 
 class MemberLost(ReplicationError):
     """A member has dropped out of a comparison.
@@ -84,16 +80,16 @@ class Member:
 
 
 @dataclass(frozen=True, slots=True)
-class _Round(Generic[_Result]):
+class _Round[Result: Hashable]:
     """A round has the result at one position, or the error number, of each member that is not corrupt."""
 
-    results: Mapping[str, _Result | int]
+    results: Mapping[str, Result | int]
 
     @property
     def is_equal(self) -> bool:
         return len(set(self.results.values())) <= 1
 
-    def only(self, part: Callable[[_Result], _Part]) -> "_Round[_Part]":
+    def only[Part: Hashable](self, part: Callable[[Result], Part]) -> _Round[Part]:
         """Return the round with a part of each result."""
         return _Round(
             {name: each if isinstance(each, int) else part(each) for name, each in self.results.items()}
@@ -348,7 +344,7 @@ class Comparison:
                 self.bookmarks[bookmark] = rest
         return True
 
-    def _report_index(self, table: Table, index: Index, found: _Round[_Result]) -> bool:
+    def _report_index[Result: Hashable](self, table: Table, index: Index, found: _Round[Result]) -> bool:
         """Report an index that differs; return False if it is left out instead."""
         if not self._has_one_series:  # they may compute or sort a value in different ways
             self._report.leave_out(
@@ -396,7 +392,7 @@ class Comparison:
         self._report.add(difference)
         return False
 
-    def _difference(self, name: TableName, kind: str, found: _Round[_Result]) -> Difference:
+    def _difference[Result: Hashable](self, name: TableName, kind: str, found: _Round[Result]) -> Difference:
         groups: dict[Hashable, list[str]] = {}
         for member, result in found.results.items():
             groups.setdefault(result, []).append(member)
@@ -405,12 +401,12 @@ class Comparison:
         ordered += [[member] for member in corrupt]
         return Difference(database=name.schema, table=name.name, kind=kind, groups=ordered, corrupt=corrupt)
 
-    async def _confirmed(
+    async def _confirmed[Result: Hashable](
         self,
         depends_on: Sequence[TableName] | None,
         locked: Sequence[TableName],
-        read: Callable[[Reader], Awaitable[_Result]],
-    ) -> _Round[_Result]:
+        read: Callable[[Reader], Awaitable[Result]],
+    ) -> _Round[Result]:
         """Read the same on all members until they agree, or have disagreed twice with no DDL in the way.
 
         Args:
@@ -437,12 +433,12 @@ class Comparison:
                 disagreed = True
         raise _Disturbed(reason)
 
-    async def _at_one_position(
-        self, locked: Sequence[TableName], read: Callable[[Reader], Awaitable[_Result]]
-    ) -> tuple[int, _Round[_Result]]:
+    async def _at_one_position[Result: Hashable](
+        self, locked: Sequence[TableName], read: Callable[[Reader], Awaitable[Result]]
+    ) -> tuple[int, _Round[Result]]:
         primary = self.members[0]
         replicas = [member for member in self._sound if member is not primary]
-        results: dict[str, _Result | int] = {}
+        results: dict[str, Result | int] = {}
 
         async def freeze_primary(reader: Reader) -> int:
             with self._reading(primary):
@@ -468,14 +464,14 @@ class Comparison:
             [sequence] = await self._on_all([primary], freeze_primary)
             await on_each([primary, *replicas], read_frozen)
             return sequence, _Round({member.name: results[member.name] for member in self._sound})
-        except (ServerError, MemberLost):
+        except ServerError, MemberLost:
             await on_each(self.members, _release)
             raise
 
-    async def _on_all(
-        self, members: Sequence[Member], work: Callable[[Reader], Awaitable[_Any]]
-    ) -> list[_Any]:
-        async def named(member: Member) -> _Any:
+    async def _on_all[Any](
+        self, members: Sequence[Member], work: Callable[[Reader], Awaitable[Any]]
+    ) -> list[Any]:
+        async def named(member: Member) -> Any:
             try:
                 return await work(member.reader)
             except ReaderLost as error:

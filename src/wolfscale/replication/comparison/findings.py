@@ -37,7 +37,7 @@ def read_findings(directory: Path) -> Verification:
     """Return the findings that a node has saved in its data directory. This call blocks."""
     try:
         return msgspec.json.decode((directory / VERIFICATION_FILE).read_bytes(), type=Verification)
-    except (OSError, msgspec.MsgspecError):  # the peers have them too
+    except OSError, msgspec.MsgspecError:  # the peers have them too
         return Verification()
 
 

@@ -118,7 +118,7 @@ class Index:
         # A sort shows nothing about the index, and compares only the beginning of a long value.
         return not await _sorts(reader, sql)
 
-    async def fitted(self, reader: Scanner) -> "Index":
+    async def fitted(self, reader: Scanner) -> Index:
         """Return the index with as much of its key as a server reads in order without sorting."""
         index = self
         while index.key and await _sorts(reader, f"{index._bounds('TRUE')} LIMIT 1"):

@@ -4,7 +4,6 @@ from collections.abc import Awaitable, Callable
 from contextlib import AsyncExitStack
 from dataclasses import dataclass
 from functools import partial
-from typing import TypeVar
 
 import trio
 
@@ -24,8 +23,6 @@ from wolfscale.replication.members.cluster import Cluster, Peer
 from wolfscale.replication.members.steps import DatabaseState
 
 _POLL_SECONDS = 0.25
-
-_Result = TypeVar("_Result")
 
 
 class VerifyRefused(ReplicationError):
@@ -72,7 +69,7 @@ class Panel:
         """Return whether an object seems to have the same definition on all members."""
         return await self._with_the_rest(lambda: self.comparison.is_defined_alike(name))
 
-    async def _with_the_rest(self, work: Callable[[], Awaitable[_Result]]) -> _Result:
+    async def _with_the_rest[Result](self, work: Callable[[], Awaitable[Result]]) -> Result:
         comparison = self.comparison
         while True:
             try:

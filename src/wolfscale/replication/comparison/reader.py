@@ -7,7 +7,7 @@ exactly there, opens the same snapshot or lock, and is let go again.
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequence
 from contextlib import ExitStack, asynccontextmanager, suppress
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 import trio
 
@@ -46,9 +46,6 @@ _READING = (
 _LOCK_WAITS = "SELECT 1 FROM information_schema.processlist WHERE state LIKE 'Waiting for table%lock' LIMIT 1"
 _POLL_SECONDS = 0.002
 _WAIT_SECONDS = 0.1
-
-_Item = TypeVar("_Item")
-_Result = TypeVar("_Result")
 
 
 class ReaderLost(ReplicationError):
@@ -107,16 +104,18 @@ def catalog_of(reader: Scanner) -> Catalog:
     return Catalog(query)
 
 
-async def on_each(items: Iterable[_Item], work: Callable[[_Item], Awaitable[_Result]]) -> list[_Result]:
+async def on_each[Item, Outcome](
+    items: Iterable[Item], work: Callable[[Item], Awaitable[Outcome]]
+) -> list[Outcome]:
     """Do the same work on several members at once, and return the results in order.
 
     An expected error is raised by itself, and only when all have finished, since a reader whose statement is
     cancelled cannot be used again.
     """
-    results: dict[int, _Result] = {}
+    results: dict[int, Outcome] = {}
     errors: list[WolfScaleError] = []
 
-    async def run(place: int, item: _Item) -> None:
+    async def run(place: int, item: Item) -> None:
         try:
             results[place] = await work(item)
         except WolfScaleError as error:
@@ -170,7 +169,7 @@ class LocalReader:
     @asynccontextmanager
     async def open(
         cls, database: Database, log: ReplicatedLog, binlog_server: BinlogServer, *, yields: bool = False
-    ) -> AsyncIterator["LocalReader"]:
+    ) -> AsyncIterator[LocalReader]:
         """Yield a reader, and end all that it holds afterwards, even if a statement is still running."""
         try:
             connection = await database.connect()

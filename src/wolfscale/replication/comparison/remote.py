@@ -8,7 +8,6 @@ has the cluster's secret but is no member, reads the primary in the same way.
 import math
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, asynccontextmanager, contextmanager
-from typing import TypeVar
 
 import lz4.frame
 import msgspec
@@ -77,14 +76,11 @@ class _Response(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     error: str = ""
 
 
-_Message = TypeVar("_Message", _Request, _Response)
-
-
 async def _send(stream: trio.abc.Stream, message: _Request | _Response) -> None:
     await stream.send_all(build_frame(lz4.frame.compress(msgspec.msgpack.encode(message))))
 
 
-def _decode(frame: bytes, kind: type[_Message]) -> _Message:
+def _decode[Message: (_Request, _Response)](frame: bytes, kind: type[Message]) -> Message:
     try:
         return msgspec.msgpack.decode(lz4.frame.decompress(frame), type=kind)
     except (RuntimeError, msgspec.MsgspecError) as error:
@@ -111,9 +107,7 @@ class RemoteReader:
 
     @classmethod
     @asynccontextmanager
-    async def open(
-        cls, cluster: Cluster, peer: Peer, *, yields: bool = False
-    ) -> AsyncIterator["RemoteReader"]:
+    async def open(cls, cluster: Cluster, peer: Peer, *, yields: bool = False) -> AsyncIterator[RemoteReader]:
         """Yield a reader of a peer, which lasts while the peer is heard from and keeps its role."""
         term = cluster.term
         opening = Opening(

@@ -55,7 +55,7 @@ class Column:
     max_bytes: int = 0
 
     @classmethod
-    def of(cls, listed: TableColumn) -> "Column":
+    def of(cls, listed: TableColumn) -> Column:
         """Return the column that the catalog lists."""
         return cls(name=listed.name, type=listed.type, collation=listed.collation, max_bytes=listed.max_bytes)
 
@@ -196,7 +196,7 @@ class Table:
         """Return the query for rows as the tuples of an INSERT."""
         return f"SELECT {tuple_of([column.text() for column in self.columns])} {self.source(condition)}"
 
-    def chunks(self, reader: Scanner, rest: str = "TRUE") -> "Chunks":
+    def chunks(self, reader: Scanner, rest: str = "TRUE") -> Chunks:
         """Cut the rows that meet `rest` into chunks; yield the conditions for each, and for all after it.
 
         The bounds are keys that one server has. Every possible row is in exactly one chunk, so the chunks

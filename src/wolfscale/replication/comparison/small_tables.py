@@ -46,7 +46,7 @@ class SmallTables:
     ordered: Sequence[tuple[TableName, Index]]
 
     @classmethod
-    async def among(cls, reader: Reader, names: Sequence[TableName], node_user: str) -> "SmallTables":
+    async def among(cls, reader: Reader, names: Sequence[TableName], node_user: str) -> SmallTables:
         """Choose the objects that seem small on one member, and that can be read without a lock."""
         tables = await describe_all(reader, names, node_user)
         small = {

@@ -171,7 +171,7 @@ class Cloning:
             await trio.sleep(RECONNECT_SECONDS)
             try:
                 stream = await cluster.open_clone(donor, msgspec.json.encode(request))
-            except (CloneFailed, InvariantError):
+            except CloneFailed, InvariantError:
                 raise
             except WolfScaleError as error:
                 now, peers = trio.current_time(), cluster.peers()

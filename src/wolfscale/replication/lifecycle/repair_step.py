@@ -207,7 +207,7 @@ class RepairStep:
                 self._condition.need_clone(replace(needed, detail=detail, evidence=None))
             else:  # the attempt has changed the data's rank as a last resort
                 self._condition.become(DatabaseState.STOPPED, f"it cannot be repaired: {error}")
-        except (WolfScaleError, ExceptionGroup):
+        except WolfScaleError, ExceptionGroup:
             self._failures[term] += self._source.leader() is not None
             raise
 

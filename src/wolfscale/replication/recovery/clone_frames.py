@@ -17,7 +17,7 @@ Older versions know only streams of the kind `PLAIN`, with the frames 1 to 4 and
 
 import struct
 from enum import IntEnum, StrEnum
-from typing import Annotated, TypeVar
+from typing import Annotated
 
 import msgspec
 
@@ -105,10 +105,7 @@ class End(msgspec.Struct, frozen=True, kw_only=True):
     tenure: int
 
 
-_Struct = TypeVar("_Struct", bound=msgspec.Struct)
-
-
-def decode(data: bytes, kind: type[_Struct]) -> _Struct:
+def decode[Struct: msgspec.Struct](data: bytes, kind: type[Struct]) -> Struct:
     """Decode a request, a header or an end from JSON.
 
     Raises:

@@ -89,7 +89,7 @@ class Outbox:
                 if not self.resumable:
                     self._acknowledge(self._sent)
             await stream.send_all(Frame.ERROR.encode(self.failure.encode()))
-        except (trio.BrokenResourceError, trio.ClosedResourceError):
+        except trio.BrokenResourceError, trio.ClosedResourceError:
             if not self.resumable:
                 self.fail("the connection to the recipient broke")
 

@@ -69,7 +69,7 @@ class CloneNeeded:
     conflicts: bool = False
     exact: bool = False
     hindered: bool = False
-    evidence: "Recovery | None" = None
+    evidence: Recovery | None = None
 
     def __str__(self) -> str:
         return f"{self.reason}: {self.detail}"

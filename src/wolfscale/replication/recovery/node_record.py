@@ -312,7 +312,7 @@ class RecordStore:
         self._lock = trio.Lock()
 
     @classmethod
-    def open(cls, path: Path) -> "RecordStore":
+    def open(cls, path: Path) -> RecordStore:
         """Read the node record from its file; a missing file means that the node has no data yet.
 
         Raises:

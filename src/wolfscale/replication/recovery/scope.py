@@ -53,13 +53,13 @@ class Scope(msgspec.Struct, frozen=True, kw_only=True):
     everything: bool = False
 
     @classmethod
-    def of(cls, tables: Iterable[TableName] | None, *, definitions: bool = False) -> "Scope":
+    def of(cls, tables: Iterable[TableName] | None, *, definitions: bool = False) -> Scope:
         """Return the scope of these tables, or of everything if they are unknown."""
         if tables is None:
             return EVERYTHING
         return cls(tables=frozenset().union(*map(_keys_of, tables)), definitions=definitions)
 
-    def __or__(self, other: "Scope") -> "Scope":
+    def __or__(self, other: Scope) -> Scope:
         return Scope(
             tables=self.tables | other.tables,
             definitions=self.definitions or other.definitions,

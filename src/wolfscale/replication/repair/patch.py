@@ -102,7 +102,7 @@ class Patch:
         saved: SavedRows,
         corrupt: set[TableName],
         keeps: Keeps | None,
-    ) -> AsyncIterator["Patch"]:
+    ) -> AsyncIterator[Patch]:
         """Yield an empty patch, whose file is on the server's file system and vanishes afterwards."""
         async with in_thread(lambda: tempfile.TemporaryFile(dir=database.data_directory)) as spool:
             yield cls(

@@ -285,7 +285,7 @@ async def test_killed_node_leaves_no_server_behind() -> None:
                 process.stdout.close()
 
 
-def _start_node(directory: Path) -> "subprocess.Popen[bytes]":
+def _start_node(directory: Path) -> subprocess.Popen[bytes]:
     return subprocess.Popen(
         [sys.executable, "-c", textwrap.dedent(NODE), str(directory)], stdout=subprocess.PIPE
     )

@@ -112,7 +112,7 @@ class Comparison:
             difference = same[0]
         return difference
 
-    async def _prepare(self, runs: Sequence["_Run"]) -> None:
+    async def _prepare(self, runs: Sequence[_Run]) -> None:
         needed = [sql for run in runs for each in run.program.statements for sql in each.definitions]
         missing = [sql for sql in dict.fromkeys((*statements.SCHEMA, *needed)) if sql not in self._defined]
         self._defined += missing

@@ -27,11 +27,11 @@ class Text:
     note: str = ""
     case: str = ""
 
-    def with_step(self, next_step: str, *, case: str = "") -> "Text":
+    def with_step(self, next_step: str, *, case: str = "") -> Text:
         """Return a variant with another next step, which the manual shows only if it has a `case`."""
         return replace(self, next_step=next_step, case=case)
 
-    def with_severity(self, severity: Severity) -> "Text":
+    def with_severity(self, severity: Severity) -> Text:
         """Return a variant with another severity."""
         return replace(self, severity=severity)
 

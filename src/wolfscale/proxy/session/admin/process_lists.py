@@ -2,7 +2,6 @@
 
 import re
 from collections.abc import Sequence
-from typing import TypeVar
 
 from wolfscale.mysql.constants import ColumnType, Command
 from wolfscale.mysql.error_numbers import Errno
@@ -21,7 +20,6 @@ from wolfscale.proxy.session.admin.kill import account_user, may_see_others
 from wolfscale.proxy.session.admin.session_list import session_row
 
 _SIGNAL = Statement(kind=Kind.OTHER, reason="raises a warning", keeps_found_rows=True)
-_Row = TypeVar("_Row")
 _EXPLAINS = re.compile(
     rb"\s*(?:SHOW\s+(?:EXPLAIN|ANALYZE)|EXPLAIN)\s(?:\s*FORMAT\s*=\s*\w+\s)?"
     rb"\s*FOR\s+(?:CONNECTION\s+)?(\d+)[\s;]*\Z",
@@ -149,7 +147,7 @@ class ProcessLists:
         self._note_missing(processes)
         return await self._visible(processes.of(self._context.connections.user_name), processes.rows)
 
-    async def _visible(self, own: list[_Row], everybodys: list[_Row]) -> list[_Row]:
+    async def _visible[Listed](self, own: list[Listed], everybodys: list[Listed]) -> list[Listed]:
         """Return the rows that the client may see, given those that have its user name."""
         if len(everybodys) > min(1, len(own)) and await may_see_others(self._context):
             return everybodys
@@ -173,6 +171,6 @@ class ProcessLists:
         if not last.closed:
             try:
                 await last.run((bytes((Command.QUERY,)) + signal.encode(),))
-            except (ConnectionLost, ServerError):
+            except ConnectionLost, ServerError:
                 return
             self._context.diagnostics.note(last, _SIGNAL)

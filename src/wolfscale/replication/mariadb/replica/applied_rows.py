@@ -29,7 +29,7 @@ class RowCounters:
     undo_records: int
     handler_calls: int
 
-    def since(self, earlier: "RowCounters") -> tuple[float, float] | None:
+    def since(self, earlier: RowCounters) -> tuple[float, float] | None:
         """Return all rows that the transaction has applied, and its rows a second; None without progress."""
         records = self.undo_records - earlier.undo_records
         rows = min(records, self.handler_calls - earlier.handler_calls)

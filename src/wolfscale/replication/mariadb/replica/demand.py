@@ -13,7 +13,7 @@ DEMAND_SECONDS = 1.0
 class Demand:
     """A demand records whether a task needs a replica's progress at once, or did so recently."""
 
-    def __init__(self, implied: "Demand | None" = None) -> None:
+    def __init__(self, implied: Demand | None = None) -> None:
         """Start without any demand.
 
         Args:

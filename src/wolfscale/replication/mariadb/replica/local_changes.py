@@ -42,7 +42,7 @@ async def _kept_defaults(database: Database, table: TableName) -> list[str]:
     stem = file_stem(table)
     try:
         frm = parse_frm(await trio.to_thread.run_sync(read_file, database.data_directory, f"{stem}.frm"))
-    except (OSError, FrmUnreadable):
+    except OSError, FrmUnreadable:
         return []  # the server reports what is wrong with the table
     # A column whose default is an expression has a zero here.
     return [

@@ -182,7 +182,7 @@ async def open_connection(
     return connection
 
 
-async def wait_until_open(socket_path: str, account: Account, log: "LogTail") -> str:
+async def wait_until_open(socket_path: str, account: Account, log: LogTail) -> str:
     """Retry the login until the server accepts it, and return the server's version string.
 
     Raises:

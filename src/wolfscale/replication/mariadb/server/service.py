@@ -174,7 +174,7 @@ def journal(unit: str) -> str:
     )
     try:
         done = subprocess.run(command, capture_output=True, timeout=_JOURNAL_SECONDS, check=False)
-    except (OSError, subprocess.TimeoutExpired):
+    except OSError, subprocess.TimeoutExpired:
         return ""
     return done.stdout.decode(errors="replace").strip()
 
