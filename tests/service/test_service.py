@@ -99,6 +99,8 @@ def test_package_passes_lintian_and_needs_each_override(package: Path) -> None:
 
 def test_package_is_not_installed_on_a_machine_without_its_python(machine: Machine, package: Path) -> None:
     python = subprocess.check_output([ROOT / "packaging" / "find-python"], text=True).strip()
+    if python.startswith("/usr/bin/"):
+        pytest.skip("the package depends on this Python, which is the distribution's")
     machine.put(package, "/tmp/wolfscale.deb")
     machine.run("rm", python)
     done = machine.run("dpkg", "--install", "/tmp/wolfscale.deb", check=False)
@@ -268,7 +270,9 @@ def test_node_takes_over_the_server_that_the_machine_has(machine: Machine, packa
 def test_node_runs_from_a_temporary_directory_with_a_space_and_keeps_its_data_there(machine: Machine) -> None:
     machine.shell(
         "mkdir -p '/tmp/a b/100%/.venv/bin'; cp -r install_service.sh docker packaging '/tmp/a b/100%'\n"
+        "cp .python-version '/tmp/a b/100%'\n"
         f"cp {WOLFSCALE} '/tmp/a b/100%/.venv/bin'\n"
+        "ln -s \"$(realpath .venv/bin/python)\" '/tmp/a b/100%/.venv/bin/python'\n"
         "'/tmp/a b/100%/install_service.sh' node --in-place --bootstrap --"
         " --yes --id db1 --data-dir '/var/tmp/c d'"
     )
@@ -306,10 +310,11 @@ def test_project_in_a_private_temporary_directory_can_be_read_by_a_service() -> 
     with tempfile.TemporaryDirectory(prefix="a b", dir="/tmp") as path:
         project = Path(path)
         (project / ".venv").mkdir()
+        (project / ".python-version").touch()
         (project / "file").write_text("there")
         with booted(project) as machine:
             assert machine.run("setpriv", "--reuid=65534", "cat", f"{project}/file").stdout == "there"
-        assert sorted(os.listdir(project)) == [".venv", "file"]
+        assert sorted(os.listdir(project)) == [".python-version", ".venv", "file"]
 
 
 def test_boot_that_fails_is_reported_with_its_cause(tmp_path: Path) -> None:

@@ -12,6 +12,7 @@ import tempfile
 import time
 import tomllib
 from collections.abc import Callable, Sequence
+from multiprocessing import resource_tracker
 from pathlib import Path
 
 from tests.support.forked_worker import PR_SET_PDEATHSIG, keep_workers_ready
@@ -147,6 +148,8 @@ def _run(
     os.setpgid(0, 0)
     ctypes.CDLL(None).prctl(PR_SET_PDEATHSIG, signal.SIGTERM)
     os.closerange(3, os.sysconf("SC_OPEN_MAX"))
+    # Python would close this number in every child, whatever it has become by then.
+    resource_tracker._resource_tracker._fd = None
     for number, (path, mode) in enumerate([(os.devnull, "rb"), (log, "ab"), (errors, "ab")]):
         with open(path, mode) as file:
             os.dup2(file.fileno(), number)

@@ -468,10 +468,10 @@ class Comparison:
             await on_each(self.members, _release)
             raise
 
-    async def _on_all[Any](
-        self, members: Sequence[Member], work: Callable[[Reader], Awaitable[Any]]
-    ) -> list[Any]:
-        async def named(member: Member) -> Any:
+    async def _on_all[Outcome](
+        self, members: Sequence[Member], work: Callable[[Reader], Awaitable[Outcome]]
+    ) -> list[Outcome]:
+        async def named(member: Member) -> Outcome:
             try:
                 return await work(member.reader)
             except ReaderLost as error:
