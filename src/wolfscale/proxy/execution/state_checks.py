@@ -91,9 +91,14 @@ class StateChecks:
         self._saved_at = 0.0
         """The leader connection has told what it could, if it was last used at this time."""
 
-    def admits(self, statement: Statement, writer: BackendConnection, schema: bytes) -> bool:
-        """Return whether the leader may get a statement at once; if so, it must get no other first."""
-        if not self._is_examined(statement, writer, schema):
+    def admits(
+        self, statement: Statement, writer: BackendConnection, schema: bytes, may_be_local: bool = False
+    ) -> bool:
+        """Return whether the leader may get a statement at once; if so, it must get no other first.
+
+        With `may_be_local`, a read's views are left out, and the caller asks again before the leader gets it.
+        """
+        if not self._is_examined(statement, writer, schema, may_be_local):
             return True
         use = self._programs.known_use(statement, schema, writer)
         if use is None or use.needs & COUNTS or self._hidden.lost_among(use.needs):
@@ -101,7 +106,9 @@ class StateChecks:
         self._hidden.examined = statement, use.sets
         return len(self._hidden.unexamined) <= MAX_UNEXAMINED and with_effects(statement, use) is statement
 
-    def _is_examined(self, statement: Statement, writer: BackendConnection, schema: bytes) -> bool:
+    def _is_examined(
+        self, statement: Statement, writer: BackendConnection, schema: bytes, may_be_local: bool = False
+    ) -> bool:
         kind, hidden, diagnostics = statement.kind, self._hidden, self._diagnostics
         if kind is _WRITE:
             if self._journal.has_user_variables:
@@ -113,6 +120,7 @@ class StateChecks:
         elif statement.effects & Effect.NAMED_STATEMENTS or (
             # A view's function may read the counts.
             statement.opens
+            and not may_be_local
             and not diagnostics.is_whole_on(writer)
             and not self._connections.backends.views.names.are_replica_safe(statement.opens, schema)
         ):

@@ -274,7 +274,7 @@ class FastPath(ResponsePath):
             statement.asks or not (statement.keeps_found_rows and reads.keeps_only_found_rows)
         )
 
-    def _writer_for(self, statement: Statement) -> BackendConnection | None:
+    def _writer_for(self, statement: Statement, may_be_local: bool = False) -> BackendConnection | None:
         """Return the leader's connection if it can take a statement at once."""
         context = self._context
         facts, connection = context.facts, context.connections.writer
@@ -290,7 +290,7 @@ class FastPath(ResponsePath):
             or connection.term != self._views.relayed_term
             or connection.variables.get(b"completion_type") == b"RELEASE"
             or (statement.may_write and not context.zone_checks.admits(statement, connection, self._schema))
-            or not context.state_checks.admits(statement, connection, self._schema)
+            or not context.state_checks.admits(statement, connection, self._schema, may_be_local)
             or waits_for_followers(statement, facts, context.consistency, self._views.current)
         ):
             return None
@@ -312,7 +312,7 @@ class FastPath(ResponsePath):
             steps = self._context.freshness.wait_at_once(statement, self._meter.route)
         elif (
             (wait is not _SPLIT and wait is not _SPLIT_END)
-            or self._writer_for(statement) is None
+            or self._writer_for(statement, may_be_local=True) is None
             or reader is None
             or not reader.is_relayable(reader.applied_settings)
         ):
