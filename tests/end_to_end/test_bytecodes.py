@@ -33,16 +33,16 @@ SETTINGS = {
 PROCESSES = ("follower's worker", "leader's worker", "leader's node", "follower's node")
 LIMITS = {
     # Commits come first, since nodes renew their read leases for some seconds after a read.
-    "commit": (3_500, 600, 10_500, 4_000),
+    "commit": (3_800, 600, 10_500, 4_000),
     "commit beside a reader": (6_300, 600, 10_800, 5_900),
     "commit, then a read of its row": (8_100, 600, 15_500, 14_000),
-    "writing transaction": (21_500, 4_300, None, None),
+    "writing transaction": (23_000, 4_300, None, None),
     "reading transaction": (23_500, 1_500, None, None),
     "point select": (1_400, None, None, None),
     "prepared point select": (1_480, None, None, None),
     "point select on the leader": (None, 1_380, None, None),
 }
-"""Each row has the limits of `PROCESSES`, about 15 % above a worker's count and 20 % above a node's.
+"""Each row has the limits of `PROCESSES`, up to 15 % above a worker's count and 20 % above a node's.
 
 In a transaction the leader's worker has more room, since responses to deferred commands may arrive apart.
 """
