@@ -69,7 +69,7 @@ class Engine:
         base = self.scratch / "base"
         self._run("debootstrap", "--variant=minbase", "trixie", str(base), MIRROR, seconds=_BUILD_SECONDS)
         # Python's image is Debian with a Python in /usr/local.
-        shutil.copytree(Path(sys.base_prefix).resolve(), base / "usr" / "local", dirs_exist_ok=True)
+        self._run("cp", "--archive", f"{sys.base_prefix}/.", str(base / "usr" / "local"))
         if certificates := os.environ.get("PIP_CERT"):
             # This machine reaches the registry through an authority of its own.
             shutil.copy(certificates, base / "etc" / "registry-authority.pem")
