@@ -26,7 +26,6 @@ from wolfscale.demo.processes import is_alive, wait_ended
 
 CHECK_SECONDS = 5.0
 """So often such a node looks for what its log no longer needs; a test cannot wait for the usual minute."""
-_CLONE_NEWNET = 0x40000000
 _context = multiprocessing.get_context("forkserver")
 _context.set_forkserver_preload([__name__, "wolfscale.cli.start"])
 
@@ -157,8 +156,7 @@ def _run(
     sys.stdin = os.fdopen(0, closefd=False)
     if network is not None:
         with network.open("rb") as namespace:
-            if ctypes.CDLL(None, use_errno=True).setns(namespace.fileno(), _CLONE_NEWNET):
-                raise OSError(ctypes.get_errno(), f"cannot enter the network namespace {network}")
+            os.setns(namespace, os.CLONE_NEWNET)
     os.environ.clear()
     os.environ.update(environment)
     time.tzset()
