@@ -7,8 +7,9 @@ import pytest
 
 from tests.docs.pages import DOCS, cells
 from tests.support.paths import ROOT
+from wolfscale.mysql.ddl import table_engines
 from wolfscale.mysql.lexer import LexerMode
-from wolfscale.proxy.rules import global_variables, refusals, table_engines
+from wolfscale.proxy.rules import global_variables, refusals
 from wolfscale.proxy.rules.classifier import Classifier
 from wolfscale.proxy.rules.refusals import Refusal
 

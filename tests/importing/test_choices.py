@@ -10,10 +10,11 @@ from wolfscale.cli.common.exits import CommandError
 from wolfscale.cli.import_source import choices_of
 from wolfscale.importing.check.engines import engine_findings
 from wolfscale.importing.errors import ImportFailed
-from wolfscale.importing.follow.statements import Query, Scope, Verdict, classify
+from wolfscale.importing.follow.statements import Scope, Verdict, classify
 from wolfscale.importing.node import target
 from wolfscale.importing.node.status import announced_import, for_notice
 from wolfscale.importing.records import Phase, Plan, State
+from wolfscale.mysql.binlog.query import Query
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.proxy.errors import ControlLost
 from wolfscale.replication.members.notice import MemberNotice

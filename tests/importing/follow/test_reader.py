@@ -8,10 +8,11 @@ from hypothesis import strategies as st
 
 from wolfscale.errors import WolfScaleError
 from wolfscale.importing.follow.reader import End, Reader
-from wolfscale.importing.follow.statements import Query, Scope, Verdict, classify
+from wolfscale.importing.follow.statements import Scope, Verdict, classify
 from wolfscale.importing.source import Position
 from wolfscale.mysql.binlog.events import build_rotate
 from wolfscale.mysql.binlog.header import EventFlag, EventType, build_event
+from wolfscale.mysql.binlog.query import Query
 
 SHOP = Scope(["shop"])
 RUN, BARE, IGNORE, STOP = Verdict.RUN, Verdict.RUN_WITHOUT_DATABASE, Verdict.IGNORE, None

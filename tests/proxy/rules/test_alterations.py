@@ -6,8 +6,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from wolfscale.mysql.ddl.alterations import Helper, NotExact, parse_alteration, with_helpers
 from wolfscale.mysql.lexer import LexerMode, tokenize
-from wolfscale.proxy.rules.alterations import Helper, NotExact, parse_alteration, with_helpers
 
 PIECES = (
     *("ADD", "ADD a INT", "DEFAULT", "DEFAULT UUID()", "COLUMN", "IF NOT EXISTS", "IF EXISTS", "CHANGE", "a"),

@@ -2,9 +2,9 @@
 
 import pytest
 
+from wolfscale.mysql.ddl.table_definitions import LoggedTables, TableCopy
 from wolfscale.mysql.lexer import LexerMode
 from wolfscale.proxy.rules.classifier import Classifier
-from wolfscale.proxy.rules.table_definitions import LoggedTables, TableCopy
 
 MODE = LexerMode()
 

@@ -9,9 +9,9 @@ from pymysql.constants import CLIENT
 
 from tests.support.proxy.pair import Cluster, Pair, cluster, rows
 from tests.support.proxy.raw_client import raw_client
+from wolfscale.mysql.ddl.table_definitions import LOSSY_MODES
 from wolfscale.mysql.errors import ServerError
 from wolfscale.mysql.results import parse_error
-from wolfscale.proxy.rules.table_definitions import LOSSY_MODES
 
 pytestmark = pytest.mark.mariadb
 

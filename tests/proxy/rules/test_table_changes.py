@@ -4,8 +4,8 @@ import pymysql
 import pytest
 
 from tests.support.proxy.pair import Pair, cluster, rows
+from wolfscale.mysql.ddl.table_changes import counts_transactions, has_nondeterministic_default
 from wolfscale.mysql.lexer import LexerMode, tokenize
-from wolfscale.proxy.rules.table_changes import counts_transactions, has_nondeterministic_default
 
 DEFAULTS = (
     "UUID()",

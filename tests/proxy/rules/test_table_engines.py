@@ -9,9 +9,9 @@ from pymysql.constants import CLIENT
 
 from tests.support.proxy.pair import PASSWORD, Cluster, Pair, cluster, rows
 from tests.support.proxy.raw_client import raw_client
+from wolfscale.mysql.ddl.table_engines import with_engine
 from wolfscale.mysql.lexer import LexerMode
 from wolfscale.proxy.rules.classifier import Classifier
-from wolfscale.proxy.rules.table_engines import with_engine
 
 REFUSED = 1235
 

@@ -6,8 +6,8 @@ import pymysql
 import pytest
 
 from tests.support.proxy.pair import Cluster, Pair, cluster, rows
+from wolfscale.mysql.ddl.versioned_cascades import cascades, cascades_in_history, is_versioned
 from wolfscale.mysql.lexer import LexerMode, tokenize
-from wolfscale.proxy.rules.versioned_cascades import cascades, cascades_in_history, is_versioned
 
 CHILD = (
     "CREATE OR REPLACE TABLE demo.child (id INT PRIMARY KEY, p INT, "

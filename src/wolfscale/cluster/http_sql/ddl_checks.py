@@ -2,14 +2,14 @@
 
 from wolfscale.api.problems import Problem
 from wolfscale.mysql.client import Connection
+from wolfscale.mysql.ddl.alterations import parse_alteration
+from wolfscale.mysql.ddl.table_definitions import logged_tables
 from wolfscale.mysql.lexer import decode_sql, encode_sql, tokenize, version_number
 from wolfscale.proxy.errors import RefusedStatement
 from wolfscale.proxy.rewrites.fixed_variables import with_fixed_variables
 from wolfscale.proxy.rewrites.pattern_grants import with_closed_schemas
 from wolfscale.proxy.rewrites.stored_programs import loggable
-from wolfscale.proxy.rules.alterations import parse_alteration
 from wolfscale.proxy.rules.refusals import compound_refusal
-from wolfscale.proxy.rules.table_definitions import logged_tables
 from wolfscale.proxy.rules.table_queries import TableQueries
 from wolfscale.proxy.sql.splitting import is_compound, split_statements
 from wolfscale.proxy.state.dialect import dialect

@@ -12,10 +12,10 @@ from wolfscale.common import logs
 from wolfscale.errors import WolfScaleError
 from wolfscale.mysql.catalog import is_table
 from wolfscale.mysql.changed_tables import TableName
+from wolfscale.mysql.ddl.alterations import IS_HELPER
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ServerError
 from wolfscale.mysql.literals import identifier
-from wolfscale.proxy.rules.alterations import IS_HELPER
 from wolfscale.replication.lifecycle.lifecycle import Lifecycle
 from wolfscale.replication.mariadb.database import Database
 

@@ -15,9 +15,9 @@ from wolfscale.cluster.scans.zoned_programs import zoned_programs
 from wolfscale.common import logs
 from wolfscale.errors import WolfScaleError
 from wolfscale.mysql.client import Result
+from wolfscale.mysql.ddl.table_definitions import LOSSY_MODES, logged_tables
 from wolfscale.mysql.lexer import LexerMode, tokenize
 from wolfscale.proxy.rules.refusals import compound_refusal
-from wolfscale.proxy.rules.table_definitions import LOSSY_MODES, logged_tables
 from wolfscale.replication.lifecycle.lifecycle import Lifecycle
 from wolfscale.replication.mariadb.database import Database
 

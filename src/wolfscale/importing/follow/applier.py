@@ -11,17 +11,11 @@ from wolfscale.importing.errors import StatementStop
 from wolfscale.importing.follow.ddl import DdlRunner
 from wolfscale.importing.follow.dump import Dump
 from wolfscale.importing.follow.reader import End, Format, Reader, Savepoint, Step
-from wolfscale.importing.follow.statements import (
-    Query,
-    Scope,
-    Verdict,
-    classify,
-    is_about_trigger,
-    named_tables,
-)
+from wolfscale.importing.follow.statements import Scope, Verdict, classify, is_about_trigger, named_tables
 from wolfscale.importing.follow.transactions import Transactions
 from wolfscale.importing.records import Comparison, Decision, Trouble, deleting, read_state
 from wolfscale.importing.source import Position
+from wolfscale.mysql.binlog.query import Query
 from wolfscale.mysql.catalog import Catalog
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.lexer import words_of

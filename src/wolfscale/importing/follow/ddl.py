@@ -10,10 +10,11 @@ from wolfscale.cluster.client.target import Target, is_transient
 from wolfscale.importing import from_mysql
 from wolfscale.importing.copy.definitions import Definer
 from wolfscale.importing.errors import ImportFailed, StatementStop
-from wolfscale.importing.follow.statements import Query, created_routine
+from wolfscale.importing.follow.statements import created_routine
 from wolfscale.importing.follow.transactions import Transactions
 from wolfscale.importing.records import Attempt
 from wolfscale.mysql.binlog.gtid import parse_gtid_position
+from wolfscale.mysql.binlog.query import Query
 from wolfscale.mysql.binlog.status_variables import Variable
 from wolfscale.mysql.changed_tables import changed_tables
 from wolfscale.mysql.client import Connection

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 import msgspec
 
 from wolfscale.importing.errors import ImportFailed
-from wolfscale.importing.follow.statements import Query, Scope, parse_query
+from wolfscale.importing.follow.statements import Scope
 from wolfscale.importing.source import Position
 from wolfscale.mysql.binlog.errors import BinlogError
 from wolfscale.mysql.binlog.events import GroupFlag, parse_gtid_event, parse_rotate, query_text
@@ -31,6 +31,7 @@ from wolfscale.mysql.binlog.header import (
     check_checksum,
     parse_header,
 )
+from wolfscale.mysql.binlog.query import Query, parse_query
 from wolfscale.mysql.binlog.row_changes import binlog_statement, rebuilt
 from wolfscale.mysql.binlog.rows import (
     BODY_AT,

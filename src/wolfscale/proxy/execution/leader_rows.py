@@ -5,7 +5,7 @@ The steps run in the client's session, with its privileges, under LOCK TABLES:
 1. ALTER TABLE adds invisible helper columns.
 2. UPDATE fills them: with the defaults of the new columns, and in a table without a key with row numbers.
 3. A table without a key is sorted by these numbers, which gives every server the leader's order.
-4. The client's statement runs, and takes its new columns from the helper columns (`rules.alterations`).
+4. The client's statement runs, and takes its new columns from the helper columns (`ddl.alterations`).
 
 Each step has the same result on every server, and only the last changes what applications see. After an error
 the helper columns are dropped. If the connection is lost the leader's node drops them.
@@ -19,6 +19,17 @@ from contextlib import AbstractAsyncContextManager, asynccontextmanager, nullcon
 from dataclasses import dataclass
 
 from wolfscale.mysql.constants import Command
+from wolfscale.mysql.ddl.alterations import (
+    HELPER_COMMENT,
+    HELPER_PREFIX,
+    IS_HELPER,
+    Alteration,
+    Helper,
+    NotExact,
+    with_helpers,
+)
+from wolfscale.mysql.ddl.table_changes import HEAP_ENGINES
+from wolfscale.mysql.ddl.table_definitions import qualified
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ConnectionLost, RemoteProtocolError, ServerError
 from wolfscale.mysql.results import ERROR_HEADER, Rows
@@ -31,18 +42,7 @@ from wolfscale.proxy.execution.ddl_marker import LeaderReplaced
 from wolfscale.proxy.execution.keepalive import Keepalive
 from wolfscale.proxy.execution.outcomes import Outcomes
 from wolfscale.proxy.execution.table_checks import TableChecks, not_exact
-from wolfscale.proxy.rules.alterations import (
-    HELPER_COMMENT,
-    HELPER_PREFIX,
-    IS_HELPER,
-    Alteration,
-    Helper,
-    NotExact,
-    with_helpers,
-)
 from wolfscale.proxy.rules.statement import Statement, other_statement
-from wolfscale.proxy.rules.table_changes import HEAP_ENGINES
-from wolfscale.proxy.rules.table_definitions import qualified
 from wolfscale.proxy.statistics import Statistics
 
 MAX_COMPARISONS = 2_000_000

@@ -18,6 +18,15 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from wolfscale.mysql.constants import Command
+from wolfscale.mysql.ddl.alterations import Alteration, nested_alteration, parse_alteration
+from wolfscale.mysql.ddl.table_definitions import (
+    LoggedTables,
+    TableCopy,
+    altered_table,
+    expression_settings,
+    indexed_table,
+    qualified,
+)
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ServerError
 from wolfscale.mysql.lexer import (
@@ -34,16 +43,7 @@ from wolfscale.proxy.backend.connection import BackendConnection
 from wolfscale.proxy.backend.requests import Request
 from wolfscale.proxy.errors import RefusedStatement
 from wolfscale.proxy.execution.prepared_requests import ExecuteRequest
-from wolfscale.proxy.rules.alterations import Alteration, nested_alteration, parse_alteration
 from wolfscale.proxy.rules.statement import Effect, Statement
-from wolfscale.proxy.rules.table_definitions import (
-    LoggedTables,
-    TableCopy,
-    altered_table,
-    expression_settings,
-    indexed_table,
-    qualified,
-)
 from wolfscale.proxy.rules.table_queries import TableQueries
 from wolfscale.proxy.sql.splitting import split_statements
 from wolfscale.proxy.state.tracking import SettingsTracker

@@ -13,6 +13,7 @@ from msgspec.structs import replace
 
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.constants import Command
+from wolfscale.mysql.ddl.alterations import Alteration
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.lexer import Token, decode_sql, encode_sql, tokenize
 from wolfscale.mysql.writes import Verb, Write, WriteFinder
@@ -21,7 +22,6 @@ from wolfscale.proxy.backend.requests import Request
 from wolfscale.proxy.cluster.backends import Backends
 from wolfscale.proxy.errors import ControlLost, RefusedStatement
 from wolfscale.proxy.execution.table_checks import NotAlone
-from wolfscale.proxy.rules.alterations import Alteration
 from wolfscale.proxy.rules.digest import MAX_WHOLE_BYTES
 from wolfscale.proxy.rules.statement import Effect, Kind, Statement, Trait
 from wolfscale.proxy.sql.splitting import split_statements

@@ -10,11 +10,10 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from wolfscale.mysql.error_numbers import Errno
-from wolfscale.mysql.lexer import LexerMode, Token, tokenize
+from wolfscale.mysql.lexer import LexerMode, Token, split_list, tokenize
 from wolfscale.proxy.errors import ProxyError
 from wolfscale.proxy.rules.diagnostics import keeps_found_rows, keeps_warnings
 from wolfscale.proxy.sql.function_calls import text_around_calls
-from wolfscale.proxy.sql.set_statement import split_list
 from wolfscale.proxy.sql.splitting import split_statements
 
 _MENTION = re.compile(rb"\b(?:found_rows|row_count|warning_count|error_count)\b", re.IGNORECASE)

@@ -14,10 +14,9 @@ import itertools
 import re
 from collections.abc import Callable, Iterator, Sequence
 
-from wolfscale.mysql.lexer import LexerMode, Token, TokenKind, quoted, tokenize, words_of
+from wolfscale.mysql.lexer import LexerMode, Token, TokenKind, quoted, split_list, tokenize, words_of
 from wolfscale.mysql.names import as_utf8, lower_case
 from wolfscale.proxy.rules.system_grants import end_of_accounts
-from wolfscale.proxy.sql.set_statement import split_list
 from wolfscale.proxy.sql.splitting import is_compound, split_statements
 
 _PROGRAMS = frozenset({"EVENT", "FUNCTION", "PACKAGE", "PROCEDURE", "TRIGGER"})

@@ -9,6 +9,7 @@ import operator
 from collections.abc import Sequence
 from dataclasses import replace
 
+from wolfscale.mysql.ddl.table_definitions import LoggedTables, logged_tables, what_changes
 from wolfscale.mysql.lexer import LexerMode, Token, TokenKind, Tokens, starts_with, tokenize, words_of
 from wolfscale.proxy.rules.assignments import assigns_mode, classify_assignments, reported_names
 from wolfscale.proxy.rules.ddl import classify_ddl
@@ -31,7 +32,6 @@ from wolfscale.proxy.rules.statement import (
     on_leader,
     other_statement,
 )
-from wolfscale.proxy.rules.table_definitions import LoggedTables, logged_tables, what_changes
 from wolfscale.proxy.rules.traits import with_traits
 from wolfscale.proxy.sql.scanner import QUERY_WORDS
 from wolfscale.proxy.sql.set_statement import Assignment, parse_assignments

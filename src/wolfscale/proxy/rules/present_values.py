@@ -9,10 +9,10 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from decimal import Decimal, InvalidOperation
 
-from wolfscale.mysql.lexer import LexerMode, Token, TokenKind, sql_of, tokenize
+from wolfscale.mysql.lexer import LexerMode, Token, TokenKind, split_list, sql_of, tokenize
 from wolfscale.mysql.own_queries import select
 from wolfscale.proxy.rules.refusals import assignment_refusal
-from wolfscale.proxy.sql.set_statement import Assignment, Scope, parse_assignments, split_list
+from wolfscale.proxy.sql.set_statement import Assignment, Scope, parse_assignments
 from wolfscale.proxy.sql.splitting import split_statements
 
 _NAME = re.compile(r"[A-Z0-9_]+")

@@ -10,9 +10,8 @@ from dataclasses import dataclass
 from itertools import groupby, pairwise
 
 from wolfscale.mysql.changed_tables import TableName
-from wolfscale.mysql.lexer import Token, TokenKind
+from wolfscale.mysql.lexer import Token, TokenKind, split_list
 from wolfscale.proxy.rules.traits import USER_LOCK_FUNCTIONS
-from wolfscale.proxy.sql.set_statement import split_list
 
 _NAMES = (TokenKind.WORD, TokenKind.QUOTED)
 _CONSTANT_WORDS = frozenset({"NULL", "TRUE", "FALSE", "X", "_BINARY"})

@@ -14,21 +14,21 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
 from wolfscale.mysql.changed_tables import without_settings
-from wolfscale.mysql.error_numbers import Errno
-from wolfscale.mysql.lexer import LexerMode, Token, TokenKind, starts_with, tokenize, words_of
-from wolfscale.mysql.names import as_utf8, ascii_upper, caseless
-from wolfscale.proxy.errors import RefusedStatement
-from wolfscale.proxy.rules.global_variables import NESTED, starts_action, why_not_global
-from wolfscale.proxy.rules.system_grants import why_not_granted
-from wolfscale.proxy.rules.table_changes import (
+from wolfscale.mysql.ddl.table_changes import (
     counts_transactions,
     exchanges_file,
     has_nondeterministic_default,
     reads_sequence,
 )
-from wolfscale.proxy.rules.table_engines import keeps_rows_elsewhere
-from wolfscale.proxy.rules.versioned_cascades import cascades_in_history
-from wolfscale.proxy.sql.set_statement import Assignment, Scope, parse_assignments, split_list
+from wolfscale.mysql.ddl.table_engines import keeps_rows_elsewhere
+from wolfscale.mysql.ddl.versioned_cascades import cascades_in_history
+from wolfscale.mysql.error_numbers import Errno
+from wolfscale.mysql.lexer import LexerMode, Token, TokenKind, split_list, starts_with, tokenize, words_of
+from wolfscale.mysql.names import as_utf8, ascii_upper, caseless
+from wolfscale.proxy.errors import RefusedStatement
+from wolfscale.proxy.rules.global_variables import NESTED, starts_action, why_not_global
+from wolfscale.proxy.rules.system_grants import why_not_granted
+from wolfscale.proxy.sql.set_statement import Assignment, Scope, parse_assignments
 from wolfscale.proxy.sql.splitting import is_compound
 
 

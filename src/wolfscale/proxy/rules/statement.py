@@ -5,11 +5,11 @@ from enum import Enum, IntFlag, auto
 from typing import Protocol
 
 from wolfscale.mysql.changed_tables import TableName
+from wolfscale.mysql.ddl.table_definitions import LoggedTables
 from wolfscale.mysql.result_rows import ResultHead
 from wolfscale.proxy.rules.diagnostics import Asked
 from wolfscale.proxy.rules.global_variables import sets_globals
 from wolfscale.proxy.rules.refusals import Refusal
-from wolfscale.proxy.rules.table_definitions import LoggedTables
 from wolfscale.proxy.rules.transaction_profile import TransactionProfile
 from wolfscale.proxy.sql.digest_text import DigestText
 from wolfscale.proxy.sql.set_statement import Assignment

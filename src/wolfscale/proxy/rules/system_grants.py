@@ -11,9 +11,8 @@ import re
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from wolfscale.mysql.lexer import Token
+from wolfscale.mysql.lexer import Token, split_list
 from wolfscale.mysql.privileges import SHIELDED
-from wolfscale.proxy.sql.set_statement import split_list
 
 _BEFORE_ACCOUNTS = {"GRANT": "TO", "REVOKE": "FROM"}
 _WILDCARDS = {"%": "*", "_": "?"}

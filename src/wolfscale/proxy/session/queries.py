@@ -8,6 +8,8 @@ from time import monotonic
 import trio
 
 from wolfscale.mysql.constants import Capability, Command
+from wolfscale.mysql.ddl.table_definitions import LOSSLESS
+from wolfscale.mysql.ddl.table_engines import REMOTE_ENGINES, with_engine
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ServerError
 from wolfscale.mysql.lexer import tokenize
@@ -46,8 +48,6 @@ from wolfscale.proxy.rules.long_statements import classify, classify_beginning, 
 from wolfscale.proxy.rules.nested_statements import with_dynamic_sql
 from wolfscale.proxy.rules.refusals import NESTED_GLOBAL, NESTED_KILL
 from wolfscale.proxy.rules.statement import Kind, Statement
-from wolfscale.proxy.rules.table_definitions import LOSSLESS
-from wolfscale.proxy.rules.table_engines import REMOTE_ENGINES, with_engine
 from wolfscale.proxy.session.admin.definer_grants import definer_step, run_with_step
 from wolfscale.proxy.session.admin.delegation import delegate_globals
 from wolfscale.proxy.session.admin.kill import Killing

@@ -1,11 +1,11 @@
 """This module parses SET statements into variables, scopes and kinds of values."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
 from enum import Enum, auto
 
 from wolfscale.mysql.constants import Command
-from wolfscale.mysql.lexer import Token, TokenKind
+from wolfscale.mysql.lexer import Token, TokenKind, split_list
 from wolfscale.mysql.names import caseless
 
 
@@ -60,22 +60,6 @@ CHARACTERISTICS = frozenset(
 """SET @@name sets these variables for the next transaction alone, whereas SET name does for the session."""
 
 _SCOPES = {"GLOBAL": Scope.GLOBAL, "SESSION": Scope.SESSION, "LOCAL": Scope.SESSION}
-
-
-def split_list(tokens: Sequence[Token]) -> Iterator[tuple[Token, ...]]:
-    """Split tokens at the commas that are outside parentheses."""
-    depth, first = 0, 0
-    for number, token in enumerate(tokens):
-        if token.kind is not TokenKind.SYMBOL:
-            continue
-        if token.word == "(":
-            depth += 1
-        elif token.word == ")":
-            depth -= 1
-        elif token.word == "," and depth <= 0:
-            yield tuple(tokens[first:number])
-            first = number + 1
-    yield tuple(tokens[first:])
 
 
 def parse_assignments(tokens: Sequence[Token]) -> list[Assignment] | None:

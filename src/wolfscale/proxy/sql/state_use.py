@@ -12,9 +12,9 @@ from typing import NamedTuple
 
 import msgspec
 
-from wolfscale.mysql.lexer import LexerMode, Token, TokenKind, tokenize
+from wolfscale.mysql.lexer import LexerMode, Token, TokenKind, split_list, tokenize
 from wolfscale.mysql.names import folded
-from wolfscale.proxy.sql.set_statement import Scope, parse_assignments, split_list
+from wolfscale.proxy.sql.set_statement import Scope, parse_assignments
 from wolfscale.proxy.sql.table_references import keywords
 from wolfscale.proxy.sql.variable_names import variable_names
 

@@ -3,8 +3,8 @@
 import functools
 from typing import NamedTuple
 
+from wolfscale.mysql.ddl.table_definitions import LOSSY_MODES
 from wolfscale.mysql.lexer import LexerMode, is_multibyte_unsafe
-from wolfscale.proxy.rules.table_definitions import LOSSY_MODES
 
 
 class Dialect(NamedTuple):

@@ -12,6 +12,7 @@ import re
 from collections.abc import Callable, Set
 
 from wolfscale.mysql.constants import Command, Status
+from wolfscale.mysql.ddl.table_engines import REPLICAS_ENGINE
 from wolfscale.mysql.errors import ServerError
 from wolfscale.mysql.lexer import LexerMode, decode_sql, tokenize, version_number
 from wolfscale.mysql.mariadb_versions import TRANSACTION_VARIABLES, Version
@@ -23,7 +24,6 @@ from wolfscale.proxy.rules.refusals import WATCHED_VARIABLES
 from wolfscale.proxy.rules.replica_safe import SYSTEM_SCHEMAS
 from wolfscale.proxy.rules.statement import Effect, Kind, Statement
 from wolfscale.proxy.rules.sync_wait import REPORTED_SYNC_WAIT, SYNC_WAIT, SYNC_WAIT_NAMES, covers_reads
-from wolfscale.proxy.rules.table_engines import REPLICAS_ENGINE
 from wolfscale.proxy.sql.set_statement import Assignment, Scope
 from wolfscale.proxy.sql.state_use import NAMED_LOCK, State
 from wolfscale.proxy.sql.variable_names import literal_variables

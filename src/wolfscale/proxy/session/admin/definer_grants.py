@@ -8,6 +8,7 @@ definer had no grant for on that routine. The client gets its OK after that, so 
 import re
 
 from wolfscale.mysql.constants import Command
+from wolfscale.mysql.ddl.table_definitions import qualified
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.mysql.framing import packet
@@ -21,7 +22,6 @@ from wolfscale.proxy.errors import ProxyError
 from wolfscale.proxy.execution.context import SessionContext
 from wolfscale.proxy.execution.executor import Executor
 from wolfscale.proxy.rules.statement import Statement, other_statement
-from wolfscale.proxy.rules.table_definitions import qualified
 
 _QUERY = bytes((Command.QUERY,))
 _HEAD_BYTES, _HEAD_TOKENS = 1 << 16, 32

@@ -17,15 +17,15 @@ import itertools
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 
-from wolfscale.mysql.lexer import Token, TokenKind, starts_with, words_of
-from wolfscale.mysql.mariadb_versions import BLOCK_ENCRYPTION_MODE, Version
-from wolfscale.proxy.rules.table_changes import (
+from wolfscale.mysql.ddl.table_changes import (
     depends_on_order,
     has_nondeterministic_default,
     numbered_column,
 )
-from wolfscale.proxy.rules.table_engines import engine_place
-from wolfscale.proxy.rules.versioned_cascades import cascades, is_versioned
+from wolfscale.mysql.ddl.table_engines import engine_place
+from wolfscale.mysql.ddl.versioned_cascades import cascades, is_versioned
+from wolfscale.mysql.lexer import Token, TokenKind, starts_with, words_of
+from wolfscale.mysql.mariadb_versions import BLOCK_ENCRYPTION_MODE, Version
 
 LOSSY_MODES = (
     "ANSI",

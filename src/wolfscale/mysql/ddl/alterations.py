@@ -1,7 +1,7 @@
 """These rules split an ALTER TABLE, and rewrite it to take new columns from helper columns (pure).
 
 `ADD u UUID DEFAULT UUID()` becomes `CHANGE helper u UUID DEFAULT UUID()`. That gives the same definition and
-evaluates no default. `execution.leader_rows` has filled the helper column before.
+evaluates no default. `proxy.execution.leader_rows` has filled the helper column before.
 """
 
 import itertools
@@ -9,11 +9,10 @@ from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass
 
 from wolfscale.errors import WolfScaleError
-from wolfscale.mysql.lexer import Token, TokenKind, sql_of, words_of
+from wolfscale.mysql.ddl.table_changes import depends_on_order, differs_between_servers, numbered_column
+from wolfscale.mysql.ddl.table_definitions import altered_table, qualified
+from wolfscale.mysql.lexer import Token, TokenKind, split_list, sql_of, words_of
 from wolfscale.mysql.names import as_utf8, folded, lower_case, upper_case
-from wolfscale.proxy.rules.table_changes import depends_on_order, differs_between_servers, numbered_column
-from wolfscale.proxy.rules.table_definitions import altered_table, qualified
-from wolfscale.proxy.sql.set_statement import split_list
 
 HELPER_PREFIX = "wolfscale_helper_"
 """The name of each helper column begins with this prefix."""

@@ -9,8 +9,7 @@ in local insertion order, and replicas insert in commit order (observed on Maria
 import itertools
 from collections.abc import Sequence
 
-from wolfscale.mysql.lexer import Token, TokenKind, words_of
-from wolfscale.proxy.sql.set_statement import split_list
+from wolfscale.mysql.lexer import Token, TokenKind, split_list, words_of
 
 _FUNCTIONS = frozenset(
     {
