@@ -15,6 +15,7 @@ PROMISES = {
         "end_to_end/test_data.py::test_ddl_in_all_forms",
         "end_to_end/test_data.py::test_accounts_grants",
         "replication/capture/test_capture_mariadb.py",
+        "end_to_end/damage/test_unsafe_ddl.py::test_tables_that_are_filled",
     ],
     "A difference is found and repaired": ["end_to_end/damage/test_verify.py::test_each_kind"],
     "A repair destroys no good data": ["faults/test_conflicts.py"],

@@ -115,6 +115,18 @@ ROWS: list[Row] = [
         "dirsync",
     ),
     (
+        "the leader has its own result of DDL",
+        with_member(
+            1,
+            database=DatabaseStatus(
+                state=DatabaseState.PRIMARY, concerns=[{"name": "a.b", "cause": "unsafe DDL"}]
+            ),
+        ),
+        ERROR,
+        "node-1 leads with its own result of DDL on a.b",
+        "--from MEMBER",
+    ),
+    (
         "a copy is kept",
         with_member(
             2,

@@ -34,6 +34,18 @@ from wolfscale.api.models import (
 from wolfscale.node.peers.links import LOSES_PACKETS
 
 WARNING_ROWS: list[Row] = [
+    (
+        "a follower has its own result of DDL",
+        with_member(
+            2,
+            database=DatabaseStatus(
+                state=DatabaseState.REPLICA, concerns=[{"name": "a.b", "cause": "unsafe DDL"}]
+            ),
+        ),
+        WARNING,
+        "node-2 must fetch a.b from the leader",
+        "serves reads again",
+    ),
     ("stale backup", backed_up(backup_stale_at=NOW - 1), WARNING, "is 3 days old", "sound data"),
     ("failing upload", backed_up(problem="full"), WARNING, "fail on node-2: full", "tried again"),
     ("suspect", suspect_until(NOW - 900), WARNING, "any time since", "next backup"),

@@ -13,6 +13,7 @@ from functools import partial
 import pymysql
 import trio
 
+from tests.soak import unsafe_ddl
 from tests.soak.cluster import RECOVERY_SECONDS
 from tests.soak.cut_migration import CutMigration
 from tests.soak.damage import DAMAGED_ROWS, Damage
@@ -215,6 +216,12 @@ class Faults:
             f"node-{number} to join again",
             RECOVERY_SECONDS,
         )
+
+    async def run_unsafe_ddl(self, chance: random.Random) -> None:
+        """Leave the leader with the only right copy of a table for a moment, so that no copy may be lost."""
+        await trio.sleep(3 * chance.random())
+        async with self._copies:
+            await unsafe_ddl.migrate(self.stage, is_alone=False)
 
     async def damage_rows(self, chance: random.Random) -> None:
         async with self._copies:

@@ -3,7 +3,7 @@
 import re
 from collections.abc import Iterable, Iterator
 
-from tests.soak import damage
+from tests.soak import damage, unsafe_ddl
 from tests.soak.injections import Harm, Injections, Period
 from tests.soak.timeline import FORCED_RECOVERY_ENDS, Event
 from wolfscale.common.tasks import side_tasks
@@ -20,11 +20,13 @@ _NEEDS = (
     # A repair needs a leader of the same release.
     ".*no leader with the same versions",
 )
+_HARMED = f"(?:{damage.TABLE}|{unsafe_ddl.TABLE})"
 _WRONG = {
     "a traceback": r"Traceback \(most recent call last\)| traceback=",
     "a clone without need": rf'must be cloned reason="(?!{"|".join(_NEEDS)})',
     "a change that did not fit": f"{_CONFLICT}|{_SKIPPED}|a transaction cannot be applied",
-    "a difference that no fault has made": rf"the members' data differs(?!.*\bdemo\.{damage.TABLE}\b)",
+    "a difference that no fault has made": rf"the members' data differs(?!.*\bdemo\.{_HARMED}\b)",
+    "DDL that was taken for unsafe": rf"DDL may have another result(?!.*\bdemo\.{unsafe_ddl.TABLE}\b)",
     "corruption": "a table is corrupt",
 }
 _LOGGED_WITHIN_SECONDS = 2.0

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import trio
 
-from tests.soak import damage
+from tests.soak import damage, unsafe_ddl
 from tests.soak.cluster import DATABASE
 from tests.soak.copies import differences_from
 from tests.soak.faults import MISTYPED
@@ -34,6 +34,7 @@ from wolfscale.replication.mariadb.incident import LAST_RESORT
 AT_ONCE = 2
 SAMPLE_SECONDS = 12.0
 _PRICES = f"demo.{damage.TABLE}"
+_TOKENS = f"demo.{unsafe_ddl.TABLE}"
 _EARLIER = "earlier"
 _BROUGHT = {
     **{name: f"`own`.`{name}`" for name in ("top", "middle", "nulled")},
@@ -195,6 +196,9 @@ class Restores:
                 damaged = f"checksum of `demo`.`{damage.TABLE}`"
                 self._count("a restore with damaged rows", times=differing.count(damaged))
                 differing = [each for each in differing if each != damaged]
+            if "`token`" in sample.contents[f"definition of `demo`.`{unsafe_ddl.TABLE}`"]:
+                # The outside replica has filled that column with values of its own.
+                differing = [each for each in differing if each != f"checksum of `demo`.`{unsafe_ddl.TABLE}`"]
             if differing:
                 self._timeline.problem(
                     f"a restore with {' '.join(options)} differs in {', '.join(differing)}"
@@ -272,7 +276,11 @@ class Restores:
 
     def _is_excused(self, flaw: str, *, past_last_resort: bool) -> bool:
         """Return whether a fault explains what a restore or a drill says against the data."""
-        if self._damage.has_happened and re.match(rf"{_PRICES} (may differ|differs from)", flaw):
+        harmed = {_PRICES} if self._damage.has_happened else set()
+        harmed.update(_TOKENS for each in self._injected.all if each.kind == unsafe_ddl.KIND)
+        if (named := re.match(r"(.*?) (may differ|differs from)", flaw)) and harmed >= {
+            *named[1].split(", ")
+        }:
             return True
         if "a drill found wrong data" in flaw and self._drill_met_last_resort:
             return True

@@ -10,7 +10,7 @@ from functools import partial
 
 import trio
 
-from tests.soak import damage, node_logs, resources, sickness, skipped
+from tests.soak import damage, node_logs, resources, sickness, skipped, unsafe_ddl
 from tests.soak.copies import differences_from
 from tests.soak.cut_migration import CutMigration
 from tests.soak.dump import Dump
@@ -27,6 +27,7 @@ from tests.soak.staging import staged
 from tests.soak.timeline import Timeline, log_events
 from tests.soak.watch import Watch
 from tests.soak.workloads.base import Stage, Workload
+from tests.soak.workloads.built_ddl import BuiltDdl
 from tests.soak.workloads.bystanders import Bystanders
 from tests.soak.workloads.fresh_reads import FreshReads
 from tests.soak.workloads.histories import Orm, Transfers, Writers
@@ -80,6 +81,7 @@ WORKLOADS = (
     Prices,
     Turns,
     SessionState,
+    BuiltDdl,
 )
 ROUND_SECONDS = 120.0
 """The faults of a round last so long. Rounds bound the histories, and the log that a restore applies."""
@@ -95,6 +97,8 @@ OVERLOAD = "overload"
 OVERLOAD_SECONDS, BRIEF_OVERLOAD_SECONDS = 30.0, 10.0
 OVERLOADED_WAVES_SHARE = 0.25
 """From the second round on, an overload meets a round's first wave, and this share of the others."""
+UNSAFE_DDL_SHARE = 0.4
+"""From the second round on, unsafe DDL meets this share of the waves."""
 
 
 class Run:
@@ -127,7 +131,7 @@ class Run:
     async def go(self, seconds: float) -> None:
         """Run rounds until the time is over, or one has had a problem."""
         await self._cluster.start()
-        await self._cluster.on_writable([*damage.SCHEMA, PAUSED_TABLE])
+        await self._cluster.on_writable([*damage.SCHEMA, *unsafe_ddl.SCHEMA, PAUSED_TABLE])
         await self._outside.start()
         self._logs_judged_at = time.time()
         end = trio.current_time() + seconds
@@ -185,6 +189,9 @@ class Run:
             await running.enter_async_context(mistake.running(is_brief=self._is_brief))
             singles = [name for name in self._only or singles_of(number) if name != OVERLOAD]
             await self._strike_singly(singles, workloads, chance)
+            if has_extras:
+                await wait_settled(self._stage)
+                await unsafe_ddl.migrate(self._stage, is_alone=True)
             waves, end = Period(began=time.time()), max(end, trio.current_time() + waves_seconds)
             if has_extras:
                 await running.enter_async_context(dump.running())
@@ -192,11 +199,13 @@ class Run:
             if cuts_power and number % 2 == 0:
                 await self._wait_served(workloads)
                 await self._faults.cut_all_power(cut_chance, migration)
-            is_overloaded = number > 1
+            is_overloaded, ddl_chance = number > 1, random.Random(repr(chance.getstate()))
             while trio.current_time() < end and not (self._only or self._timeline.problems):
                 async with trio.open_nursery() as nursery:
                     if number > 1:  # the gate has no time for it
                         nursery.start_soon(sickness.join_wave, self._faults, random.Random(chance.random()))
+                    if number > 1 and ddl_chance.random() < UNSAFE_DDL_SHARE:
+                        nursery.start_soon(self._faults.run_unsafe_ddl, random.Random(ddl_chance.random()))
                     if is_overloaded:
                         nursery.start_soon(overload.press_for, load_chance.uniform(0.3, 1) * OVERLOAD_SECONDS)
                     await self._faults.wave()

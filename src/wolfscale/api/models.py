@@ -86,8 +86,8 @@ class ConcernStatus(Shown):
 
     Attributes:
         name: the table or database; empty if any may be meant.
-        cause: "conflict" if a change of the log did not fit, "omission" or "fault" if it was left out, or
-            "corruption".
+        cause: "conflict" if a change of the log did not fit, "omission" or "fault" if it was left out,
+            "unsafe DDL" if it may have had another result, or "corruption".
         kept: true if the "omission" is that of a repair, which has not taken the leader's copy.
     """
 

@@ -28,6 +28,7 @@ from wolfscale.replication.mariadb.schema import MARKER_TABLE, SCHEMA, own_accou
 from wolfscale.replication.mariadb.server.data_directory import password_hash
 from wolfscale.replication.mariadb.server.managed import ManagedServer, find_program
 from wolfscale.replication.mariadb.server.process import program_version
+from wolfscale.replication.members.backups import UNSAFE_DDL
 from wolfscale.replication.recovery.backup_programs import beside, cannot_unpack, prepare_copy, unpacking
 from wolfscale.replication.recovery.clone_files import CLONE_DIRECTORY, begin, discard, finish, move_in
 from wolfscale.replication.recovery.system_tables import mark_tables
@@ -113,6 +114,7 @@ class Restored:
         broken: why the log could not be read to its end; empty if it could.
         has_incident: whether the log says that the cluster took data which it may not explain.
         misfits: the tables that changes of the log have not fitted; an empty name stands for any.
+        unsafe: the tables in which DDL of the log may have had another result than in the cluster.
         notes: what the operator should know before the data is used.
     """
 
@@ -121,6 +123,7 @@ class Restored:
     broken: str = ""
     has_incident: bool = False
     misfits: list[str] = field(default_factory=list)
+    unsafe: list[str] = field(default_factory=list)
     notes: list[str] = field(default_factory=list)
 
     @property
@@ -132,7 +135,7 @@ class Restored:
         if self.misfits:
             reason = "changes of the log did not fit the backup, and were applied as far as possible"
             flaws.append(may_differ(() if "" in self.misfits else self.misfits, reason))
-        return flaws
+        return flaws + [may_differ([table], UNSAFE_DDL) for table in self.unsafe]
 
 
 def may_differ(tables: Sequence[str], reason: str) -> str:
@@ -296,7 +299,7 @@ async def apply_log(
         raise failure from group
     restored.last, restored.stopped = selection.last, selection.stopped
     restored.has_incident |= selection.has_incident
-    restored.misfits = sorted(copy.misfits)
+    restored.misfits, restored.unsafe = sorted(copy.misfits), sorted(copy.unsafe)
 
 
 async def _tell(observer: Observer, selection: Selection, size: int, data: Path) -> None:

@@ -98,12 +98,14 @@ class RestoredServer:
     Attributes:
         database: the server.
         misfits: the tables that changes of the log have not fitted; an empty name stands for any.
+        unsafe: the tables in which DDL of the log may have had another result than in the cluster.
     """
 
     def __init__(self, server: ManagedServer, database: Database, records: RecordStore) -> None:
         self.database = database
         self._server = server
         self.misfits: set[str] = set()
+        self.unsafe: set[str] = set()
         self._records = records
         marked_sessions = MarkedSessions(database, DurableDdlMarker(records))
         self._settings = GlobalSettings(database, marked_sessions, keeps_buffer_pool=True)
@@ -205,8 +207,9 @@ class RestoredServer:
             report=self._note_misfit,
         )
 
-    async def _note_misfit(self, _cause: Cause, tables: Collection[TableName] | None, _sequence: int) -> None:
-        self.misfits.update([""] if tables is None else (str(each) if each.schema else "" for each in tables))
+    async def _note_misfit(self, cause: Cause, tables: Collection[TableName] | None, _sequence: int) -> None:
+        found = self.unsafe if cause is Cause.UNSAFE_DDL else self.misfits
+        found.update([""] if tables is None else (str(each) if each.schema else "" for each in tables))
         await trio.lowlevel.checkpoint()
 
 

@@ -87,6 +87,9 @@ def damaged_tables(seen: Seen) -> Iterator[Finding]:
         concerns = member.database.concerns
         if corrupt := {each.name or "further tables" for each in concerns if each.cause == "corruption"}:
             yield Databases.CORRUPT.finding(node=member.name, tables=names(sorted(corrupt)))
+        elif unsafe := {each.name or "further tables" for each in concerns if each.cause == "unsafe DDL"}:
+            alert = Databases.OWN_RESULT_SERVED if member.writable else Databases.OWN_RESULT
+            yield alert.finding(node=member.name, tables=names(sorted(unsafe)))
         elif failed := {each.name or "the definitions" for each in concerns if not each.kept}:
             yield Databases.CONFLICT.finding(node=member.name, tables=names(sorted(failed)))
         elif kept := {each.name or "further tables" for each in concerns}:

@@ -136,6 +136,8 @@ class Suspicion(msgspec.Struct, frozen=True, kw_only=True):
         tables: the tables that may differ; none if any may.
         request: the comparison without which any later backup is suspect too; None if none is needed.
         spared: the names of the other backups that existed when that comparison was requested.
+        is_of_log: whether the cause is the transaction that follows `after`, so that a backup from before it
+            is suspect whenever it was taken.
     """
 
     id: str
@@ -145,10 +147,11 @@ class Suspicion(msgspec.Struct, frozen=True, kw_only=True):
     tables: tuple[str, ...] = ()
     request: ComparisonRequest | None = None
     spared: tuple[str, ...] = ()
+    is_of_log: bool = False
 
     def covers(self, backup: Manifest) -> bool:
         """Return whether the suspicion applies to a backup."""
-        if backup.name in self.backups:
+        if backup.name in self.backups or (self.is_of_log and backup.last.sequence <= self.after):
             return True
         return self.request is not None and not (backup.name in self.spared or self.id in backup.compared_for)
 

@@ -7,7 +7,7 @@ from wolfscale.backup.store.catalog import Catalog
 from wolfscale.backup.store.names import Suspicion
 from wolfscale.backup.store.suspects import against, of_last_resort
 from wolfscale.backup.uploader.orders import Orders
-from wolfscale.replication.members.backups import ComparisonRequest
+from wolfscale.replication.members.backups import UNSAFE_DDL, ComparisonRequest, WrongData
 
 
 def of_orders(catalog: Catalog, orders: Orders) -> list[Suspicion]:
@@ -15,22 +15,34 @@ def of_orders(catalog: Catalog, orders: Orders) -> list[Suspicion]:
 
     Each is recorded once and before any further backup, so it names no backup from after the repair.
     """
-    found = [
-        Suspicion(
-            id=f"wrong-{wrong.id:x}",
-            reason=f"the data of {wrong.member} was found to differ after it was backed up",
-            backups=tuple(
-                each.name
-                for each in catalog.backups
-                if each.member == wrong.member and each.ended_at >= wrong.since
-                if each.began_at < wrong.until + CLOCK_SECONDS
-            ),
-            tables=wrong.tables,
-        )
-        for wrong in orders.wrong
-    ]
+    found = [(_of_ddl if each.sequence else _of_member)(catalog, each) for each in orders.wrong]
     last_resort = of_last_resort(catalog, orders.newest_lineage)
     return [*found, last_resort] if last_resort.backups else found
+
+
+def _of_member(catalog: Catalog, wrong: WrongData) -> Suspicion:
+    return Suspicion(
+        id=f"wrong-{wrong.id:x}",
+        reason=f"the data of {wrong.member} was found to differ after it was backed up",
+        backups=tuple(
+            each.name
+            for each in catalog.backups
+            if each.member == wrong.member and each.ended_at >= wrong.since
+            if each.began_at < wrong.until + CLOCK_SECONDS
+        ),
+        tables=wrong.tables,
+    )
+
+
+def _of_ddl(catalog: Catalog, wrong: WrongData) -> Suspicion:
+    return Suspicion(
+        id=f"ddl-{wrong.sequence}",
+        reason=UNSAFE_DDL,
+        backups=tuple(each.name for each in catalog.backups if each.last.sequence < wrong.sequence),
+        after=wrong.sequence - 1,
+        tables=wrong.tables,
+        is_of_log=True,
+    )
 
 
 def of_settings(catalog: Catalog, settings: Settings, after: int) -> list[Suspicion]:

@@ -5,6 +5,7 @@ proxies, from within the log's change callback and so before the commit is ackno
 waits for a position is woken.
 """
 
+import sys
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from functools import lru_cache
@@ -33,6 +34,7 @@ from wolfscale.replication.log.positions import CommittedSequence
 from wolfscale.replication.log.recent_changes import RecentStatements
 from wolfscale.replication.mariadb.database import Database
 from wolfscale.replication.mariadb.hardening import requires_tls, tls_1_3_only
+from wolfscale.replication.members.damage import before_unsafe_ddl
 from wolfscale.replication.members.orders import Orders, decode_orders
 
 POLL_SECONDS = 0.5
@@ -77,6 +79,8 @@ class ViewPublisher:
         self._statements = RecentStatements(node.log)
         self.rebindings = self._statements.rebindings
         self._unlogged_lock = 0
+        self._max_applied = sys.maxsize
+        """Proxies learn of no later position, since it may reach them before the view that stops reads."""
         self._locks_first = False
         self._is_stopping = False
         self._locks: LockedSlots | None = None
@@ -155,6 +159,9 @@ class ViewPublisher:
 
     async def _follow(self, changes: Changes) -> None:
         while True:
+            if (lifecycle := self._lifecycle) is not None:
+                concerns = lifecycle.concerns.current if lifecycle.primary_term is None else ()
+                self._max_applied = before_unsafe_ddl(concerns)
             # Record the positions before any proxy learns of a new term.
             self._note()
             view = self._view()
@@ -175,7 +182,7 @@ class ViewPublisher:
     def _note(self) -> None:
         lifecycle = self._lifecycle
         committed = self._committed.value if lifecycle is None else lifecycle.committed_sequence
-        applied = 0 if lifecycle is None else lifecycle.applied_sequence
+        applied = 0 if lifecycle is None else min(lifecycle.applied_sequence, self._max_applied)
         self._progress.note_redefined(self._statements.newest())
         self._progress.note_rebound(self.rebindings.newest)
         if (locks := self._announced_locks()) is None and (until := self._progress.locked_until):

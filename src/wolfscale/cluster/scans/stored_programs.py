@@ -1,8 +1,7 @@
 """The primary is scanned for stored programs that contain refused statements (`proxy.rules.refusals`).
 
-A proxy refuses to create such programs, unless the only problem is a CREATE TABLE that MariaDB rewrites for
-the binlog (`proxy.rules.table_definitions`). Any other program found here came with the data that the cluster
-was bootstrapped on, or bypassed the proxies. The scan cannot see SQL that a program builds at run time.
+A proxy refuses to create such programs, so one that is found here came with the data that the cluster was
+bootstrapped on, or bypassed the proxies. The scan cannot see SQL that a program builds at run time.
 """
 
 import sys
@@ -15,7 +14,6 @@ from wolfscale.cluster.scans.zoned_programs import zoned_programs
 from wolfscale.common import logs
 from wolfscale.errors import WolfScaleError
 from wolfscale.mysql.client import Result
-from wolfscale.mysql.ddl.table_definitions import LOSSY_MODES, logged_tables
 from wolfscale.mysql.lexer import LexerMode, tokenize
 from wolfscale.proxy.rules.refusals import compound_refusal
 from wolfscale.replication.lifecycle.lifecycle import Lifecycle
@@ -118,19 +116,4 @@ def _why_forbidden(body: bytes, sql_mode: str, node_account: str) -> str | None:
     mode = LexerMode.of(sql_mode, sys.maxsize)
     tokens = tokenize(body.decode("latin-1"), mode).tokens
     refusal = compound_refusal(tokens, node_account)
-    if refusal is not None:
-        return refusal.reason
-    tables = logged_tables(tokens)
-    if tables is None:
-        return None
-    if tables.from_query and not set(LOSSY_MODES).isdisjoint(sql_mode.split(",")):
-        return (
-            "CREATE TABLE ... SELECT under its sql_mode: MariaDB logs the table without its options, so the "
-            "other servers make another; give the program a sql_mode without ANSI, ORACLE and the like"
-        )
-    if any(copy.source in tables.temporary for copy in tables.copies):
-        return (
-            "CREATE TABLE ... LIKE a temporary table: MariaDB logs the table without its character set; "
-            "write the columns out, with theirs"
-        )
-    return None
+    return None if refusal is None else refusal.reason

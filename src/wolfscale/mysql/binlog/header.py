@@ -66,6 +66,8 @@ class EventFlag(IntFlag):
 
     BINLOG_IN_USE = 0x1
     """In a Format Description event, this flag says that the binlog file has not been closed."""
+    THREAD_SPECIFIC = 0x4
+    """The statement of a Query event may depend on its connection, as on a temporary table."""
     ARTIFICIAL = 0x20
     """The event was generated for the replica, and is not in the primary's binlog file."""
     IGNORABLE = 0x80

@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from wolfscale.mysql.binlog.events import QUERY_HEADER
-from wolfscale.mysql.binlog.header import HEADER_BYTES, parse_header
+from wolfscale.mysql.binlog.header import HEADER_BYTES, EventFlag, parse_header
 from wolfscale.mysql.binlog.status_variables import Variable, status_variables
 from wolfscale.mysql.buffer import PacketBuffer
 from wolfscale.mysql.changed_tables import without_settings
@@ -25,6 +25,9 @@ class Query:
         database: the default database; for a statement about a database, that one.
         sql: the statement, in the client's character set.
         variables: the status variables; None if one of them is unknown.
+        thread_id: the id of the client's connection.
+        is_thread_specific: whether the statement, or an earlier one of its stored program, has used a
+            temporary table or the connection's id.
         errno: the error with which the statement ended; 0 for none.
     """
 
@@ -32,6 +35,8 @@ class Query:
     database: str
     sql: bytes
     variables: dict[int, bytes] | None
+    thread_id: int = 0
+    is_thread_specific: bool = False
     errno: int = 0
 
     def number(self, code: Variable, start: int = 0, end: int | None = None) -> int:
@@ -67,11 +72,14 @@ def parse_query(event: bytes) -> Query:
         RemoteProtocolError: the event is truncated.
     """
     body = PacketBuffer(event, HEADER_BYTES)
-    _, _, database_bytes, errno, status_bytes = QUERY_HEADER.unpack(body.take(QUERY_HEADER.size))
+    header = parse_header(event)
+    thread_id, _, database_bytes, errno, status_bytes = QUERY_HEADER.unpack(body.take(QUERY_HEADER.size))
     return Query(
-        timestamp=parse_header(event).timestamp,
+        timestamp=header.timestamp,
         variables=status_variables(body.take(status_bytes)),
         database=body.take(database_bytes + 1)[:-1].decode(errors="replace"),
         sql=body.rest(),
+        thread_id=thread_id,
+        is_thread_specific=bool(header.flags & EventFlag.THREAD_SPECIFIC),
         errno=errno,
     )

@@ -16,6 +16,8 @@ from wolfscale.mysql.names import as_utf8, folded, lower_case, upper_case
 
 HELPER_PREFIX = "wolfscale_helper_"
 """The name of each helper column begins with this prefix."""
+ROW_NUMBER = f"{HELPER_PREFIX}number"
+"""This helper column numbers the rows of a table without a key, and every server then sorts by it."""
 HELPER_COMMENT = "WolfScale: part of an unfinished ALTER TABLE"
 """Each helper column has this comment."""
 IS_HELPER = f"COLUMN_COMMENT='{HELPER_COMMENT}' AND INSTR(COLUMN_NAME,'{HELPER_PREFIX}')=1"
@@ -138,6 +140,16 @@ def with_order(alteration: Alteration, columns: Sequence[str]) -> str:
     place = tokens[count - 1].end
     clause = "" if ("ORDER", "BY") in pairs else "ORDER BY "
     return f"{text[:place]}, {clause}{','.join(qualified(None, name) for name in columns)}{text[place:]}"
+
+
+def order_of(alteration: Alteration) -> list[str]:
+    """Return the columns in the ORDER BY clause of an ALTER TABLE."""
+    pairs = list(itertools.pairwise(token.word for token in alteration.clauses))
+    if ("ORDER", "BY") not in pairs:
+        return []
+    return [
+        item[0].value for item in split_list(alteration.clauses[pairs.index(("ORDER", "BY")) + 2 :]) if item
+    ]
 
 
 def drops_column(alteration: Alteration) -> bool:

@@ -1,11 +1,22 @@
 """These queries say what a table's keys and rows make of an ALTER TABLE."""
 
 from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 
-from wolfscale.mysql.ddl.alterations import IS_HELPER, Alteration, drops_column, with_order, without_columns
+from wolfscale.mysql.ddl.alterations import (
+    IS_HELPER,
+    Alteration,
+    NotExact,
+    drops_column,
+    order_of,
+    with_helpers,
+    with_order,
+    without_columns,
+)
 from wolfscale.mysql.ddl.table_changes import HEAP_ENGINES, order_query
 from wolfscale.mysql.ddl.table_definitions import qualified
+from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ServerError
 from wolfscale.mysql.lexer import LexerMode, decode_sql, quoted, words_of
 
@@ -48,8 +59,33 @@ class TableLookups:
         except ServerError:
             return True  # the table cannot be read, so it may have rows
 
+    async def numbers_rows(self, alteration: Alteration) -> bool:
+        """Return whether an ALTER TABLE that depends on the rows' order may find another on each server."""
+        if not await self.order_matters(alteration.schema, alteration.name, alteration.numbered):
+            return False
+        key = await self._sort_key(alteration)
+        return key is None or not set(key) <= set(order_of(alteration))
+
+    async def fills_rows(self, alteration: Alteration) -> bool:
+        """Return whether an ALTER TABLE gives existing rows a default that may differ between servers."""
+        columns = [name for (name,) in await self._names("COLUMNS", self._this(alteration), "COLUMN_NAME")]
+        with suppress(NotExact):
+            if not with_helpers(alteration, columns)[1]:
+                return False  # IF NOT EXISTS has found the column
+        try:
+            return bool(
+                await self.ask(f"SELECT 1 FROM {qualified(alteration.schema, alteration.name)} LIMIT 1")
+            )
+        except ServerError as error:
+            return error.errno != Errno.NO_SUCH_TABLE
+
     async def in_key_order(self, alteration: Alteration) -> str | None:
         """Return SQL that alters a table in the order of a unique key, or None if there is no such SQL."""
+        columns = await self._sort_key(alteration)
+        return None if columns is None else with_order(alteration, columns)
+
+    async def _sort_key(self, alteration: Alteration) -> list[str] | None:
+        """Return the columns of a unique key by which an ALTER TABLE can sort the rows, if there is one."""
         this = self._this(alteration)
         # ORDER BY is ignored if the new table is in InnoDB, and rows of history repeat their keys.
         is_heap = f"ENGINE IN ({HEAP_ENGINES}) AND TABLE_TYPE='BASE TABLE'"
@@ -69,8 +105,7 @@ class TableLookups:
         unique = f"{this} AND NON_UNIQUE=0 ORDER BY INDEX_NAME<>'PRIMARY',INDEX_NAME,SEQ_IN_INDEX"
         for key, column in await self._names("STATISTICS", unique, "INDEX_NAME", "COLUMN_NAME"):
             keys.setdefault(key, []).append(column)
-        columns = next(filter(sortable.issuperset, keys.values()), None)
-        return None if columns is None else with_order(alteration, columns)
+        return next(filter(sortable.issuperset, keys.values()), None)
 
     async def without_helpers(self, alteration: Alteration) -> str | None:
         """Return SQL that also drops the helper columns that may block a DROP COLUMN, or None if none do."""

@@ -14,6 +14,9 @@ _REPLACES = re.compile(rb"\bOR\s+REPLACE\s+(?:(TABLE)|DATABASE|SCHEMA)\b", re.IG
 _NOT_BEGUN = frozenset({Errno.PARSE_ERROR, Errno.TABLEACCESS_DENIED_ERROR, Errno.DBACCESS_DENIED_ERROR})
 _OF_DIRECTORY = frozenset({Errno.DB_DROP_DELETE, Errno.DB_DROP_RMDIR})
 _OF_FOREIGN_KEY = frozenset({Errno.ROW_IS_REFERENCED, Errno.ROW_IS_REFERENCED_2})
+_RUNS_PROGRAM = re.compile(rb"\b(?:CALL|EXECUTE)\b", re.IGNORECASE)
+_OF_GRANTS = frozenset({1133, 1141, 1147, 1269, 1403, 1410, 1819, 1959, 1961, 1962})
+"""A GRANT or REVOKE fails so for one of its accounts, perhaps after it has changed others."""
 
 
 class ErrorReport(msgspec.Struct, frozen=True, kw_only=True):
@@ -44,7 +47,9 @@ class ErrorReport(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def _may_be_unlogged(errno: int, sql: bytes) -> bool:
-    """Return whether failed DDL may have dropped something without logging that (docs/differences.md)."""
+    """Return whether a failed statement may have changed something without logging that (MARIADB.md)."""
+    if errno in _OF_GRANTS:
+        return bool(_RUNS_PROGRAM.search(sql))  # the proxy divides the statements that it sees
     if (replaced := _REPLACES.search(sql)) is None or errno in _OF_DIRECTORY:
         return errno in _OF_DIRECTORY
     return errno not in _NOT_BEGUN if replaced[1] else errno in _OF_FOREIGN_KEY

@@ -23,6 +23,7 @@ from wolfscale.mysql.ddl.alterations import (
     HELPER_COMMENT,
     HELPER_PREFIX,
     IS_HELPER,
+    ROW_NUMBER,
     Alteration,
     Helper,
     NotExact,
@@ -53,7 +54,7 @@ FEW_ROWS = 100
 _QUERY = bytes((Command.QUERY,))
 _STEP = other_statement("a step of an ALTER TABLE", needs_marker=True, may_write=True)
 _HIDDEN = f"INVISIBLE COMMENT '{HELPER_COMMENT}'"
-_NUMBER = Helper(name=f"{HELPER_PREFIX}number", data_type="BIGINT", value="ROWNUM()")
+_NUMBER = Helper(name=ROW_NUMBER, data_type="BIGINT", value="ROWNUM()")
 _HASH = f"{HELPER_PREFIX}hash"
 _UNVERSIONED = "TABLE_TYPE='BASE TABLE'"
 _ALL_ROWS = f"LIMIT {2**63}"

@@ -17,6 +17,7 @@ from wolfscale.mysql.binlog.format import BinlogFormat, build_format_description
 from wolfscale.mysql.binlog.gtid import Gtid
 from wolfscale.mysql.binlog.header import parse_header
 from wolfscale.mysql.binlog.repetition import repeatable_events
+from wolfscale.mysql.binlog.selection import Slices
 from wolfscale.mysql.binlog.two_phase_alter import build_dummy
 from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.mysql.results import Eof, build_eof, build_error
@@ -45,6 +46,8 @@ Whenever its worker threads start or stop, all unapplied events are sent again.
 
 NonTransactionalHook = Callable[[Gtid, int], Awaitable[None]]
 """A hook receives a non-transactional group's GTID and the log index of its last fragment."""
+Examination = Callable[[Gtid, Slices, Gtid | None], Awaitable[None]]
+"""An examination receives a statement's GTID and events, and the GTID of the group that was sent before."""
 
 
 @dataclass(slots=True, kw_only=True)
@@ -78,6 +81,7 @@ class Gate:
     Attributes:
         pending: the GTID and log index of the last group that passed and is not known to be checkpointed.
         preparation: prepares the replica's tables for the groups that have passed.
+        examine: sees each statement before the replica may execute or commit it.
         applier: the replica's applier, if it may apply in parallel. Worker threads are never given a
             non-transactional group.
         waits_for_sql_thread: true if a non-transactional group is next and the worker threads have applied
@@ -92,6 +96,7 @@ class Gate:
     def __init__(self, before: NonTransactionalHook | None, after: NonTransactionalHook | None) -> None:
         self.pending: tuple[Gtid, int] | None = None
         self.preparation: Preparation | None = None
+        self.examine: Examination | None = None
         self.applier: Applier | None = None
         self.waits_for_sql_thread = False
         self.changes = Changes()
@@ -359,6 +364,7 @@ class BinlogServerDump:
                 self._on_served(before)
             if last.is_statement:
                 await self._prepare(last)  # it may change the definitions that the mark describes
+                await self._examine(last)
             await self._with_heartbeats(partial(self._gate.enter, last.gtid, last.index, before))
             for group in part:
                 if group.is_statement:
@@ -387,6 +393,12 @@ class BinlogServerDump:
             await self._with_heartbeats(partial(tables.prepare, self._reader.bodies(group), self._last_sent))
         if may_change_settings(group):
             tables.on_new_settings()
+
+    async def _examine(self, group: LoggedGroup) -> None:
+        if (examine := self._gate.examine) is not None:
+            await self._with_heartbeats(
+                partial(examine, group.gtid, self._reader.bodies(group), self._last_sent)
+            )
 
     async def _unless_begun(self, group: LoggedGroup) -> LoggedGroup:
         """Return the group to send, which is a dummy if the replica has committed the ALTER that it began."""

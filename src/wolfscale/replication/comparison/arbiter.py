@@ -96,6 +96,8 @@ class Arbiter:
                 is_copy = each.cause == Cause.COPY
                 if not each.id or each.is_clone or (is_copy and member not in present):
                     continue
+                if each.cause == Cause.UNSAFE_DDL and member != self._cluster.name:
+                    continue  # that follower is fetching the table
                 facts.setdefault(each.table, {*present}).add((member, each.cause))
                 if is_copy or (each.table, member) not in known_to_differ:
                     facts[each.table].add(each.id)  # a repetition is news too

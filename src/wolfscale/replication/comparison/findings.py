@@ -5,7 +5,7 @@ Only the leader changes the findings. They travel in the notices, and the greate
 
 import secrets
 import time
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from contextlib import suppress
 from functools import partial
 from itertools import accumulate
@@ -22,7 +22,8 @@ from wolfscale.mysql.changed_tables import TableName
 from wolfscale.replication.log.positions import CommittedSequence
 from wolfscale.replication.log.table_history import later_names
 from wolfscale.replication.members.backups import WrongData
-from wolfscale.replication.members.cluster import Cluster
+from wolfscale.replication.members.cluster import Cluster, Peer
+from wolfscale.replication.members.damage import causes_of
 from wolfscale.replication.members.notice import Cause, Concern, Differing, Verification
 
 VERIFICATION_FILE = "verification"
@@ -57,6 +58,11 @@ class Findings:
         self._corruptions: set[int] = set()
         """These concerns about corruption are remembered as wrong data already."""
 
+    @property
+    def members(self) -> Collection[str]:
+        """Return the names of all members with data, whether they are up or not."""
+        return self._cluster.names_with_data()
+
     def concerns(self) -> dict[str, Sequence[Concern]]:
         """Return the open concerns of the members that are heard from, by name."""
         return {
@@ -76,7 +82,9 @@ class Findings:
             self.note(followed=CommittedSequence(self._cluster.log).value)
         earlier = self.current.verdict_on(name)
         for member in verdict.members if verdict is not None else ():
-            if earlier is None or member not in earlier.members:
+            # Unsafe DDL says nothing against the backups from before it.
+            is_explained = Cause.UNSAFE_DDL in causes_of(self.concerns().get(member, ()), name)
+            if not is_explained and (earlier is None or member not in earlier.members):
                 self._remember(member, name)
         verdicts = {each.name: each for each in self.current.differing} | {name: verdict}
         ordered = sorted(filter(None, verdicts.values()), key=lambda each: not each.repair)
@@ -151,6 +159,31 @@ class Findings:
                     if each.cause == Cause.CORRUPTION and each.id not in self._corruptions:
                         self._corruptions.add(each.id)
                         self._remember(peer.name, each.table)
+            self._remember_unsafe_ddl([self._cluster.own, *peers])
+
+    def _remember_unsafe_ddl(self, members: Iterable[Peer]) -> None:
+        """Add the statements that members have newly found unsafe, and that no restore can repeat either."""
+        known = self.current.wrong
+        newest = max((each.sequence for each in known), default=0)
+        found = [
+            each
+            for member in members
+            for each in member.notice.concerns
+            if each.cause == Cause.UNSAFE_DDL and each.sequence > newest
+        ]
+        new = [
+            WrongData(
+                id=sequence,
+                member="",
+                tables=tuple(sorted({str(each.table) for each in found if each.sequence == sequence})),
+                since=0,
+                until=time.time(),
+                sequence=sequence,
+            )
+            for sequence in sorted({each.sequence for each in found})
+        ]
+        if new:
+            self.note(wrong=(*known, *new)[-MAX_WRONG:])
 
     def _take(self, newer: Verification) -> None:
         before, self.current = self.current, newer

@@ -12,7 +12,7 @@ from wolfscale.replication.comparison.report import Difference
 from wolfscale.replication.comparison.verdict import Evidence, right_group
 from wolfscale.replication.log.table_history import is_created_after
 from wolfscale.replication.members.cluster import Cluster, last_resorts_of
-from wolfscale.replication.members.damage import UNEXPLAINED, covers
+from wolfscale.replication.members.damage import UNEXPLAINED, causes_of, covers
 from wolfscale.replication.members.notice import Cause, Concern, Differing
 
 log = logs.logger("wolfscale.replication.verify")
@@ -159,11 +159,13 @@ class Judge:
 
 def overrule(findings: Findings, source: str, names: Collection[TableName]) -> None:
     """Record an operator's decision that a member is right about these objects."""
+    own = [each for each in findings.concerns().get(source, ()) if each.table in names]
     for name in names:
         if (verdict := findings.current.verdict_on(name)) is not None and source not in verdict.sound:
-            others = tuple(sorted({*verdict.members, *verdict.sound} - {source}))
+            # The leader that ran unsafe DDL may be away, and knows nothing against its own result.
+            away = findings.members if Cause.UNSAFE_DDL in causes_of(own, name) else ()
+            others = tuple(sorted({*verdict.members, *verdict.sound, *away} - {source}))
             findings.set_verdict(
                 name, Differing(name=name, members=others, sound=(source,), indexes=verdict.indexes)
             )
-    own = findings.concerns().get(source, ())
-    findings.clear(each.id for each in own if each.table in names and each.cause in UNEXPLAINED)
+    findings.clear(each.id for each in own if each.cause in UNEXPLAINED | {Cause.UNSAFE_DDL})

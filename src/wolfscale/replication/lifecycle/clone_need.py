@@ -149,7 +149,7 @@ class Cloning:
         await context.concerns.remove(lambda each: each.source != donor.name or not has_tables)
         # The donor may have left a change out during the clone.
         for each in context.findings.concerns().get(donor.name, donor.notice.concerns):
-            if each.cause in {*UNEXPLAINED, Cause.FAULT}:
+            if each.cause in {*UNEXPLAINED, Cause.FAULT, Cause.UNSAFE_DDL}:
                 await context.concerns.add(
                     Cause(each.cause), [each.table] if each.table else None, each.sequence
                 )

@@ -12,6 +12,7 @@ from wolfscale.replication.lifecycle.row_searches import RowSearches
 from wolfscale.replication.lifecycle.table_preparation import TablePreparation
 from wolfscale.replication.mariadb.replica.applied import AppliedTracker
 from wolfscale.replication.repair.conflicts import Conflicts
+from wolfscale.replication.repair.unsafe_ddl import UnsafeDdl
 
 
 class Follower:
@@ -26,6 +27,7 @@ class Follower:
         self._context = context
         self._preparation = TablePreparation(context.database, self.row_searches, context.settings)
         context.binlog_server.gate.preparation = self._preparation
+        context.binlog_server.gate.examine = UnsafeDdl(context).examine
 
     async def new_tracker(self) -> AppliedTracker:
         """Return a tracker that knows the server's position, for one period of `running`.

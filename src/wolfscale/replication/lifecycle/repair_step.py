@@ -25,6 +25,7 @@ from wolfscale.replication.lifecycle.replica import Replica
 from wolfscale.replication.lifecycle.settings_keeper import SettingsKeeper
 from wolfscale.replication.members.candidates import newest_lineage
 from wolfscale.replication.members.cluster import Peer
+from wolfscale.replication.members.damage import before_unsafe_ddl
 from wolfscale.replication.members.notice import Cause, Soundness
 from wolfscale.replication.members.steps import DatabaseState
 from wolfscale.replication.recovery.boot import make_durable
@@ -149,7 +150,9 @@ class RepairStep:
         requested = self._orders.take_requested()
         await context.database.applier.detach()
         names = {*requested, *self._wrong()}
-        repairing = Repairing(scope=Scope.of(names), since=_sequence(await context.database.position()))
+        # The replica may have gone past unsafe DDL, and past a statement that renames its table.
+        since = min(_sequence(await context.database.position()), before_unsafe_ddl(context.concerns.current))
+        repairing = Repairing(scope=Scope.of(names), since=since)
         try:
             await self._repair(repairing, names, requested)
         except (BeyondRepair, ReaderLost) as error:
@@ -260,7 +263,7 @@ class RepairStep:
             after_crash: whether the scope is only in doubt, and not shown to be wrong.
             explained: whether the crash may explain wrong rows; see `explains_rows`.
         """
-        context, started = self._context, trio.current_time()
+        context, started, began_at = self._context, trio.current_time(), self._condition.committed.value
         await self._replica.start()
         if (leader := self._source.leader()) is None:
             raise ReaderLost("the leader no longer accepts writes")
@@ -287,7 +290,7 @@ class RepairStep:
             raise failure
         saved_in = str(saved.path) if await trio.Path(saved.path).exists() else ""
         still_corrupt = context.concerns.tables({Cause.CORRUPTION}) - corrupt
-        await self._orders.on_repaired({*names, *doubt.accepted} - doubt.withheld - still_corrupt)
+        await self._orders.on_repaired({*names, *doubt.accepted} - doubt.withheld - still_corrupt, began_at)
         await context.concerns.add(Cause.OMISSION, doubt.withheld, repairing.since, leader.name)
         if context.records.current.repair is not None:
             await make_durable(context.database)

@@ -6,16 +6,20 @@ import msgspec
 
 from wolfscale.mysql.changed_tables import TableName
 
+UNSAFE_DDL = "the log has DDL that gives each server another result, such as a new column with DEFAULT UUID()"
+"""A restore past such a statement is suspect for this reason."""
+
 
 class WrongData(msgspec.Struct, frozen=True, kw_only=True):
     """The cluster remembers that a member's tables were in question, since its backups outlast the repair.
 
     Attributes:
         id: a random number, which changes whenever a further table is found.
-        member: the member's name.
+        member: the member's name; empty if the cause is unsafe DDL.
         tables: the tables; none if they are too many.
         since: the time at which all data had last been found equal, in seconds since 1970; 0 if never.
         until: the time at which the last of the tables was found.
+        sequence: the GTID sequence number of that DDL, which concerns every earlier backup; otherwise 0.
     """
 
     id: int
@@ -23,6 +27,7 @@ class WrongData(msgspec.Struct, frozen=True, kw_only=True):
     tables: tuple[str, ...]
     since: float
     until: float
+    sequence: int = 0
 
 
 class ComparisonRequest(msgspec.Struct, frozen=True, kw_only=True):

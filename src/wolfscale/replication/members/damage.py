@@ -4,6 +4,7 @@ The knowledge has two parts, and both are on disk. Each member reports its own c
 comparisons give verdicts, which all members pass on.
 """
 
+import sys
 from collections.abc import Collection, Iterable
 
 from wolfscale.mysql.changed_tables import TableName
@@ -12,7 +13,7 @@ from wolfscale.replication.members.notice import Cause, Concern, Soundness, Veri
 DEFINITIONS = TableName("", "")
 """A concern has this name if any definition, stored program or account may differ."""
 
-SELF_EVIDENT = frozenset({Cause.FAULT, Cause.CORRUPTION})
+SELF_EVIDENT = frozenset({Cause.FAULT, Cause.CORRUPTION, Cause.UNSAFE_DDL})
 """These causes show without a comparison that the member is the wrong one."""
 INCOMPLETE = SELF_EVIDENT | {Cause.OMISSION}
 """A table with one of these causes may lack an acknowledged change."""
@@ -28,6 +29,13 @@ def covers(concern: Concern, name: TableName) -> bool:
 def causes_of(concerns: Iterable[Concern], name: TableName) -> set[str]:
     """Return the causes of the concerns that may apply to an object."""
     return {concern.cause for concern in concerns if covers(concern, name)}
+
+
+def before_unsafe_ddl(concerns: Iterable[Concern]) -> int:
+    """Return the last GTID sequence number before any unsafe DDL whose table a member has yet to fetch."""
+    return min(
+        (each.sequence - 1 for each in concerns if each.cause == Cause.UNSAFE_DDL), default=sys.maxsize
+    )
 
 
 def soundness(member: str, concerns: Iterable[Concern], known: Verification) -> Soundness:

@@ -213,6 +213,8 @@ class Cause(StrEnum):
     """A change of the log did not fit, and was left out."""
     FAULT = "fault"
     """A change of the log was left out, for a reason that lies with this server."""
+    UNSAFE_DDL = "unsafe DDL"
+    """DDL of the log may have had another result than on the primary that ran it."""
     CORRUPTION = "corruption"
     """The server has found the table's files corrupt."""
     FAILED_STATEMENT = "failed statement"

@@ -15,7 +15,8 @@ from wolfscale.replication.mariadb.binlog_server_lock import try_binlog_server_l
 from wolfscale.replication.mariadb.replica.replica_threads import ReplicaThreads
 from wolfscale.replication.mariadb.server.process import Account
 from wolfscale.replication.mariadb.settings import RESERVED_SERVER_ID
-from wolfscale.replication.recovery.node_record import decode_record
+from wolfscale.replication.members.damage import before_unsafe_ddl
+from wolfscale.replication.recovery.node_record import NodeRecord, decode_record
 from wolfscale.replication.server_errors import CloneFailed
 
 STOPPED_SECONDS = 60.0
@@ -71,7 +72,7 @@ class ReplicaHold:
         """Wait until the server shows the position of its data; commits must be blocked.
 
         Raises:
-            CloneFailed: the position may not be that of the data.
+            CloneFailed: the position may not be that of the data, or the data not the leader's.
         """
         if not await is_replica(self._connection):
             raise CloneFailed("the server's role changed while its data was copied: try again")
@@ -79,6 +80,11 @@ class ReplicaHold:
             raise CloneFailed(
                 f"the replica got the non-transactional group {gtid} as the copy ended, so the copy has "
                 "no exact position: restart the node if it still runs an older WolfScale, and try again"
+            )
+        if before_unsafe_ddl((await self._read_record()).concerns) < await self._threads.applied_sequence():
+            raise CloneFailed(
+                "the replica has executed unsafe DDL, and has yet to fetch its table from the leader: try "
+                "again when `wolfscale status` no longer says so"
             )
         await self._connection.query("SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED")
         with trio.move_on_after(RECORDING_SECONDS):
@@ -98,8 +104,11 @@ class ReplicaHold:
 
     async def _unfinished(self) -> str:
         """Return the GTID in the node's marker, or "" if the replica has applied all that was marked."""
+        mark = (await self._read_record()).unsettled
+        return mark.gtid if mark and mark.sequence > await self._threads.applied_sequence() else ""
+
+    async def _read_record(self) -> NodeRecord:
         try:
-            mark = decode_record(await trio.Path(self._record).read_bytes()).unsettled
+            return decode_record(await trio.Path(self._record).read_bytes())
         except (OSError, ValueError) as error:
             raise CloneFailed(f"the node record {self._record} cannot be read: {error}") from error
-        return mark.gtid if mark and mark.sequence > await self._threads.applied_sequence() else ""

@@ -1,7 +1,7 @@
 """A member keeps concerns about its data in the node record, until a comparison or repair ends them."""
 
 import secrets
-from collections.abc import Callable, Collection, Iterable, Sequence
+from collections.abc import Callable, Collection, Hashable, Iterable, Sequence
 from contextlib import suppress
 
 import trio
@@ -122,7 +122,17 @@ class Concerns:
             kept = [each for each in self.current if not is_over(each)]
             # A concern that comes again gets a new id, so that no earlier comparison clears it.
             kept += [replace(each, id=1 + secrets.randbits(48)) for each in added]
-            concerns = tuple({(each.cause, each.table, each.source): each for each in kept}.values())
+            concerns = tuple({_identity(each): each for each in kept}.values())
             if concerns != self.current:
                 await self._records.update(concerns=concerns)
                 self.changes.notify()
+
+
+def _identity(concern: Concern) -> Hashable:
+    """Return what repetitions of a concern share; later DDL may mean another table of the same name."""
+    return (
+        concern.cause,
+        concern.table,
+        concern.source,
+        concern.cause == Cause.UNSAFE_DDL and concern.sequence,
+    )

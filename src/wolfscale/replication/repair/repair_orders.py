@@ -9,7 +9,7 @@ from collections.abc import Collection, Set
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.replication.members.cluster import Peer
 from wolfscale.replication.members.damage import SELF_EVIDENT, UNEXPLAINED, may_be_right, may_be_source
-from wolfscale.replication.members.notice import Cause, Soundness
+from wolfscale.replication.members.notice import Cause, Concern, Soundness
 from wolfscale.replication.repair.context import RepairContext
 
 
@@ -60,8 +60,19 @@ class RepairOrders:
             name, context.cluster.name, context.concerns.current, known
         )
 
-    async def on_repaired(self, names: Set[TableName]) -> None:
-        """End the concerns about objects that now equal the leader's; a comparison ends the verdicts."""
+    async def on_repaired(self, names: Set[TableName], began_at: int) -> None:
+        """End the concerns about objects that now equal the leader's; a comparison ends the verdicts.
+
+        Args:
+            names: the objects.
+            began_at: the committed GTID sequence number when the repair began. Later DDL may have come
+                after an object was compared.
+        """
         verdicts = self._context.findings.current.differing
         self._done.update((verdict.name, verdict.repair) for verdict in verdicts if verdict.name in names)
-        await self._context.concerns.remove(lambda each: each.table in names and each.cause != Cause.COPY)
+
+        def is_over(concern: Concern) -> bool:
+            is_later = concern.cause == Cause.UNSAFE_DDL and concern.sequence > began_at
+            return concern.table in names and concern.cause != Cause.COPY and not is_later
+
+        await self._context.concerns.remove(is_over)

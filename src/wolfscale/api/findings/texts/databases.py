@@ -47,6 +47,19 @@ class Databases(Alert):
         note="This follows a crash or a forced recovery. See "
         "[how to choose a copy](troubleshooting.md#when-no-copy-has-a-majority).",
     )
+    OWN_RESULT = warning(
+        "{node} must fetch {tables} from the leader, since DDL may have had another result there",
+        "wait: it serves reads again when it has the leader's rows",
+        note="A stored program has usually [built that DDL](refused.md#ddl-that-the-proxy-does-not-see). "
+        "The member's messages say what is unsafe about it.",
+    )
+    OWN_RESULT_SERVED = error(
+        "{node} leads with its own result of DDL on {tables}, which the lost leader may have had otherwise",
+        "start the member that led before, which then leads again with its result. Or keep this one's with "
+        "`wolfscale verify --repair --from MEMBER`",
+        note="The leader was lost before any follower had "
+        "[fetched the table](refused.md#ddl-that-the-proxy-does-not-see).",
+    )
     SKIPPED = error(
         SKIPPED_CHANGES,
         "check that data. Any other member keeps its own copy, which `wolfscale verify --repair --from "
