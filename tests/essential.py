@@ -74,6 +74,7 @@ PROMISES = {
     "After an import, applications behave as before": [
         "end_to_end/importing/test_import_behaviour.py::test_generated_source_behaves_as_before[79]"
     ],
+    "A dump gives what the client mariadb gives": ["importing/test_dump_loader.py::test_generated"],
     "The proxy behaves like MariaDB": [
         "proxy/session/test_same_packets.py",
         "proxy/session/test_session.py",

@@ -2,19 +2,20 @@
 
 import bz2
 import gzip
+import io
 import lzma
+import random
 import shutil
 import subprocess
-from contextlib import contextmanager
+import zipfile
+from contextlib import contextmanager, suppress
 
 import pytest
 
-from wolfscale.importing.dump.additions import STAND_INS, Additions
 from wolfscale.importing.dump.file import DumpFile
 from wolfscale.importing.errors import ImportFailed
 
-ROWS = b"-- MariaDB dump\n" + b"INSERT INTO t VALUES ('\xff\r\n');\n" * 9000
-DUMP = ROWS + b"\n-- Dump completed on 2026-01-02 20:34:13\n"
+DUMP = b"INSERT INTO t VALUES ('\xff\r\n');\n" * 19000
 
 
 async def sent(path, data, *, is_piped=False):
@@ -55,53 +56,40 @@ async def test_compressed_file_is_unpacked_unless_damaged(tmp_path, program, pac
     assert await sent(tmp_path / "dump", pack(DUMP)) == DUMP
     with pytest.raises(ImportFailed, match="cannot read all"):
         await sent(tmp_path / "dump", pack(DUMP)[:-3])
-    with pytest.raises(ImportFailed, match="is truncated"):
-        await sent(tmp_path / "dump", pack(ROWS))
     with pytest.raises(ImportFailed, match=f"{program} -dc"):
         await sent(tmp_path / "dump", pack(DUMP), is_piped=True)
 
 
 @pytest.mark.parametrize("is_piped", [False, True])
-async def test_dump_is_taken_only_whole_and_as_it_was_written(tmp_path, is_piped):
-    for data in (DUMP, ROWS + b"/*!40111 SET SQL_NOTES=@OLD_SQL_NOTES */;\n\n"):
+async def test_text_is_passed_on_as_it_was_written_unless_in_utf16(tmp_path, is_piped):
+    for data in (DUMP, b"", DUMP.replace(b"\n", b"\r\n")):
         assert await sent(tmp_path / "dump", data, is_piped=is_piped) == data
-    for data, cause in (
-        *((each, "is truncated") for each in (b"", ROWS, ROWS[:-5], DUMP + ROWS[:40])),
-        (DUMP.decode("latin1").encode("utf-16"), "UTF-16"),
-        (DUMP.replace(b"\n", b"\r\n"), "line ends"),
-    ):
-        with pytest.raises(ImportFailed, match=cause):
-            await sent(tmp_path / "dump", data, is_piped=is_piped)
+    with pytest.raises(ImportFailed, match="UTF-16"):
+        await sent(tmp_path / "dump", DUMP.decode("latin1").encode("utf-16"), is_piped=is_piped)
 
 
-@pytest.mark.parametrize("is_piped", [False, True])
-@pytest.mark.parametrize(
-    "end",
-    [
-        b"COMMIT;\n\n/*!40101 SET COLLATION_CONNECTION=@OLD_COLLATION_CONNECTION */;\n",
-        b"ALTER TABLE `t`\n  MODIFY `id` int NOT NULL AUTO_INCREMENT;COMMIT;\n",
-        b"SET FOREIGN_KEY_CHECKS=1;\n",
-    ],
-)
-async def test_dump_of_phpmyadmin_is_taken_only_with_its_end(tmp_path, is_piped, end):
-    rows = ROWS.replace(b"MariaDB dump", b"phpMyAdmin SQL Dump")
-    assert await sent(tmp_path / "dump", rows + end, is_piped=is_piped) == rows + end
-    # mariadb-dump --no-autocommit commits after each table.
-    for data in (rows, rows + end[:-3], ROWS + b"COMMIT;\n"):
-        with pytest.raises(ImportFailed, match="is truncated"):
-            await sent(tmp_path / "dump", data, is_piped=is_piped)
+def zipped(*names, data=DUMP, method=zipfile.ZIP_DEFLATED):
+    with zipfile.ZipFile(file := io.BytesIO(), "w", method) as archive:
+        for name in names:
+            archive.writestr(name, data)
+    return file.getvalue()
 
 
-def test_additions_come_where_needed_and_outside_programs_in_pieces_of_any_size():
-    view = "\n/*!50001 SET @saved_cs_client          = @@character_set_client */;"
-    other = f"\nDROP TABLE IF EXISTS `{'é' * 64}`;{{}}\n\nCREATE ALGORITHM=UNDEFINED VIEW v AS SELECT 1;"
-    end = "\n/*!40101 SET COLLATION_CONNECTION=@OLD_COLLATION_CONNECTION */;"
-    program = f"\nDELIMITER $$\nCREATE PROCEDURE p() SELECT '{(view + end) * 5}'$$\nDELIMITER ;"
-    form = f"{program}{view}{{}}{view}{program}{other}{end}{{}}{end}"
-    added = "".join(f" {each};" for each in STAND_INS)
-    text = form.format("", "", "").encode()
-    for size in range(1, len(text) + 1):
-        additions = Additions()
-        pieces = [*(text[at : at + size] for at in range(0, len(text), size)), b""]
-        found = b"".join(map(additions.add_to, pieces))
-        assert found.decode() == form.format(added, added, " FLUSH PRIVILEGES;")
+async def test_zip_archive_is_unpacked_if_it_has_one_file(tmp_path):
+    assert await sent(tmp_path / "dump", zipped("a/", "a/a.sql", "__MACOSX/a/._a.sql")) == DUMP
+    with pytest.raises(ImportFailed, match="of 2 files"):
+        await sent(tmp_path / "dump", zipped("a.sql", "b.sql"))
+    with pytest.raises(ImportFailed, match="funzip"):
+        await sent(tmp_path / "dump", zipped("a.sql"), is_piped=True)
+
+
+@pytest.mark.parametrize("method", [zipfile.ZIP_STORED, zipfile.ZIP_DEFLATED])
+async def test_damaged_zip_archive_never_gives_other_text(tmp_path, method):
+    chance, whole = random.Random(method), zipped("a.sql", data=DUMP[:60], method=method)
+    for at in range(4, len(whole)):
+        with pytest.raises(ImportFailed, match="cannot read all"):
+            await sent(tmp_path / "dump", whole[:at])
+        with suppress(ImportFailed):
+            assert (
+                await sent(tmp_path / "dump", whole[:at] + chance.randbytes(1) + whole[at + 1 :]) == DUMP[:60]
+            )

@@ -116,6 +116,14 @@ def dump_command(
         str | None,
         typer.Option("--database", metavar="NAME", help="Load a dump without CREATE DATABASE into this one."),
     ] = None,
+    character_set: Annotated[
+        str | None,
+        typer.Option(
+            "--default-character-set",
+            metavar="NAME",
+            help="That of a dump without SET NAMES. Default: utf8mb4.",
+        ),
+    ] = None,
     directory: DirectoryOption = DIRECTORY,
     buffer_pool_mb: BufferPoolOption = None,
     execute: Annotated[
@@ -125,11 +133,11 @@ def dump_command(
     jobs: JobsOption = JOBS,
     config: ConfigOption = None,
 ) -> None:
-    """Import the databases and accounts in a file of mariadb-dump or phpMyAdmin."""
+    """Import the databases and accounts in a file of SQL, such as one of mariadb-dump."""
     settings = read_with_secret(config)
 
     async def work(cluster: Cluster) -> None:
-        async with loaded(cluster, dump, like, database) as (source, server):
+        async with loaded(cluster, dump, like, database, character_set) as (source, server):
             session = server.session
 
             async def chosen() -> list[str]:

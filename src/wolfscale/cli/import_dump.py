@@ -61,7 +61,7 @@ def opened(
 
 @asynccontextmanager
 async def loaded(
-    cluster: Cluster, dump: DumpFile, like: ManagedServer, database: str | None
+    cluster: Cluster, dump: DumpFile, like: ManagedServer, database: str | None, character_set: str | None
 ) -> AsyncIterator[tuple[Source, DumpServer]]:
     """Yield the source that has a dump's contents, and its server; `database` is the dump's default."""
     if database in SYSTEM:
@@ -83,7 +83,9 @@ async def loaded(
             await server.use(database, await on_leader(cluster.owner, partial(_options_of, database)))
         with Steps() as steps:
             steps.step(f"loading {dump.name} into a temporary server, which is the import's source")
-            source = await server.load(dump, steps.progress)
+            source = await server.load(dump, steps.progress, character_set)
+        if not server.has_end_mark:
+            typer.echo(f"note: {dump.name} has no end mark that would show a cut between two statements")
         if server.warnings:
             typer.echo(headed("note: MariaDB has loaded the dump with these warnings:", server.warnings))
         yield source, server

@@ -121,6 +121,9 @@ async def test_dump_without_database_and_accounts_comes_once_both_are_given(
         code, said = await load(cluster, room, dump, *options)
         assert (code != 0, cause in said) == (True, True), said
 
+    code, said = await load(cluster, room, b"-- Nothing was selected.\n", f"--database={NAME}")
+    assert (code, "has brought no table" in said, "has no end mark" in said) == (1, True, True), said
+
     await cluster.on_writable(OWNER)
     code, said = await load(cluster, room, dump, f"--database={NAME}")
     assert (code, "create that account there" in said) == (1, True), said

@@ -30,6 +30,10 @@ _IN_MYSQL = (
 )
 
 _ABSENT = Finding("the dump has no such databases of applications", "name others, or none for all")
+_NO_TABLE = Finding(
+    "the dump has brought no table into the databases to import",
+    "export the tables with their structure, or name other databases",
+)
 _OTHER_ENGINE = Finding(
     "tables of these engines cannot be copied", "on the source, for each: ALTER TABLE ... ENGINE=InnoDB"
 )
@@ -90,6 +94,8 @@ async def check_dump(source: Source, databases: Sequence[str], target: Target) -
         survey, in_mysql = await survey_source(theirs, present, ()), await _in_mysql(theirs)
         needed = await _definers_that_views_need(theirs, present) - survey.theirs.keys()
         notes = [_NO_SETTINGS]
+        if present and not any(each.engine for each in definitions):
+            notes.append(_NO_TABLE)
         if not await theirs.value("SELECT 1 FROM mysql.event LIMIT 1"):
             notes.append(_NO_EVENTS)
         if {user for user, _ in survey.theirs} <= {source.user, "mariadb.sys"}:

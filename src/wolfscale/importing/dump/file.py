@@ -1,11 +1,13 @@
-"""A dump is read as a stream, and its first and last lines show whether it is whole."""
+"""A dump is read as a stream, and unpacked if it is compressed."""
 
 import os
 import re
 import shutil
 import stat
 import subprocess
-from collections.abc import Awaitable, Callable
+import zipfile
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import contextmanager
 from typing import IO
 
 import trio
@@ -13,7 +15,9 @@ import trio
 from wolfscale.host.children import in_own_thread, spawn
 from wolfscale.importing.errors import ImportFailed
 
-_EDGE_BYTES = 256
+_HEAD_BYTES = 8
+_PIECE_BYTES = 1 << 18
+_ZIP = rb"PK\x03\x04"
 _PACKERS = {
     rb"\x1f\x8b": "gzip",
     rb"BZh": "bzip2",
@@ -24,16 +28,9 @@ _PACKERS = {
 _FILTERS = {
     **{magic: ("is compressed", f"{program} -dc") for magic, program in _PACKERS.items()},
     rb"\xff\xfe|\xfe\xff": ("is in UTF-16, which may have damaged its values", "iconv -f UTF-16 -t UTF-8"),
-    rb"[^\n]*\r\n": ("has the line ends of Windows", r"sed 's/\r$//'"),
+    _ZIP: ("is a ZIP archive", "funzip"),
 }
 """Text that begins like one of these patterns must first pass through a program."""
-# phpMyAdmin ends by restoring a variable, as does mariadb-dump with --skip-comments.
-_END = re.compile(
-    rb"(\n-- Dump completed[^\n]*|=@OLD_(SQL_NOTES|NOTE_VERBOSITY|COLLATION_CONNECTION) \*/;)\s*\Z"
-)
-_PHPMYADMIN = b"-- phpMyAdmin SQL Dump"
-_END_OF_PHPMYADMIN = re.compile(rb"[;\n](COMMIT|SET FOREIGN_KEY_CHECKS=1);\s*\Z")
-"""Without a character set phpMyAdmin ends like this, whereas mariadb-dump may commit after each table."""
 
 
 class DumpFile:
@@ -51,17 +48,19 @@ class DumpFile:
         self.name, self.size = name, 0
         self._file = file
         self._command = ["cat"]
+        self._member: IO[bytes] | None = None
         if not stat.S_ISREG((status := os.fstat(file.fileno())).st_mode):
             return
         self.size = status.st_size
-        head = os.pread(file.fileno(), _EDGE_BYTES, 0)
+        head = os.pread(file.fileno(), _HEAD_BYTES, 0)
         if packer := next((each for magic, each in _PACKERS.items() if re.match(magic, head)), None):
             if not shutil.which(packer):
                 raise ImportFailed(f"{name} is compressed with {packer}: install that program")
             self._command = [packer, "-dc"]
+        elif re.match(_ZIP, head):
+            self._member = self._open_member()
         else:
             self._check_head(head)
-            self._check_tail(head, os.pread(file.fileno(), _EDGE_BYTES, max(0, self.size - _EDGE_BYTES)))
 
     async def send(
         self, take: Callable[[bytes], Awaitable[None]], progress: Callable[[int, int], None]
@@ -69,26 +68,59 @@ class DumpFile:
         """Pass the dump's text on in pieces, and tell `progress` how much of `size` is read.
 
         Raises:
-            ImportFailed: the dump is damaged or incomplete.
+            ImportFailed: the file is damaged, or is not text.
         """
+        count, head = 0, b""
+
+        async def pass_on(piece: bytes) -> None:
+            nonlocal count, head
+            if count < _HEAD_BYTES:
+                self._check_head(head := (head + piece)[:_HEAD_BYTES])
+            count += len(piece)
+            await take(piece)
+            progress(os.lseek(self._file.fileno(), 0, os.SEEK_CUR) if self.size else count, self.size)
+
+        if self._member is not None:
+            while piece := await trio.to_thread.run_sync(self._read_member, self._member):
+                await pass_on(piece)
+            return
         child = await in_own_thread(
             spawn, self._command, stdin=self._file, stdout=subprocess.PIPE, stderr=None
         )
         assert child.stdout is not None
-        count, head, tail = 0, b"", b""
         try:
             async with trio.lowlevel.FdStream(os.dup(child.stdout.fileno())) as stream:
-                async for piece in stream:
-                    if count < _EDGE_BYTES:
-                        self._check_head(head := (head + piece)[:_EDGE_BYTES])
-                    count, tail = count + len(piece), (tail + piece)[-_EDGE_BYTES:]
-                    await take(bytes(piece))
-                    progress(os.lseek(self._file.fileno(), 0, os.SEEK_CUR) if self.size else count, self.size)
+                async for received in stream:
+                    await pass_on(bytes(received))
             if await child.wait():
                 raise ImportFailed(f"{self._command[0]} cannot read all of {self.name}: take another copy")
         finally:
             await child.end()
-        self._check_tail(head, tail)
+
+    def _open_member(self) -> IO[bytes]:
+        with self._unzipping():
+            archive = zipfile.ZipFile(self._file)
+            # The Finder of macOS adds a file of attributes for each file.
+            names = [each for each in archive.namelist() if not re.search(r"^__MACOSX/|/$", each)]
+            if len(names) == 1:
+                return archive.open(names[0])
+        raise ImportFailed(
+            f"{self.name} is a ZIP archive of {len(names)} files: unpack it, and pipe those of the dump "
+            "into `wolfscale import dump -` in the order in which they must run"
+        )
+
+    def _read_member(self, member: IO[bytes]) -> bytes:
+        with self._unzipping():
+            return member.read(_PIECE_BYTES)
+
+    @contextmanager
+    def _unzipping(self) -> Iterator[None]:
+        try:
+            yield
+        except Exception as error:  # zipfile passes on the errors of each decompressor, and of struct
+            raise ImportFailed(
+                f"cannot read all of the ZIP archive {self.name} ({error}): take another copy"
+            ) from error
 
     def _check_head(self, head: bytes) -> None:
         for pattern, (problem, command) in _FILTERS.items():
@@ -96,11 +128,3 @@ class DumpFile:
                 raise ImportFailed(
                     f"{self.name} {problem}: pipe it through `{command}` into `wolfscale import dump -`"
                 )
-
-    def _check_tail(self, head: bytes, tail: bytes) -> None:
-        if not (_END.search(tail) or (_PHPMYADMIN in head and _END_OF_PHPMYADMIN.search(tail))):
-            raise ImportFailed(
-                f"{self.name} is truncated, or is not a dump: it lacks the last line of mariadb-dump or "
-                "phpMyAdmin. If you know that it is complete, as with --compact, append the line "
-                "`-- Dump completed`"
-            )

@@ -1,8 +1,5 @@
 """A temporary server without networking takes a whole dump, its schema `mysql` too, and runs no event."""
 
-import os
-import re
-import subprocess
 from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import asynccontextmanager, suppress
 from functools import partial
@@ -10,14 +7,14 @@ from functools import partial
 import trio
 
 from wolfscale.host.children import Child, in_own_thread, run_to_end, spawn
-from wolfscale.importing.dump.additions import Additions
 from wolfscale.importing.dump.file import DumpFile
+from wolfscale.importing.dump.loader import Loader
 from wolfscale.importing.dump.settings import Settings, adopt, put_back
 from wolfscale.importing.errors import ImportFailed
 from wolfscale.importing.keys import USER
 from wolfscale.importing.source import Source
-from wolfscale.mysql.client import Connection
-from wolfscale.mysql.error_numbers import Errno
+from wolfscale.mysql.client import DEFAULT_CAPABILITIES, Connection
+from wolfscale.mysql.constants import Capability
 from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.mysql.literals import identifier, literal
 from wolfscale.replication.mariadb.schema import SCHEMA
@@ -26,8 +23,6 @@ from wolfscale.replication.mariadb.server.managed import ManagedServer, find_pro
 from wolfscale.replication.mariadb.server.process import POLL_SECONDS, LogTail, excerpt
 from wolfscale.replication.recovery.backup_programs import beside
 
-MAX_WARNINGS = 20
-_LINE_BYTES = 500
 _LOADER = "root"
 """As after `sudo mariadb < dump`, this user is the definer of all that names none."""
 _SERVER = (
@@ -40,15 +35,6 @@ _SERVER = (
     *("--wait-timeout=31536000", "--max-connections=1000", "--strict-password-validation=0"),
     *("--innodb-flush-log-at-trx-commit=0", "--innodb-doublewrite=0"),
 )
-_CLIENT = (
-    # In binary mode the client runs no command of the shell, and changes no line end.
-    *("--binary-mode", "--comments", "--show-warnings", "--skip-reconnect", "--local-infile=0"),
-    *("--max-allowed-packet=1G", "--default-character-set=utf8mb4"),
-    "--init-command=SET sql_log_bin=0",
-)
-# Every dump has values for generated columns (1906), and may have deprecated syntax (1287). The note 1588
-# says that an event is dropped, since its time has passed.
-_WARNING = re.compile(r"Warning \(Code (?!1906|1287|1105\): Event scheduler)|Note \(Code 1588")
 _READING = "SELECT, SHOW VIEW, TRIGGER, EVENT, EXECUTE, REPLICATION SLAVE, REPLICATION CLIENT"
 
 
@@ -59,6 +45,7 @@ class DumpServer:
         session: a session with all privileges, whatever accounts the dump has, and MariaDB's defaults.
         operator: such a session with the cluster's settings, for the operator's statements.
         warnings: the first distinct warnings of the load, and "and more" if there were others.
+        has_end_mark: whether the dump has shown by a mark that it is whole.
     """
 
     def __init__(
@@ -67,10 +54,10 @@ class DumpServer:
         self.session = session
         self.operator = operator
         self.warnings: list[str] = []
+        self.has_end_mark = False
         self._like = like
         self._own = own
-        self._client = [*_CLIENT]
-        self._error = ""
+        self._database: str | None = None
 
     async def use(self, database: str, options: str) -> None:
         """Create the default database of the dump and the operator, with options of CREATE DATABASE.
@@ -83,69 +70,38 @@ class DumpServer:
         except ServerError as error:
             raise ImportFailed(f"{error.message}: give --database another name") from error
         await self.operator.query(f"USE {identifier(database)}")
-        self._client.append(f"--database={database}")
+        self._database = database
 
-    async def load(self, dump: DumpFile, progress: Callable[[int, int], None]) -> Source:
+    async def load(
+        self, dump: DumpFile, progress: Callable[[int, int], None], character_set: str | None
+    ) -> Source:
         """Run a dump's statements, and return the source that has their result.
+
+        Args:
+            dump: the file.
+            progress: is told how much of the file is read, and its size.
+            character_set: that of the text until the dump names one; None if the operator has named none.
 
         Raises:
             ImportFailed: the dump is incomplete, or one of its statements has failed.
         """
-        client = await in_own_thread(
-            spawn,
-            await self._command("mariadb", _LOADER, *self._client),
-            owner=self._like.owner,
-            stdin=subprocess.PIPE,
-            stdout=subprocess.PIPE,
-            stderr=subprocess.STDOUT,
-            variables={"MYSQL_PWD": self._like.account.password},
-            working_directory="/",
-        )
-        is_sent, additions = False, Additions()
-
-        async def feed() -> None:
-            nonlocal is_sent
-            assert client.stdin is not None
-            with suppress(trio.BrokenResourceError), client.stdin:
-                async with trio.lowlevel.FdStream(os.dup(client.stdin.fileno())) as stream:
-                    await dump.send(lambda piece: stream.send_all(additions.add_to(piece)), progress)
-                    await stream.send_all(additions.add_to(b""))
-                    is_sent = True
-
-        try:
-            async with beside(feed):
-                await self._read_output(client)
-                code = await client.wait()
-        finally:
-            await client.end()
-        if code or not is_sent:
-            advice = (
-                "If this is a dump of one database, name that with --database NAME"
-                if self._error.startswith(f"ERROR {Errno.NO_DB_ERROR:d} ")
-                else "The dump must be of MariaDB 10.6 or later, but no newer than this one"
-            )
-            cause = self._error or f"its client has exited with code {code}"
-            raise ImportFailed(f"MariaDB cannot load {dump.name}: {cause}. {advice}")
+        like = self._like
+        async with await Connection.connect(
+            user=_LOADER,
+            password=like.account.password,
+            socket_path=like.socket_path,
+            database=self._database,
+            capabilities=DEFAULT_CAPABILITIES | Capability.MULTI_STATEMENTS,
+        ) as session:
+            await session.query("SET sql_log_bin=0")
+            loader = Loader(session, dump)
+            await loader.load(progress, character_set)
+        self.warnings, self.has_end_mark = loader.warnings, loader.marks.has_any
         await put_back(self.session, self._own)
         await self._admit_reader()
-        like = self._like
         return Source(
             host=like.socket_path, port=0, user=USER, password=like.account.password, dump=dump.name
         )
-
-    async def _read_output(self, client: Child) -> None:
-        """Keep the client's error and warnings; it also prints a failed statement, of any length."""
-        assert client.stdout is not None
-        rest = b""
-        async with trio.lowlevel.FdStream(os.dup(client.stdout.fileno())) as stream:
-            async for piece in stream:
-                *lines, rest = (line[:_LINE_BYTES] for line in (rest + piece).split(b"\n"))
-                for line in (each.decode(errors="replace") for each in lines):
-                    if line.startswith("ERROR"):
-                        self._error = line
-                    elif _WARNING.match(line) and line not in self.warnings:
-                        is_full = len(self.warnings) >= MAX_WARNINGS
-                        self.warnings[MAX_WARNINGS:] = ["and more" if is_full else line]
 
     async def _admit_reader(self) -> None:
         """Put the dump's accounts into effect, upgrade its system tables, and add the import's account."""
