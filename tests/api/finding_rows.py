@@ -7,6 +7,7 @@ from tests.api.situations import (
     INFO,
     LED,
     NOW,
+    WARNING,
     Row,
     backed_up,
     database,
@@ -106,6 +107,13 @@ ROWS: list[Row] = [
         ERROR,
         "node-2 could not apply a change of a.b, since its data differs from the leader's",
         "compares",
+    ),
+    (
+        "an event may have run",
+        with_member(1, database=DatabaseStatus(state=DatabaseState.PRIMARY, doubtful_events=("shop.bonus",))),
+        WARNING,
+        "may have run just before a failover or a restore: shop.bonus",
+        "ALTER EVENT",
     ),
     (
         "renames are not synced",

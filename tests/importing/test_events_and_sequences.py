@@ -8,6 +8,7 @@ from wolfscale.importing.errors import ImportFailed
 from wolfscale.importing.events import copy_events, event_findings, event_notes
 from wolfscale.importing.records import Events, locked
 from wolfscale.importing.sequences import advance_sequences
+from wolfscale.replication.mariadb.scheduled_events import scheduler_setting
 
 pytestmark = pytest.mark.mariadb
 
@@ -27,6 +28,7 @@ def pair():
 
 async def test_events_are_copied_exactly_and_run_only_from_the_finish_on(pair):
     pair.on_both("CREATE DATABASE e", "CREATE TABLE e.ran (n INT)", "CREATE DATABASE other")
+    pair.new.execute(scheduler_setting("chief", on=False), "SET GLOBAL event_scheduler = OFF")
     pair.new.execute("CREATE EVENT other.kept ON SCHEDULE EVERY 1 DAY DISABLE DO DO 1")
     pair.old.execute(
         "USE e",
@@ -52,7 +54,6 @@ async def test_events_are_copied_exactly_and_run_only_from_the_finish_on(pair):
             theirs, ours = pair.on_both(DEFINITIONS)
             assert ours == theirs
             assert pair.new.execute(ENABLED) == enabled
-            pair.new.execute("SET GLOBAL event_scheduler = " + ("OFF" if enable else "ON"))
             before = pair.new.execute("SHOW GLOBAL STATUS LIKE 'Com\\_%\\_event'")[:3]
             await copy_events(source, pair.target, ["e"], enable=enable)
             assert pair.new.execute("SHOW GLOBAL STATUS LIKE 'Com\\_%\\_event'")[:3] == before
@@ -61,6 +62,37 @@ async def test_events_are_copied_exactly_and_run_only_from_the_finish_on(pair):
         pair.old.execute("CREATE EVENT e.bad ON SCHEDULE EVERY 1 DAY DO SET GLOBAL read_only = 0")
         with pytest.raises(ImportFailed, match="`bad` cannot be copied"):
             await copy_events(source, pair.target, ["e"], enable=False)
+
+
+@pytest.mark.parametrize(
+    ("was_on", "is_dump", "has_others", "scheduler", "enabled"),
+    [
+        (False, False, False, "OFF", (("tidy",),)),
+        (False, False, True, "ON", ()),
+        (False, True, False, "ON", ()),
+        (True, False, False, "ON", (("tidy",),)),
+    ],
+)
+async def test_only_events_that_ran_on_the_source_run(pair, was_on, is_dump, has_others, scheduler, enabled):
+    pair.on_both("CREATE OR REPLACE DATABASE e", "DROP DATABASE IF EXISTS other", "DROP DATABASE IF EXISTS s")
+    pair.new.execute(
+        "DELETE FROM wolfscale.import_state",
+        "DELETE FROM wolfscale.global_settings",
+        "SET GLOBAL event_scheduler = ON",
+        *(("CREATE DATABASE other", "CREATE TABLE other.t (n INT)") if has_others else ()),
+    )
+    pair.old.execute(
+        "CREATE EVENT e.tidy ON SCHEDULE EVERY 1 DAY STARTS '2037-01-01' DO DO 1",
+        f"SET GLOBAL event_scheduler = {was_on}",
+    )
+    async with await pair.source.connect() as source, await pair.target.connect() as cluster:
+        await copy_events(source, pair.target, ["e"], enable=False)
+        pair.old.execute("SET GLOBAL event_scheduler = OFF")
+        await copy_events(source, pair.target, ["e"], enable=True, is_dump=is_dump)
+        notes = await event_notes(cluster, ["e"], await locked(cluster, Events), is_dump=is_dump)
+    assert pair.new.execute("SELECT @@event_scheduler") == ((scheduler,),)
+    assert pair.new.execute(ENABLED) == enabled
+    assert bool(notes) != was_on
 
 
 async def test_sequences_go_on_where_the_source_would_after_a_restart(pair):
@@ -93,7 +125,7 @@ async def test_sequences_go_on_where_the_source_would_after_a_restart(pair):
 
 async def test_events_left_off_are_named_with_statements_that_change_only_their_status(pair):
     pair.on_both("DROP DATABASE IF EXISTS e", "CREATE DATABASE e")
-    pair.new.execute("DELETE FROM wolfscale.import_state")
+    pair.new.execute("DELETE FROM wolfscale.import_state", scheduler_setting("chief", on=False))
     daily = "ON SCHEDULE EVERY 1 DAY STARTS '2036-01-01'"
     pair.old.execute(
         "SET NAMES latin1, time_zone = '+05:30', sql_mode = 'ANSI_QUOTES'",
@@ -110,8 +142,8 @@ async def test_events_left_off_are_named_with_statements_that_change_only_their_
         pair.old.execute("ALTER DEFINER = app EVENT e.fenced DISABLE")
         await copy_events(source, pair.target, ["e"], enable=True)
         scheduler, _, *lines = await event_notes(cluster, ["e"], await locked(cluster, Events))
-        assert "not known" in (await event_notes(cluster, ["e"], None))[1]
-    assert scheduler.endswith("runs `e`.`running`")
+        assert "not known" in (await event_notes(cluster, ["e"], None))[2]
+    assert "event_scheduler is OFF" in scheduler
     expected = ("has passed", "during the import", "has passed", "another server", "disabled on the source)")
     for line, words in zip(lines[::3], expected, strict=True):
         assert words in line

@@ -257,7 +257,7 @@ class Restores:
             try:
                 restored.plan.write()
                 code, _, words = await wolfscale(
-                    "restore", str(self._cluster.store), *options, *config_of(restored, 1)
+                    "restore", str(self._cluster.store), *options, "--disable-events", *config_of(restored, 1)
                 )
                 flaws = _flaws(words, "may not be what the cluster had:")
                 has_passed = any(LAST_RESORT in each for each in flaws) and bool(self._cluster.last_resorts())

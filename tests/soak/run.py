@@ -29,6 +29,7 @@ from tests.soak.watch import Watch
 from tests.soak.workloads.base import Stage, Workload
 from tests.soak.workloads.built_ddl import BuiltDdl
 from tests.soak.workloads.bystanders import Bystanders
+from tests.soak.workloads.events import Events
 from tests.soak.workloads.fresh_reads import FreshReads
 from tests.soak.workloads.histories import Orm, Transfers, Writers
 from tests.soak.workloads.multi_statements import MultiStatements
@@ -78,6 +79,7 @@ WORKLOADS = (
     OwnWrites,
     Requests,
     Settings,
+    Events,
     Prices,
     Turns,
     SessionState,

@@ -12,6 +12,7 @@ from wolfscale.importing.records import CREATE_TABLE
 from wolfscale.importing.source import Source
 from wolfscale.mysql.prepared_client import BULK_CAPABILITIES
 from wolfscale.mysql.transport import PacketStream
+from wolfscale.replication.mariadb.schema import GLOBAL_SETTINGS
 
 UNPACKED = os.environ.get("WOLFSCALE_TEST_SOURCE", "")
 """Sources are of the release whose packages are unpacked here, such as /opt/older-mariadb."""
@@ -81,7 +82,7 @@ class PlainTarget:
 
     def __init__(self, server):
         self.server = server
-        server.execute("CREATE DATABASE IF NOT EXISTS wolfscale", CREATE_TABLE)
+        server.execute("CREATE DATABASE IF NOT EXISTS wolfscale", CREATE_TABLE, GLOBAL_SETTINGS)
 
     async def connect(self):
         connection = await self.server.connect(capabilities=BULK_CAPABILITIES)

@@ -114,6 +114,7 @@ class DatabaseStatus(Shown):
             there is none.
         unsynced_file_system: the type of the file system with MariaDB's data, if a power cut may take
             renames from it; otherwise empty.
+        doubtful_events: the scheduled events that the leader keeps disabled, since they may have run.
         apply_retries: the times in a row that the server has failed to apply the same transaction.
         data: "sound"; "disputed" if a table differs from another member's and nobody can tell which is
             right; "damaged" if a table is shown to be wrong, or lacks a change.
@@ -131,6 +132,7 @@ class DatabaseStatus(Shown):
     process_id: int = 0
     lock: LockStatus | None = None
     unsynced_file_system: str = ""
+    doubtful_events: tuple[str, ...] | None = None
     apply_retries: int = 0
     data: str = "sound"
     concerns: tuple[ConcernStatus, ...] = ()

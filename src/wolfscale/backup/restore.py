@@ -1,6 +1,6 @@
 """This module restores a backup and the log after it, for a drill or for the first node of a new cluster."""
 
-from collections.abc import AsyncIterator, Callable, Generator, Iterable, Sequence
+from collections.abc import AsyncIterator, Callable, Generator, Iterable, Iterator, Sequence
 from contextlib import asynccontextmanager, closing
 from dataclasses import dataclass, field
 from functools import partial
@@ -19,12 +19,22 @@ from wolfscale.backup.times import shown_time
 from wolfscale.common import logs
 from wolfscale.host.durability import sync_directory
 from wolfscale.mysql.binlog.gtid import Gtid, parse_gtid
+from wolfscale.mysql.client import Connection
 from wolfscale.mysql.literals import identifier
 from wolfscale.mysql.mariadb_versions import is_newer, series_name
+from wolfscale.replication.log.event_history import EventHistory
+from wolfscale.replication.mariadb.database import Database
+from wolfscale.replication.mariadb.event_record import FORGET_MARK, EventRecord
 from wolfscale.replication.mariadb.filesystem import has_room, sync_file_system_now
 from wolfscale.replication.mariadb.incident import LAST_RESORT
 from wolfscale.replication.mariadb.replica.replica_errors import ReplicaBroken
-from wolfscale.replication.mariadb.schema import MARKER_TABLE, SCHEMA, own_account_statements
+from wolfscale.replication.mariadb.schema import (
+    GLOBAL_SETTINGS,
+    KNOWN_EVENTS,
+    MARKER_TABLE,
+    SCHEMA,
+    own_account_statements,
+)
 from wolfscale.replication.mariadb.server.data_directory import password_hash
 from wolfscale.replication.mariadb.server.managed import ManagedServer, find_program
 from wolfscale.replication.mariadb.server.process import program_version
@@ -47,7 +57,8 @@ _FORGET_POSITIONS: Final = (
 """This statement clears the replication position, which a server keeps in one table or in one per engine."""
 _DISABLE_EVENTS: Final = (
     f"DELETE FROM {SCHEMA}.enabled_event;",
-    "UPDATE mysql.event SET status = 'DISABLED', modified = modified;",
+    f"UPDATE {SCHEMA}.known_event SET is_doubtful = FALSE;",
+    "UPDATE mysql.event SET status = 'DISABLED', created = created;",
 )
 
 
@@ -116,6 +127,7 @@ class Restored:
         misfits: the tables that changes of the log have not fitted; an empty name stands for any.
         unsafe: the tables in which DDL of the log may have had another result than in the cluster.
         notes: what the operator should know before the data is used.
+        events: what the applied log says about scheduled events.
     """
 
     last: Gtid | None
@@ -125,6 +137,7 @@ class Restored:
     misfits: list[str] = field(default_factory=list)
     unsafe: list[str] = field(default_factory=list)
     notes: list[str] = field(default_factory=list)
+    events: EventHistory = field(default_factory=EventHistory)
 
     @property
     def flaws(self) -> list[str]:
@@ -157,6 +170,7 @@ def forget_statements(node_account: str) -> list[str]:
         f"DROP USER IF EXISTS {identifier(node_account)}@localhost;",
         _FORGET_POSITIONS,
         f"DELETE FROM {SCHEMA}.{MARKER_TABLE};",
+        f"{FORGET_MARK};",
     ]
 
 
@@ -179,6 +193,9 @@ async def restore(
     target = into / CLONE_DIRECTORY if into is not None else server.data_directory.with_name(UNFINISHED)
     header, account = plan.reader.header, server.account
     async with restored_copy(plan, server, target, observer) as (copy, restored):
+        if not restored.events.first_sequence and plan.reader.end is not None:
+            restored.events.latest_time = int(plan.reader.end.ended_at)
+        await _complete_events(copy.database, restored.events)
         restored.notes = await surprises(
             copy.database,
             header,
@@ -196,6 +213,20 @@ async def restore(
         else:
             await trio.to_thread.run_sync(_put_in_place, target, server.data_directory)
     return restored
+
+
+async def _complete_events(database: Database, history: EventHistory) -> None:
+    """Decide which events are to run, as a new leader does; the data may end before a statement's record."""
+
+    async def connect() -> Connection:
+        connection = await database.connect()
+        await connection.query("SET SESSION sql_log_bin=0")
+        return connection
+
+    async with await connect() as connection:
+        for statement in (KNOWN_EVENTS, GLOBAL_SETTINGS):
+            await connection.query(statement)
+    await EventRecord(database.events, connect).take_over(history, 0)
 
 
 @asynccontextmanager
@@ -285,7 +316,7 @@ async def apply_log(
         async with copy.following(first) as applier, beside(tell):
             try:
                 with closing(log.batches(selection)) as batches:
-                    await applier.add_all(batches)
+                    await applier.add_all(_noting(batches, restored.events))
             except LogBroken as error:
                 restored.broken = str(error)
             await applier.wait_applied(selection.last.sequence)
@@ -300,6 +331,13 @@ async def apply_log(
     restored.last, restored.stopped = selection.last, selection.stopped
     restored.has_incident |= selection.has_incident
     restored.misfits, restored.unsafe = sorted(copy.misfits), sorted(copy.unsafe)
+
+
+def _noting(batches: Iterable[list[bytes]], events: EventHistory) -> Iterator[list[bytes]]:
+    for entries in batches:
+        for entry in entries:
+            events.take(entry)
+        yield entries
 
 
 async def _tell(observer: Observer, selection: Selection, size: int, data: Path) -> None:

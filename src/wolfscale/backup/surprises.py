@@ -3,7 +3,6 @@
 from wolfscale.backup.format import Header, Settings
 from wolfscale.backup.server_settings import as_arguments, is_local_zone, shown_zone
 from wolfscale.replication.mariadb.database import Database
-from wolfscale.replication.mariadb.schema import SCHEMA
 from wolfscale.replication.mariadb.settings import ServerOptions, variable_of
 
 _DEFAULTS = {"time_zone": "SYSTEM", "default_storage_engine": "InnoDB", "enforce_storage_engine": ""}
@@ -30,8 +29,8 @@ async def surprises(
             f"WolfScale {header.wolfscale_version} recorded no time zone and no options, so the log's DDL "
             "ran with this machine's, which must be the old cluster's (TZ, and [database] options)"
         )
-    events = await database.value(f"SELECT COUNT(*) FROM {SCHEMA}.enabled_event")
-    if has_events and events != "0":
+    events = sum(state.is_recorded for state in (await database.events.present()).values())
+    if has_events and events and await database.events.is_scheduler_wanted():
         notes.append(
             f"scheduled events ({events}) run as soon as the node starts; --disable-events prevents that"
         )

@@ -2,9 +2,9 @@
 
 import time
 from collections.abc import Iterable
+from functools import partial
 
 import typer
-from msgspec.structs import replace
 
 from wolfscale.api.findings.imports import RESUME_COPY, import_lines
 from wolfscale.api.findings.wording import duration, printable
@@ -110,9 +110,8 @@ async def _show_finished(cluster: Cluster, state: State, settings: Config) -> No
     if plan.sealed:
         next_step = f"run `wolfscale import finish` again; {IF_LOST}"
         raise CommandError("its events are not enabled yet", next_step=next_step)
-    # A dump does not say whether its server's scheduler was off.
-    events = replace(state.events, is_scheduler_on=True) if plan.is_dump and state.events else state.events
-    _show(await on_leader(cluster.owner, lambda session: event_notes(session, plan.databases, events)))
+    notes = partial(event_notes, databases=plan.databases, record=state.events, is_dump=plan.is_dump)
+    _show(await on_leader(cluster.owner, notes))
     if plan.is_dump:
         return
     if plan.is_mysql or not plan.way_back:

@@ -24,10 +24,8 @@ from wolfscale.mysql.lexer import LexerMode, tokenize
 from wolfscale.mysql.lexer import quoted as quoted_text
 from wolfscale.mysql.literals import identifier, literal
 from wolfscale.replication.comparison.reader import quoted
-from wolfscale.replication.mariadb.scheduled_events import ScheduledEvents
-
-RECORD_SECONDS = 5.0
-POLL_SECONDS = 0.02
+from wolfscale.replication.mariadb.scheduled_events import IS_SCHEDULER_WANTED, scheduler_setting
+from wolfscale.replication.mariadb.schema import INSTALLED_SCHEMAS, SCHEMA
 
 _REPLICATED = "SLAVESIDE_DISABLED"
 """An event with this status was defined on another server, and its status there is unknown."""
@@ -84,8 +82,8 @@ async def event_findings(source: Connection, databases: Sequence[str]) -> list[t
             "if one has yet to run, give it a new time with ALTER EVENT after the finish",
         ): [name for name, each in events.items() if each.is_enabled and each.is_over],
         (
-            "the source's event scheduler is off, but the cluster will run these events from the finish on",
-            "disable those on the source that must not run",
+            "the source's event scheduler is off, as always for a dump, so these events will not run",
+            "`wolfscale import finish` prints how to start them",
         ): [name for name, each in events.items() if each.is_enabled and not each.is_over and is_idle],
     }
     return [
@@ -95,8 +93,12 @@ async def event_findings(source: Connection, databases: Sequence[str]) -> list[t
     ]
 
 
-async def copy_events(source: Connection, target: Target, databases: Sequence[str], *, enable: bool) -> None:
-    """Make the cluster's events those of the source; with `enable`, those enabled there begin to run.
+async def copy_events(
+    source: Connection, target: Target, databases: Sequence[str], *, enable: bool, is_dump: bool = False
+) -> None:
+    """Make the cluster's events those of the source; with `enable`, those that ran there begin to run.
+
+    A dump names no `event_scheduler`, so none of its events counts as running, and the cluster keeps its own.
 
     Raises:
         ImportFailed: the cluster cannot have one of the events.
@@ -104,13 +106,6 @@ async def copy_events(source: Connection, target: Target, databases: Sequence[st
     found = await _read(source, databases)
     is_scheduler_on = await source.value("SELECT @@event_scheduler") == "ON"
     system_clock = await source.value(_CLOCK.format("'SYSTEM'"))
-    wanted = {
-        # MariaDB would drop an event that is over at once, though it may not have run.
-        name: replace(each, is_enabled=False, is_preserved=True)
-        if each.is_over
-        else replace(each, is_enabled=each.is_enabled and enable)
-        for name, each in found.items()
-    }
 
     async def copy(cluster: Connection) -> None:
         earlier = await locked(cluster, Events)
@@ -119,9 +114,21 @@ async def copy_events(source: Connection, target: Target, databases: Sequence[st
             at=time.time(),
             statuses={quoted(name): each.status for name, each in found.items()},
             once_enabled=enabled.union(earlier.once_enabled if earlier else ()),
-            is_scheduler_on=is_scheduler_on,
+            # The scheduler is switched off before the finish, to stop the writers.
+            is_scheduler_on=is_scheduler_on or (earlier is not None and earlier.is_scheduler_on),
         )
         await cluster.query(storing(record))
+        if enable and not (record.is_scheduler_on or is_dump or await _serves_others(cluster, databases)):
+            await cluster.query(scheduler_setting("import", on=False))
+            await cluster.query("SET GLOBAL event_scheduler = OFF")
+        keeps_status = enable and (record.is_scheduler_on or await cluster.value(IS_SCHEDULER_WANTED) == "0")
+        wanted = {
+            # MariaDB would drop an event that is over at once, though it may not have run.
+            name: replace(each, is_enabled=False, is_preserved=True)
+            if each.is_over
+            else replace(each, is_enabled=each.is_enabled and keeps_status)
+            for name, each in found.items()
+        }
         present = await _read(cluster, databases)
         system_zone = await _zone_with(cluster, system_clock)
         for name in sorted(present.keys() | wanted.keys()):
@@ -138,10 +145,18 @@ async def copy_events(source: Connection, target: Target, databases: Sequence[st
                 raise ImportFailed(
                     f"the event {quoted(name)} cannot be copied: {error}; change or drop it on the source"
                 ) from error
-        if any(each.is_enabled for each in wanted.values()):
-            await _until_recorded(ScheduledEvents(cluster.query, target.connect))
 
     await on_leader(target, copy)
+
+
+async def _serves_others(cluster: Connection, databases: Sequence[str]) -> bool:
+    """Return whether the cluster has tables or events of other applications, which may need its scheduler."""
+    own = ", ".join(map(literal, sorted({*databases, *INSTALLED_SCHEMAS, SCHEMA, "information_schema"})))
+    others = (
+        f"SELECT 1 FROM mysql.event WHERE db NOT IN ({own}) UNION ALL "
+        f"SELECT 1 FROM information_schema.tables WHERE CAST(table_schema AS BINARY) NOT IN ({own}) LIMIT 1"
+    )
+    return await cluster.value(others) is not None
 
 
 async def _zone_with(cluster: Connection, clock: str | None) -> str:
@@ -152,12 +167,16 @@ async def _zone_with(cluster: Connection, clock: str | None) -> str:
     return "SYSTEM"
 
 
-async def event_notes(cluster: Connection, databases: Sequence[str], record: Events | None) -> list[str]:
+async def event_notes(
+    cluster: Connection, databases: Sequence[str], record: Events | None, *, is_dump: bool = False
+) -> list[str]:
     """Return lines that name the events that are off on the cluster, with the statements that enable them."""
     events, lines = await _read(cluster, databases), []
-    if events and record is not None and not record.is_scheduler_on:
-        running = ", ".join(quoted(name) for name, each in events.items() if each.is_enabled) or "none"
-        lines.append(f"the source's event scheduler was off; the cluster's is always on, and runs {running}")
+    if await cluster.value(IS_SCHEDULER_WANTED) == "0":
+        lines.append("the cluster's event_scheduler is OFF, so no event runs until SET GLOBAL sets it to ON")
+    elif record is not None and not record.is_scheduler_on and "ENABLED" in record.statuses.values():
+        why = "a dump does not say whether its server ran events" if is_dump else "the source ran no events"
+        lines.append(f"{why}, and the cluster's event_scheduler is ON, so they were imported disabled")
     if not all(each.is_enabled for each in events.values()):
         lines.append("to enable an event, run its two statements as its definer or as a superuser")
     for name, event in sorted(events.items()):
@@ -185,17 +204,6 @@ def _on_source(name: str, record: Events | None) -> str:
     if record.statuses[name] == "ENABLED":
         return "it was enabled on the source"
     return "it was disabled on the source" + (" during the import" if name in record.once_enabled else "")
-
-
-async def _until_recorded(events: ScheduledEvents) -> None:
-    """Wait until the leader has recorded the enabled events, since the next leader enables only those."""
-    deadline = trio.current_time() + RECORD_SECONDS
-    try:
-        while set(await events.enabled()) - set(await events.recorded()) and trio.current_time() < deadline:
-            await trio.sleep(POLL_SECONDS)
-    except ServerError as error:
-        if error.errno != Errno.NO_SUCH_TABLE:
-            raise
 
 
 async def _read(connection: Connection, databases: Sequence[str]) -> dict[TableName, _Event]:

@@ -193,7 +193,7 @@ class Events(msgspec.Struct, frozen=True, kw_only=True):
         at: when the events were last copied.
         statuses: each event's status on the source at that time.
         once_enabled: the events that were enabled at that time or at an earlier copy.
-        is_scheduler_on: whether the source's event scheduler ran at that time.
+        is_scheduler_on: whether the source's event scheduler ran at that time or at an earlier copy.
     """
 
     at: float

@@ -159,7 +159,7 @@ async def position_in(backup: Path) -> str:
     return response.read_text().strip()
 
 
-OWN_TABLES = ("`wolfscale`.`term`", "`wolfscale`.`sequence_value`")
+OWN_TABLES = ("`wolfscale`.`term`", "`wolfscale`.`enabled_event`", "`wolfscale`.`sequence_value`")
 
 
 def clients_part(found: Contents) -> Contents:

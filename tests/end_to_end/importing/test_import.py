@@ -63,8 +63,9 @@ async def test_move_under_writers_and_lost_leaders_leaves_equal_rows_and_a_way_b
         "CREATE TABLE shop.a SELECT 'a' AS was",
         "CREATE TABLE shop.b SELECT 'b' AS was",
         "CREATE TABLE shop.ticks (n INT)",
+        "SET GLOBAL event_scheduler = ON",
         "CREATE DEFINER=shopper EVENT shop.tick ON SCHEDULE EVERY 1 SECOND "
-        "DO INSERT INTO shop.ticks VALUES (1)",
+        "DO INSERT INTO shop.ticks SELECT 1 FROM DUAL WHERE @@port <> " + str(server.port),
         "SET GLOBAL binlog_format = MIXED",
     )
     code, said = await run_import(cluster, 1, "start", *arguments)

@@ -180,7 +180,7 @@ async def test_killed_import_stays_closed_and_the_next_outlasts_its_leader(clust
     [events] = await cluster.on_writable(
         ["SELECT name, status FROM mysql.event WHERE db = 'blog' ORDER BY 1"]
     )
-    assert events == (("overdue", "DISABLED"), ("yearly", "ENABLED"))
+    assert events == (("overdue", "DISABLED"), ("yearly", "DISABLED"))
     assert not list(room.iterdir())
     await assert_identical(cluster)
 

@@ -264,7 +264,7 @@ async def test_refused_statements_never_reach_a_server(servers: Pair, leads: boo
                     "SET /*!50000 @@session.*/sql_log_bin = 0",
                     "STOP SLAVE",
                     "EXECUTE IMMEDIATE 'KILL 1'",
-                    "SET GLOBAL event_scheduler = ON",
+                    "SET GLOBAL encrypt_binlog = ON",
                     "PREPARE s FROM 'RESET MASTER'",
                 ):
                     with pytest.raises(pymysql.err.MySQLError) as refused:

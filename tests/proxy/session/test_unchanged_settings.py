@@ -14,9 +14,9 @@ from wolfscale.proxy.rules.present_values import divided_set
 pytestmark = pytest.mark.mariadb
 
 UNCHANGED = (
-    "SET GLOBAL event_scheduler = OFF",
-    "SET @@global.event_scheduler := 'off';",
-    "SET GLOBAL `event_scheduler` = 0",
+    "SET GLOBAL log_bin_compress = OFF",
+    "SET @@global.log_bin_compress := 'off';",
+    "SET GLOBAL `log_bin_compress` = 0",
     "SET GLOBAL read_only = FALSE",
     "SET GLOBAL read_only = DEFAULT",
     "SET sql_log_bin = 1",
@@ -37,10 +37,10 @@ UNCHANGED = (
     "SET GLOBAL max_binlog_size = 1 << 30",
     "SET GLOBAL max_binlog_size = '1073741824'",
     "SET GLOBAL expire_logs_days = 0",
-    "SET GLOBAL event_scheduler = OFF, read_only = 0",
+    "SET GLOBAL log_bin_compress = OFF, read_only = 0",
 )
 CHANGING = (
-    "SET GLOBAL event_scheduler = ON",
+    "SET GLOBAL log_bin_compress = ON",
     "SET GLOBAL read_only = 1",
     "SET GLOBAL read_only = 0, sql_log_bin = 0",
     "SET sql_log_bin = 1, sql_log_bin = 0",
@@ -177,7 +177,11 @@ async def test_no_transaction_begins_without_autocommit(servers: Pair) -> None:
 
 async def test_open_transaction_goes_on(servers: Pair) -> None:
     def outcomes(connection: Any) -> list[object]:
-        statements = ("BEGIN", "INSERT INTO demo.t (v) VALUES ('undone')", "SET GLOBAL event_scheduler = OFF")
+        statements = (
+            "BEGIN",
+            "INSERT INTO demo.t (v) VALUES ('undone')",
+            "SET GLOBAL log_bin_compress = OFF",
+        )
         seen = [_outcome(connection, sql) for sql in (*statements, "SET binlog_format = ROW")]
         count = "SELECT COUNT(*) FROM demo.t WHERE v = 'undone'"
         return [*seen, *(rows(connection, sql) for sql in (count, "ROLLBACK", count))]
@@ -198,7 +202,7 @@ async def test_query_of_several_statements_runs_unless_one_is_refused(servers: P
 
         def client() -> None:
             with proxy.connect(client_flag=CLIENT.MULTI_STATEMENTS) as connection:
-                assert _outcome(connection, "SET @a = 1; SET GLOBAL event_scheduler = OFF; SET @b = 1") == []
+                assert _outcome(connection, "SET @a = 1; SET GLOBAL log_bin_compress = OFF; SET @b = 1") == []
                 for refused in ("SET sql_log_bin = 0", "STOP SLAVE"):
                     assert _is_refused(connection, f"SET @b = 2; SET sql_log_bin = 1; {refused}")
                 assert _is_refused(connection, "SET @a = 0; SET sql_log_bin = @a; SET @b = 3")

@@ -49,6 +49,7 @@ CHECKS: tuple[Callable[[Seen], Iterator[Finding]], ...] = (
     cluster.members_without_leader,
     cluster.no_margin,
     failover.deadly_statement,
+    failover.doubtful_events,
     machines.slow_members,
     databases.waiting_for_locks,
     failover.slow_failover,

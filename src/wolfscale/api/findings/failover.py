@@ -7,7 +7,7 @@ from wolfscale.api.findings.seen import Seen
 from wolfscale.api.findings.texts.cluster import Members
 from wolfscale.api.findings.texts.databases import Databases
 from wolfscale.api.findings.texts.machines import Machines
-from wolfscale.api.findings.wording import duration
+from wolfscale.api.findings.wording import duration, names, printable
 from wolfscale.api.models import NodeStatus
 from wolfscale.common.reports.statements import Author
 
@@ -66,3 +66,10 @@ def deadly_statement(seen: Seen) -> Iterator[Finding]:
             yield Machines.DEADLY_STATEMENT.finding(
                 digest=statement.digest, client=client, node=member.name, statement=statement.text
             )
+
+
+def doubtful_events(seen: Seen) -> Iterator[Finding]:
+    """Report the scheduled events that stay disabled, since a former leader may have run them."""
+    for member in seen.alive:
+        if events := member.database.doubtful_events:
+            yield Members.DOUBTFUL_EVENTS.finding(events=printable(names(list(events))))

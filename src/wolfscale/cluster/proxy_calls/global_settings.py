@@ -7,12 +7,14 @@ import trio
 
 from wolfscale.common import logs
 from wolfscale.errors import WolfScaleError
+from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.node.errors import NodeError
 from wolfscale.node.node import Node
 from wolfscale.proxy.rules.delegated_variables import is_delegated
 from wolfscale.replication.errors import DatabaseUnavailable
 from wolfscale.replication.lifecycle.lifecycle import Lifecycle
+from wolfscale.replication.mariadb.scheduled_events import SCHEDULER
 
 log = logs.logger("wolfscale.app.global_settings")
 
@@ -22,6 +24,9 @@ APPLY = "settings.apply"
 CALL_SECONDS = 8.0
 SPREAD_SECONDS = 2.0
 """A SET GLOBAL waits this long for the other nodes; a node that is down gets the value when it returns."""
+_SWITCH = dict.fromkeys(("'ON'", "1", "TRUE", "DEFAULT"), True) | dict.fromkeys(
+    ("'OFF'", "0", "FALSE"), False
+)
 
 
 class RecordCall(msgspec.Struct, frozen=True, kw_only=True):
@@ -111,16 +116,28 @@ class GlobalSettingCalls:
         # The values become part of the node's own SQL, and the proxy may be of another release.
         if not all(is_delegated(name, value) for name, value in call.values.items()):
             raise WolfScaleError("the leader's node does not make this setting for an administrator")
-        values = {name: value for name, value in call.values.items() if value != "DEFAULT"}
+        others = {name: value for name, value in call.values.items() if name != SCHEDULER}
+        values = {name: value for name, value in others.items() if value != "DEFAULT"}
         try:
+            if SCHEDULER in call.values:
+                await self._set_scheduler(call.term, call.values[SCHEDULER], call.user)
             await self._primary(call.term).settings.assign(values)
         except ServerError as error:
             return msgspec.msgpack.encode((error.errno, error.sqlstate, error.message))
         except ConnectionLost as error:
             raise DatabaseUnavailable(str(error)) from error
-        defaults = [name for name in call.values if name not in values]
+        defaults = [name for name in others if name not in values]
         await self._record(RecordCall(term=call.term, names=list(values), defaults=defaults, user=call.user))
         return b""
+
+    async def _set_scheduler(self, term: int, value: str | None, user: str) -> None:
+        """Set `event_scheduler` to a constant, or with None to what a client has given the server."""
+        events = self._primary(term).events
+        assert events is not None
+        if value is not None and value.upper() not in _SWITCH:
+            message = f"Variable '{SCHEDULER}' can't be set to the value of {value}: give ON or OFF"
+            raise ServerError(Errno.WRONG_VALUE_FOR_VAR, "42000", message)
+        await events.set_scheduler(user, on=None if value is None else _SWITCH[value.upper()])
 
     async def _on_record(self, payload: bytes) -> bytes:
         await self._record(msgspec.msgpack.decode(payload, type=RecordCall))
@@ -128,8 +145,14 @@ class GlobalSettingCalls:
 
     async def _record(self, call: RecordCall) -> None:
         lifecycle = self._primary(call.term)
+        names, defaults = (
+            [name for name in each if name.lower() != SCHEDULER] for each in (call.names, call.defaults)
+        )
         try:
-            await lifecycle.settings.record(call.names, call.defaults, call.user)
+            if names or defaults:
+                await lifecycle.settings.record(names, defaults, call.user)
+            if names != call.names or defaults != call.defaults:
+                await self._set_scheduler(call.term, None if names != call.names else "DEFAULT", call.user)
         except (ServerError, ConnectionLost) as error:
             raise DatabaseUnavailable(str(error)) from error
         apply = msgspec.msgpack.encode(ApplyCall(sequence=lifecycle.committed_sequence))

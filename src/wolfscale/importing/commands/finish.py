@@ -64,7 +64,7 @@ async def finish(
                 plan = await _open(cluster, plan, source, say)
             await cluster.wait_closed(())
             say(f"clients can write to {', '.join(plan.databases)}")
-            await copy_events(source, cluster.target, plan.databases, enable=True)
+            await copy_events(source, cluster.target, plan.databases, enable=True, is_dump=plan.is_dump)
         await name_restrictions(cluster, plan, say)
         plan = replace(plan, sealed=b"")
         await cluster.change(lambda now: [storing(replace(same(now, plan).plan, sealed=b""))])

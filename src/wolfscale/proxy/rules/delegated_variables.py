@@ -12,6 +12,7 @@ from wolfscale.proxy.sql.set_statement import Assignment, Scope
 
 DELEGATED = frozenset(
     {
+        "event_scheduler",
         "innodb_buffer_pool_size",
         "innodb_io_capacity",
         "innodb_io_capacity_max",

@@ -29,7 +29,6 @@ _TRACKING = "the proxy needs it to learn what a session has changed"
 _READ_ONLY = "the cluster's own transactions must be able to write"
 
 REFUSED_GLOBALS: dict[str, str] = {
-    "EVENT_SCHEDULER": "events run only on the leader, where the cluster switches them on",
     "INIT_CONNECT": "its statements would run on every server without the proxy's checks",
     "INIT_SLAVE": _REPLICA_THREADS,
     "INIT_REPLICA": _REPLICA_THREADS,

@@ -5,6 +5,7 @@ from wolfscale.common.tasks.changes import Changes
 from wolfscale.replication.capture.throttler import REPORT_ENTRIES
 from wolfscale.replication.lifecycle.clone_need import Cloning
 from wolfscale.replication.lifecycle.context import DatabaseContext
+from wolfscale.replication.lifecycle.event_keeper import EventKeeper
 from wolfscale.replication.lifecycle.leadership_transfer import LeadershipTransfer
 from wolfscale.replication.lifecycle.replica_lag import ReplicaLag
 from wolfscale.replication.lifecycle.version_rules import VersionRules
@@ -33,6 +34,7 @@ class Condition:
         replayed_term: while the barrier is closed, the last term that had a primary before; otherwise None.
         ending: whether the server still lets open transactions finish, but accepts no new ones.
         throttled: the sessions that this primary makes wait for the followers.
+        events: runs the scheduled events, while the server is primary or is being promoted.
         alter_holds: the number of switchovers for which ALTER statements wait.
         tracker: follows the replica's applied position; None until the server first becomes a replica.
         committed: the GTID sequence number of the newest group that this node knows to be committed.
@@ -54,6 +56,7 @@ class Condition:
         self.replayed_term: int | None = None
         self.ending = False
         self.throttled = ThrottledSessions()
+        self.events: EventKeeper | None = None
         self.alter_holds = 0
         self.tracker: AppliedTracker | None = None
         self.committed = CommittedSequence(context.cluster.log)
@@ -216,6 +219,7 @@ class Condition:
             last_resorts=context.concerns.last_resorts.reported,
             heir=self.transfer.unsound_successor,
             two_phase_alter=database.two_phase_alter,
+            doubtful_events=self.events.doubtful if self.events else (),
             open_alters=context.open_alters.announced,
             is_awaited=context.binlog_server.demand.lasts,
         )

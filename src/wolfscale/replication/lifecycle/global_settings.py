@@ -28,6 +28,7 @@ from wolfscale.mysql.mariadb_versions import SNAPSHOT_ISOLATION as SNAPSHOT_ISOL
 from wolfscale.mysql.mariadb_versions import other_names, parse_version
 from wolfscale.replication.mariadb.database import Database
 from wolfscale.replication.mariadb.hardening import hardening_of
+from wolfscale.replication.mariadb.scheduled_events import SCHEDULER
 from wolfscale.replication.mariadb.schema import GLOBAL_SETTINGS, SCHEMA
 from wolfscale.replication.mariadb.settings import SNAPSHOT_ISOLATION, TWO_PHASE_ALTER
 from wolfscale.replication.members.settings import ServerVariables, must_agree
@@ -105,7 +106,7 @@ class GlobalSettings:
         self._applied: dict[str, Value] = {}
         self._isolation_is_open = False
         self._is_reading_stale = False
-        self._ignored = {TWO_PHASE_ALTER, _BUFFER_POOL} if keeps_buffer_pool else {TWO_PHASE_ALTER}
+        self._ignored = {SCHEDULER, TWO_PHASE_ALTER, *([_BUFFER_POOL] if keeps_buffer_pool else [])}
 
     def on_start(self) -> None:
         """Note that the server has restarted, and so has its configured values again."""

@@ -27,6 +27,7 @@ from wolfscale.replication.lifecycle.clone_need import Cloning
 from wolfscale.replication.lifecycle.clone_step import CloneStep
 from wolfscale.replication.lifecycle.condition import DEPOSED, Condition
 from wolfscale.replication.lifecycle.context import DatabaseContext
+from wolfscale.replication.lifecycle.event_keeper import EventKeeper
 from wolfscale.replication.lifecycle.failures import FailureHandler
 from wolfscale.replication.lifecycle.fencing import fence
 from wolfscale.replication.lifecycle.first_database import Application
@@ -328,6 +329,11 @@ class Lifecycle:
     def primary_term(self) -> int | None:
         """Return the term in which this MariaDB is primary, or None if it is not primary."""
         return self._condition.primary_term
+
+    @property
+    def events(self) -> EventKeeper | None:
+        """Return the keeper of the scheduled events, or None if this MariaDB is not primary."""
+        return self._condition.events
 
     @property
     def stepping_down(self) -> bool:

@@ -1,28 +1,21 @@
-"""These tasks run while the server is the primary of one term, from promotion to demotion.
+"""These tasks run while the server is the primary of one term, from promotion to demotion."""
 
-One of the tasks stores the primary's enabled events as rows for the next primary. MariaDB logs clients'
-statements about events, but not that it has run a one-time event. The event is then disabled on the primary,
-while the other servers still expect it to run.
-"""
-
-import contextlib
 from collections.abc import Awaitable, Callable, Iterable, Set
 from functools import partial
 
 import trio
 
 from wolfscale.common.orders.throttled_sessions import ThrottledSessions
-from wolfscale.common.tasks.changes import Changes
 from wolfscale.errors import WolfScaleError
 from wolfscale.mysql.binlog.gtid import Gtid
 from wolfscale.mysql.binlog.two_phase_alter import Phase
-from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.replication.capture.capture import Capture
 from wolfscale.replication.capture.flow_control import FlowControl
 from wolfscale.replication.capture.groups import CapturedGroup
 from wolfscale.replication.errors import Diverged
 from wolfscale.replication.lifecycle.announced_commits import AnnouncedCommits
 from wolfscale.replication.lifecycle.context import DatabaseContext
+from wolfscale.replication.lifecycle.event_keeper import EventKeeper
 from wolfscale.replication.lifecycle.first_database import create_missing
 from wolfscale.replication.lifecycle.group_commits import GroupCommits
 from wolfscale.replication.lifecycle.promotion import become_primary, drain
@@ -33,7 +26,6 @@ from wolfscale.replication.mariadb.binlog_files import BinlogPosition
 from wolfscale.replication.mariadb.client_sessions import OpenTransaction
 from wolfscale.replication.mariadb.directory_sync import SchemaSync
 from wolfscale.replication.mariadb.primary_position import EngineCommits
-from wolfscale.replication.mariadb.scheduled_events import ScheduledEvents
 from wolfscale.replication.mariadb.watchdog import Progress
 from wolfscale.replication.members.cluster import Peer, all_accept_compressed
 from wolfscale.replication.members.notice import MemberFacts
@@ -45,48 +37,7 @@ from wolfscale.replication.recovery.node_record import CheckpointedPosition
 
 BURST_SECONDS = 0.25
 """A burst of non-transactional groups is checkpointed at most this often; groups in between share a round."""
-POLL_SECONDS = 0.25
 PACE_SECONDS = 0.1
-
-
-class EnabledEvents:
-    """During one term, the node records in a table which scheduled events are enabled on the primary."""
-
-    def __init__(self, events: ScheduledEvents) -> None:
-        self._events = events
-        self._lock = trio.Lock()
-        self._changes = Changes()
-        self._some_run_once = True
-        self._over = False
-
-    async def record(self) -> None:
-        """Record which scheduled events are enabled on the primary now.
-
-        Raises:
-            ServerError, ConnectionLost: the server returned an error or is gone.
-        """
-        async with self._lock:
-            if self._over:
-                return
-            await self._events.record(await self._events.enabled())
-            self._some_run_once = await self._events.some_run_once()
-            self._changes.notify()
-
-    async def run(self) -> None:
-        """Poll for one-time events that have run, and record them as disabled, until cancelled."""
-        while not self._over:
-            await self._changes.wait_until(lambda: self._some_run_once)
-            with contextlib.suppress(ServerError, ConnectionLost):
-                await self.record()
-            await trio.sleep(POLL_SECONDS)
-
-    async def finish(self) -> None:
-        """Record the enabled events a last time, after the event scheduler has stopped.
-
-        Raises: the same errors as `record`.
-        """
-        await self.record()
-        self._over = True
 
 
 def best_follower(peers: Iterable[Peer]) -> MemberFacts | None:
@@ -101,10 +52,15 @@ class PrimaryRole:
     Attributes:
         term: the term in which the server is primary.
         checkpointer: makes the acknowledged groups durable.
+        events: runs the scheduled events.
     """
 
     def __init__(
-        self, context: DatabaseContext, term: int, announce: Callable[[ThrottledSessions], None]
+        self,
+        context: DatabaseContext,
+        term: int,
+        announce: Callable[[ThrottledSessions], None],
+        publish: Callable[[], None] = lambda: None,
     ) -> None:
         commits = EngineCommits(context.database, context.cluster.log)
         self._announced = AnnouncedCommits(context.cluster, context.database, commits)
@@ -112,7 +68,7 @@ class PrimaryRole:
         self.checkpointer = Checkpointer(context.database, context.records, context.ddl_marker, reader)
         self._context = context
         self._sequence_marks = SequenceMarks(context.database, context.marked_sessions)
-        self._enabled_events = EnabledEvents(context.database.events)
+        self.events = EventKeeper(context, publish)
         self._group_commits = GroupCommits(context.database, context.is_full)
         self._announce = announce
         self.term = term
@@ -157,6 +113,7 @@ class PrimaryRole:
             nursery.start_soon(self._pace, self._flow_control, self._capture)
             return self._capture
 
+        former_index = context.cluster.log.commit_index
         capture = await become_primary(
             context.database,
             context.records,
@@ -184,10 +141,11 @@ class PrimaryRole:
         )
         context.side_tasks.start(nursery, "announcement of long ALTERs", context.open_alters.run)
         context.side_tasks.start(nursery, "gathering of commits", partial(self._group_commits.run, capture))
-        nursery.start_soon(self._enabled_events.run)
         await context.emptied_tables.empty_everywhere()
         await self._sequence_marks.catch_up()
         nursery.start_soon(self._sequence_marks.run, lambda: capture.acknowledged, capture.changes)
+        await self.events.take_over(capture, former_index)
+        nursery.start_soon(self.events.run)
 
     async def _pace(self, flow_control: FlowControl, capture: Capture) -> None:
         """Release the waiting sessions when the followers catch up, even if nobody else commits."""
@@ -232,6 +190,8 @@ class PrimaryRole:
         assert self._capture is not None
         database, log = self._context.database, self._context.cluster.log
 
+        self.events.close()
+
         async def count_unrepeatable() -> int:
             return self._context.marked_sessions.count + await count_uploads()
 
@@ -247,7 +207,7 @@ class PrimaryRole:
         await self._group_commits.finish()
         await self._progress.finish()
         await self._sequence_marks.finish()
-        await self._enabled_events.finish()
+        await self.events.finish()
 
     async def end(self, position: Position) -> None:
         """Remove the primary's state from the drained server; the capture's task must have ended.
@@ -294,10 +254,11 @@ class PrimaryRole:
         delays_repair = group.is_ddl and any(peer.notice.repair_applies_ddl for peer in cluster.peers())
         throttler.add_non_transactional(trio.current_time(), group.index, delays_repair=delays_repair)
         if group.statement is not None:
+            self.events.note_statement(group.index)
             self._sequence_marks.note_ddl(group.statement.sql)
 
     async def _after_non_transactional(self, gtid: Gtid) -> None:
-        """Checkpoint a non-transactional group, and record the enabled events, which DDL may have changed.
+        """Checkpoint a non-transactional group.
 
         Checkpointing takes as long as the statement itself and keeps the disk busy, so a burst of DDL, as
         from a schema file, shares one round.
@@ -308,5 +269,4 @@ class PrimaryRole:
         assert self._capture is not None
         newest = self._capture.acknowledged or gtid
         await self.checkpointer.checkpoint_now(newest.sequence)
-        await self._enabled_events.record()
         self._checkpointed_sequence, self._checkpointed_at = newest.sequence, trio.current_time()

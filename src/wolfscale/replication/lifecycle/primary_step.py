@@ -82,7 +82,8 @@ class PrimaryStep:
                 group.
         """
         context, condition = self._context, self._condition
-        role = PrimaryRole(context, context.cluster.term, condition.note_throttled)
+        role = PrimaryRole(context, context.cluster.term, condition.note_throttled, condition.publish)
+        condition.events = role.events
         stepped_down = trio.current_time()
         drained: Position | None = None
         try:
@@ -92,6 +93,7 @@ class PrimaryStep:
                 nursery.start_soon(self._cancel_when_outdated, nursery.cancel_scope)
                 await self._promote(role, nursery)
                 await self._open_barrier()
+                nursery.start_soon(role.events.start)
                 await condition.changes.wait_until(lambda: self._transfer.planned)
                 stepped_down = trio.current_time()
                 if context.cluster.own.notice.slowness.cause and best_successor(context.cluster.peers()):
@@ -103,6 +105,7 @@ class PrimaryStep:
                 nursery.cancel_scope.cancel()
         finally:
             condition.writable_term, condition.replayed_term, condition.ending = 0, None, False
+            condition.events = None
             context.barriers.checkpoint_by(None)
             context.marked_sessions.forget_all()
             condition.changes.notify()
@@ -147,7 +150,7 @@ class PrimaryStep:
         log.info("MariaDB is primary", term=role.term, seconds=seconds)
 
     async def _open_barrier(self) -> None:
-        """Let the proxies replay their open transactions, and then admit all writes, also those of events."""
+        """Let the proxies replay their open transactions, and then admit all writes."""
         condition, started = self._condition, trio.current_time()
         if condition.replayed_term is not None:
             with trio.move_on_after(BARRIER_SECONDS) as scope:
@@ -158,7 +161,6 @@ class PrimaryStep:
             )
             condition.replayed_term = None
             condition.publish()
-        await self._context.database.events.set_scheduler(True)
 
     async def _apply_everything(self, tracker: AppliedTracker) -> int | None:
         """Wait until the replica has applied every committed group; no new one can arrive in this term.

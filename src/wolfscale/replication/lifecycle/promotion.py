@@ -91,7 +91,6 @@ async def become_primary(
         async with await database.connect() as connection:
             await connection.query(INCIDENT)
         await records.update(owes_incident=False)
-    await database.events.enable()
     await database.set_read_only(False)
     return capture
 
@@ -159,14 +158,14 @@ async def drain(
     Raises:
         ServerError: MariaDB refused a step.
     """
+    # Events may belong to accounts that read_only does not stop. Those that run get time to finish.
+    await database.events.set_scheduler(False)
     # Proxies that know of the drain begin nothing new here, so the number of open transactions can only fall.
     await trio.sleep(ANNOUNCED_SECONDS)
     with trio.move_on_after(OPEN_TRANSACTIONS_SECONDS):
         while await database.sessions.open_transactions() - overdue or await count_unrepeatable():
             await trio.sleep(OPEN_TRANSACTIONS_RETRY_SECONDS)
     await _end_statements(database)
-    # Events may belong to accounts that read_only does not stop.
-    await database.events.set_scheduler(False)
     await _stop_writes(database)
     await _end_present_sessions(database)
     await finish_own_writes()

@@ -26,6 +26,13 @@ SEQUENCE_VALUES = (
 )
 """The statement creates the table of the high-water marks of the primary's sequences."""
 
+KNOWN_EVENTS = (
+    f"CREATE TABLE IF NOT EXISTS {SCHEMA}.known_event (schema_name VARCHAR(64) CHARACTER SET utf8mb3 COLLATE "
+    "utf8mb3_bin NOT NULL, event_name VARCHAR(64) CHARACTER SET utf8mb3 COLLATE utf8mb3_general_ci NOT NULL, "
+    "is_doubtful BOOLEAN NOT NULL DEFAULT FALSE, PRIMARY KEY (schema_name, event_name)) ENGINE=InnoDB;"
+)
+"""The statement creates the table of all events; the log does not say whether IF NOT EXISTS has made one."""
+
 POSITION_TABLE = (
     "CREATE OR REPLACE TABLE mysql.gtid_slave_pos (domain_id INT UNSIGNED NOT NULL, sub_id BIGINT UNSIGNED "
     "NOT NULL, server_id INT UNSIGNED NOT NULL, seq_no BIGINT UNSIGNED NOT NULL, PRIMARY KEY (domain_id, "
@@ -45,6 +52,7 @@ def schema_statements() -> list[str]:
         f"CREATE TABLE IF NOT EXISTS {SCHEMA}.enabled_event (schema_name VARCHAR(64) CHARACTER SET utf8mb3 "
         "COLLATE utf8mb3_bin NOT NULL, event_name VARCHAR(64) CHARACTER SET utf8mb3 COLLATE "
         "utf8mb3_general_ci NOT NULL, PRIMARY KEY (schema_name, event_name)) ENGINE=InnoDB;",
+        KNOWN_EVENTS,
         GLOBAL_SETTINGS,
         SEQUENCE_VALUES,
     ]

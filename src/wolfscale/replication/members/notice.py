@@ -362,6 +362,8 @@ class MemberFacts(Orders, frozen=True, kw_only=True):
         soundness: the grade of the member's data, from its concerns and the verdicts.
         heir: the id of a member that is not sound, and that a switchover has named to lead nevertheless.
         two_phase_alter: whether the member can and may run an ALTER beside the leader.
+        doubtful_events: the events that the primary keeps disabled, since they may have run; None for a
+            witness, and for an old version, which runs events whatever `event_scheduler` the cluster has.
         open_alters: the GTID sequence numbers of the START ALTER of each long ALTER that the primary runs.
         leader: the id of the leader; empty when the member knows none; None if an old version does not report
             it.
@@ -402,6 +404,7 @@ class MemberFacts(Orders, frozen=True, kw_only=True):
     soundness: Soundness = Soundness.SOUND
     heir: str = ""
     two_phase_alter: bool = False
+    doubtful_events: tuple[str, ...] | None = None
     open_alters: tuple[int, ...] = ()
     leader: str | None = None
     host: HostNotice = HostNotice()

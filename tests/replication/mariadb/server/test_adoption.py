@@ -103,6 +103,7 @@ async def test_running_server_serves_until_its_files_are_right_and_is_taken_over
             ("autocommit", "OFF", "0"),
             ("character_set_server", "latin1", "1"),
             ("collation_server", "latin1_swedish_ci", "1"),
+            ("event_scheduler", "OFF", "1"),
             ("group_concat_max_len", "99", "0"),
             ("time_zone", "+03:00", "1"),
             ("wait_timeout", "77", "0"),

@@ -27,7 +27,6 @@ from wolfscale.host.system_calls import pidfd_open
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.replication.mariadb.database import Database
-from wolfscale.replication.mariadb.scheduled_events import EventName
 from wolfscale.replication.mariadb.server.managed import ManagedServer, find_program
 from wolfscale.replication.mariadb.server.process import (
     MAX_SOCKET_PATH,
@@ -126,7 +125,7 @@ async def test_created_data_has_only_the_nodes_account_and_no_history() -> None:
         assert (await database.query("SELECT id, term, node FROM wolfscale.term")).rows == [("1", "0", "")]
         assert await database.binlog_position() is None
         assert await database.position() is None
-        assert await database.events.recorded() == []
+        assert await database.events.present() == {}
 
 
 @pytest.mark.mariadb
@@ -402,6 +401,12 @@ async def test_fact_26_read_only_gives_up_a_lock_wait_after_a_second_and_open_tr
             await client.aclose()
 
 
+async def _enabled_events(database: Database) -> list[str]:
+    return sorted(
+        event.name for event, state in (await database.events.present()).items() if state.is_enabled
+    )
+
+
 async def _none_open(database: Database) -> bool:
     return not await database.sessions.open_transactions()
 
@@ -422,13 +427,10 @@ async def test_events_are_enabled_exactly_as_recorded_and_keep_what_they_are() -
                 "STARTS NOW() + INTERVAL 1 YEAR DO SELECT 1",
             )
             database = node.database
-            wanted = EventName(schema="app", name="wanted")
-            await database.events.record([wanted])
-            assert await database.events.recorded() == [wanted]
-            await primary.execute("ALTER EVENT app.unwanted DISABLE ON SLAVE")
+            await database.query("INSERT INTO wolfscale.enabled_event VALUES ('app', 'wanted')")
             await primary.execute("ALTER DEFINER=owner@localhost EVENT app.wanted DISABLE ON SLAVE")
             await database.events.enable()
-            assert await database.events.enabled() == [wanted]
+            assert await _enabled_events(database) == ["wanted"]
             [row] = (
                 await database.query(
                     "SELECT definer, sql_mode FROM information_schema.events WHERE event_name='wanted'"
@@ -436,8 +438,6 @@ async def test_events_are_enabled_exactly_as_recorded_and_keep_what_they_are() -
             ).rows
             assert row[0] == "owner@localhost"
             assert await database.value("SELECT @@GLOBAL.event_scheduler") == "OFF"
-            await database.events.record([])
-            assert await database.events.recorded() == []
 
 
 @pytest.mark.mariadb
@@ -455,20 +455,22 @@ async def test_event_of_a_role_or_with_a_name_in_latin1_is_enabled() -> None:
                 "USING utf8mb4)",
             )
             database = node.database
-            events = await database.events.enabled()
-            assert [event.name for event in events] == ["of a role", "täglich"]
-            await database.events.record(events)
+            events = await _enabled_events(database)
+            assert events == ["of a role", "täglich"]
+            await database.query(
+                "INSERT INTO wolfscale.enabled_event VALUES ('büro', 'of a role'), ('büro', 'täglich')"
+            )
             shown = (
                 "SELECT definer, sql_mode, character_set_client, event_name FROM information_schema.events "
                 "ORDER BY event_name"
             )
             before = (await database.query(shown)).rows
             for event in events:
-                await database.query(f"ALTER EVENT `büro`.`{event.name}` DISABLE ON SLAVE")
+                await database.query(f"ALTER EVENT `büro`.`{event}` DISABLE ON SLAVE")
             await database.query("UPDATE mysql.event SET definer='clerk@' WHERE name='of a role'")
             await database.query("UPDATE mysql.event SET character_set_client='latin1' WHERE name='täglich'")
             await database.events.enable()
-            assert await database.events.enabled() == events
+            assert await _enabled_events(database) == events
             assert (await database.query(shown)).rows == before
 
 

@@ -98,6 +98,14 @@ class Members(Alert):
         "start another voter that has a MariaDB, or let one finish its recovery or clone. Do not stop "
         "{leader} until then",
     )
+    DOUBTFUL_EVENTS = warning(
+        "these scheduled events are disabled, since they may have run just before a failover or a restore: "
+        "{events}",
+        "check in the data whether each has done its work. Then drop it, or give it a status with ALTER "
+        "EVENT ... ENABLE or DISABLE. A one-time event whose time has passed runs when it is enabled",
+        note="MariaDB does not log that it has run an event. A restore also names an event that was being "
+        "changed when its backup ended. See [scheduled events](operations.md#scheduled-events).",
+    )
     SLOW_FAILOVER = warning(
         "a failover would take about {time} now, since even the best follower, {node}, lags that far{more}",
         "wait if the followers are applying a long statement. Otherwise check their disks and load. Do not "

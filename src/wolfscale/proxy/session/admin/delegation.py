@@ -30,7 +30,15 @@ async def delegate_globals(context: SessionContext, statement: Statement) -> boo
     """
     names = {item.name.lower() for item in statement.assignments if item.scope is Scope.GLOBAL} & DELEGATED
     # A SET needs the DDL marker only if it is malformed or comes with DDL; MariaDB responds to those.
-    if not names or statement.needs_marker or not await _needs_node(context):
+    if not names or statement.needs_marker:
+        return False
+    # Events that are due start with the scheduler, so the node first records that they may have run.
+    switches_events = (
+        "event_scheduler" in names
+        and statement.one_result
+        and all(delegated_value(item) is not None for item in statement.assignments)
+    )
+    if not await _needs_node(context, even_with_super=switches_events):
         return False
     values: dict[str, str] = {}
     for item in statement.assignments:
@@ -62,11 +70,12 @@ async def delegate_globals(context: SessionContext, statement: Statement) -> boo
     return True
 
 
-async def _needs_node(context: SessionContext) -> bool:
+async def _needs_node(context: SessionContext, *, even_with_super: bool) -> bool:
     """Return whether the leader's MariaDB knows the session's account as an administrator without SUPER."""
     rows = await context.connections.ask_leader(_ASK_PRIVILEGES)
     held = {privilege for account, grantee, privilege in rows if grantee == _as_grantee(account or b"")}
-    return b"SUPER" not in held and all(name.encode() in held for name in ADMINISTRATOR_PRIVILEGES)
+    is_administrator = all(name.encode() in held for name in ADMINISTRATOR_PRIVILEGES)
+    return is_administrator and (even_with_super or b"SUPER" not in held)
 
 
 def _as_grantee(account: bytes) -> bytes:

@@ -262,8 +262,21 @@ def found_keys(server: RunningServer) -> dict[str, str | list[str]]:
     return keys
 
 
-async def _check_running(candidate: Candidate, running: RunningServer) -> None:
-    socket_path = running.sockets[0] if running.sockets else candidate.socket_path
+async def runs_events(candidate: Candidate) -> bool | None:
+    """Return whether the server's event scheduler is on, or None if the server does not run.
+
+    Raises:
+        ReplicationError, ServerError, ConnectionLost: the server cannot be asked.
+    """
+    for server in await trio.to_thread.run_sync(running_servers):
+        if await trio.to_thread.run_sync(server.is_on, candidate.data_directory):
+            async with await _connect(candidate, server) as connection:
+                return await connection.value("SELECT @@event_scheduler") == "ON"
+    return None
+
+
+async def _connect(candidate: Candidate, running: RunningServer) -> Connection:
+    socket_path = _socket_of(candidate, running)
     connection: Connection | None = None
     try:
         with trio.move_on_after(RESPONSE_SECONDS):
@@ -276,7 +289,16 @@ async def _check_running(candidate: Candidate, running: RunningServer) -> None:
         raise TakeOverRefused(f"the MariaDB server does not respond at {socket_path}: {error}") from error
     if connection is None:
         raise TakeOverRefused(f"the MariaDB server does not respond at {socket_path}")
-    async with connection:
+    return connection
+
+
+def _socket_of(candidate: Candidate, running: RunningServer) -> str:
+    return running.sockets[0] if running.sockets else candidate.socket_path
+
+
+async def _check_running(candidate: Candidate, running: RunningServer) -> None:
+    socket_path = _socket_of(candidate, running)
+    async with await _connect(candidate, running) as connection:
         check_version(connection.server_version, f"the server at {socket_path}")
         grants = (await connection.query("SHOW GRANTS")).value or ""
         if not grants.startswith("GRANT ALL PRIVILEGES ON *.*") or "WITH GRANT OPTION" not in grants:

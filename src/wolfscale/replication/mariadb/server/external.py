@@ -22,8 +22,15 @@ from wolfscale.mysql.client import Connection
 from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.replication.log.file_names import BINLOG_BASE
 from wolfscale.replication.mariadb.binlog_files import REPLICATION_FILES, delete_files
+from wolfscale.replication.mariadb.scheduled_events import SCHEDULER, scheduler_setting
 from wolfscale.replication.mariadb.schema import schema_statements
-from wolfscale.replication.mariadb.server.adoption import KEEP_SETTINGS, Candidate, Obstacle, obstacles
+from wolfscale.replication.mariadb.server.adoption import (
+    KEEP_SETTINGS,
+    Candidate,
+    Obstacle,
+    obstacles,
+    runs_events,
+)
 from wolfscale.replication.mariadb.server.changed_password import start_with_present_password
 from wolfscale.replication.mariadb.server.data_directory import run_statements
 from wolfscale.replication.mariadb.server.managed import STOP_SECONDS, find_program
@@ -133,6 +140,7 @@ class ExternalServer:
         self.waits = Waits()
         self.process_id = 0
         self._is_somebody_elses = False
+        self._ran_events: bool | None = None
 
     @property
     def owner(self) -> Owner | None:
@@ -280,9 +288,9 @@ class ExternalServer:
         finally:
             os.close(descriptor)
 
-    async def obstacles(self, *, adopts: bool) -> list[Obstacle]:
-        """Return the problems that keep the node from taking the server over; see `adoption`."""
-        candidate = Candidate(
+    @property
+    def _candidate(self) -> Candidate:
+        return Candidate(
             data_directory=self.data_directory,
             socket_path=self.socket_path,
             port=self.port,
@@ -292,7 +300,10 @@ class ExternalServer:
             unit=self.commands.unit,
             boot_file=self.data_directory / BOOT_FILE,
         )
-        return await obstacles(candidate, adopts=adopts)
+
+    async def obstacles(self, *, adopts: bool) -> list[Obstacle]:
+        """Return the problems that keep the node from taking the server over; see `adoption`."""
+        return await obstacles(self._candidate, adopts=adopts)
 
     async def take_over(self, *, adopts: bool) -> None:
         """Wait until no obstacle to the takeover remains, then stop the server; see `Server.take_over`."""
@@ -307,6 +318,8 @@ class ExternalServer:
         self._is_somebody_elses = False
         if await trio.to_thread.run_sync(servers_on, self.data_directory):
             log.info("taking the MariaDB server over", data_directory=self.data_directory)
+            if adopts:
+                self._ran_events = await runs_events(self._candidate)
             # If it were killed, the server could lose rows of non-InnoDB tables.
             await self.stop()
 
@@ -328,16 +341,26 @@ class ExternalServer:
         await self.take_over(adopts=True)
         # A former replica may fail to start when its relay logs get another name.
         await trio.to_thread.run_sync(delete_files, self.data_directory, REPLICATION_FILES)
+        kept = [] if restored else [KEEP_SETTINGS, scheduler_setting("my.cnf", on=await self._runs_events())]
         await self.start(Boot())
         async with await open_connection(self.socket_path, self.account) as connection:
             for statement in ("RESET MASTER", "SET GLOBAL gtid_slave_pos=''"):
                 await connection.query(statement)
             # Override any session defaults that the server's owner has configured.
             await connection.query("SET SESSION sql_log_bin=0, autocommit=1, completion_type=0, sql_mode=''")
-            for statement in (*schema_statements(), *([] if restored else [KEEP_SETTINGS])):
+            for statement in (*schema_statements(), *kept):
                 await connection.query(statement)
         if not await self.stop():
             raise DataDirectoryUnusable(f"the server on {self.data_directory} did not shut down cleanly")
+
+    async def _runs_events(self) -> bool:
+        """Return whether the adopted server ran events; its options say that if it was found stopped."""
+        if self._ran_events is None:
+            # The file that an earlier attempt has written switches the scheduler off.
+            await trio.Path(self.data_directory / BOOT_FILE).write_text("")
+            files = await trio.to_thread.run_sync(read_server_files, self.program, self.options)
+            self._ran_events = files.values.get(SCHEDULER) == "ON"
+        return self._ran_events
 
     async def _wait_until_open(self, wait: Wait, tail: LogTail | None) -> Connection:
         started = seen = trio.current_time()
