@@ -1,9 +1,12 @@
 """MySQL as the source of an import: the login, the snapshot, the check, and the translation of its DDL."""
 
+import re
+
 import pytest
 import trio
 
 from tests.support.catalog import assert_catalog
+from tests.support.cluster.commands import config_of, wolfscale
 from tests.support.cluster.comparing import assert_identical
 from tests.support.cluster.moving import SHOP, Shoppers, replace_leader, run_import, shopper, wait_ready
 from tests.support.cluster.under_test import ClusterUnderTest
@@ -113,7 +116,7 @@ async def test_logged_and_shown_definitions_make_the_same_tables_on_mariadb(mysq
         assert mariadb.execute(*inserts, "SELECT app.f('ss'), j FROM app.k") == (("ß", "it's"),)
         mariadb.execute("DROP DATABASE app")
     findings = await check(as_source(mysql), ["app"], PlainTarget(mariadb))
-    assert [each for each in findings if each.blocks] == []
+    assert [each.problem.split()[0] for each in findings if each.blocks] == ["sql_mode"]
     assert all(any(words in each.problem for each in findings) for words in ("SRID", "no way back", "0900"))
 
 
@@ -180,7 +183,7 @@ async def test_check_names_what_mariadb_cannot_take(mysql, mariadb):
     blocking = [f"{each.problem} {each.remedy}" for each in findings if each.blocks]
     expected = (
         *("`documents`", "`functional`", "`chinese`", "`ngrams`", "`arrow`", "`uuids`", "`broken`"),
-        *("transaction_compression", "row_value_options", "GRANT RELOAD, TRIGGER ON"),
+        *("transaction_compression", "row_value_options", "GRANT RELOAD, TRIGGER ON", "sql_mode is"),
     )
     assert [sum(words in text for text in blocking) for words in expected] == [1] * len(blocking), blocking
     mysql.execute("SET GLOBAL binlog_transaction_compression = OFF, GLOBAL binlog_row_value_options = ''")
@@ -204,6 +207,10 @@ async def test_import_follows_mysql_through_migrations_a_restart_and_a_lost_lead
             code, said = await run_import(cluster, 1, "start", *arguments, str(tmp_path / "password"))
             assert (code, "JSON" in said, "utf8mb4_0900_ai_ci becomes" in said) == (1, True, True), said
             mysql.execute("ALTER TABLE shop.j MODIFY v LONGTEXT")
+            password = "--password-file", str(tmp_path / "password")
+            await wolfscale("account", "create", "boss", "--superuser", *password, *config_of(cluster, 1))
+            with cluster.clients.connect(1, user="boss", password=PASSWORD) as boss:
+                boss.query(re.findall(r"SET GLOBAL sql_mode = .*", said)[0])
             with Shoppers(mysql.port) as shoppers:
                 code, said = await run_import(cluster, 1, "start", *arguments, str(tmp_path / "password"))
                 assert code == 0, said

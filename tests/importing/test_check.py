@@ -135,7 +135,10 @@ async def test_check_gives_statements_that_remedy_the_settings_and_privileges(cl
             *(each.remedy.partition(": ")[2] for each in (grant, one(findings, "purges", blocks=False)))
         )
         names = ["sql_mode", "time_zone", "tx_isolation"]
-        statements = [one(findings, f"{name} is", blocks=False).remedy.partition(": ")[2] for name in names]
+        statements = [
+            one(findings, f"{name} is", blocks=name != "tx_isolation").remedy.partition(": ")[2]
+            for name in names
+        ]
         try:
             cluster.execute(*statements)
             assert await check(source, ["app"], target) == findings

@@ -65,6 +65,19 @@ def test_tuning_and_the_defaults_of_galera_are_not_named(facts):
     assert "auto_increment_increment" in said(facts, **galera, wsrep_auto_increment_control="OFF")
 
 
+def test_only_a_time_zone_or_sql_mode_with_another_effect_is_in_the_way(facts):
+    def in_the_way(utc_offsets=facts.utc_offsets, **variables):
+        source = replace(facts, variables={**facts.variables, **variables}, utc_offsets=utc_offsets)
+        return [each.problem.split()[0] for each in setting_differences(source, facts) if each.blocks]
+
+    modes = ",".join(reversed(facts.variables["sql_mode"].split(",")))
+    assert in_the_way(time_zone="Another/Name", sql_mode=modes, wait_timeout="1") == []
+    assert in_the_way(sql_mode="") == ["sql_mode"]
+    assert in_the_way((345,) * len(facts.utc_offsets)) == ["time_zone"]
+    for name in ("SYSTEM", "Another/Name"):
+        assert in_the_way((345, *facts.utc_offsets[1:]), time_zone=name) == ["time_zone"]
+
+
 async def test_what_no_variable_shows_is_named_and_a_late_remedy_works(monkeypatch):
     arguments = ["--skip-character-set-client-handshake", "--plugin-load-add=locales"]
     arguments += ["--innodb-ft-min-token-size=2", "--innodb-ft-server-stopword-table=d/stop"]

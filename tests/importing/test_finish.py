@@ -1,6 +1,7 @@
 """`finish` and `status` with a source that lags or is lost, and a plain server in the cluster's place."""
 
 import dataclasses
+import re
 from contextlib import asynccontextmanager
 
 import pytest
@@ -105,6 +106,24 @@ async def test_finish_behind_a_replica_refuses_until_that_has_all_or_is_given_up
             assert "is not connected" in await finish(scene, ignore_source_lag=True)
     assert pair.new.execute("SELECT * FROM shop.t") == ((1,), (2,))
     pair.old.execute("STOP SLAVE 'a'", "RESET SLAVE 'a' ALL")
+
+
+async def test_finish_after_a_change_of_time_zone_or_sql_mode_refuses_until_its_remedy_is_applied(pair):
+    async with importing(pair) as scene:
+        await scene.on_source("CREATE DATABASE shop")
+        try:
+            pair.old.execute("SET GLOBAL time_zone = '+05:45'")
+            pair.new.execute("SET GLOBAL sql_mode = 'ANSI_QUOTES'")
+            with pytest.raises(ImportFailed) as refusal:
+                await finish(scene)
+            assert (await scene.cluster.state()).plan.phase is Phase.FOLLOWING
+            remedies = re.findall(r"SET GLOBAL .*", str(refusal.value))
+            assert [each.split()[2] for each in remedies] == ["sql_mode", "time_zone"]
+            pair.new.execute(*remedies)
+            assert "clients can write" in await finish(scene)
+        finally:
+            for server in (pair.old, pair.new):
+                server.execute("SET GLOBAL time_zone = DEFAULT, GLOBAL sql_mode = DEFAULT")
 
 
 @pytest.mark.parametrize(

@@ -10,6 +10,7 @@ from wolfscale.importing.check.differences import (
     handshake_notes,
     mysql_notes,
     setting_differences,
+    variable_differences,
     version_findings,
 )
 from wolfscale.importing.check.engines import engine_findings
@@ -18,7 +19,7 @@ from wolfscale.importing.check.generated import generated_findings
 from wolfscale.importing.check.privileges import privilege_findings
 from wolfscale.importing.check.servers import Server, read_server, rows_of
 from wolfscale.importing.copy.catalog import objects_in
-from wolfscale.importing.errors import SourceUnavailable
+from wolfscale.importing.errors import ImportFailed, SourceUnavailable
 from wolfscale.importing.records import NO_CHOICES, Choices
 from wolfscale.importing.source import Source
 from wolfscale.importing.upstream import read_upstream
@@ -59,6 +60,18 @@ async def check(
     findings += handshake_notes(server, takes_character_set=await source.takes_character_set())
     findings += mysql_notes(server)
     return sorted(findings, key=lambda finding: not finding.blocks)
+
+
+async def check_variables(source: Connection, target: Target) -> None:
+    """Compare the variables that keep an import from starting again, since either side may have changed them.
+
+    Raises:
+        ImportFailed: one of them differs.
+        WolfScaleError: the source cannot be read, or the cluster has no leader.
+    """
+    differences = variable_differences(await read_server(source), await on_leader(target, read_server))
+    if found := [f"{each.problem}; {each.remedy}" for each in differences if each.blocks]:
+        raise ImportFailed("\n".join([*found, "Then run the command again"]))
 
 
 def _of_names(source: Server, databases: Sequence[str]) -> Iterator[Finding]:

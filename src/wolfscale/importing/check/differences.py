@@ -27,6 +27,9 @@ _PLAIN = re.compile(r"-?\d+(\.\d+)?|ON|OFF")
 # Any other SQL may hold a key, as in SET @key = '...'.
 _ONLY_SETTINGS = re.compile(r"(\s*SET\s(?!\s*(PASSWORD|STATEMENT))(@@|[^@(;])*+;?)*+\s*", re.IGNORECASE)
 _AS_SUPERUSER = "on the cluster, as a superuser: "
+_LOAD_ZONES = "run `wolfscale time-zones`; then "
+DECIDING = frozenset({"sql_mode", "time_zone"})
+"""With another value of these, the same statements of an application store other data without an error."""
 _REBUILD = (
     "Do so before `import start`, since it shapes tables and indexes. Otherwise rebuild them after "
     "`import finish`, each by ALTER TABLE ... FORCE, ALGORITHM=COPY"
@@ -68,8 +71,9 @@ def setting_differences(source: Server, cluster: Server) -> Iterator[Finding]:
             "run `wolfscale time-zones`",
             blocks=False,
         )
-    for problem, remedy in (*_of_additions(source, cluster), *_of_variables(source, cluster)):
+    for problem, remedy in _of_additions(source, cluster):
         yield Finding(problem, remedy, blocks=False)
+    yield from variable_differences(source, cluster)
 
 
 def handshake_notes(source: Server, *, takes_character_set: bool) -> Iterator[Finding]:
@@ -99,17 +103,18 @@ def _of_additions(source: Server, cluster: Server) -> Iterator[tuple[str, str]]:
         yield f"only the source has the loadable function {name}", foreign or remedy
 
 
-def _of_variables(source: Server, cluster: Server) -> Iterator[tuple[str, str]]:
-    """Yield the variables that differ and may matter, each with its remedy."""
+def variable_differences(source: Server, cluster: Server) -> Iterator[Finding]:
+    """Yield the variables that differ and may matter."""
     theirs, ours = _comparable(source), _comparable(cluster)
     if source.utc_offsets == cluster.utc_offsets:
         theirs["time_zone"] = ours["time_zone"]
     elif theirs["time_zone"] == "SYSTEM":
         theirs["time_zone"] = ours["time_zone"]
-        yield (
+        yield Finding(
             f"time_zone is that of its machine, {theirs['system_time_zone']}, on the source, and another "
             f"on the cluster: {ours['time_zone'].replace('SYSTEM', ours['system_time_zone'])}",
-            "run `wolfscale time-zones`; then, as a superuser, SET GLOBAL time_zone to that zone's name",
+            f"{_LOAD_ZONES}{_AS_SUPERUSER}SET GLOBAL time_zone to the name that `timedatectl` shows on the "
+            "source's machine",
         )
     if source.is_mysql and "character_set_collations" in ours:
         collation = theirs.get("default_collation_for_utf8mb4", COLLATIONS["utf8mb4_0900_ai_ci"])
@@ -121,19 +126,21 @@ def _of_variables(source: Server, cluster: Server) -> Iterator[tuple[str, str]]:
             continue
         if name in ours:
             is_translated = source.is_mysql and (name == "sql_mode" or "collation" in name)
-            yield (
+            yield Finding(
                 f"{name} is {_shown(name, wanted)} on the source and {_shown(name, current)} on the cluster"
                 + (" (MySQL's value is translated)" if is_translated else ""),
                 _remedy(name, wanted, cluster),
+                blocks=name in DECIDING,
             )
         else:
             # Nothing tells whether the text of an unknown variable is a secret.
             is_plain = _PLAIN.fullmatch(wanted) and not _is_secret(name, wanted)
             lacking.append(f"{name} = {wanted}" if is_plain else name)
     if lacking:
-        yield (
+        yield Finding(
             f"the cluster lacks these variables of the source: {', '.join(lacking)}",
             "load their plugins, if any, and check again; the cluster cannot have the others",
+            blocks=False,
         )
 
 
@@ -186,6 +193,8 @@ def _remedy(name: str, value: str, cluster: Server) -> str:
         step = _adding(f"{option}={hidden or value}")
     else:
         step = f"{_AS_SUPERUSER}SET GLOBAL {name} = {hidden or _shown(name, value)}"
+    if name == "time_zone" and not value.startswith(("+", "-")):
+        step = _LOAD_ZONES + step
     rebuild = _REBUILD if name in _SHAPING else ""
     return ". ".join(filter(None, (step, rebuild, _RULES["cautions"].get(name))))
 

@@ -3,7 +3,9 @@
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 
+from wolfscale.importing.check.differences import DECIDING
 from wolfscale.importing.check.servers import rows_of
+from wolfscale.importing.errors import ImportFailed
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.errors import ServerError
 from wolfscale.mysql.literals import literal
@@ -65,7 +67,11 @@ async def _values(session: Connection) -> dict[str, str]:
 
 
 async def adopt(session: Connection, cluster: Settings, note: Callable[[str], None]) -> dict[str, str]:
-    """Give an empty server the cluster's time zones and variables, and return the values that it had."""
+    """Give an empty server the cluster's time zones and variables, and return the values that it had.
+
+    Raises:
+        ImportFailed: the server cannot have the cluster's `time_zone` or `sql_mode`.
+    """
     own = await _values(session)
     for table, rows in cluster.zones.items():
         for at in range(0, len(rows), _ROWS_AT_ONCE):
@@ -77,6 +83,11 @@ async def adopt(session: Connection, cluster: Settings, note: Callable[[str], No
             if own.get(name, value) != value or name == "collation_server":
                 await session.query(f"SET GLOBAL {name} = {value}")
         except ServerError as error:
+            if name in DECIDING:
+                raise ImportFailed(
+                    f"the dump cannot be loaded with the cluster's {name} = {value}: {error.message}. Run "
+                    "the command on the leader's machine, or set another value on the cluster"
+                ) from error
             note(f"the dump is loaded without the cluster's {name} = {value}: {error.message}")
     # The zone SYSTEM is that of a process, and the leader's may be another than this command's.
     if await rows_of(session, UTC_OFFSETS) != cluster.utc_offsets:
@@ -84,9 +95,9 @@ async def adopt(session: Connection, cluster: Settings, note: Callable[[str], No
             hours, minutes = divmod(abs(offset := int(cluster.utc_offsets[0][0])), 60)
             await session.query(f"SET GLOBAL time_zone = '{'-' if offset < 0 else '+'}{hours}:{minutes:02}'")
         else:
-            note(
-                "this command has another time zone than the leader's machine. Unless the dump sets its "
-                "own, as mariadb-dump's do, stop the command, and run it with TZ set to the leader's zone"
+            raise ImportFailed(
+                "this command has another time zone than the leader's machine, so it could load other times: "
+                "run it on that machine, or with TZ set to the name that `timedatectl` shows there"
             )
     return own
 
