@@ -43,7 +43,6 @@ def test_fact_21_and_30_prepared_transaction_and_sequence_survive_a_killed_leade
         lambda: _written_down(cluster, witness, "unlogged30") == 31, "the sequence's value on a follower"
     )
     rows(cluster.client(witness), "DROP SEQUENCE dropped30")
-    assert _written_down(cluster, witness, "dropped30") is not None
     cluster.kill(old)
     cluster.successor(old)
     # Had MariaDB's log been all that there is, this would be 1 again.

@@ -13,7 +13,17 @@ def differences_from(leader: Contents, other: Contents) -> list[str]:
 
 def _made_by_clients(found: Contents) -> Contents:
     """Leave out the nodes' schema, which changes by itself, and the accounts that a server is born with."""
-    kept = {label: value for label, value in found.items() if "`wolfscale`." not in label}
+    # MariaDB does not log each advance of a sequence, so only the values that it issues can be judged.
+    sequences = {
+        label.replace("definition", "checksum", 1)
+        for label, value in found.items()
+        if label.startswith("definition") and " SEQUENCE=1" in value
+    }
+    kept = {
+        label: value
+        for label, value in found.items()
+        if "`wolfscale`." not in label and label not in sequences
+    }
     for label, rows in kept.items():
         if label.startswith("mysql."):
             kept[label] = [row for row in rows if ACCOUNT_PREFIX in repr(row)]

@@ -44,6 +44,7 @@ from tests.soak.workloads.refills import Refills
 from tests.soak.workloads.requests import Requests
 from tests.soak.workloads.scripted import Accounts, Exports, LongMigrations, Migrations, Orders
 from tests.soak.workloads.searches import Searches
+from tests.soak.workloads.sequences import Sequences
 from tests.soak.workloads.session_state import SessionState
 from tests.soak.workloads.settings import Settings
 from tests.soak.workloads.tenants import Tenants
@@ -82,6 +83,7 @@ WORKLOADS = (
     Events,
     Prices,
     Turns,
+    Sequences,
     SessionState,
     BuiltDdl,
 )

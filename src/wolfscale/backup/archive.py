@@ -1,8 +1,9 @@
 """A binlog archive stores the committed log in MariaDB binlog files, each of which can be read by itself.
 
-A file begins with the format of its events and the GTID position before them. Whole groups follow. If a
-writer leaves a group half written, the next writer truncates it and continues from there. A store holds each
-file as an LZ4 frame. The functions of this module block.
+A file begins with the format of its events and the GTID position before them. Whole groups follow, each
+after its marks of sequences, if it has any. If a writer leaves a group half written, the next writer
+truncates it and continues from there. A store holds each file as an LZ4 frame. The functions of this module
+block.
 """
 
 import fcntl
@@ -29,11 +30,12 @@ from wolfscale.mysql.binlog.format import BinlogFormat, build_format_description
 from wolfscale.mysql.binlog.groups import GroupAssembler
 from wolfscale.mysql.binlog.gtid import Gtid
 from wolfscale.mysql.binlog.header import HEADER_BYTES, EventType, parse_header
+from wolfscale.mysql.binlog.log_request import ARCHIVE_SERVER_ID
+from wolfscale.replication.log.marks import holds_marks
 
 PREFIX: Final = "archive"
 FILE_BYTES: Final = 256 << 20
-SERVER_ID: Final = 0x7FFFFFFE
-"""An archive's writer reads the log under this server id, which no server of a cluster uses."""
+SERVER_ID: Final = ARCHIVE_SERVER_ID
 CLOCK_SECONDS: Final = 60
 """A transaction that claims to begin further in the future has set its `timestamp`."""
 _LZ4_MAGIC: Final = b"\x04\x22\x4d\x18"
@@ -192,6 +194,7 @@ class ArchiveWriter:
         self._file: BinaryIO | None = None
         self._path = directory
         self._next_begin = b""
+        self._marks = b""  # the events with the next group's marks
         self._whole_bytes = 0  # the file's bytes after this offset belong to an incomplete group
         files = archive_files(directory)
         self._number = int(files[-1].suffix[1:]) if files else 0
@@ -207,7 +210,7 @@ class ArchiveWriter:
         Raises:
             OSError: the disk fails.
         """
-        self._assembler = GroupAssembler()
+        self._assembler, self._marks = GroupAssembler(), b""
         if self._file is not None:
             self._file.seek(self._whole_bytes)
             self._file.truncate()
@@ -223,7 +226,10 @@ class ArchiveWriter:
         if self.position is None and part.first and parse_header(part.data).type == EventType.GTID_LIST:
             # A new archive begins where the node's log does.
             self.position = next(iter(parse_gtid_list(part.data)), None)
+        if part.first and holds_marks(part.data):
+            self._marks += part.data
         for piece in self._assembler.receive(part.data, first=part.first, last=part.last):
+            marks, self._marks = self._marks, b""
             if piece.gtid == self.position and self._last_begin:
                 if piece.number == 0 and not piece.data.startswith(self._last_begin):
                     raise ArchiveUnusable(
@@ -236,7 +242,7 @@ class ArchiveWriter:
                 self._begin_group()
                 self._next_begin = piece.data[: parse_header(piece.data).length]
             assert self._file is not None
-            self._file.write(piece.data)
+            self._file.writelines((marks, piece.data))
             if piece.end is not None:
                 self._count(piece.gtid)
                 self.resume, self.position = self.position, piece.gtid

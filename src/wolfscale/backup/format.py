@@ -72,11 +72,13 @@ class End(msgspec.Struct, frozen=True, kw_only=True):
             archive can be applied.
         data_bytes: the uncompressed size of the xbstream data.
         ended_at: the time at which the backup ended, in seconds since 1970; the data is from shortly before.
+        marks: the events with the marks of sequences that the log has for that transaction.
     """
 
     gtid: str
     data_bytes: int
     ended_at: float
+    marks: bytes = b""
 
 
 def first_line() -> bytes:

@@ -9,6 +9,7 @@ from typing import BinaryIO, Final, Protocol
 
 import trio
 
+from wolfscale.backup import sequences
 from wolfscale.backup.errors import ArchiveUnusable, LogBroken, RestoreRefused, first_error
 from wolfscale.backup.format import Header
 from wolfscale.backup.reader import BackupReader
@@ -128,6 +129,7 @@ class Restored:
         unsafe: the tables in which DDL of the log may have had another result than in the cluster.
         notes: what the operator should know before the data is used.
         events: what the applied log says about scheduled events.
+        marks: the events with the marks of sequences that belong to `last`.
     """
 
     last: Gtid | None
@@ -138,6 +140,7 @@ class Restored:
     unsafe: list[str] = field(default_factory=list)
     notes: list[str] = field(default_factory=list)
     events: EventHistory = field(default_factory=EventHistory)
+    marks: bytes = b""
 
     @property
     def flaws(self) -> list[str]:
@@ -203,6 +206,7 @@ async def restore(
             has_log=plan.log_after is not None,
             has_events=not plan.disables_events,
         )
+        await sequences.store(copy.database, restored.marks)
         observer.step("removing the old cluster's metadata")
         await copy.stop()
         own = own_account_statements(account.user, password_hash(account)) if into is not None else []
@@ -248,6 +252,7 @@ async def restored_copy(
         await _unpack(plan, server, target, observer)
         assert reader.end is not None
         restored = Restored(last=parse_gtid(reader.end.gtid) if reader.end.gtid else None)
+        restored.marks = reader.end.marks
         running = RestoredServer.running(server, target, reader.header, apply_threads=plan.apply_threads)
         async with running as copy:
             if plan.log_after is not None:
@@ -328,6 +333,7 @@ async def apply_log(
                 "with --until"
             ) from group
         raise failure from group
+    restored.marks = restored.marks if selection.last == first else selection.marks
     restored.last, restored.stopped = selection.last, selection.stopped
     restored.has_incident |= selection.has_incident
     restored.misfits, restored.unsafe = sorted(copy.misfits), sorted(copy.unsafe)

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from functools import partial
 
 from wolfscale.api.member_guard import MemberGuard
+from wolfscale.backup import sequences
 from wolfscale.backup.drill.scratch import watch_room
 from wolfscale.backup.restore import Observer, Plan, Restored, restored_copy
 from wolfscale.cluster.client.as_owner import known_addresses
@@ -90,6 +91,7 @@ class TablesRestore:
                 restored_copy(plan, server, server.data_directory, self.observer) as (copy, restored),
                 await copy.database.connect() as session,
             ):
+                await sequences.store(copy.database, restored.marks)
                 await session.query(SESSION)
                 # The cluster's global level might show the rows of a prepared XA transaction.
                 await session.query("SET SESSION TRANSACTION ISOLATION LEVEL REPEATABLE READ")

@@ -15,6 +15,7 @@ from wolfscale.mysql.binlog.rows import changed_rows
 from wolfscale.mysql.binlog.small_transactions import small_transactions
 from wolfscale.mysql.mariadb_versions import is_newer, series_name
 from wolfscale.replication.log.fragments import Fragment, encode_fragment, fragment_of
+from wolfscale.replication.log.marks import holds_marks
 from wolfscale.replication.mariadb.incident import INCIDENT
 from wolfscale.replication.mariadb.schema import MARKER_TABLE, SCHEMA
 
@@ -62,6 +63,7 @@ class Selection:
 
     Attributes:
         last: the GTID of the last transaction that was taken whole.
+        marks: the events with the marks of sequences that the archive has for `last`.
         stopped: whether the transaction has come before which the restore must stop.
         has_incident: whether the statement of `mariadb.incident` was taken.
         read_bytes: the bytes of the files that have been read, as they are stored.
@@ -78,6 +80,7 @@ class Selection:
                 f"the backup ends with {after}, so it already contains {until.gtid}: use an earlier one"
             )
         self.last = after
+        self.marks = self._next_marks = b""
         self.stopped = self.has_incident = False
         self.read_bytes = 0
         self._first = after
@@ -154,11 +157,12 @@ class Selection:
             )
             entries.append(encode_fragment(fragment))
             self.last, at = gtid, at + len(events)
+            self.marks, self._next_marks = self._next_marks, b""
         return at
 
     def begin(self) -> None:
         """Prepare for the events of another file or dump."""
-        self._assembler = GroupAssembler()
+        self._assembler, self._next_marks = GroupAssembler(), b""
 
     def take(self, event: bytes, *, first: bool = True, last: bool = True) -> list[bytes]:
         """Return the entries that an event, or the next part of one, completes.
@@ -170,7 +174,14 @@ class Selection:
         pieces = self._assembler.receive(event, first=first, last=last)
         if self._heartbeat_time is not None and first and last:
             self._compare_heartbeat(event)
-        return [self._entry(piece) for piece in pieces if self._is_wanted(piece)] if pieces else []
+        if first and holds_marks(event):
+            self._next_marks += event
+        entries = [self._entry(piece) for piece in pieces if self._is_wanted(piece)]
+        if pieces and pieces[-1].end is not None:
+            if pieces[-1].gtid == self.last:
+                self.marks = self._next_marks
+            self._next_marks = b""
+        return entries
 
     def _is_wanted(self, piece: GroupSlice) -> bool:
         gtid = piece.gtid

@@ -14,6 +14,7 @@ import trio
 from wolfscale import __version__
 from wolfscale.backup.errors import BackupNotWritten
 from wolfscale.backup.format import End, Header, Settings
+from wolfscale.backup.sequences import OpenOwnLog, marks_at
 from wolfscale.backup.server_settings import read_settings
 from wolfscale.backup.writer import BackupWriter
 from wolfscale.mysql.errors import ConnectionLost, ServerError
@@ -98,6 +99,7 @@ async def take(
     file: BinaryIO,
     *,
     node: str,
+    open_log: OpenOwnLog | None = None,
     knows_position: bool = True,
     clock: Callable[[], float] = time.time,
     on_progress: Callable[[BackupWriter], None],
@@ -111,6 +113,7 @@ async def take(
         server: the server to back up.
         file: the file whose descriptor receives the backup; it may be a pipe, and may stall at any time.
         node: the member's name.
+        open_log: opens a stream of that member's log; None for a server without a node.
         knows_position: whether the GTID position that the server reports can be trusted.
         clock: returns the time by which the cluster's transactions are dated.
         on_progress: a function that is called after each write, from another thread.
@@ -146,7 +149,9 @@ async def take(
             gtid = ""
         elif not gtid:
             raise BackupNotWritten("mariadb-backup did not report the GTID position of the backup")
-        end = End(gtid=gtid, data_bytes=writer.data_bytes, ended_at=clock())
+        ended_at = clock()
+        marks = await marks_at(open_log, gtid) if open_log and gtid else b""
+        end = End(gtid=gtid, data_bytes=writer.data_bytes, ended_at=ended_at, marks=marks)
         checksum = await trio.to_thread.run_sync(writer.finish, end, abandon_on_cancel=True)
     return Taken(
         gtid=gtid,

@@ -35,6 +35,9 @@ from wolfscale.cli.common.store import (
     stored_clusters,
 )
 from wolfscale.cli.common.transfer import Progress, Steps, headed, printable, shown_size
+from wolfscale.cluster.identity import peer_dialer
+from wolfscale.cluster.links.leader_session import open_log
+from wolfscale.config import Config, find_secret
 from wolfscale.host.process import allow_open_files
 
 
@@ -85,23 +88,28 @@ def create(
     source = find_server(settings, config, leader=leader)
     allow_open_files(OPEN_FILES)
     with places.new(destination) as file:
-        taken = _take(source, file, settings.node.id)
+        taken = _take(source, file, settings)
     _tell(f"backed up {settings.node.id}{f' up to transaction {taken.gtid}' if taken.gtid else ''}")
     _tell(f"{shown_size(taken.data_bytes)} of data, {shown_size(taken.stored_bytes)} compressed")
     _tell(f"SHA-256 {taken.checksum}")
 
 
-def _take(source: Source, file: BinaryIO, node: str) -> Taken:
+def _take(source: Source, file: BinaryIO, settings: Config) -> Taken:
     progress = Progress("copied")
 
     def on_progress(writer: BackupWriter) -> None:
         progress.tell(writer.data_bytes)
 
+    async def open_own_log(request: bytes) -> trio.abc.Stream:
+        dialer = peer_dialer(settings, find_secret(settings), "backup")
+        return await open_log(dialer, settings.advertised_address(), request)
+
     async def run() -> Taken:
         return await take(
             source.server,
             file,
-            node=node,
+            node=settings.node.id,
+            open_log=open_own_log,
             knows_position=source.knows_position,
             on_progress=on_progress,
         )

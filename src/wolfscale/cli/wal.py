@@ -158,6 +158,8 @@ def _content(entry: InspectedEntry) -> tuple[str, str]:
             place = f"{fragment.file}:{fragment.end_position}"
             if fragment.file and not fragment.is_last:
                 return "", f"{place}, checkpoint"
+            if not fragment.gtid.sequence:
+                return "", "marks of sequences"
             if not fragment.is_last:
                 return str(fragment.gtid), f"fragment {fragment.number}, continued"
             return str(fragment.gtid), place if fragment.transactional else f"{place}, non-transactional"

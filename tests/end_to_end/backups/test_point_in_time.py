@@ -3,9 +3,6 @@
 Its first node uses a MariaDB server with a service of its own; in the tour it runs one itself.
 """
 
-import signal
-import subprocess
-import sys
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from datetime import datetime
@@ -14,7 +11,7 @@ from pathlib import Path
 import pytest
 import trio
 
-from tests.support.cluster.commands import cluster_from, config_of, run, wolfscale
+from tests.support.cluster.commands import archiving, cluster_from, config_of, find, run, wolfscale
 from tests.support.cluster.under_test import ClusterUnderTest
 from tests.support.external_service import Service, external_service
 from tests.support.waiting import TIMEOUT, until
@@ -42,36 +39,6 @@ OWNERS = (
     "SELECT body_utf8 FROM mysql.proc WHERE name = 'talk'",
 )
 USERS = "SELECT user, host FROM mysql.user ORDER BY user, host"
-
-
-@asynccontextmanager
-async def archiving(cluster: ClusterUnderTest, number: int, archive: Path) -> AsyncIterator[None]:
-    """The command, as a service runs it."""
-    command = [sys.executable, "-m", "wolfscale", "archive", str(archive), *config_of(cluster, number)]
-    process = await trio.lowlevel.open_process(command, stderr=subprocess.PIPE)
-    try:
-        yield
-        process.send_signal(signal.SIGTERM)
-        assert await process.wait() == 0
-    finally:
-        with trio.CancelScope(shield=True):
-            if process.returncode is None:
-                process.kill()
-            await process.wait()
-            assert process.stderr is not None
-            async with process.stderr:
-                async for words in process.stderr:
-                    print(words.decode(errors="replace"), end="")
-
-
-async def find(archive: Path, text: str) -> list[str]:
-    """Times and GTIDs of statements, as soon as the archive has one."""
-
-    async def found() -> list[str]:
-        code, told, _ = await wolfscale("archive", "find", str(archive), text)
-        return told.decode().splitlines() if code == Exit.OK else []
-
-    return await until(found, f"the archive to have {text!r}", every=0.2)
 
 
 @asynccontextmanager

@@ -2,11 +2,18 @@
 
 import pytest
 
-from wolfscale.replication.lifecycle.sequence_marks import SequenceState
+from wolfscale.replication.log.marks import Mark
+from wolfscale.replication.mariadb.sequences import SequenceState
 
 
-def state(value: int, *, step: int = 1, cache: int = 10) -> SequenceState:
-    return SequenceState(value=value, step=step, cache=cache, least=-100, greatest=100)
+def state(value: int, *, step: int = 1, cycle: int = 0) -> SequenceState:
+    return SequenceState(
+        cycle=cycle, value=value, step=step, cache=10, least=-100, greatest=100, may_cycle=True
+    )
+
+
+def mark(value: int, cycle: int = 0) -> Mark:
+    return Mark(cycle=cycle, value=value, reserved=value)
 
 
 @pytest.mark.parametrize(
@@ -26,11 +33,16 @@ def test_sequence_that_is_behind_goes_on_where_nothing_was_given(
     old: SequenceState, earlier: int, following: int
 ) -> None:
     new = state(1 if old.step > 0 else 50, step=old.step)
-    assert new.is_behind(old.value)
-    assert new.last_before(old.value, old.reserved(earlier)) + old.step == following
+    assert new.resuming(old.mark(mark(earlier))) == (following, 0, 0)
+
+
+def test_sequence_that_has_run_out_or_begun_again_stays_so() -> None:
+    assert state(1).resuming(mark(101)) == (100, 1, 0)
+    assert state(90).resuming(mark(5, cycle=1)) == (5, 0, 1)
 
 
 def test_sequence_that_was_logged_is_left_alone() -> None:
-    assert not state(31).is_behind(31)
-    assert not state(41).is_behind(31)
-    assert not state(-20, step=-2).is_behind(-10)
+    assert state(31).resuming(mark(31)) is None
+    assert state(41).resuming(mark(31)) is None
+    assert state(-20, step=-2).resuming(mark(-10)) is None
+    assert state(5, cycle=1).resuming(mark(90)) is None

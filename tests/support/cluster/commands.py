@@ -1,5 +1,8 @@
 """The command line beside a cluster, and a new cluster from a backup."""
 
+import signal
+import subprocess
+import sys
 from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import asynccontextmanager
 from pathlib import Path
@@ -8,6 +11,7 @@ import trio
 
 from tests.support.cluster.under_test import ClusterUnderTest
 from tests.support.forked_nodes import run_command
+from tests.support.waiting import until
 from wolfscale.cli.common.exits import Exit
 
 
@@ -62,3 +66,33 @@ async def cluster_from(
     finally:
         await cluster.stop()
         cluster.remove_files()
+
+
+@asynccontextmanager
+async def archiving(cluster: ClusterUnderTest, number: int, archive: Path) -> AsyncIterator[None]:
+    """The command, as a service runs it."""
+    command = [sys.executable, "-m", "wolfscale", "archive", str(archive), *config_of(cluster, number)]
+    process = await trio.lowlevel.open_process(command, stderr=subprocess.PIPE)
+    try:
+        yield
+        process.send_signal(signal.SIGTERM)
+        assert await process.wait() == 0
+    finally:
+        with trio.CancelScope(shield=True):
+            if process.returncode is None:
+                process.kill()
+            await process.wait()
+            assert process.stderr is not None
+            async with process.stderr:
+                async for words in process.stderr:
+                    print(words.decode(errors="replace"), end="")
+
+
+async def find(archive: Path, text: str) -> list[str]:
+    """Times and GTIDs of statements, as soon as the archive has one."""
+
+    async def found() -> list[str]:
+        code, told, _ = await wolfscale("archive", "find", str(archive), text)
+        return told.decode().splitlines() if code == Exit.OK else []
+
+    return await until(found, f"the archive to have {text!r}", every=0.2)

@@ -335,7 +335,12 @@ class Uploader:
             async with uploading(directory, name, self._spool, timeout_seconds=timeout) as upload:
                 server = _server(source, self._spool.parent)
                 taken = await take(
-                    server, upload.pipe, node=self._node, clock=self._now, on_progress=on_progress
+                    server,
+                    upload.pipe,
+                    node=self._node,
+                    open_log=lambda request: self._open_log(orders.addresses[0], request),
+                    clock=self._now,
+                    on_progress=on_progress,
                 )
                 copied_at = time.time()
                 compared_for = suspicions.compared_for(self._directory.catalog, self._node, self._orders)

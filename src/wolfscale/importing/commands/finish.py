@@ -11,6 +11,7 @@ from msgspec.structs import replace
 
 from wolfscale.cluster.client.target import on_leader
 from wolfscale.errors import first_leaf
+from wolfscale.importing.check.check import check_variables
 from wolfscale.importing.commands.account_history import name_restrictions
 from wolfscale.importing.commands.at_finish import copy_at_finish
 from wolfscale.importing.commands.cluster import Cluster, following, same
@@ -138,6 +139,8 @@ async def _leave_source(
     cluster: Cluster, plan: Plan, source: Connection, say: Callable[[str], None], *, ignore_lag: bool
 ) -> Plan:
     """Stop following once the source has been quiet, and all of its changes are applied."""
+    if not plan.is_dump:
+        await check_variables(source, cluster.owner)
     notes = await _let_source_catch_up(cluster, plan, ignore_lag=ignore_lag)
     changes = await _catch_up(cluster, plan, source)
     for _ in range(QUIET_ROUNDS):

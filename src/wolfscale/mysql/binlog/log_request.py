@@ -2,6 +2,9 @@
 
 import msgspec
 
+ARCHIVE_SERVER_ID = 0x7FFFFFFE
+"""An archive's writer reads the log under this server id, which no server of a cluster uses."""
+
 
 class Until(msgspec.Struct, frozen=True, kw_only=True):
     """A replica that was started with UNTIL and a GTID asks for the log between two GTID positions.
@@ -40,6 +43,7 @@ class LogRequest(msgspec.Struct, frozen=True, kw_only=True):
         until: where the dump begins and ends, if the replica has an UNTIL position.
         periodic: whether the reader comes back every few seconds, so that its visit is not worth logging.
         since: with `oldest`, a Unix time before which the node may leave groups out.
+        only_marks: whether the response is one packet with the marks of sequences that belong to `position`.
     """
 
     server_id: int
@@ -55,5 +59,6 @@ class LogRequest(msgspec.Struct, frozen=True, kw_only=True):
     gtids: bool = True
     dummy_events: bool = False
     until: Until | None = None
+    only_marks: bool = False
     periodic: bool = False
     since: float = 0.0

@@ -21,7 +21,7 @@ from wolfscale.common import logs
 from wolfscale.errors import WolfScaleError
 from wolfscale.mysql.binlog.errors import BinlogError
 from wolfscale.mysql.binlog.header import parse_header
-from wolfscale.mysql.binlog.log_request import LogRequest
+from wolfscale.mysql.binlog.log_request import ARCHIVE_SERVER_ID, LogRequest
 from wolfscale.mysql.binlog.selection import Slices, select_events
 from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.mysql.results import build_error
@@ -35,6 +35,7 @@ from wolfscale.replication.binlog_server.until import UntilCondition
 from wolfscale.replication.log.file_names import file_number
 from wolfscale.replication.log.group_reader import GroupReader, LoggedGroup
 from wolfscale.replication.log.interface import ReplicatedLog
+from wolfscale.replication.log.marks import events_before, newest_events
 
 log = logs.logger("wolfscale.replication.outside_replicas")
 
@@ -83,6 +84,9 @@ class OutsideReplicas:
             refused = error if isinstance(error, ServerError) else refusal(str(error))
             await packets.write(build_error(refused.errno, refused.sqlstate, refused.message))
             return
+        if request.only_marks:
+            await packets.write(newest_events(self._log, start.index - 1))
+            return
         tell = log.debug if request.periodic else log.info
         tell("an outside replica follows the log", server_id=request.server_id, position=request.position)
         reader = GroupReader(self._log, start.index)
@@ -105,6 +109,10 @@ class OutsideReplicas:
 
         def select(group: LoggedGroup) -> Iterator[bytes]:
             nonlocal skip
+            if request.server_id == ARCHIVE_SERVER_ID and (
+                marks := events_before(self._log, group.first_index)
+            ):
+                yield marks
             if fills_gaps and (filler := files.fill_gap(group, parse_header(next(reader.bodies(group))))):
                 yield filler
             skipped, skip = skip, 0

@@ -31,7 +31,7 @@ from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.replication.capture.dump import Dump
 from wolfscale.replication.capture.dump_commands import start_dump
-from wolfscale.replication.capture.flow_control import FlowControl, Gate, Piece
+from wolfscale.replication.capture.flow_control import FlowControl, Gate, Piece, Sequences
 from wolfscale.replication.capture.groups import CapturedGroup, CaptureStatistics, captured_group
 from wolfscale.replication.errors import BinlogGap, Diverged, LeadershipLost
 from wolfscale.replication.log.fragments import (
@@ -41,6 +41,7 @@ from wolfscale.replication.log.fragments import (
     fragment_of,
 )
 from wolfscale.replication.log.interface import ReplicatedLog
+from wolfscale.replication.log.marks import marks_entry
 
 log = logs.logger("wolfscale.replication.capture")
 
@@ -101,6 +102,7 @@ class Capture:
         statistics: CaptureStatistics | None = None,
         flow_control: FlowControl | None = None,
         sync: Callable[[], Awaitable[None]] | None = None,
+        sequences: Sequences | None = None,
         may_compress: Callable[[], bool] = lambda: False,
     ) -> None:
         """Set up the capture without connecting to the primary.
@@ -119,6 +121,7 @@ class Capture:
             statistics: the counters of earlier captures, which this capture continues.
             flow_control: decides when a group may be proposed; with None, groups are proposed at once.
             sync: makes the effect of a statement durable before flow control lets it into the log.
+            sequences: supplies the marks that precede each group in the log.
             may_compress: returns whether the next fragment of a large group may be compressed.
         """
         self.changes = Changes()
@@ -132,6 +135,7 @@ class Capture:
         self._unpersisted_limit_bytes = unpersisted_limit_bytes
         self._flow_control = flow_control
         self._sync = sync
+        self._sequences = sequences
         self._may_compress = may_compress
         self._sync_began: float | None = None
         self._captured = start
@@ -244,7 +248,8 @@ class Capture:
         reader = PrimaryDump()
         decoder, assembler = reader.decoder, reader.assembler
         by_flag = self.statistics.ends_by_flag
-        gate = Gate(self._flow_control, self.statistics, self._timed_sync if self._sync else None)
+        sync = self._timed_sync if self._sync else None
+        gate = Gate(self._flow_control, self.statistics, sync, self._sequences)
 
         def propose() -> None:
             if slices := gate.take():
@@ -310,6 +315,8 @@ class Capture:
                 continue
             if piece.number == 0:
                 dump.skips = self._log_holds(piece.gtid)
+                if self._sequences and not dump.skips and (marks := self._sequences.events_before(piece)):
+                    datas.append(marks_entry(marks, assembler.format))
             if dump.skips:
                 if piece.end is not None:
                     self.statistics.resent += 1

@@ -15,7 +15,8 @@ This module does no I/O.
 
 import math
 import time
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Collection
+from typing import Protocol
 
 import trio
 
@@ -183,11 +184,30 @@ class FlowControl:
         return max(MIN_RATE, share * self._apply_rate)
 
 
+class Sequences(Protocol):
+    """The capture learns through this protocol how far the primary's sequences have come."""
+
+    @property
+    def names(self) -> Collection[object]:
+        """Return what may be a sequence; while there is nothing, `read` is not needed."""
+
+    async def read(self) -> None:
+        """Read the sequences; query errors propagate."""
+
+    def events_before(self, first: GroupSlice) -> bytes:
+        """Return the events that precede the group with this first slice in the log, if any."""
+
+
+def _begins_group(piece: Piece) -> bool:
+    return isinstance(piece, GroupSlice) and piece.number == 0
+
+
 class Gate:
     """A gate holds back one dump's slices until flow control lets them into the log.
 
     A group waits only before its first slice, because followers apply whole groups. The last slice of a
-    statement also waits for `sync`, so that the primary's files keep whatever DDL the log has.
+    statement also waits for `sync`, so that the primary's files keep whatever DDL the log has. If the primary
+    has sequences, the groups that have arrived wait until these are read.
 
     Attributes:
         read_at: the time at which the pieces were read, by `time.perf_counter`.
@@ -198,8 +218,11 @@ class Gate:
         flow_control: FlowControl | None,
         statistics: CaptureStatistics,
         sync: Callable[[], Awaitable[None]] | None = None,
+        sequences: Sequences | None = None,
     ) -> None:
         self.read_at = 0.0
+        self._sequences = sequences
+        self._unread: Sequences | None = None
         self._flow_control = flow_control
         self._statistics = statistics
         self._sync = sync
@@ -219,15 +242,22 @@ class Gate:
         """Add the pieces that were just read from the primary."""
         self._pieces += pieces
         self.read_at = time.perf_counter()
+        # A group is in the binlog as a whole before its first slice is sent.
+        if (sequences := self._sequences) and sequences.names and any(map(_begins_group, pieces)):
+            self._unread = sequences
 
     def take(self) -> list[Piece]:
         """Remove and return the pieces that may be proposed now."""
-        pieces, passed = self._pieces, self._pass()
+        pieces, passed = self._pieces, 0 if self._unread else self._pass()
         self._pieces = pieces[passed:]
         return pieces[:passed]
 
     async def wait(self) -> None:
-        """Wait until it is worth calling `take` again; errors of `sync` propagate."""
+        """Wait until it is worth calling `take` again; errors of `sync` and of sequences propagate."""
+        if self._unread:
+            await self._unread.read()
+            self._unread = None
+            return
         if self._sync is not None and self._unsynced != self._synced:
             await self._sync()
             self._synced = self._unsynced

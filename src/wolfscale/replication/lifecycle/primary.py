@@ -87,6 +87,7 @@ class PrimaryRole:
             ServerError, ConnectionLost: the server refused a step, or is gone.
         """
         context = self._context
+        self._sequence_marks.inherit(context.cluster.log)
 
         def start_capture(start: Gtid | None) -> Capture:
             self._flow_control = FlowControl(
@@ -107,6 +108,7 @@ class PrimaryRole:
                 statistics=context.statistics.capture,
                 flow_control=self._flow_control,
                 sync=SchemaSync(context.database.data_directory).sync,
+                sequences=self._sequence_marks,
                 may_compress=lambda: all_accept_compressed(context.cluster),
             )
             nursery.start_soon(self._capture.run)
@@ -143,7 +145,7 @@ class PrimaryRole:
         context.side_tasks.start(nursery, "gathering of commits", partial(self._group_commits.run, capture))
         await context.emptied_tables.empty_everywhere()
         await self._sequence_marks.catch_up()
-        nursery.start_soon(self._sequence_marks.run, lambda: capture.acknowledged, capture.changes)
+        nursery.start_soon(self._sequence_marks.run)
         await self.events.take_over(capture, former_index)
         nursery.start_soon(self.events.run)
 
@@ -255,7 +257,6 @@ class PrimaryRole:
         throttler.add_non_transactional(trio.current_time(), group.index, delays_repair=delays_repair)
         if group.statement is not None:
             self.events.note_statement(group.index)
-            self._sequence_marks.note_ddl(group.statement.sql)
 
     async def _after_non_transactional(self, gtid: Gtid) -> None:
         """Checkpoint a non-transactional group.

@@ -1,269 +1,213 @@
-"""The primary stores the high-water marks of its sequences as rows, since MariaDB does not always log them.
+"""The primary's node reads its sequences before each commit enters the log, and records how far they are.
 
-An INSERT into a table that has an INSERT trigger, or that a foreign key refers to, advances the sequence of a
-`DEFAULT NEXTVAL(s)` without logging it in the binlog; so does a CREATE TABLE ... SELECT that fails. On the
-other servers the sequence stays where it was, and the next primary would issue the same values again.
+MariaDB logs some advances of a sequence late, out of order or never (MARIADB.md, 30.2). On the other servers
+the sequence is then behind, and the next primary would issue the same values again.
 
-The primary's node therefore records the values of its sequences, and the next primary's node advances any
-that are behind. A reserve covers the values issued after the last poll: a whole cache, plus the distance that
-the sequence had moved since the poll before.
+So the marks that have changed go into the log before each group (`log/marks.py`), until the node has stored
+them as rows. It cannot write those first, since the waiting commit holds up all later ones. The next primary
+advances the sequences that are behind the rows, or behind the marks of the log's last group.
 """
 
-import contextlib
-from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
+from contextlib import suppress
+from itertools import batched
 
 import trio
 
 from wolfscale.common import logs
 from wolfscale.common.tasks.changes import Changes
+from wolfscale.mysql.binlog.groups import GroupSlice
+from wolfscale.mysql.binlog.header import parse_header
+from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ConnectionLost, ServerError
-from wolfscale.mysql.literals import identifier, literal
+from wolfscale.replication.lifecycle.sequence_ddl import marks_after
+from wolfscale.replication.log.interface import ReplicatedLog
+from wolfscale.replication.log.marks import Mark, marks_events, newest_events, parse_marks
 from wolfscale.replication.mariadb.database import Database
-from wolfscale.replication.mariadb.schema import SCHEMA, SEQUENCE_VALUES
+from wolfscale.replication.mariadb.sequences import (
+    SequenceState,
+    quoted,
+    read_state,
+    read_states,
+    store_marks,
+    stored_marks,
+)
 from wolfscale.replication.recovery.marked_sessions import MarkedSessions
 
 log = logs.logger("wolfscale.replication.sequences")
 
-POLL_SECONDS = 0.25
+STORE_SECONDS = 0.25
 PAUSE = 20
-"""Between two polls of the sequences, the node sleeps at least this many times the last poll's duration."""
-LOCK_WAIT_SECONDS = 1
+"""Between two listings of the sequences, the node sleeps at least this many times a listing's duration."""
 AT_ONCE = 100
 """One query reads this many sequences; reading them singly, or thousands at once, is four times slower."""
-FORGET_SECONDS = 600.0
-"""A row outlives its sequence by this long, since a migration may rename a sequence back and forth."""
 
-_NO_SEQUENCE = frozenset({Errno.NO_SUCH_TABLE, Errno.BAD_FIELD_ERROR})
-"""Reading a sequence gives these errors if nothing has its name, or a table has."""
-
-Name = tuple[str, str]
-"""A sequence is identified by its schema and its name."""
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class SequenceState:
-    """A sequence's state consists of its next value on one server and its limits.
-
-    Attributes:
-        value: the first value that the sequence has neither issued nor cached.
-        step: the increment; negative if the sequence counts down.
-        cache: the number of values that the sequence caches at once.
-        least: the sequence's minimum value.
-        greatest: the sequence's maximum value.
-    """
-
-    value: int
-    step: int
-    cache: int
-    least: int
-    greatest: int
-
-    def reserved(self, earlier: int) -> int:
-        """Estimate the value that the sequence may reach by the next poll, given the last poll's value."""
-        moved = self.value - earlier
-        return self.value + self.cache * self.step + (moved if moved * self.step > 0 else 0)
-
-    def is_behind(self, value: int) -> bool:
-        """Return whether the sequence would still issue values that come before `value`."""
-        return (value - self.value) * self.step > 0
-
-    def last_before(self, value: int, reserved: int) -> int:
-        """Return the SETVAL argument to resume at `reserved`, or at `value` if that is out of range."""
-        following = reserved if self.least <= reserved <= self.greatest else value
-        return min(max(following - self.step, self.least), self.greatest)
+_OF_CONNECTION = frozenset({Errno.CON_COUNT_ERROR, Errno.QUERY_INTERRUPTED, Errno.CONNECTION_KILLED})
+"""These errors say nothing about a sequence, so the commit waits for another attempt."""
 
 
 class SequenceMarks:
-    """During one term, the node advances the new primary's sequences and then records their values."""
+    """During one term, the node advances the new primary's sequences and then records their values.
+
+    Attributes:
+        names: what is or may be a sequence, each with whether it was one when it was last read.
+    """
 
     def __init__(self, database: Database, marked_sessions: MarkedSessions) -> None:
+        self.names: dict[TableName, bool] = {}
         self._database = database
         self._marked_sessions = marked_sessions
-        self._lock = trio.Lock()
-        self._names: Sequence[Name] = ()
-        self._names_are_stale = True
-        self._recorded: dict[Name, int] = {}
-        self._missing_since: dict[Name, float] = {}
+        self._reading, self._storing = trio.Lock(), trio.Lock()
+        self._changes = Changes()
+        self._marks: dict[TableName, Mark] = {}
+        self._unstored: dict[TableName, Mark | None] = {}
+        self._failures = logs.Repetition()
+        self._needs_listing = True
         self._over = False
 
-    def note_ddl(self, sql: str) -> None:
-        """Note a DDL statement, which may have created or dropped sequences."""
-        if "SEQUENCE" in sql.upper():
-            self._names_are_stale = True
+    def inherit(self, committed_log: ReplicatedLog) -> None:
+        """Take over the marks that the last primary has not stored, before this one writes anything."""
+        for name, mark in parse_marks(newest_events(committed_log, committed_log.commit_index)).items():
+            self._set(name, mark)
 
     async def catch_up(self) -> None:
         """Advance the sequences past the values that an earlier primary issued, before clients write.
 
         Raises:
-            ConnectionLost: the server is gone.
+            ServerError, ConnectionLost: the server refused, or is gone.
             OSError: the DDL marker cannot be written.
         """
-        rows = await self._rows()
-        self._recorded |= {name: value for name, value, _ in rows}
-        states = await self._states([name for name, _, _ in rows], gone=True)
+        stored = await stored_marks(self._database.query)
+        self._marks |= {name: mark for name, mark in stored.items() if name not in self._unstored}
+        states = await self._states(dict.fromkeys(self._marks, True))
         behind = [
-            f"SETVAL({_quoted(name)}, {states[name].last_before(value, reserved)})"
-            for name, value, reserved in rows
-            if name in states and states[name].is_behind(value)
+            f"SETVAL({quoted(name)}, {', '.join(map(str, arguments))})"
+            for name, state in states.items()
+            if state and (arguments := state.resuming(self._marks[name]))
         ]
         if behind:
             log.info(
                 "advancing sequences past the values that the previous leader issued", sequences=len(behind)
             )
-            try:
-                await self._marked_sessions.run(f"SELECT {', '.join(behind)}")
-            except ServerError as error:
-                log.warning(
-                    "MariaDB refused to advance sequences, so they may repeat values: "
-                    "advance them with SETVAL",
-                    reason=str(error),
-                )
+            await self._marked_sessions.run(f"SELECT {', '.join(behind)}")
+        # An earlier read would have replaced the marks with the values of sequences that are behind.
+        self.names |= {name: bool(states.get(name)) for name in (*self._marks, *self._unstored)}
 
-    async def run(self, written: Callable[[], object], changes: Changes) -> None:
-        """Record the values of the primary's sequences after each write, until cancelled.
+    async def read(self) -> None:
+        """Read the sequences, so that the marks cover every group that the binlog has by now.
 
-        Args:
-            written: returns a different value whenever the server has written more.
-            changes: notified when the server has written more.
+        Raises:
+            ServerError, ConnectionLost: the server has refused or ended the connection.
+        """
+        async with self._reading:
+            asked = dict(self.names)
+            states = await self._states(asked)
+            self.names |= dict.fromkeys(asked.keys() - states.keys(), False)
+            for name, state in states.items():
+                mark = self._marks.get(name)
+                if state is None:
+                    del self.names[name]
+                    if mark is not None:
+                        self._set(name, None)
+                        self._needs_listing = True
+                    continue
+                self.names[name] = True
+                if mark is None or (mark.cycle, mark.value) != (state.cycle, state.value):
+                    self._set(name, state.mark(mark))
+            if len(states) < len(asked):
+                self._changes.notify()
+
+    def events_before(self, first: GroupSlice) -> bytes:
+        """Return the events with the marks for the group that the log gets next, if it has any."""
+        if first.end is not None and not first.end.transactional and (statement := first.end.statement):
+            for name, mark in marks_after(statement, self._marks).items():
+                self.names[name] = False
+                if mark != self._marks.get(name):
+                    self._set(name, mark)
+            # The text may be in a character set in which its names cannot be read.
+            self._needs_listing |= "SEQUENCE" in statement.sql.upper()
+            self._changes.notify()
+        return marks_events(self._unstored, parse_header(first.data).timestamp) if self._unstored else b""
+
+    async def run(self) -> None:
+        """Store the marks as rows, and look for sequences that are not known yet, until cancelled.
 
         Raises:
             OSError: the DDL marker cannot be written.
         """
-        seen: object = None
+        list_at = trio.current_time()
         while not self._over:
-            while written() == seen:
-                await changes.wait()
-            started, seen = trio.current_time(), written()
-            if not self._over and not await self._record():
-                seen = None  # no further write may come
-            await trio.sleep(max(POLL_SECONDS, PAUSE * (trio.current_time() - started)))
+            await self._changes.wait_until(self._has_work)
+            with suppress(ServerError, ConnectionLost):
+                if self._needs_listing and (started := trio.current_time()) >= list_at:
+                    await self._list()
+                    list_at = started + PAUSE * (trio.current_time() - started)
+                async with self._storing:
+                    if not self._over:
+                        await self._record()
+            await trio.sleep(STORE_SECONDS)
 
     async def finish(self) -> None:
-        """Record the sequences' values a last time, after all other writes have stopped."""
-        self._over = True
-        if not await self._record() and self._names_are_stale:
-            await self._record()
-
-    async def _record(self) -> bool:
-        """Record the values that have changed, and return whether that succeeded."""
-        async with self._lock:
-            is_listed = not self._names_are_stale
-            self._names_are_stale = False  # DDL that is noted during the listing may be missing from it
-            try:
-                if not is_listed:
-                    self._names = await self._database.tables("table_type = 'SEQUENCE'")
-                await self._write(await self._states(self._names))
-                if not self._over:
-                    await self._forget_missing()
-            except (ServerError, ConnectionLost) as error:
-                log.debug("sequences could not be looked at", reason=str(error))
-                is_locked = isinstance(error, ServerError) and error.errno == Errno.LOCK_WAIT_TIMEOUT
-                self._names_are_stale |= not (is_listed and is_locked)  # one may be dropped or renamed
-                return False
-            return True
-
-    async def _write(self, states: Mapping[Name, SequenceState]) -> None:
-        changed = {name: state for name, state in states.items() if self._recorded.get(name) != state.value}
-        if not changed:
-            return
-        rows = ", ".join(
-            f"({literal(name[0])}, {literal(name[1])}, {state.value}, "
-            f"{state.reserved(self._recorded.get(name, state.value))})"
-            for name, state in changed.items()
-        )
-        statement = f"REPLACE INTO {SCHEMA}.sequence_value VALUES {rows}"
-        try:
-            await self._database.query(statement)
-        except ServerError as error:
-            if error.errno != Errno.NO_SUCH_TABLE:
-                raise
-            # The cluster's data predates the table.
-            await self._marked_sessions.run(SEQUENCE_VALUES)
-            await self._database.query(statement)
-        self._recorded |= {name: state.value for name, state in changed.items()}
-
-    async def _forget_missing(self) -> None:
-        """Delete the rows of sequences that are long gone; a renamed one has a row under its new name."""
-        now = trio.current_time()
-        missing = self._recorded.keys() - self._names
-        self._missing_since = {name: self._missing_since.get(name, now) for name in missing}
-        due = [name for name, since in self._missing_since.items() if now - since >= FORGET_SECONDS]
-        gone = []
-        for name in due[:AT_ONCE]:
-            del self._missing_since[name]
-            try:
-                await self._read_states([name])
-            except ServerError as error:
-                if error.errno not in _NO_SEQUENCE:
-                    raise
-                gone.append(name)
-            else:
-                self._names_are_stale = True  # a listing can miss a sequence that is being renamed
-        if not gone:
-            return
-        # The DELETE may take effect without a response, and a new sequence of such a name needs its row.
-        for name in gone:
-            del self._recorded[name]
-        keys = ", ".join(f"({literal(schema)}, {literal(name)})" for schema, name in gone)
-        await self._database.query(
-            f"DELETE FROM {SCHEMA}.sequence_value WHERE (schema_name, sequence_name) IN ({keys})"
-        )
-
-    async def _rows(self) -> list[tuple[Name, int, int]]:
-        try:
-            rows = (await self._database.query(f"SELECT * FROM {SCHEMA}.sequence_value")).rows
-        except ServerError as error:
-            if error.errno == Errno.NO_SUCH_TABLE:
-                return []
-            raise
-        return [
-            ((schema or "", name or ""), int(value or 0), int(reserved or 0))
-            for schema, name, value, reserved in rows
-        ]
-
-    async def _states(self, names: Sequence[Name], *, gone: bool = False) -> dict[Name, SequenceState]:
-        """Return the current state of the named sequences.
-
-        Args:
-            names: the sequences' names.
-            gone: whether to skip sequences that no longer exist.
+        """Record the values that no commit has followed, after all other writes have stopped.
 
         Raises:
-            ServerError: a sequence does not exist or is locked.
+            OSError: the DDL marker cannot be written.
         """
-        states: dict[Name, SequenceState] = {}
-        for start in range(0, len(names), AT_ONCE):
-            part = names[start : start + AT_ONCE]
+        async with self._storing:
+            self._over = True
+            with suppress(ServerError, ConnectionLost):
+                await self._record()
+
+    def _has_work(self) -> bool:
+        return bool(self._unstored) or self._needs_listing or not all(self.names.values())
+
+    def _set(self, name: TableName, mark: Mark | None) -> None:
+        self._unstored[name] = mark
+        if mark is None:
+            self._marks.pop(name, None)
+        else:
+            self._marks[name] = mark
+        self._changes.notify()
+
+    async def _list(self) -> None:
+        self._needs_listing = False  # DDL that is logged during the listing may be missing from it
+        try:
+            listed = await self._database.tables("table_type = 'SEQUENCE'")
+        except BaseException:
+            self._needs_listing = True
+            raise
+        self.names = dict.fromkeys(listed, True) | self.names
+
+    async def _record(self) -> None:
+        await self.read()
+        marks = dict(self._unstored)
+        await store_marks(self._database.query, self._marked_sessions.run, marks)
+        for name, mark in marks.items():
+            if self._unstored[name] is mark:
+                del self._unstored[name]
+
+    async def _states(self, names: dict[TableName, bool]) -> dict[TableName, SequenceState | None]:
+        """Return the states, with None for what is no sequence, and nothing for what cannot be read now."""
+        query = self._database.query
+        states: dict[TableName, SequenceState | None] = {}
+        for part in batched((name for name, is_known in names.items() if is_known), AT_ONCE, strict=False):
+            with suppress(ServerError):
+                states |= await read_states(query, part)
+        for name in names.keys() - states.keys():
             try:
-                states |= await self._read_states(part)
-            except ServerError:
-                if not gone:
+                states[name] = await read_state(query, name)
+            except ServerError as error:
+                if error.errno in _OF_CONNECTION:
                     raise
-                for name in part:
-                    with contextlib.suppress(ServerError):
-                        states |= await self._read_states([name])
+                if error.errno == Errno.LOCK_WAIT_TIMEOUT:
+                    continue
+                if name not in self._marks:
+                    states[name] = None
+                elif times := self._failures.times(str(error)):
+                    log.warning(
+                        "a sequence cannot be read, so a new leader may repeat its values: create it again",
+                        sequence=str(name),
+                        reason=str(error),
+                        times=times,
+                    )
         return states
-
-    async def _read_states(self, names: Sequence[Name]) -> dict[Name, SequenceState]:
-        # An increment of 0 stands for the session's auto_increment_increment.
-        queries = " UNION ALL ".join(
-            f"SELECT {number}, next_not_cached_value, IF(increment = 0, 1, increment), "
-            f"GREATEST(cache_size, 1), minimum_value, maximum_value FROM {_quoted(name)}"
-            for number, name in enumerate(names)
-        )
-        result = await self._database.query(
-            f"SET STATEMENT lock_wait_timeout = {LOCK_WAIT_SECONDS} FOR {queries}"
-        )
-        states = {}
-        for row in result.rows:
-            number, value, step, cache, least, greatest = (int(text or 0) for text in row)
-            states[names[number]] = SequenceState(
-                value=value, step=step, cache=cache, least=least, greatest=greatest
-            )
-        return states
-
-
-def _quoted(name: Name) -> str:
-    return f"{identifier(name[0])}.{identifier(name[1])}"

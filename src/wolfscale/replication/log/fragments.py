@@ -6,7 +6,8 @@ came; they notice it because the next fragment has number 0.
 
 A checkpoint is a position between two groups that the primary may have reported to a client. It is logged as
 a first fragment without events that has a file, an end position, and the GTID of the group before it. Every
-reader of groups, release 0.1.0 included, skips it as a group whose end never came.
+reader of groups, release 0.1.0 included, skips it as a group whose end never came. The marks of
+sequences are logged in a similar way; see `marks`.
 
 The layout is little-endian:
 

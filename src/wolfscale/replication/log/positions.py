@@ -1,7 +1,7 @@
 """This module looks up the newest event group in the log, and its writer's version."""
 
 from wolfscale.mysql.binlog.gtid import Gtid
-from wolfscale.replication.log.fragments import decode_fragment, sequence_of
+from wolfscale.replication.log.fragments import Fragment, decode_fragment, sequence_of
 from wolfscale.replication.log.interface import EVENTS, LogEntry, ReplicatedLog
 
 
@@ -31,22 +31,28 @@ def _newest_end(log: ReplicatedLog, index: int, above: int = 0) -> LogEntry | No
 
 
 def newest_writer(log: ReplicatedLog) -> str:
-    """Return the version of the MariaDB that wrote the newest complete group, or "" if it is unknown.
+    """Return the version of the MariaDB that wrote the newest complete group, or "" if it is unknown."""
+    found = newest_beginning(log, log.commit_index)
+    return found[1].format.server_version if found and found[1].format else ""
 
-    The version is in the group's first fragment, which other entries may separate from the rest.
+
+def newest_beginning(log: ReplicatedLog, last: int) -> tuple[int, Fragment] | None:
+    """Return the index and the first fragment of the newest complete group up to an index, or None.
+
+    Other entries may separate that fragment from the rest.
     """
-    found = newest_group(log, log.commit_index)
+    found = newest_group(log, last)
     index = found[1] if found is not None else 0
     while index >= log.first_index:
         [entry] = log.read(index, index, 1)
         if entry.kind == EVENTS:
             fragment = decode_fragment(entry.data, decompress=False)
             if fragment.format is not None:
-                return fragment.format.server_version
+                return index, fragment
             index -= fragment.number
         else:
             index -= 1
-    return ""
+    return None
 
 
 class CommittedSequence:

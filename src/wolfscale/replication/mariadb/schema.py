@@ -18,11 +18,14 @@ GLOBAL_SETTINGS = (
 )
 """The statement creates the table of the global variables that clients have set for the whole cluster."""
 
+CYCLE_COLUMN = "cycle_count BIGINT INVISIBLE NOT NULL DEFAULT 0"
+"""The column is invisible, so that members up to 0.7.0 can lead during an upgrade: they name no columns."""
+
 SEQUENCE_VALUES = (
     f"CREATE TABLE IF NOT EXISTS {SCHEMA}.sequence_value (schema_name VARCHAR(64) CHARACTER SET utf8mb3 "
     "COLLATE utf8mb3_bin NOT NULL, sequence_name VARCHAR(64) CHARACTER SET utf8mb3 COLLATE utf8mb3_bin NOT "
-    "NULL, value DECIMAL(30) NOT NULL, reserved DECIMAL(30) NOT NULL, PRIMARY KEY (schema_name, "
-    "sequence_name)) ENGINE=InnoDB;"
+    f"NULL, value DECIMAL(30) NOT NULL, reserved DECIMAL(30) NOT NULL, {CYCLE_COLUMN}, PRIMARY KEY "
+    "(schema_name, sequence_name)) ENGINE=InnoDB;"
 )
 """The statement creates the table of the high-water marks of the primary's sequences."""
 
