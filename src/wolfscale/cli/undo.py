@@ -34,6 +34,10 @@ from wolfscale.mysql.errors import ServerError
 RECENT_SECONDS: Final = 3600
 _LEADER_SECONDS: Final = 5
 _FIND: Final = "find the GTID with `wolfscale undo find`"
+_TEXT_MISSES: Final = (
+    "--text can miss changes, since the log may have only a statement's beginning, or a trigger's statement "
+    "in its place. Search with --table and --column to see them all."
+)
 
 _Until = Annotated[str | None, typer.Option("--until", metavar="TIME", help="End before this time.")]
 _Table = Annotated[
@@ -42,9 +46,6 @@ _Table = Annotated[
 _Columns = Annotated[
     list[str] | None,
     typer.Option("--column", metavar="NAME", help="Only updates that change this column. May be repeated."),
-]
-_Text = Annotated[
-    str, typer.Option("--text", metavar="TEXT", help="Only statements that contain this, in any case.")
 ]
 _MinRows = Annotated[
     int, typer.Option("--min-rows", metavar="N", min=0, help="Only changes of at least N rows.")
@@ -74,20 +75,30 @@ def find(
     until: _Until = None,
     table: _Table = "",
     columns: _Columns = None,
-    text: _Text = "",
+    text: Annotated[
+        str,
+        typer.Option(
+            "--text", metavar="TEXT", help="Only statements whose logged text contains this, in any case."
+        ),
+    ] = "",
     min_rows: _MinRows = 0,
     config: ConfigOption = None,
 ) -> None:
     """Print time, GTID, changes and statement of the transactions in the log, the oldest first.
 
     A time is written like "2026-12-21 14:03", "14:03" or "10 minutes ago". What is older than the log comes
-    from the store of backups, if there is one. That has no statements, so --text cannot leave its rows out.
-    DDL on tables is shown whatever --column and --min-rows say. Exits with 1 when nothing matches.
+    from the store of backups, if there is one. DDL on tables is shown whatever --column and --min-rows say.
+    Exits with 1 when nothing matches.
+
+    --text can miss changes: by default the log has a statement only up to its first value, and it may have a
+    trigger's statement in place of the client's. Rows without a statement, as in the store, are always shown.
     """
     last = math.inf if until is None else unix_time(until)
     first = min(last, time.time()) - RECENT_SECONDS if since is None else unix_time(since)
     settings, lines = read_with_secret(config), FoundLines()
     wanted = Wanted(table=table, min_rows=min_rows, columns=columns or (), text=text)
+    if text:
+        typer.echo(_TEXT_MISSES, err=True)
 
     async def work() -> None:
         async with open_cluster(settings) as cluster:
@@ -138,7 +149,6 @@ def run(
     until: _Until = None,
     table: _Table = "",
     columns: _Columns = None,
-    text: _Text = "",
     min_rows: _MinRows = 0,
     kept: Annotated[
         list[str] | None,
@@ -163,12 +173,12 @@ def run(
 ) -> None:
     """Show the rows that transactions have changed, ask, and change them back; later changes stay.
 
-    Name the transactions, or give a range or --since. Then the options of `undo find` select among those, and
-    each transaction that it would print is undone as a whole.
+    Name the transactions, or give a range or --since. Then --table, --column and --min-rows select among
+    those, and each transaction that `undo find` would print with them is undone as a whole.
 
     Run it on any node's machine, as the node's user. After an interruption, run it again.
     """
-    wanted = Wanted(table=table, min_rows=min_rows, columns=columns or (), text=text)
+    wanted = Wanted(table=table, min_rows=min_rows, columns=columns or ())
     task = Task(
         selection=_selection(gtids or [], since, until, wanted), kept=kept or (), is_corrected=corrected
     )

@@ -50,7 +50,12 @@ _SECOND_BYTE = re.compile(r"[^\x00-\x7f][\\`]")
 
 
 def changed_tables(
-    sql: str, schema: str, *, is_utf8: bool = True, server_version: int = sys.maxsize
+    sql: str,
+    schema: str,
+    *,
+    is_utf8: bool = True,
+    server_version: int = sys.maxsize,
+    max_characters: int = MAX_CHARACTERS,
 ) -> frozenset[TableName] | None:
     """Return the tables whose rows one statement may change, or None if its text does not show them.
 
@@ -63,8 +68,9 @@ def changed_tables(
         is_utf8: whether the client's character set is UTF-8; otherwise only ASCII can be relied on.
         server_version: the version that decides about executable comments. A logged statement needs none,
             since MariaDB logs those that it has skipped as plain comments.
+        max_characters: how much of the statement is read; see `MAX_CHARACTERS`.
     """
-    text = sql[:MAX_CHARACTERS]
+    text = sql[:max_characters]
     # A comment that begins with /*!! runs on older versions only.
     is_legible = text == sql and "/*!!" not in text and (is_utf8 or not _SECOND_BYTE.search(text))
     # Most statements are read in the default mode alone, in which the proxy has just tokenized them.

@@ -86,6 +86,7 @@ async def test_wrong_arguments_get_their_cause(cluster):
         (["--yes"], Exit.USAGE, "no transaction is named"),
         ([f"{gtid}.."], Exit.USAGE, "is not a GTID"),
         ([gtid, "--table", "orders"], Exit.USAGE, "not among single GTIDs"),
+        ([f"{gtid}..{gtid}", "--text", "DELETE"], Exit.USAGE, "--text"),
         ([gtid, "--keep", "orders.updated"], Exit.FAILED, "has the column orders.updated"),
         ([f"{gtid}..{gtid}000"], Exit.FAILED, f"the log has no transaction {gtid}000"),
         ([f"{gtid}..{gtid}", "--column", "nothing"], Exit.FAILED, "no transaction with changes"),
@@ -127,8 +128,7 @@ async def test_store_supplies_a_transaction_that_the_log_has_dropped(tmp_path):
         config.write_text(with_store)
         _, said = await undo(cluster, "find")
         assert (said.split().count(gtid), said.count("CREATE OR REPLACE TABLE bulk")) == (1, 3), said
-        code, said = await undo(cluster, f"{gtid}..{gtid}", "--text", "DELETE", "--yes")
-        assert (code, f"the log lacks the statements of {gtid}" in said) == (Exit.FAILED, True), said
+        assert gtid in (await undo(cluster, "find", "--text", "not in the store"))[1].split()
         code, said = await undo(cluster, gtid, "--yes")
         assert code == Exit.OK, said
         assert await run(cluster, 1, ["SELECT COUNT(*) FROM orders"]) == [((100,),)]

@@ -42,21 +42,21 @@ async def client(cluster, program, *arguments, **options):
     return (await trio.run_process(command, capture_stdout=True, **options)).stdout.decode(errors="replace")
 
 
-@pytest.mark.parametrize("options", [("--column", "NAME"), ("--text", "=  upper(")])
-async def test_migration_is_told_from_the_application_and_undone_with_one_preview(cluster, options):
+async def test_migration_is_told_from_the_application_and_undone_with_one_preview(cluster):
     *_, ((first,),) = await run(cluster, 1, [*USERS, "SELECT @@last_gtid"])
     for key in range(1, 11):
         await run(cluster, 1, [save(key, name="UPPER(name)"), save(11 - key, visits="visits + 1")])
     last = await commit(cluster, save(1, visits="visits + 1"))
     await cluster.wait_level()
-    _, said = await undo(cluster, "find", "--since", "10 minutes ago", "--table", "users", *options)
-    lines = [line.split(None, 3)[3] for line in said.splitlines() if "UPDATE demo" in line][-10:]
-    assert lines == [
-        f"UPDATE demo.users: 1 row (name, updated_at)  {save(key, name='UPPER(name)')}"
-        for key in range(1, 11)
-    ]
+    for options in (("--column", "NAME"), ("--text", "=  upper(")):
+        _, said = await undo(cluster, "find", "--since", "10 minutes ago", "--table", "users", *options)
+        lines = [line.split(None, 3)[3] for line in said.splitlines() if "UPDATE demo" in line][-10:]
+        # The log may have a statement only up to its first value.
+        wanted = "UPDATE demo.users: 1 row (name, updated_at)  UPDATE users SET name = UPPER(name), visits"
+        assert [line[: len(wanted)] for line in lines] == [wanted] * 10
+        assert ("--text can miss changes" in said) == ("--text" in options)
 
-    arguments = (f"{first}..{last}", "--table", "users", *options, "--yes")
+    arguments = (f"{first}..{last}", "--table", "users", "--column", "NAME", "--yes")
     code, said = await undo(cluster, *arguments)
     assert (code, "In conflict: 5 rows" in said, "--keep" in said) == (Exit.FAILED, True, True), said
     for words in ("10 transactions in", "All changes are already undone."):

@@ -6,8 +6,9 @@ import sys
 from typing import Final
 
 from wolfscale.mysql.binlog.events import Statement
-from wolfscale.mysql.changed_tables import without_settings
+from wolfscale.mysql.changed_tables import TableName, changed_tables, without_settings
 from wolfscale.mysql.lexer import LexerMode, tokenize
+from wolfscale.replication.log.group_tables import statement_of
 
 # These patterns read an outline, in which ? stands for a quoted name or a literal, and () for any brackets.
 _ALTER: Final = re.compile(r"ALTER (?:ONLINE )?TABLE (?:IF EXISTS )?\S+ (?:\. \S+ )?(?:NOWAIT |WAIT \? )?")
@@ -22,6 +23,17 @@ _IN_PLACE: Final = re.compile(r"(?:ADD|ALTER|MODIFY|CHANGE|RENAME COLUMN|DROP (?
 _MOVES_ROWS: Final = frozenset({"PARTITION", "VERSIONING"})
 
 
+def whole_statement(event: bytes) -> Statement:
+    """Return the statement of a Query event. Unlike a node, a command has the time to read any length."""
+    return statement_of(event, sys.maxsize)
+
+
+def named_tables(statement: Statement) -> frozenset[TableName] | None:
+    """Return the tables whose rows a whole statement may change, or None if its text does not show them."""
+    sql = statement.sql
+    return changed_tables(sql, statement.database, is_utf8=statement.is_utf8, max_characters=len(sql))
+
+
 def keeps_rows(statement: Statement) -> bool:
     """Return whether a statement certainly changes no more than indexes, or rebuilds its tables."""
     return _other_clauses(statement) == []
@@ -31,6 +43,12 @@ def unmoved_columns(statement: Statement) -> float:
     """Return how many leading columns certainly keep their places; 0 if a statement may remove rows."""
     clauses = _other_clauses(statement)
     return 0 if clauses is None else min(map(_unmoved_by, clauses), default=math.inf)
+
+
+def may_drop_foreign_key(statement: Statement) -> bool:
+    """Return whether a statement may take a foreign key from its table."""
+    clauses = _other_clauses(statement)
+    return clauses is None or any(each.startswith(("DROP FOREIGN ", "DROP CONSTRAINT ")) for each in clauses)
 
 
 def _unmoved_by(clause: str) -> float:
@@ -52,7 +70,7 @@ def _other_clauses(statement: Statement) -> list[str] | None:
 def _outline(statement: Statement) -> str:
     """Return a statement's words outside brackets, or nothing if they are not certain."""
     # Where a string ends may depend on the sql_mode if it has a backslash.
-    if statement.changed_tables is None or "\\" in statement.sql:
+    if named_tables(statement) is None or "\\" in statement.sql:
         return ""
     words, depth = [], 0
     for token in without_settings(tokenize(statement.sql, LexerMode(True, False, sys.maxsize)).tokens):

@@ -1,6 +1,5 @@
 """A planner turns the selected changes into steps, and holds the later changes in the log against them."""
 
-import math
 from collections.abc import Callable, Sequence
 from typing import Final
 
@@ -8,13 +7,14 @@ import msgspec
 import trio
 
 from wolfscale.backup.undo.errors import Inexact
+from wolfscale.backup.undo.foreign_keys import Key
 from wolfscale.backup.undo.history import History
-from wolfscale.backup.undo.keys import watched_keys
+from wolfscale.backup.undo.keys import CASCADED, watched_keys
 from wolfscale.backup.undo.plan import Plan
 from wolfscale.backup.undo.records import Undone
 from wolfscale.backup.undo.scratch import AFTER, BEFORE, literals
 from wolfscale.backup.undo.spool import check_room
-from wolfscale.backup.undo.steps import Step, moves
+from wolfscale.backup.undo.steps import Step, is_exposed, moves
 from wolfscale.backup.undo.tables import Table
 from wolfscale.common.reports.wording import counted
 from wolfscale.mysql.binlog import rows
@@ -22,7 +22,6 @@ from wolfscale.mysql.binlog.errors import BinlogError
 from wolfscale.mysql.binlog.rows import FLAGS_AT, NO_FOREIGN_KEY_CHECKS, Image, mapped_table
 from wolfscale.mysql.binlog.values import literal_format
 from wolfscale.mysql.changed_tables import TableName
-from wolfscale.mysql.names import lower_case
 
 _Change = tuple[Image | None, Image | None]
 _encode: Final = msgspec.msgpack.Encoder().encode
@@ -46,15 +45,16 @@ class Planner:
         self._event = self._changes = 0
         self._gtid = ""
         watched = watched_keys(plan.tables)
+        self._parents = {key for table in plan.tables for key in table.parents}
+        self._sources = {each.source for table in plan.tables for each in table.cascades}
         self._moved = {
             key
-            for key, columns in watched.items()
-            if max(columns) >= history.unmoved.get(lower_case(str(key.table)), math.inf)
+            for key in (*watched, *self._sources)
+            if max(watched.get(key, [0])) >= history.unmoved.get(key.table, 0)
         }
         """Later DDL may have moved the columns of these keys, or replaced their rows."""
-        parents = {key for table in plan.tables for key in table.parents}
         self._keys = [
-            (number, key.table, columns, key in parents)
+            (number, key, columns)
             for number, (key, columns) in enumerate(watched.items())
             if key not in self._moved and not is_corrected
         ]
@@ -87,7 +87,7 @@ class Planner:
             if place is not None and not self._plan.tables[place].ordinary <= logged:
                 raise Inexact(f"{gtid} has not logged all columns of {name}")
             if not is_selected:
-                self._take_later(name, layout, [change for _, change in left])
+                self._take_later(name, layout, logged, [change for _, change in left])
             elif place is not None:  # a sequence stays as it is
                 is_checked = not event[FLAGS_AT] & NO_FOREIGN_KEY_CHECKS
                 self._take_selected(place, layout, logged, left, is_checked=is_checked)
@@ -133,8 +133,8 @@ class Planner:
     def _check_references(self, table: Table, step: Step, *, is_checked: bool) -> None:
         plan, before, after = self._plan, step.before, step.after
         # Nothing cascades without the checks, and an undo deletes only rows that have no children.
-        if is_checked and step.changed:
-            table.check_update(step.changed)
+        if is_checked and before and after:
+            table.check_update(before, after, step.unlogged)
         elif is_checked and after is None and step.gtid not in self._history.of_undos:
             table.check_deletion()
         for parent, child, *_ in table.foreign_keys:
@@ -145,8 +145,15 @@ class Planner:
             if after and moves_parent and child.table == table.name:
                 # InnoDB lets a row refer to itself, but then lets nobody take its key away.
                 plan.is_unchecked |= table.may_be_equal(after, parent, child)
-            if before and moves_child and parent in self._moved and not self._is_corrected:
-                plan.leave([(step.number, f"refers to {parent.table}, which later DDL has changed")])
+            if before and moves_child:
+                self._leave_if_moved(step, parent)
+        for cascade in table.cascades:
+            if is_exposed(step, table, cascade):
+                self._leave_if_moved(step, cascade.source)
+
+    def _leave_if_moved(self, step: Step, key: Key) -> None:
+        if key in self._moved and not self._is_corrected:
+            self._plan.leave([(step.number, f"refers to {key.table}, which later DDL has changed")])
 
     def _add(self, table: Table, step: Step) -> None:
         """Make a step the next of its row, which a cascade or an undo may have changed in between."""
@@ -161,27 +168,45 @@ class Planner:
             plan.overtake(previous, between)
             fits = not table.overwritten(between, previous.guarded)
             step.row, step.guarded = previous.row, step.guarded | previous.guarded
+        if keys[0] != keys[-1]:
+            self._leave_displaced(keys[-1])
         plan.add(step, old_key=keys[0], new_key=keys[-1])
         if previous is not None and step.row != previous.row:
             plan.succeed(previous, step)
         if not fits:
             plan.leave([(step.number, f"was changed by another transaction before {step.gtid}")])
 
-    def _take_later(self, name: TableName, layout: rows.Table, changes: Sequence[_Change]) -> None:
+    def _take_later(
+        self, name: TableName, layout: rows.Table, logged: frozenset[int], changes: Sequence[_Change]
+    ) -> None:
         plan = self._plan
-        for number, table, columns, is_parent in self._keys:
-            if table != name:
+        for number, key, columns in self._keys:
+            if key.table != name:
                 continue
             formats = [(n, literal_format(column, layout.metadata[n])) for n, column in columns.items()]
             for before, after in changes:
+                is_source = bool(before and after) and key in self._sources
+                if is_source and not logged.issuperset(columns):
+                    raise Inexact(
+                        f"{self._gtid} has not logged the columns of {name} from which it may cascade"
+                    )
                 if before and not after:
                     plan.add_later_value(number, f"{BEFORE},{literals(formats, before)}")
-                elif after and is_parent and moves(before, after, columns):
-                    plan.add_later_value(number, f"{AFTER},{literals(formats, after)}")
+                elif after and (is_source or key in self._parents) and moves(before, after, columns):
+                    plan.add_later_value(
+                        number, f"{CASCADED if is_source else AFTER},{literals(formats, after)}"
+                    )
         if (place := self._places.get(name)) is not None:
             for before, after in changes:
+                if after and not self._is_corrected and moves(before, after, plan.tables[place].primary):
+                    self._leave_displaced(self._key(place, after))
                 if before and (step := plan.newest(self._key(place, before))) and step.after:
                     self._hold_against(step, before, after)
+
+    def _leave_displaced(self, key: bytes) -> None:
+        """Leave the row whose key another is taking: a cascade may have freed it, which is not logged."""
+        if (step := self._plan.newest(key)) and step.after:
+            self._plan.leave([(step.number, f"has lost its key to another row, in {self._gtid}")])
 
     def _hold_against(self, step: Step, before: Image, after: Image | None) -> None:
         table = self._plan.tables[step.table]

@@ -6,7 +6,9 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
+from wolfscale.backup.undo.ddl import named_tables, whole_statement
 from wolfscale.backup.undo.tables import OF_USERS
+from wolfscale.common.logs import HIDDEN
 from wolfscale.common.reports.wording import counted
 from wolfscale.mysql.binlog.commit_marker import is_marker
 from wolfscale.mysql.binlog.errors import BinlogError
@@ -26,7 +28,6 @@ from wolfscale.mysql.binlog.two_phase_alter import is_dummy
 from wolfscale.mysql.catalog import Catalog
 from wolfscale.mysql.changed_tables import TableName, subject_of
 from wolfscale.mysql.names import folded
-from wolfscale.replication.log.group_tables import statement_of
 from wolfscale.replication.mariadb.schema import SCHEMA
 
 ColumnNames = Mapping[TableName, Sequence[str]]
@@ -37,6 +38,8 @@ _VERBS: Final[dict[int, str]] = {
     EventType.DELETE_ROWS: "DELETE FROM",
 }
 _DROPS: Final = re.compile(r"\b(DROP|REPLACE)\b", re.IGNORECASE)
+_QUOTE: Final = re.compile("['\"]")
+_SHOWN_CHARACTERS: Final = 200
 _UNREADABLE: Final = "changes of rows"
 UNKNOWN_CHANGES: Final = "changes that WolfScale cannot read"
 """A transaction with this line may have changed anything, so every search shows it."""
@@ -45,8 +48,8 @@ UNKNOWN_CHANGES: Final = "changes that WolfScale cannot read"
 class Found(NamedTuple):
     """A transaction has run a statement, or has changed `rows` rows of a table; 0 if that is not known.
 
-    Of changed rows, `columns` are those that updates have changed, and `sql` is the first statement, if the
-    log has it.
+    Of changed rows, `columns` are those that updates have changed, and `sql` is the first statement, as far
+    as the log has it. Print a statement only through `shown_statement`.
     """
 
     began: int
@@ -66,7 +69,8 @@ class Wanted:
         table: the name of their table, with or without its database.
         min_rows: how many rows of it one transaction has changed at least.
         columns: an update has changed all of these in a row.
-        text: the statement contains this, in any case and with any spacing.
+        text: the logged part of the statement contains this, in any case and with any spacing. That part may
+            be short, or a trigger's statement (MARIADB.md, 43.2), so only a search may ask for it.
     """
 
     table: str = ""
@@ -88,7 +92,7 @@ class Wanted:
             return not 0 < found.rows < self.min_rows
         if not self.has_text(found.text):
             return False
-        if (tables := found.statement.changed_tables) is None:
+        if (tables := named_tables(found.statement)) is None:
             return not is_dummy(found.statement.sql.encode())
         if subject_of(found.text) in ("DATABASE", "SCHEMA"):
             return bool(_DROPS.search(found.text))
@@ -157,7 +161,7 @@ class Search:
         elif not self._since <= self._began < self._until:
             return
         elif kind in (EventType.QUERY, EventType.QUERY_COMPRESSED):
-            statement = statement_of(event)
+            statement = whole_statement(event)
             if statement.sql not in ("BEGIN", "COMMIT") and not is_marker(event):
                 self._report(Found(self._began, self._gtid, _spaced(statement.sql), 0, statement))
         elif kind == EventType.ANNOTATE_ROWS:
@@ -208,6 +212,12 @@ class Search:
             changes = self._changes.setdefault(f"{_VERBS[event[4]]} {table}", _Changes(self._sql))
             changes.rows += count
             changes.columns |= {n: names[n] if n < len(names) else f"@{n + 1}" for n in columns}
+
+
+def shown_statement(sql: str) -> str:
+    """Return the beginning of a statement up to its first quote, which may open a password or a key."""
+    head, *hidden = _QUOTE.split(_spaced(sql)[:_SHOWN_CHARACTERS], maxsplit=1)
+    return head + HIDDEN * len(hidden)
 
 
 def _spaced(sql: str) -> str:

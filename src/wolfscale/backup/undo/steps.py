@@ -4,7 +4,7 @@ from collections.abc import Iterable, Sequence
 
 import msgspec
 
-from wolfscale.backup.undo.tables import Columns, Table
+from wolfscale.backup.undo.tables import Cascade, Columns, Table
 from wolfscale.mysql.binlog.header import EventType
 from wolfscale.mysql.binlog.rows import Image
 
@@ -53,6 +53,13 @@ Conflict = tuple[int, str]
 def moves(before: Image | None, after: Image | None, columns: Iterable[int]) -> bool:
     """Return whether a change adds a value to a key with these columns, or takes one from it."""
     return before is None or after is None or any(before[n] != after[n] for n in columns)
+
+
+def is_exposed(step: Step, table: Table, cascade: Cascade) -> bool:
+    """Return whether a step finds its row by a key that a cascade reaches, or restores a reference to it."""
+    if cascade.reference is None:
+        return step.after is not None
+    return step.before is not None and moves(step.before, step.after, table.keys[cascade.reference])
 
 
 def by_table(tables: Sequence[Table], steps: Iterable[Step]) -> list[tuple[Table, list[Step]]]:

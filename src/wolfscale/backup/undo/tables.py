@@ -6,6 +6,7 @@ from functools import cached_property
 from typing import Final, NamedTuple
 
 from wolfscale.backup.undo.errors import Inexact, UndoFailed, Unlogged
+from wolfscale.backup.undo.foreign_keys import ForeignKey, ForeignKeys, Key
 from wolfscale.mysql.binlog import rows
 from wolfscale.mysql.binlog.values import Format, literal_format
 from wolfscale.mysql.catalog import Catalog, IndexPart, TableColumn, is_table
@@ -23,24 +24,22 @@ OF_USERS: Final = "table_schema NOT IN ({})".format(
 """This condition on information_schema leaves out the tables of MariaDB and of the nodes."""
 
 _CASCADING: Final = ("CASCADE", "SET NULL")
-_ENDS: Final = "unique_constraint_schema, referenced_table_name, constraint_schema, table_name"
 
 
-class Key(NamedTuple):
-    """An index of a table begins with these columns; `prefixes` has their lengths if it cuts any short."""
+class Cascade(NamedTuple):
+    """An update may give a key that a table's rows need to other rows, without logging those.
 
-    table: TableName
-    columns: tuple[str, ...]
-    prefixes: tuple[int, ...] = ()
+    Attributes:
+        source: the updated columns.
+        source_columns: the same by their numbers; none if their table is gone.
+        columns: the table's columns to which these correspond.
+        reference: the table's end of a foreign key, if the key is that parent's; None for its primary key.
+    """
 
-
-class ForeignKey(NamedTuple):
-    """A foreign key may change the child's rows when the parent's are deleted, or updated."""
-
-    parent: Key
-    child: Key
-    cascades_deletes: bool
-    cascades_updates: bool
+    source: Key
+    source_columns: Mapping[int, TableColumn]
+    columns: Sequence[int]
+    reference: Key | None
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -54,6 +53,7 @@ class Table:
         unique_keys: those by which the server can find a value, by name.
         foreign_keys: those in which it is the parent or the child.
         parents: the keys to which it refers, each with its columns by their numbers in the parent.
+        cascades: the updates that may reach its primary key, or one of those.
         expressions: its CHECK constraints.
         kept: the columns that keep a later value.
     """
@@ -64,6 +64,7 @@ class Table:
     unique_keys: Mapping[str, Key]
     foreign_keys: Sequence[ForeignKey]
     parents: Mapping[Key, Mapping[int, TableColumn]]
+    cascades: Sequence[Cascade]
     expressions: Sequence[str]
     kept: Columns
 
@@ -148,10 +149,11 @@ class Table:
             guarded = guarded.union(*more)
         return guarded
 
-    def check_update(self, changed: Columns) -> None:
-        """Raise `Inexact` if an update of these columns may have cascaded."""
+    def check_update(self, before: rows.Image, after: rows.Image, unlogged: Collection[int]) -> None:
+        """Raise `Inexact` if an update may have cascaded, also from a generated column."""
         for key in self.children:
-            if key.cascades_updates and changed.intersection(self.keys[key.parent]):
+            columns = self.keys[key.parent]
+            if key.cascades_updates and any(n in unlogged or before[n] != after[n] for n in columns):
                 raise self._cascading(key)
 
     def check_deletion(self) -> None:
@@ -175,12 +177,24 @@ class Table:
         )
 
 
-async def parents(catalog: Catalog) -> dict[TableName, set[TableName]]:
-    """Return the tables to which the foreign keys of each table refer."""
-    found: dict[TableName, set[TableName]] = {}
-    for row in await _rows(catalog, _ENDS, "referential_constraints", "TRUE"):
-        found.setdefault(TableName(*row[2:]), set()).add(TableName(*row[:2]))
-    return found
+async def read_foreign_keys(catalog: Catalog) -> ForeignKeys:
+    """Return the foreign keys of all tables."""
+    name, pairs = "constraint_schema, table_name, constraint_name", dict[tuple[str, ...], list[list[str]]]()
+    for row in await _rows(
+        catalog,
+        f"{name}, referenced_column_name, column_name",
+        "key_column_usage",
+        "referenced_column_name IS NOT NULL ORDER BY ordinal_position",
+    ):
+        pairs.setdefault(tuple(row[:3]), []).append(row[3:])
+    found = []
+    fields = f"{name}, unique_constraint_schema, referenced_table_name, delete_rule, update_rule"
+    for *names, on_delete, on_update in await _rows(catalog, fields, "referential_constraints", "TRUE"):
+        if own := pairs.get(tuple(names[:3])):  # DDL may have come between the two queries
+            above, below = zip(*own, strict=True)
+            ends = Key(TableName(*names[3:]), above), Key(TableName(*names[:2]), below)
+            found.append(ForeignKey(*ends, on_delete in _CASCADING, on_update in _CASCADING))
+    return ForeignKeys(found)
 
 
 async def of_other_engines(catalog: Catalog) -> list[TableName]:
@@ -199,8 +213,8 @@ async def describe(
     """
     names = list(table_maps)
     statuses, indexes = await catalog.tables(names), await catalog.indexes(names)
-    foreign_keys, tables = await _foreign_keys(catalog, names), []
-    columns = await catalog.columns(list({*names, *(each.parent.table for each in foreign_keys)}))
+    foreign_keys, tables = await read_foreign_keys(catalog), []
+    columns = await catalog.columns(list(set(names).union(*map(foreign_keys.ancestors, names))))
     for text in kept:
         if names and not any(_named(text, name, columns[name]) for name in names):
             raise UndoFailed(f"no table that the transactions have changed has the column {text}")
@@ -223,12 +237,13 @@ async def describe(
             table_map=table_maps[name],
             columns=columns[name],
             unique_keys=dict(_unique_keys(name, indexes[name])),
-            foreign_keys=[each for each in foreign_keys if name in (each.parent.table, each.child.table)],
+            foreign_keys=foreign_keys.of(name),
             parents={
                 parent: _key_columns(parent, columns[parent.table])
-                for parent, child, *_ in foreign_keys
-                if child.table == name and columns[parent.table]
+                for parent, *_ in foreign_keys.above(name)
+                if columns[parent.table]
             },
+            cascades=list(_cascades(name, foreign_keys, columns)),
             expressions=[clause for (clause,) in checks],
             kept=frozenset().union(*(_named(text, name, columns[name]) for text in kept)),
         )
@@ -260,25 +275,15 @@ def _unique_keys(name: TableName, parts: Sequence[IndexPart]) -> Iterator[tuple[
         yield key, Key(name, columns, prefixes if any(prefixes) else ())
 
 
-async def _foreign_keys(catalog: Catalog, names: Sequence[TableName]) -> list[ForeignKey]:
-    """Return the foreign keys from and to some tables."""
-    found = []
-    for *ends, constraint, on_delete, on_update in await _rows(
-        catalog, f"{_ENDS}, constraint_name, delete_rule, update_rule", "referential_constraints", "TRUE"
-    ):
-        parent, child = TableName(*ends[:2]), TableName(*ends[2:])
-        if parent in names or child in names:
-            pairs = await _rows(
-                catalog,
-                "referenced_column_name, column_name",
-                "key_column_usage",
-                f"{is_table(child)} AND BINARY constraint_name = {literal(constraint)} "
-                "AND referenced_column_name IS NOT NULL ORDER BY ordinal_position",
-            )
-            above, below = (tuple(pair[side] for pair in pairs) for side in (0, 1))
-            rules = on_delete in _CASCADING, on_update in _CASCADING
-            found.append(ForeignKey(Key(parent, above), Key(child, below), *rules))
-    return found
+def _cascades(
+    name: TableName, foreign_keys: ForeignKeys, columns: Mapping[TableName, Sequence[TableColumn]]
+) -> Iterator[Cascade]:
+    primary = Key(name, tuple(column.name for column in columns[name] if column.is_primary))
+    for key, reference in [(primary, None), *(each[:2] for each in foreign_keys.above(name))]:
+        own = list(_key_columns(reference or primary, columns[name]))
+        for source, places in foreign_keys.origins(key):
+            of_source = _key_columns(source, columns[source.table]) if columns[source.table] else {}
+            yield Cascade(source, of_source, [own[place] for place in places], reference)
 
 
 async def _rows(catalog: Catalog, fields: str, view: str, condition: str) -> list[list[str]]:

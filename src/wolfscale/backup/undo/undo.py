@@ -214,9 +214,9 @@ class Undo(trio.abc.AsyncResource):
             self._plan = plan = Plan(self._spool, tables)
             self._planner = Planner(plan, history, is_corrected=self._task.is_corrected)
             keys = (key for table in plan.tables for key in table.foreign_keys)
-            history.relatives = {
-                lower_case(str(end.table)) for key in keys for end in (key.parent, key.child)
-            }
+            ends = [end for key in keys for end in (key.parent, key.child)]
+            ends += [each.source for table in plan.tables for each in table.cascades]
+            history.relatives = {lower_case(str(end.table)) for end in ends}
             self.kept_tables = await of_other_engines(catalog) if history.mixed and plan.tables else []
         await self._planner.catch_up(self._progress)
         if (workplace := self._workplace) is None:

@@ -1,6 +1,7 @@
 """A workplace checks and writes one plan in one session, which has the scratch tables."""
 
 from collections.abc import Awaitable, Callable, Iterable, Sequence
+from functools import partial
 from itertools import groupby
 from operator import attrgetter
 from typing import NamedTuple
@@ -65,10 +66,8 @@ class Workplace:
         """Leave the rows that conflict now, without writing to a table or locking a row."""
         for steps in self._plan.batches() if self._plan.compared else ():
             await self._later.compare(steps, locks=False)
-        for steps in self._plan.batches():
-            await self._keys.settle()
-            await self._keys.check(steps)
-            self._tell("checked", steps[-1].number)
+        await self._keys.settle()
+        await self._keys.check(partial(self._tell, "checked"))
         await self.settle()
 
     async def settle(self) -> None:
@@ -119,7 +118,7 @@ class Workplace:
                 table = quoted(self._plan.tables[place].name)
                 await self._session.query(f"SELECT 1 FROM {table} LIMIT 0 FOR UPDATE")
             await self._later.compare(steps, locks=True)
-            await self._keys.check_locking(steps)
+        await self._keys.check_locking(piece.lowest)
 
     async def _take(self, piece: Piece) -> bool:
         singly, is_taken = self._is_refused, True

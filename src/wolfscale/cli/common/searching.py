@@ -1,16 +1,12 @@
 """The commands that search the log take times and print transactions alike."""
 
-from typing import Final
-
 import typer
 
 from wolfscale.backup.times import shown_time
-from wolfscale.backup.undo.search import Found
+from wolfscale.backup.undo.search import Found, shown_statement
 from wolfscale.cli.common.exits import CommandError, Exit
 from wolfscale.cli.common.store import read_time
 from wolfscale.cli.common.transfer import printable
-
-_SHOWN_CHARACTERS: Final = 200
 
 
 def unix_time(text: str) -> float:
@@ -37,6 +33,7 @@ class FoundLines:
     def show(self, found: Found) -> None:
         """Print one line."""
         self.count += 1
-        text = found.text[:_SHOWN_CHARACTERS] + f" ({', '.join(found.columns)})" * bool(found.columns)
-        text += f"  {found.sql[:_SHOWN_CHARACTERS]}" * bool(found.sql)
+        text = found.text if found.statement is None else shown_statement(found.text)
+        text += f" ({', '.join(found.columns)})" * bool(found.columns)
+        text += f"  {shown_statement(found.sql)}" * bool(found.sql)
         typer.echo(f"{shown_time(found.began)}  {found.gtid:<16} {printable(text)}")

@@ -110,7 +110,8 @@ and remove `/var/tmp/old`.
 """,
     "wolfscale undo find": """\
 The log identifies columns by their position, so the command shows the names that these positions
-have in the table today.
+have in the table today. It prints a statement only up to its first quote, which may open a
+password.
 """,
     "wolfscale undo run": """\
 * The preview writes nothing and locks no row. It shows `TIMESTAMP` values in UTC.

@@ -262,7 +262,7 @@ class Statement(msgspec.Struct, frozen=True, kw_only=True, gc=False):
 
     Attributes:
         database: the default database; empty for none.
-        sql: the first `MAX_STATEMENT_BYTES` bytes of the statement; bytes that are not UTF-8 are replaced.
+        sql: the statement, as far as `parse_query` has kept it; bytes that are not UTF-8 are replaced.
         is_utf8: whether the event says that the client's character set is UTF-8.
     """
 
@@ -276,13 +276,20 @@ class Statement(msgspec.Struct, frozen=True, kw_only=True, gc=False):
         return changed_tables(self.sql, self.database, is_utf8=self.is_utf8)
 
 
-def parse_query(event: bytes | bytearray | memoryview, *, end: int, compressed: bool = False) -> Statement:
+def parse_query(
+    event: bytes | bytearray | memoryview,
+    *,
+    end: int,
+    compressed: bool = False,
+    max_bytes: int = MAX_STATEMENT_BYTES,
+) -> Statement:
     """Parse the default database and the statement of a Query event.
 
     Args:
         event: the event, or its beginning if it is long.
         end: the offset at which the statement ends in `event`: at the checksum, or at the end of the data.
         compressed: whether it is a compressed Query event, whose statement is a zlib stream.
+        max_bytes: how much of the statement is kept.
 
     Raises:
         BinlogError: the lengths in the event do not fit its size.
@@ -290,10 +297,10 @@ def parse_query(event: bytes | bytearray | memoryview, *, end: int, compressed: 
     database, start = _query_parts(event, end)
     sql = bytes(event[start:end])
     if compressed:
-        sql = _decompressed(sql)
+        sql = _decompressed(sql, max_bytes)
     return Statement(
         database=database.decode(errors="replace"),
-        sql=sql[:MAX_STATEMENT_BYTES].decode(errors="replace"),
+        sql=sql[:max_bytes].decode(errors="replace"),
         is_utf8=_is_utf8(bytes(event[HEADER_BYTES + QUERY_HEADER.size : start - len(database) - 1])),
     )
 
@@ -334,8 +341,8 @@ def _query_parts(event: bytes | bytearray | memoryview, end: int) -> tuple[bytes
     return bytes(event[start : start + database_length]), start + database_length + 1
 
 
-def _decompressed(sql: bytes) -> bytes:
-    """Decompress the first `MAX_STATEMENT_BYTES` bytes of a compressed statement.
+def _decompressed(sql: bytes, max_bytes: int) -> bytes:
+    """Decompress the first bytes of a compressed statement.
 
     Layout: one byte 0x80 | algorithm << 4 | bytes of the length, the length (big-endian), zlib's stream.
     """
@@ -343,6 +350,6 @@ def _decompressed(sql: bytes) -> bytes:
         raise BinlogError("a compressed Query event has no compression header")
     start = 1 + (sql[0] & _COMPRESSED_LENGTH_MASK)
     try:
-        return zlib.decompressobj().decompress(sql[start:], MAX_STATEMENT_BYTES)
+        return zlib.decompressobj().decompress(sql[start:], max_bytes)
     except zlib.error as error:
         raise BinlogError(f"a compressed Query event cannot be read: {error}") from error

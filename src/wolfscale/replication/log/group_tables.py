@@ -166,8 +166,10 @@ def statement_at(log: ReplicatedLog, sequence: int) -> Statement | None:
     return next(iter(group_statements(group.bodies or ())), None) if group and group.is_statement else None
 
 
-def statement_of(event: bytes) -> Statement:
+def statement_of(event: bytes, max_bytes: int = MAX_STATEMENT_BYTES) -> Statement:
     """Return the statement of a Query event, which may lack its end."""
     header = parse_header(event)
     end = min(len(event), header.length - CHECKSUM_BYTES)
-    return parse_query(event, end=end, compressed=header.type == EventType.QUERY_COMPRESSED)
+    return parse_query(
+        event, end=end, compressed=header.type == EventType.QUERY_COMPRESSED, max_bytes=max_bytes
+    )
