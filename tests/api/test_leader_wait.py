@@ -15,7 +15,7 @@ async def test_request_that_loses_its_leader_after_a_long_run_gets_the_whole_wai
     waits = []
 
     @asynccontextmanager
-    async def leader(*, until, database):
+    async def leader(*, until, database, sql):
         waits.append(until - trio.current_time())
         yield SimpleNamespace(term=len(waits))
 

@@ -91,7 +91,12 @@ class OneServer:
 
     @asynccontextmanager
     async def leader(
-        self, *, until: float, database: str | None = None, read_only_seconds: float | None = None
+        self,
+        *,
+        until: float,
+        database: str | None = None,
+        read_only_seconds: float | None = None,
+        sql: str = "",
     ) -> AsyncIterator[LeaderSession]:
         assert until > trio.current_time()
         self.sessions += 1

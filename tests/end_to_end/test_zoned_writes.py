@@ -118,6 +118,60 @@ async def test_write_in_another_zone_is_refused_at_each_entrance(cluster: Cluste
     assert cluster.keeps_its_data(follower)
 
 
+async def test_program_in_its_own_zone_or_its_column_is_refused(cluster: ClusterUnderTest) -> None:
+    follower = cluster.followers(await cluster.wait_writable())[0]
+    client = await with_tables(cluster.node(follower).mysql_port)
+    body = f"BEGIN SET {ZONE}; {{}}; SET time_zone = DEFAULT; END".format
+    late = MOVE.replace("zoned", "late")
+    async with client.connection:
+        await runs(
+            client,
+            f"CREATE PROCEDURE own() {body(late)}",
+            f"CREATE TRIGGER fires AFTER DELETE ON plain FOR EACH ROW {body(late)}",
+            f"SET {ZONE}",
+            f"CREATE EVENT dormant ON SCHEDULE EVERY 1 DAY DISABLE DO {MOVE}",
+            "SET time_zone = DEFAULT",
+        )
+        for sql in (
+            f"CREATE PROCEDURE second() {body(MOVE)}",
+            f"CREATE FUNCTION second(z TEXT) RETURNS INT BEGIN SET time_zone = z; {MOVE}; RETURN 1; END",
+            f"CREATE TRIGGER second BEFORE UPDATE ON zoned FOR EACH ROW SET {ZONE}",
+            f"CREATE EVENT second ON SCHEDULE EVERY 1 DAY DO {body(MOVE)}",
+            "ALTER EVENT dormant ENABLE",
+            f"CREATE TABLE late ({PLAIN}, {INDEX})",
+        ):
+            assert await is_refused(client, sql), sql
+        ddl = {"ddl": f"CREATE TABLE late ({PLAIN}, {INDEX})"}
+        assert (await Http(cluster).post(follower, "/write/ddl", ddl)).status == 403
+        # No check of DDL sees this pair come about, as none sees that of an import.
+        await runs(client, "CREATE TABLE late LIKE zoned")
+        await until(lambda: is_refused(client, "CALL own()"), "the scan for programs that set a zone")
+        assert await is_refused(client, "DELETE FROM plain WHERE id = 0")
+        await runs(client, late, late, OTHER, f"CREATE OR REPLACE PROCEDURE own() {late}", "CALL own()")
+        await runs(client, "DROP TRIGGER fires", "DROP EVENT dormant", "DROP TABLE late")
+
+
+async def test_procedure_that_may_build_a_kill_is_refused(cluster: ClusterUnderTest) -> None:
+    leader = await cluster.wait_writable()
+    client = await session(
+        cluster.node(cluster.followers(leader)[0]).mysql_port,
+        "CREATE PROCEDURE run(text TEXT) EXECUTE IMMEDIATE text",
+        "CREATE PROCEDURE passes(id INT) CALL run(CONCAT('KILL QUERY ', id))",
+        "CALL run('CREATE TABLE states (state TEXT)')",
+        "CALL run('CREATE PROCEDURE older(id INT) KILL id')",
+    )
+    async with client.connection:
+        for sql in (
+            "CREATE PROCEDURE builds(id INT) EXECUTE IMMEDIATE CONCAT('KILL ', id)",
+            "CALL passes(0)",
+            "CALL run('kill 0')",
+            "CALL older(0)",
+        ):
+            result = (await client.run(sql))[-1]
+            assert (result.errno, "KILL or SHUTDOWN" in result.message) == (1235, True), sql
+        await runs(client, "CALL run('INSERT states VALUES (''shutdown'')')", "DROP PROCEDURE older")
+
+
 async def test_new_global_zone_admits_its_writers_and_refuses_http(cluster: ClusterUnderTest) -> None:
     follower = cluster.followers(await cluster.wait_writable())[0]
     port, http = cluster.node(follower).mysql_port, Http(cluster)

@@ -147,7 +147,7 @@ class MemberParts:
         self.takeovers = TakeoverWatch(node, config.data_dir, config.cluster.peers, self.sites.report)
         self._verifications = Verifications(node, parts.lifecycle if parts else None)
         server = (parts.database, parts.lifecycle) if parts else None
-        self.zones = ZoneCalls(node, publisher.views.progress, server)
+        self.zones = ZoneCalls(node, publisher.views, server)
         self.write_locks = WriteLockCalls(
             node,
             publisher.views.progress,

@@ -16,6 +16,7 @@ from wolfscale.cluster.proxy_calls.full_machine import watch_fullness
 from wolfscale.cluster.retention import Retention
 from wolfscale.cluster.scans.helper_columns import HelperColumns
 from wolfscale.cluster.scans.stored_programs import watch_programs
+from wolfscale.cluster.scans.zone_setters import watch_zone_setters
 from wolfscale.cluster.status.delays import DelayMeter
 from wolfscale.host.processors import ProcessorMeter
 from wolfscale.replication.lifecycle.witness import run_witness
@@ -82,6 +83,16 @@ def start_database_side_tasks(nursery: trio.Nursery, member: MemberParts, parts:
         partial(watch_fullness, sample, member.numbers, member.announcement, member.publish_notice),
     )
     start("removal of helper columns", HelperColumns(database, lifecycle, member.gateway).run)
+    start(
+        "scan for programs that set the time zone",
+        partial(
+            watch_zone_setters,
+            database,
+            lifecycle,
+            member.publisher.views.progress,
+            member.publisher.note_zone_setters,
+        ),
+    )
     start("rotation of the error log", partial(keep_error_log_short, database))
     start("account for HTTP", partial(keep_account, database, lifecycle, member.api_account))
     start(

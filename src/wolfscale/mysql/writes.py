@@ -1,8 +1,10 @@
 """This module finds the tables that SQL writes and the routines that it calls, with their time zones (pure).
 
-It takes each statement of a stored program to run, and in the order of the text.
+It takes each statement of a stored program to run. After a branch, it may do so in each zone that the program
+sets from its first branch on.
 """
 
+import re
 from collections.abc import Iterator, Sequence
 from enum import StrEnum, auto
 from itertools import pairwise
@@ -12,6 +14,7 @@ import msgspec
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.lexer import LexerMode, Token, TokenKind, tokenize
 from wolfscale.mysql.names import caseless, folded, loose
+from wolfscale.mysql.zone_variables import spelling, zone_variables
 
 GLOBAL_ZONE = ""
 COMPUTED_ZONE = "?"
@@ -21,7 +24,13 @@ _MODIFIERS = frozenset({"LOW_PRIORITY", "HIGH_PRIORITY", "DELAYED", "QUICK", "IG
 _AFTER_TABLES = frozenset({"SET", "WHERE", "ORDER", "LIMIT", "RETURNING"})
 _WRITES_NOTHING = frozenset({"ALTER", "DROP", "GRANT", "REVOKE", "SHOW", "EXPLAIN", "DESCRIBE"})
 _QUERIES = frozenset({"SELECT", "WITH", "VALUES"})
+_BRANCHES = frozenset(
+    {"THEN", "ELSE", "LOOP", "DO", "REPEAT", "UNTIL", "HANDLER", "PROCEDURE", "FUNCTION", "END"}
+)
+_BEFORE_COLUMN = frozenset({"ADD", "MODIFY", "CHANGE", "COLUMN", "IF", "NOT", "EXISTS"})
+_begins_write = re.compile(r"\s*+(?:INSERT|REPLACE|UPDATE|DELETE|CALL)\s", re.IGNORECASE).match
 _MAX_NESTING = 8
+_MAX_ZONES = 8
 
 
 class Verb(StrEnum):
@@ -34,13 +43,24 @@ class Verb(StrEnum):
     FUNCTION = auto()
 
 
+class Occasion(StrEnum):
+    """An occasion says why a write is looked at."""
+
+    RUN = auto()
+    COLUMNS = auto()
+    """DDL gives the table generated columns or keys. The verb is INSERT for a new table, and else UPDATE."""
+    EVENT = auto()
+    """The name is that of an event which is going to run. With `GLOBAL_ZONE` it keeps its own zone."""
+
+
 class Write(msgspec.Struct, frozen=True):
     """A write is one thing that a statement does to a table, a view or a routine, which need not exist.
 
     Attributes:
         zone: the name of the time zone in which it runs.
         columns: the columns that an update assigns, in lower case; None if they are not known.
-        definition: the list of columns and keys, if the statement creates the table that it fills.
+        definition: the list of columns and keys, if the statement creates the table that it fills, or for
+            `Occasion.COLUMNS`.
     """
 
     verb: Verb
@@ -48,6 +68,7 @@ class Write(msgspec.Struct, frozen=True):
     zone: str
     columns: tuple[str, ...] | None = None
     definition: str = ""
+    occasion: Occasion = Occasion.RUN
 
 
 class WriteFinder:
@@ -57,39 +78,125 @@ class WriteFinder:
         schema: the default schema.
         zone: the time zone at the first statement.
         mode: the way in which the server reads the SQL.
-        computed: the zone that an expression is taken to set.
 
     Attributes:
         named: the default schema and the SQL of each statement that is prepared by name.
+        zones: the zones that the session may have after the statements so far.
+        has_set_zone: whether one of those statements has set a zone, if only for itself.
     """
 
-    def __init__(self, schema: str, zone: str, mode: LexerMode, computed: str = COMPUTED_ZONE) -> None:
-        self._schema, self._zone, self._mode, self._computed = schema, zone, mode, computed
+    def __init__(self, schema: str, zone: str, mode: LexerMode) -> None:
+        self._schema, self._zone, self._mode = schema, zone, mode
         self._nesting = 0
+        self._kept: dict[str, str] = {}
+        self._beginnings: list[str] = []
         self.named: dict[str, tuple[str, str]] = {}
+        self.zones = {zone}
+        self.has_set_zone = False
 
-    def writes(self, tokens: Sequence[Token]) -> Iterator[Write]:
-        """Yield the writes of any number of statements, or of the body of a stored program."""
-        for part in _split(tokens, ";"):
-            zone, words = self._zone, _words(part)
-            yield from self._of_statement(part, words)
-            if ("SET", "STATEMENT") in pairwise(words):
+    def writes_of_program(self, body: Sequence[Token]) -> list[Write]:
+        """Return the writes of a stored program's body, which may keep its first zone in a variable."""
+        self._kept = dict.fromkeys(zone_variables(body), self._zone)
+        strings = (token.value for token in body if token.kind is TokenKind.STRING)
+        self._beginnings = list(filter(_begins_write, strings))
+        return self.writes(body)
+
+    def writes(self, tokens: Sequence[Token]) -> list[Write]:
+        """Return the writes of any number of statements."""
+        parts = [(part, _words(part)) for part in _split(tokens, ";") if part]
+        first, after_branch = self.zones, set[str]()
+        found = list(self._of_parts(parts, after_branch))
+        if len(after_branch) > 1:
+            # A loop or a handler can bring a later zone to an earlier statement.
+            self.zones = first
+            found = list(self._of_parts(parts, after_branch))
+        return found
+
+    def _of_parts(
+        self, parts: Sequence[tuple[Sequence[Token], list[str]]], after_branch: set[str]
+    ) -> Iterator[Write]:
+        """Yield the writes of statements, and add to the zones in which a branch may begin or end."""
+        has_branched = False
+        for part, words in parts:
+            is_last_end = part is parts[-1][0] and words[0] == "END" and words[1] not in ("IF", "CASE")
+            if not _BRANCHES.isdisjoint(words[is_last_end:]):
+                has_branched = True
+                after_branch |= self.zones
+                self.zones = set(after_branch) if len(after_branch) <= _MAX_ZONES else {COMPUTED_ZONE}
+            before, after = self.zones, set[str]()
+            for zone in sorted(before):
                 self._zone = zone
+                yield from self._of_statement(part, words)
+                after.add(self._zone)
+            self.zones = before if ("SET", "STATEMENT") in pairwise(words) else after
+            if has_branched:
+                after_branch |= self.zones
 
     def writes_of_client(self, statement: Sequence[Token]) -> Iterator[Write]:
-        """Yield the writes of one statement; a routine, trigger or view that it defines does not run yet."""
-        if not (kind := _defined_program(statement)):
+        """Yield the writes of one statement, or those of the stored program that it defines."""
+        kind, words = _defined_program(statement), _words(statement)
+        if not kind:
             yield from self.writes(statement)
-        elif kind == "EVENT" and statement[0].word == "CREATE":
-            yield from self._of_event(statement)
+            yield from self._of_columns(statement, words)
+        elif kind != "VIEW":
+            at = words.index(kind) + 1
+            while words[at] in ("BODY", "IF", "NOT", "EXISTS"):
+                at += 1
+            name = _name_at(statement[at : at + 3], self._schema)
+            if kind == "EVENT":
+                yield from self._of_event(name, statement[at:], words[at:])
+            elif words[0] == "CREATE":
+                yield from self._of_new_program(name, statement[at:], words[at:], kind)
 
-    def _of_event(self, tokens: Sequence[Token]) -> Iterator[Write]:
-        """Yield the writes of the event that a statement creates, which keeps the present zone."""
-        head, words = _split(tokens, "ON")[0], _words(tokens)
-        schema = head[-3].value if words[len(head) - 2] == "." else self._schema
-        if "DO" in words and "DISABLE" not in words[: words.index("DO")]:
-            finder = WriteFinder(schema, self._zone, self._mode, computed=self._zone)
-            yield from finder.writes(tokens[words.index("DO") + 1 :])
+    def _of_event(self, name: TableName, tokens: Sequence[Token], words: list[str]) -> Iterator[Write]:
+        """Yield the writes of an event, which gets the present zone with its schedule."""
+        head = words[: words.index("DO")] if "DO" in words else words
+        for zone in self.zones if "DISABLE" not in head else ():
+            if "DO" in words:
+                yield from WriteFinder(name.schema, zone, self._mode).writes_of_program(
+                    tokens[len(head) + 1 :]
+                )
+            elif "SCHEDULE" in head or "ENABLE" in head:
+                new = zone if "SCHEDULE" in head else GLOBAL_ZONE
+                yield Write(Verb.PROCEDURE, name, new, occasion=Occasion.EVENT)
+
+    def _of_new_program(
+        self, name: TableName, tokens: Sequence[Token], words: list[str], kind: str
+    ) -> Iterator[Write]:
+        """Yield the writes of a routine, a package or a trigger for a caller in the global zone."""
+        finder = WriteFinder(name.schema, GLOBAL_ZONE, self._mode)
+        if kind != "TRIGGER":
+            yield from finder.writes_of_program(tokens[3 if words[1] == "." else 1 :])
+        elif "ON" in words and "EACH" in words:
+            on = words.index("ON")
+            yield from finder.writes_of_program(tokens[words.index("EACH") + 2 :])
+            table = _name_at(tokens[on + 1 : on + 4], name.schema)
+            verbs = [verb for verb in Verb if verb.name in words[:on]]
+            yield from (Write(verb, table, zone) for verb in verbs for zone in finder.zones)
+
+    def _of_columns(self, tokens: Sequence[Token], words: list[str]) -> Iterator[Write]:
+        """Yield the generated columns and the keys that DDL defines."""
+        head, verb, text = words[:6], Verb.UPDATE, ""
+        if words[0] not in ("CREATE", "ALTER") or "TEMPORARY" in head[:4]:
+            return
+        if "TABLE" in head:
+            at = head.index("TABLE") + 1
+        elif "INDEX" in head and "ON" in words:
+            at = words.index("ON") + 1
+        else:
+            return
+        while words[at] in ("IF", "NOT", "EXISTS"):
+            at += 1
+        rest = tokens[at + (3 if words[at + 1] == "." else 1) :]
+        if words[0] == "ALTER":
+            text = " , ".join(_definition(_added(item)) for item in list_items(rest))
+        elif "TABLE" not in head:
+            text = f"{'UNIQUE' if 'UNIQUE' in head else 'KEY'} {_definition(rest)}"
+        elif " AS (" in (listed := _definition(_split(rest[1:], ")")[0])):
+            verb, text = Verb.INSERT, listed
+        if " AS (" in text or not {"KEY", "INDEX", "UNIQUE"}.isdisjoint(text.split()):
+            name = _name_at(tokens[at : at + 3], self._schema)
+            yield Write(verb, name, GLOBAL_ZONE, definition=text, occasion=Occasion.COLUMNS)
 
     def _of_statement(self, tokens: Sequence[Token], words: list[str]) -> Iterator[Write]:
         if words[0] == "USE":
@@ -107,7 +214,7 @@ class WriteFinder:
             elif in_set and caseless(token.name) == "TIME_ZONE" and after in ("=", ":="):
                 scope = tokens[at - 2].word if before == "." else before
                 if scope in ("SET", "STATEMENT", "SESSION", "LOCAL", "@@", ","):
-                    self._zone = self._zone_of(tokens[at + 2 :])
+                    self._zone, self.has_set_zone = self._zone_of(tokens[at + 2 :]), True
             elif after == "(" and _is_name(token):
                 yield self._write(Verb.FUNCTION, tokens[at - 2 if before == "." else at : at + 1])
 
@@ -181,16 +288,21 @@ class WriteFinder:
             return []
         start = words.index("(")
         name = _name_at(tokens[start - (3 if words[start - 2] == "." else 1) : start], self._schema)
-        listed = _split(tokens[start + 1 :], ")")[0]
-        text = " ".join(each.word or f"`{each.value}`" for each in listed if each.name)
+        text = _definition(_split(tokens[start + 1 :], ")")[0])
         return [Write(Verb.INSERT, name, self._zone, definition=text)] if " AS (" in text else []
 
     def _executes(self, schema: str, sql: str) -> list[Write]:
         if self._nesting >= _MAX_NESTING:
             return []
-        outer, self._schema, self._nesting = (self._schema, self._nesting), schema, self._nesting + 1
-        found = list(self.writes_of_client(tokenize(sql, self._mode).tokens))
-        self._schema, self._nesting = outer
+        if not sql:
+            # What a program builds may begin with any of its strings, and go on to assign any column.
+            built = [write for text in self._beginnings for write in self._executes(schema, text)]
+            return [msgspec.structs.replace(write, columns=None) for write in built]
+        finder = WriteFinder(schema, self._zone, self._mode)
+        finder.named, finder._nesting, finder._kept = self.named, self._nesting + 1, self._kept
+        found = list(finder.writes_of_client(tokenize(sql, self._mode).tokens))
+        self._zone = next(iter(finder.zones)) if len(finder.zones) == 1 else COMPUTED_ZONE
+        self.has_set_zone |= finder.has_set_zone
         return found
 
     def _zone_of(self, tokens: Sequence[Token]) -> str:
@@ -199,7 +311,24 @@ class WriteFinder:
                 return GLOBAL_ZONE
             case [Token(kind=TokenKind.STRING) | Token(word="SYSTEM" | "UTC") as name]:
                 return name.value[:64]
-        return self._computed
+            case value:
+                return self._kept.get(spelling(value), COMPUTED_ZONE)
+
+
+def _definition(tokens: Sequence[Token]) -> str:
+    """Return a list of columns and keys without its values."""
+    return " ".join(each.word or f"`{each.value}`" for each in tokens if each.name)
+
+
+def _added(change: Sequence[Token]) -> Sequence[Token]:
+    """Return the columns or the key that one change of an ALTER TABLE defines."""
+    words = _words(change)
+    start = end = {"WAIT": 2, "NOWAIT": 1}.get(words[0], 0)
+    while words[end] in _BEFORE_COLUMN:
+        end += 1
+    if words[end] == "(":
+        return change[end + 1 : -1]
+    return change[end + (words[start] == "CHANGE") :] if end > start else ()
 
 
 def _defined_program(tokens: Sequence[Token]) -> str:

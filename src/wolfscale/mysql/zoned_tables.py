@@ -93,11 +93,15 @@ def _reduced(column: TableColumn, columns: Sequence[TableColumn], *, is_shift: b
     return column._replace(expression=re.sub("|".join(free), "0", text))
 
 
-def declared(definition: str) -> tuple[list[TableColumn], list[IndexPart]]:
-    """Return what `zoned_table` needs of a table that does not exist yet, from `Write.definition`."""
+def declared(
+    definition: str, old_columns: Sequence[TableColumn] = (), old_parts: Sequence[IndexPart] = ()
+) -> tuple[list[TableColumn], list[IndexPart]]:
+    """Return what `zoned_table` needs of a table after DDL, from `Write.definition` and what it has now."""
     items = [item for item in list_items(tokenize(definition, LexerMode()).tokens) if len(item) > 1]
-    types = {folded(item[0].name): item[1].word.lower() for item in items if item[0].word not in _KEYS}
-    columns, parts = [], []
+    new = {folded(item[0].name): item[1].word.lower() for item in items if item[0].word not in _KEYS}
+    types = {folded(each.name): each.type for each in old_columns} | new
+    columns = [each._replace(name=name) for each in old_columns if (name := folded(each.name)) not in new]
+    parts = [each._replace(column=folded(each.column)) for each in old_parts]
     for number, item in enumerate(items):
         words, name = [token.word for token in item], folded(item[0].name)
         if words[0] not in _KEYS:

@@ -31,7 +31,7 @@ def filled(sql: str, mode: LexerMode = MODE) -> str:
         ("SELECT wolfscale_id()", "SELECT 71 AS `wolfscale_id()` "),
         ("select WolfScale_ID();", "select 71 AS `WolfScale_ID()` ;"),
         ("SELECT wolfscale_id ( ) , 1", "SELECT 71 AS `wolfscale_id ( )`  , 1"),
-        ("SELECT DISTINCT wolfscale_id() FROM t", "SELECT DISTINCT 71 AS `wolfscale_id()`  FROM t"),
+        ("SELECT DISTINCT wolfscale_id() FROM DUAL", "SELECT DISTINCT 71 AS `wolfscale_id()`  FROM DUAL"),
         ("SELECT 1, wolfscale_id() LIMIT 1", "SELECT 1, 71 AS `wolfscale_id()`  LIMIT 1"),
         ("SELECT wolfscale_id()AS id", "SELECT 71 AS id"),
         ("SELECT wolfscale_id() id, wolfscale_id()", "SELECT 71  id, 72 AS `wolfscale_id()` "),
@@ -51,7 +51,7 @@ def filled(sql: str, mode: LexerMode = MODE) -> str:
          "INSERT INTO t (v) VALUES (1) RETURNING id, 71 AS `wolfscale_id()` "),
         ("SET @id = wolfscale_id()", "SET @id = 71 "),
         ("CALL p(wolfscale_id())", "CALL p(71 )"),
-        ("UPDATE t SET v = wolfscale_id() WHERE id = 1", "UPDATE t SET v = 71  WHERE id = 1"),
+        ("UPDATE t SET v = wolfscale_id() LIMIT 1", "UPDATE t SET v = 71  LIMIT 1"),
         ("SELECT 1; SELECT wolfscale_id()", "SELECT 1; SELECT 71 AS `wolfscale_id()` "),
         ("CREATE TABLE t (id BIGINT); INSERT INTO t VALUES (wolfscale_id())",
          "CREATE TABLE t (id BIGINT); INSERT INTO t VALUES (71 )"),
@@ -112,6 +112,11 @@ def test_call_whose_value_would_be_kept_is_refused(sql: str) -> None:
     assert caught.value.errno == 1235
 
 
+def test_call_in_a_load_is_refused() -> None:
+    with pytest.raises(ProxyError, match="all rows would get the same id"):
+        id_template(b"LOAD DATA LOCAL INFILE 'f' REPLACE INTO TABLE t (v) SET id = wolfscale_id()", MODE)
+
+
 def test_call_in_a_long_text_is_refused_but_not_its_mention() -> None:
     row = b"('it''s wolfscale_id() \\' \"', 1),"
     values = b"INSERT INTO t VALUES " + row * (MAX_TEXT_BYTES // len(row) + 1) + b"('', 2)"
@@ -151,7 +156,8 @@ def test_call_beside_text_whose_bytes_may_look_like_quotes_is_refused() -> None:
 _PIECES = st.sampled_from(
     ["SELECT ", "wolfscale_id()", "WOLFSCALE_ID( )", "'a'", '"b"', "`c`", ", ", " AS x", "(", ")", ";",
      " FROM t", "@v", "shop.", "1", "-- \n", "/* ' */", "\\", "INSERT INTO t VALUES ", " ", "'it''s'", "ü",
-     "/*! ", "*/", "/*M!999999 ", "RETURNING ", "# ", "wolfscale_id", "(/* x */)", "\n", ".", "--", "x", "'"]
+     "/*! ", "*/", "/*M!999999 ", "RETURNING ", "# ", "wolfscale_id", "(/* x */)", "\n", ".", "--", "x", "'",
+     " ON DUPLICATE KEY UPDATE ", " LIMIT 1"]
 )  # fmt: skip
 
 
@@ -203,7 +209,14 @@ def test_rows_are_read_alike_with_and_without_the_lexer(
         return
     # A text of another session's character set is always read by the lexer.
     assume(sql.isascii())
-    assert id_template(sql, mode) == id_template(sql, mode, "gbk")
+    assert _outcome(sql, mode, "") == _outcome(sql, mode, "gbk")
+
+
+def _outcome(sql: bytes, mode: LexerMode, character_set: str) -> object:
+    try:
+        return id_template(sql, mode, character_set)
+    except ProxyError as error:
+        return error.message
 
 
 class _Node:

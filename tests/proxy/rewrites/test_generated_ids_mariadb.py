@@ -53,7 +53,7 @@ async def test_rows_are_written_with_an_id_of_each_call(servers: Pair, leads: bo
                 rows(connection, "INSERT INTO named VALUES (wolfscale_id(), 'a'), (wolfscale_id(), 'it''s')")
             rows(connection, "SET @id = wolfscale_id()")
             rows(connection, "INSERT INTO named VALUES (@id, 'wolfscale_id()')")
-            rows(connection, "UPDATE named SET id = wolfscale_id() WHERE v = 'wolfscale_id()'")
+            rows(connection, "UPDATE named SET id = wolfscale_id() WHERE v = 'wolfscale_id()' LIMIT 1")
             assert rows(connection, "SELECT id - %s, v FROM named ORDER BY id", FIRST_ID) == [
                 *[(number, "a" if number % 2 else "it's") for number in range(1, 7)],
                 (8, "wolfscale_id()"),
@@ -122,7 +122,7 @@ def _prepared_on(server: ScratchMariaDB) -> int:
 async def test_executions_with_ids_leave_one_statement_on_the_server(servers: Pair) -> None:
     async with cluster(servers) as proxy, raw_client(proxy) as client:
         before = await proxy.run(_prepared_on, servers.replica)
-        statement = await client.prepare("SELECT wolfscale_id() FROM t WHERE id = ?")
+        statement = await client.prepare("SELECT wolfscale_id() FROM t WHERE id = ? LIMIT 1")
         for number in range(50):
             assert _number(client, await client.execute(statement, [b"1"])) == FIRST_ID + number + 1
         assert await proxy.run(_prepared_on, servers.replica) == before + 1
@@ -131,7 +131,7 @@ async def test_executions_with_ids_leave_one_statement_on_the_server(servers: Pa
 @clients
 async def test_cursor_over_ids_is_read_to_its_end(servers: Pair, capabilities: int) -> None:
     async with cluster(servers) as proxy, raw_client(proxy, capabilities) as client:
-        statement = await client.prepare("SELECT wolfscale_id() FROM t")
+        statement = await client.prepare("SELECT wolfscale_id() FROM t LIMIT 1")
         for number in range(1, 4):
             await client.execute(statement, flags=1)
             fetched = await client.command(b"\x1c" + statement.to_bytes(4, "little") + b"\x02\0\0\0")
@@ -162,9 +162,9 @@ async def test_call_that_would_be_kept_is_refused_in_both_protocols(servers: Pai
 
 async def test_statement_is_not_executed_when_there_are_no_ids(servers: Pair) -> None:
     async with cluster(servers) as proxy, raw_client(proxy) as client:
-        write = await client.prepare("UPDATE t SET v = wolfscale_id()")
+        write = await client.prepare(sql := "UPDATE t SET v = wolfscale_id() LIMIT 1")
         proxy.no_ids = "the clock is wrong"
-        for packets in (await client.query("UPDATE t SET v = wolfscale_id()"), await client.execute(write)):
+        for packets in (await client.query(sql), await client.execute(write)):
             error = parse_error(packets[0])
             assert (error.errno, error.sqlstate) == (1105, "HY000")
             assert "the clock is wrong" in error.message

@@ -2,7 +2,7 @@
 
 import pymysql
 import pytest
-from pymysql.constants import CLIENT
+from pymysql.constants import CLIENT, COMMAND
 
 from tests.support.proxy.pair import PASSWORD, Pair, cluster, rows
 from wolfscale.replication.lifecycle.first_database import (
@@ -220,3 +220,36 @@ async def test_routine_of_another_definer_leaves_the_grants_of_one_server(server
     assert [_on_both(servers, query) for query in state] == plain
     assert len(plain[-1]) == 11
     servers.change(f"DROP USER {definers}, staff@'%'", "DROP ROLE staff")
+
+
+async def test_routine_of_another_definer_that_is_not_alone_is_right_or_refused(servers: Pair) -> None:
+    servers.change("CREATE USER few, many", "GRANT ALL ON demo.* TO many", "GRANT EXECUTE ON demo.* TO few")
+    forms = (
+        "{}; DO 1",
+        "EXECUTE IMMEDIATE '{}'",
+        "EXECUTE IMMEDIATE CONCAT('{}', '')",
+        "PREPARE s FROM '{}'",
+        "SET STATEMENT max_statement_time = 9 FOR {}",
+        "BEGIN NOT ATOMIC EXECUTE IMMEDIATE '{}'; END",
+    )
+    create = "CREATE OR REPLACE DEFINER = {} PROCEDURE among() BEGIN DO 1; DO 2; END".format
+    grants = "SELECT User FROM mysql.procs_priv WHERE Routine_name = 'among'"
+
+    def client() -> None:
+        login = {"user": "boss", "password": PASSWORD, "client_flag": CLIENT.MULTI_STATEMENTS}
+        with proxy.connect(**login, autocommit=True) as connection:
+            for form in forms:
+                assert _error_of(connection, form.format(create("few"))) == 1235, form
+                for definer in ("many", "boss"):
+                    assert _error_of(connection, form.format(create(definer))) == 0, form
+                    assert not _on_both(servers, grants)
+            for sql in (create("few"), f"CREATE USER newer; {create('newer')}"):
+                assert _error_of(connection, sql) == 0
+                assert not _on_both(servers, grants)
+            connection._execute_command(COMMAND.COM_STMT_PREPARE, create("few"))
+            with pytest.raises(pymysql.err.MySQLError, match="not prepared"):
+                connection._read_packet()
+
+    async with cluster(servers) as proxy:
+        await proxy.run(client)
+    servers.change("DROP PROCEDURE demo.among", "DROP USER few, many, newer")

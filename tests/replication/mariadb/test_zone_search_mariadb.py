@@ -1,5 +1,6 @@
 """The search finds a write in another time zone exactly if a plain replica applies it with another result."""
 
+import random
 from collections.abc import Iterator
 from contextlib import suppress
 from itertools import product
@@ -17,9 +18,9 @@ from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.lexer import LexerMode, tokenize
 from wolfscale.mysql.mariadb_versions import COMPUTES_ALL_COLUMNS, parse_version
-from wolfscale.mysql.writes import Verb, Write, WriteFinder
+from wolfscale.mysql.writes import GLOBAL_ZONE, Verb, Write, WriteFinder
 from wolfscale.mysql.zoned_tables import declared, zoned_table
-from wolfscale.replication.mariadb.zone_search import ZoneSearch
+from wolfscale.replication.mariadb.zone_search import ZoneSearch, has_zone_setters
 
 ZONE = "+09:07"
 IN_ZONE = f"SET time_zone = '{ZONE}'"
@@ -90,9 +91,13 @@ CASES = {
             " | DELETE FROM `p-1`",
             f"CREATE TRIGGER r AFTER INSERT ON `p-1` FOR EACH ROW {MOVE} | DELETE FROM `p-1`",
             f"CREATE PROCEDURE a() {MOVE}",
+            f"CREATE PROCEDURE a(i INT) BEGIN SET @q = CONCAT('{MOVE} WHERE id = ', i); PREPARE s FROM @q; "
+            "EXECUTE s; END | CALL a(1)",
             f"CREATE PROCEDURE a() {MOVE} | CREATE PROCEDURE b() CALL A | CALL z.b()",
             f"CREATE PROCEDURE a() BEGIN SET time_zone = @@GLOBAL.time_zone; {MOVE}; END | CALL a",
             f"CREATE FUNCTION f() RETURNS INT DETERMINISTIC BEGIN {MOVE}; RETURN 1; END | SELECT z.f()",
+            f"SET sql_mode = ORACLE | CREATE PACKAGE k AS PROCEDURE a; END | CREATE PACKAGE BODY k AS "
+            f"PROCEDURE a AS BEGIN {MOVE}; END; END | CALL z.k.a()",
         )
     ],
 }
@@ -211,8 +216,121 @@ async def test_programs_that_write_in_a_zone_of_their_own_are_reported(pair: Pai
         assert set(await zoned_programs(search_on(connection, "+00:00"))) == {"z.sets", "z.fires", "z.far"}
 
 
+_NOTE = "UPDATE t SET n = n + (@@time_zone <> '+00:00')"
+_STEPS = (
+    *(_NOTE, _NOTE, IN_ZONE, "SET time_zone = DEFAULT", "SET time_zone = kept", "SET time_zone = given"),
+    *("CALL leaves()", "CALL restores()", "DO leaving()", "CALL notes()", "DELETE FROM fires"),
+    *(f"SET STATEMENT time_zone = '{ZONE}' FOR DO 1", f'EXECUTE IMMEDIATE "{IN_ZONE}"', "SET kept = given"),
+)
+_BLOCKS = (
+    "IF chosen THEN {}; END IF",
+    "IF chosen THEN {}; ELSE {}; END IF",
+    "FOR i IN 1..2 DO {}; {}; END FOR",
+    "BEGIN DECLARE EXIT HANDLER FOR 1644 BEGIN {}; END; {}; SIGNAL SQLSTATE '45000'; END",
+)
+
+
+def _body(chance: random.Random, depth: int) -> str:
+    return "; ".join(
+        chance.choice(_BLOCKS).format(_body(chance, depth - 1), _body(chance, depth - 1))
+        if depth and chance.random() < 0.4
+        else chance.choice(_STEPS)
+        for _ in range(chance.randint(1, 3))
+    )
+
+
+@pytest.mark.mariadb
+async def test_generated_program_that_writes_in_another_zone_is_found(pair: Pair) -> None:
+    pair.primary.execute(
+        "SET GLOBAL time_zone = '+00:00'",
+        "DROP TABLE IF EXISTS z.t",
+        "CREATE OR REPLACE DATABASE z",
+        "USE z",
+        f"CREATE TABLE t (n INT, at TIMESTAMP NULL, g {HOUR}, KEY (g)) SELECT 0 n",
+        "CREATE TABLE fires (id INT)",
+        f"CREATE PROCEDURE notes() {_NOTE}",
+    )
+    chance, harmless = random.Random(1), 0
+    async with await pair.primary.connect() as connection:
+        await connection.query("USE z")
+        assert not await has_zone_setters(connection.query)
+        for sql in (
+            f"CREATE PROCEDURE leaves() {IN_ZONE}",
+            f"CREATE PROCEDURE restores() BEGIN SET @z = @@time_zone; {IN_ZONE}; SET time_zone = @z; END",
+            f"CREATE FUNCTION leaving() RETURNS INT DETERMINISTIC BEGIN {IN_ZONE}; RETURN 1; END",
+            f"CREATE TRIGGER fired AFTER DELETE ON fires FOR EACH ROW {IN_ZONE}",
+        ):
+            await connection.query(sql)
+        assert await has_zone_setters(connection.query)
+        search, call = (
+            search_on(connection, "+00:00"),
+            Write(Verb.PROCEDURE, TableName("z", "p"), GLOBAL_ZONE),
+        )
+        safe = f"{_NOTE}; CALL restores(); {IN_ZONE}; SET time_zone = kept; {_NOTE}"
+        for body in (safe, *(_body(chance, 2) for _ in range(200))):
+            await connection.query(
+                "CREATE OR REPLACE PROCEDURE p(chosen INT, given TEXT) "
+                f"BEGIN DECLARE kept VARCHAR(64) DEFAULT @@time_zone; {body}; END"
+            )
+            if await search.diverging([call]) is not None:
+                assert body != safe
+                continue
+            harmless += _NOTE in body
+            for chosen in (0, 1):
+                for sql in (
+                    "SET time_zone = DEFAULT",
+                    "INSERT fires SET id = 1",
+                    f"CALL p({chosen}, '{ZONE}')",
+                ):
+                    await connection.query(sql)
+            assert (await connection.query("SELECT n FROM t")).rows == [("0",)], body
+    assert harmless > 10
+
+
+@pytest.mark.mariadb
+async def test_ddl_is_found_exactly_if_a_program_would_diverge_after_it(pair: Pair) -> None:
+    wrong, table = [], "CREATE TABLE t (id INT KEY, at TIMESTAMP NULL"
+    async with await pair.primary.connect() as connection:
+        search = search_on(connection, "+00:00")
+        for before, ddl in (
+            *(("DO 1", f"{table}, g {each})") for each in (HOUR, f"{HOUR} UNIQUE", "INT AS (id), KEY (g)")),
+            ("DO 1", f"CREATE TABLE u (at TIMESTAMP, g {HOUR}, KEY (g))"),
+            *(
+                (f"{table}, n INT, H {HOUR}, s INT AS (id), KEY (s))", each)
+                for each in (
+                    "CREATE INDEX k ON z.t (h)",
+                    "CREATE UNIQUE INDEX k ON t (n)",
+                    "ALTER TABLE t NOWAIT ADD KEY k (n, H)",
+                    f"ALTER TABLE IF EXISTS t ADD COLUMN IF NOT EXISTS g {HOUR}, ADD INDEX (g)",
+                    f"ALTER TABLE t ADD (m INT, g {HOUR}), ADD INDEX (m)",
+                    f"ALTER TABLE t MODIFY s {HOUR}",
+                    f"ALTER TABLE t CHANGE s s {HOUR}",
+                    "ALTER TABLE t MODIFY h INT AS (n), ADD KEY (h)",
+                )
+            ),
+        ):
+            program = f"CREATE PROCEDURE p() BEGIN {IN_ZONE}; {MOVE}; END"
+            pair.primary.execute(
+                "DROP TABLE IF EXISTS z.t", "CREATE OR REPLACE DATABASE z", "USE z", program, before
+            )
+            found = [
+                each for each in writes_of(ddl) if each.definition and await search.diverging_after(each)
+            ]
+            pair.primary.execute("USE z", ddl)
+            if bool(found) != bool(await search.diverging_programs()):
+                wrong.append(ddl)
+    assert not wrong
+
+
 _PIECES = sorted(
-    {sql for cases in CASES.values() for _, sql in cases} | {"CREATE EVENT z.e ON DO LOAD TABLE t"}
+    {sql for cases in CASES.values() for _, sql in cases}
+    | {
+        "CREATE EVENT z.e ON DO LOAD TABLE t",
+        "ALTER TABLE t ADD (g INT AS (a)), CHANGE a b INT, ADD KEY (g)",
+        "CREATE INDEX k ON t (g)",
+        *_STEPS,
+        *_BLOCKS,
+    }
 )
 
 

@@ -170,7 +170,12 @@ class SqlGateway(Protocol):
         ...
 
     def leader(
-        self, *, until: float, database: str | None = None, read_only_seconds: float | None = None
+        self,
+        *,
+        until: float,
+        database: str | None = None,
+        read_only_seconds: float | None = None,
+        sql: str = "",
     ) -> AbstractAsyncContextManager[LeaderSession]:
         """Open a clean session on the leader's MariaDB.
 
@@ -178,6 +183,7 @@ class SqlGateway(Protocol):
             until: the deadline for waiting for a leader, on trio's clock.
             database: the default database.
             read_only_seconds: if given, the session is read-only and has this statement timeout.
+            sql: the statement whose tables are compared if its failure may have changed only the leader.
 
         Raises:
             NoLeaderError: no leader was available in time.

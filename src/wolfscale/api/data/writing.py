@@ -243,7 +243,7 @@ async def run_on_leader[Result](
     unknown: OutcomeUnknown | None = None
     while True:
         try:
-            async with gateway.leader(until=wait.until, database=database) as session:
+            async with gateway.leader(until=wait.until, database=database, sql=sql) as session:
                 with lost.in_flight(session.term), wait.suspended():
                     return await attempt(session)
         except NoLeaderError as error:

@@ -35,7 +35,7 @@ from wolfscale.proxy.cluster.limits import MIN_NODE_SECONDS
 from wolfscale.proxy.cluster.node_backends import open_in_term
 from wolfscale.proxy.cluster.staleness import Staleness
 from wolfscale.proxy.cluster.view import View, Views
-from wolfscale.proxy.cluster.zone_verdicts import ZoneVerdicts
+from wolfscale.proxy.cluster.zone_verdicts import ZoneVerdicts, may_make_pair
 from wolfscale.proxy.errors import ClosedDatabase
 from wolfscale.proxy.rules.summary import StatementSummary, summarize
 from wolfscale.proxy.sql.database_names import named_databases
@@ -131,14 +131,16 @@ class GatewaySession:
     async def check_zone(self, sql: str, database: str | None) -> None:
         """Check that replicas compute the same generated columns for a statement, which runs in UTC."""
         views = self._views
-        if _UTC in self._zones.global_zones(views.current):
+        if _UTC in self._zones.global_zones(views.current) and not may_make_pair(
+            sql.encode(errors="replace")
+        ):
             return
         finder = WriteFinder(database or "", _UTC, LexerMode())
         writes = list(finder.writes_of_client(tokenize(sql, LexerMode()).tokens))
         try:
             with views.while_term_lasts(), views.unless_cut_off():
                 if reason := await self._zones.refusal(writes, views.current, views.progress.redefined):
-                    raise Problem(403, "refused", f"HTTP writes in UTC, unlike the MySQL port: {reason}")
+                    raise Problem(403, "refused", f"{reason}. HTTP itself always writes in UTC")
                 return
         except NodeError as error:
             log.debug("the leader did not check a write's time zone", reason=str(error))
@@ -271,7 +273,12 @@ class Gateway:
 
     @asynccontextmanager
     async def leader(
-        self, *, until: float, database: str | None = None, read_only_seconds: float | None = None
+        self,
+        *,
+        until: float,
+        database: str | None = None,
+        read_only_seconds: float | None = None,
+        sql: str = "",
     ) -> AsyncIterator[GatewaySession]:
         """Yield a pooled session on the leader's MariaDB."""
         setup = _SESSION + (_WRITING if read_only_seconds is None else _reading(read_only_seconds))
@@ -294,18 +301,20 @@ class Gateway:
                 zones=self._zones,
                 wait=self.write_wait_seconds,
             )
-            async with pool.using(connection), self._reporting(database, leader=True):
+            async with pool.using(connection), self._reporting(database, sql, leader=True):
                 yield session
 
     @asynccontextmanager
-    async def _reporting(self, database: str | None, *, leader: bool) -> AsyncIterator[None]:
+    async def _reporting(self, database: str | None, sql: str = "", *, leader: bool) -> AsyncIterator[None]:
         """Report a server's error that may show damage; the leader then runs a read of a corrupt table."""
         try:
             yield
         except WolfScaleError as failure:
             error, schema = failure if isinstance(failure, ServerError) else failure.__cause__, database or ""
             if isinstance(error, ServerError) and (
-                report := ErrorReport.of(error, b"", schema.encode(), leader=leader, is_ddl=leader)
+                report := ErrorReport.of(
+                    error, sql.encode(errors="replace"), schema.encode(), leader=leader, is_ddl=leader
+                )
             ):
                 await self._errors.report(report)
                 if not leader:

@@ -21,6 +21,7 @@ from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.lexer import LexerMode, Token, tokenize
 from wolfscale.mysql.literals import identifier, literal
 from wolfscale.mysql.names import collated, folded
+from wolfscale.proxy.sql.built_kills import builds_sql, has_kill, spells_kill
 from wolfscale.proxy.sql.state_use import NOTHING, Name, Piece, State, StateUse, state_use
 
 _WITHOUT_PROGRAMS = frozenset({"information_schema", "performance_schema"})
@@ -139,7 +140,10 @@ class _Schema:
             words = tuple(token.word for token in tokens)
             ends = (end for end in range(len(after), len(words)) if words[end - len(after) : end] == after)
             body, own = tokens[next(ends, 0) :], (token.name for token in tokenize(parameters, mode).tokens)
-            use = state_use(body, self._schema, mode, own)
+            kills = has_kill(body)
+            use = state_use(body, self._schema, mode, own) | StateUse(
+                builds_sql=kills or builds_sql(body), spells_kill=kills or spells_kill(body)
+            )
             # A name may have lost characters on its way from another character set.
             is_garbled = not text.isascii() and text.encode(errors="replace").decode() != text
             return body, use | StateUse(names=frozenset({Name(self._schema, "")})) if is_garbled else use

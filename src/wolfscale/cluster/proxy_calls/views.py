@@ -82,6 +82,7 @@ class ViewPublisher:
         self._max_applied = sys.maxsize
         """Proxies learn of no later position, since it may reach them before the view that stops reads."""
         self._locks_first = False
+        self._has_zone_setters = True
         self._is_stopping = False
         self._locks: LockedSlots | None = None
         self._decode_orders = lru_cache(maxsize=1)(decode_orders)
@@ -95,13 +96,13 @@ class ViewPublisher:
         """This object publishes the node's read lease while `run` is running."""
         self.isolation = Isolation(config.proxy.write_wait_ms / 1000)
         """This timer decides when the views say that the node is cut off."""
-        self._isolation_changes = Changes()
+        self._own_changes = Changes()
         self._followers = 0
         """This many standalone proxies follow this node."""
 
     async def run(self) -> None:
         """Update the views after each change of their inputs, and at no other time, until cancelled."""
-        sources = [self._node.changes, self._isolation_changes, self.leases.changes]
+        sources = [self._node.changes, self._own_changes, self.leases.changes]
         moving = [self._node.log.changes]
         if self._database is not None:
             sources.append(self._database.time_zone_changes)
@@ -125,7 +126,7 @@ class ViewPublisher:
                 while True:
                     await sleep_aligned(POLL_SECONDS)
                     if self._is_cut_off() != self.views.current.cut_off:
-                        self._isolation_changes.notify()
+                        self._own_changes.notify()
 
     @contextmanager
     def followed(self) -> Iterator[None]:
@@ -147,6 +148,11 @@ class ViewPublisher:
         if locks_first != self._locks_first:
             self._locks_first = locks_first
             self.views.update(msgspec.structs.replace(self.views.current, locks_first=locks_first))
+
+    def note_zone_setters(self, found: bool) -> None:
+        """Publish whether a routine or trigger of the node's server sets the time zone."""
+        self._has_zone_setters = found
+        self._own_changes.notify()
 
     def note_stopping(self) -> None:
         """Publish at once that standalone proxies are to move their reads to other nodes."""
@@ -270,6 +276,7 @@ class ViewPublisher:
             database_socket=database.socket_path,
             node_account=database.account.user,
             time_zone=database.time_zone_name,
+            has_zone_setters=self._has_zone_setters,
             readable=lifecycle.is_trusted and member is not None and member.suffrage is Suffrage.VOTER,
         )
 

@@ -11,12 +11,12 @@ from wolfscale.common import logs
 from wolfscale.errors import WolfScaleError
 from wolfscale.mysql.client import Connection, Result
 from wolfscale.mysql.mariadb_versions import COMPUTES_ALL_COLUMNS, parse_version
-from wolfscale.mysql.writes import COMPUTED_ZONE, Write
+from wolfscale.mysql.writes import COMPUTED_ZONE, Occasion, Write
 from wolfscale.node.errors import RpcFailed
 from wolfscale.node.node import Node
 from wolfscale.node.peers.rpc import UNKNOWN_CALL
 from wolfscale.proxy.cluster.node_calls import ZoneVerdict
-from wolfscale.proxy.cluster.progress import Progress
+from wolfscale.proxy.cluster.view import Views
 from wolfscale.proxy.cluster.zone_verdicts import unchecked
 from wolfscale.replication.errors import DatabaseUnavailable
 from wolfscale.replication.lifecycle.lifecycle import Lifecycle
@@ -41,9 +41,9 @@ class ZoneCall(msgspec.Struct, frozen=True, kw_only=True):
 class ZoneCalls:
     """This class is both client and server of the RPC, so it must be created before the node runs."""
 
-    def __init__(self, node: Node, progress: Progress, server: tuple[Database, Lifecycle] | None) -> None:
+    def __init__(self, node: Node, views: Views, server: tuple[Database, Lifecycle] | None) -> None:
         self._node = node
-        self._progress = progress
+        self._views = views
         self._server = server
         self._connections = trio.CapacityLimiter(MAX_CONNECTIONS)
         self._as_of = (0, 0)
@@ -74,20 +74,33 @@ class ZoneCalls:
             async with self.search() as search:
                 if call.term != self._node.term:
                     raise DatabaseUnavailable("its term has ended")
-                same = [zone for zone in {each.zone for each in call.writes} if await search.is_global(zone)]
-                found = await search.diverging(each for each in call.writes if each.zone not in same)
-                refusal = "" if found is None else self._refusal(found, call, search.global_zone)
+                # A witness's proxies learn only from this list that the global zone needs checks too.
+                zones = () if self._views.current.has_zone_setters else {each.zone for each in call.writes}
+                same = [zone for zone in zones if await search.is_global(zone)]
+                refusal = await self._refusal(search, call.writes)
                 return msgspec.msgpack.encode(ZoneVerdict(global_zones=same, refusal=refusal))
         raise WolfScaleError(f"the definitions of its tables were not read in {CALL_SECONDS:g} s")
 
-    def _refusal(self, found: Write, call: ZoneCall, global_zone: str) -> str:
-        """Return the client's message, which names no table behind another account's view or program."""
-        if any(each.name == found.name for each in call.writes):
+    async def _refusal(self, search: ZoneSearch, writes: Sequence[Write]) -> str:
+        """Return the client's message, if any, which names nothing that may be another account's."""
+        global_zone = search.global_zone
+        for ddl in writes:
+            if ddl.occasion is Occasion.COLUMNS and (pair := await search.diverging_after(ddl)):
+                log.info(
+                    "refused a generated column or its index, because a stored program writes the table in "
+                    "another time zone",
+                    table=str(ddl.name),
+                    program=pair[0],
+                )
+                why = explained(pair[1], global_zone, "that table")
+                return f"a stored program that the leader's log names writes {ddl.name}; {why}"
+        if (found := await search.diverging(writes)) is None:
+            return ""
+        if any(each.name == found.name for each in writes):
             return explained(found, global_zone)
         if times := self._repetition.times(found.name):
             log.info(
-                "refused a write that depends on the time zone, "
-                "because the session's zone is not the global one",
+                "refused a write that depends on the time zone, because its zone is not the global one",
                 table=str(found.name),
                 times=times,
             )
@@ -99,7 +112,7 @@ class ZoneCalls:
         if self._server is None or not self._node.is_leader:
             raise DatabaseUnavailable("it is not the primary")
         database, lifecycle = self._server
-        as_of = self._node.term, self._progress.definitions_version
+        as_of = self._node.term, self._views.progress.definitions_version
         if as_of[0] != self._as_of[0] or len(self._distances) > MAX_RESULTS:
             self._distances = {}
         if as_of != self._as_of or len(self._definitions) > MAX_RESULTS:
@@ -138,5 +151,6 @@ def explained(write: Write, global_zone: str, table: str = "") -> str:
     return (
         f"a generated column of {table or write.name} depends on the time zone, and the other servers would "
         f"compute it in '{global_zone}' instead of {zone}. SET GLOBAL time_zone to the zone of the table's "
-        "writers. Or SET time_zone = DEFAULT in all of them, and first rebuild the table in that zone"
+        "writers. Or SET time_zone = DEFAULT in all of them, stored programs too, and first rebuild the "
+        "table in that zone"
     )

@@ -42,7 +42,8 @@ class Definitions:
                 use |= msgspec.structs.replace(found, names=frozenset())
                 pending |= found.names - seen
         reads_older_id = not all(map(self.generates, use.inserts))
-        return StateUse(sets=use.sets, needs=use.needs | {INSERT_ID} if reads_older_id else use.needs)
+        needs = use.needs | {INSERT_ID} if reads_older_id else use.needs
+        return StateUse(sets=use.sets, needs=needs, builds_sql=use.builds_sql, spells_kill=use.spells_kill)
 
     def has_any(self, names: Iterable[Name]) -> bool:
         """Return whether anything is known to be defined under one of these names."""

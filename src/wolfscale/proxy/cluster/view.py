@@ -60,6 +60,7 @@ class View(msgspec.Struct, frozen=True, kw_only=True):
         checks_reads: the node checks its lease for a standalone proxy's reads; false in 0.7.0.
         closed: the databases that an import closes to clients' writes.
         time_zone: the name of the global time zone of this node's MariaDB; empty when unknown.
+        has_zone_setters: a routine or trigger may set the time zone, so writes in the global one need checks.
         locks_first: transactions must defer no locks, since the leader may not ask this node for them.
         locked_until: see `Progress.locked_until`; 0 if `Views.progress` is shared with the node.
         locked_slots: the tables to which that number applies; None for all.
@@ -103,6 +104,7 @@ class View(msgspec.Struct, frozen=True, kw_only=True):
     locked_until: int = 0
     locked_slots: LockedSlots | None = None
     time_zone: str = ""
+    has_zone_setters: bool = False
 
     @property
     def write_locks(self) -> LockedSlots:

@@ -1,16 +1,18 @@
 """A worker remembers which time zones and writes the leader's node has found harmless (MARIADB.md, 40.3)."""
 
+import re
 from collections.abc import Hashable, Sequence
 from time import monotonic
 from typing import Protocol
 
-from wolfscale.mysql.writes import GLOBAL_ZONE, Write
+from wolfscale.mysql.writes import GLOBAL_ZONE, Occasion, Write
 from wolfscale.proxy.cluster.node_calls import ZoneVerdict
 from wolfscale.proxy.cluster.view import View
 
 MAX_ENTRIES = 1 << 13
 KEPT_SECONDS = 10.0
 """A verdict on writes expires, since it also depends on the members' versions of MariaDB."""
+_MAY_MAKE_PAIR = re.compile(rb"\bAS\s*\(|\bEVENT\b|time_zone", re.IGNORECASE)
 
 
 class AskLeader(Protocol):
@@ -19,6 +21,11 @@ class AskLeader(Protocol):
     async def __call__(self, *, term: int, writes: Sequence[Write]) -> ZoneVerdict:
         """Return the verdict on some writes."""
         ...
+
+
+def may_make_pair(sql: bytes) -> bool:
+    """Return whether SQL may set a zone, schedule an event or define a generated column."""
+    return _MAY_MAKE_PAIR.search(sql) is not None
 
 
 def unchecked(writes: Sequence[Write]) -> ZoneVerdict:
@@ -41,12 +48,12 @@ class ZoneVerdicts:
         self._until = 0.0
 
     def global_zones(self, view: View) -> set[str]:
-        """Return the known names of the global zone."""
+        """Return the known names of the global zone, or none if writes in that zone need checks too."""
         # A witness has no server that would show a change of the global zone.
-        as_of = view.term, view.time_zone or monotonic() // KEPT_SECONDS
+        as_of = view.term, view.time_zone or monotonic() // KEPT_SECONDS, view.has_zone_setters
         if self._as_of != as_of or len(self._global_zones) > MAX_ENTRIES:
             self._as_of, self._until = as_of, 0.0
-            self._global_zones = {GLOBAL_ZONE, view.time_zone}
+            self._global_zones = set() if view.has_zone_setters else {GLOBAL_ZONE, view.time_zone}
         return self._global_zones
 
     def harmless(self, redefined: int) -> dict[Hashable, object]:
@@ -60,11 +67,16 @@ class ZoneVerdicts:
     async def refusal(self, writes: Sequence[Write], view: View, redefined: int) -> str:
         """Return why some writes would diverge, or "" if they would not. It raises what the call raises."""
         zones, harmless = self.global_zones(view), self.harmless(redefined)
-        unknown = {each: None for each in writes if each.zone not in zones and each not in harmless}
-        if not unknown:
+        # The writes are judged together, since one may call a program that leaves its zone to the others.
+        together = tuple(dict.fromkeys(writes))
+        if (
+            all(each.zone in zones and each.occasion is Occasion.RUN for each in writes)
+            or together in harmless
+        ):
             return ""
-        verdict = await self._ask(term=view.term, writes=list(unknown))
-        zones.update(verdict.global_zones)
+        verdict = await self._ask(term=view.term, writes=together)
+        if not view.has_zone_setters:
+            zones.update(verdict.global_zones)
         if not verdict.refusal:
-            harmless.update(unknown.items())
+            harmless[together] = None
         return verdict.refusal

@@ -13,6 +13,7 @@ import trio
 from wolfscale.mysql.constants import Command
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ConnectionLost, RemoteProtocolError, ServerError
+from wolfscale.mysql.lexer import decode_sql, tokenize
 from wolfscale.mysql.literals import identifier
 from wolfscale.mysql.own_queries import select
 from wolfscale.proxy.backend.connection import MAX_ROWS, BackendConnection
@@ -23,7 +24,10 @@ from wolfscale.proxy.execution.diagnostics import Diagnostics
 from wolfscale.proxy.execution.programs import with_effects
 from wolfscale.proxy.execution.user_variable_reads import UserVariableReads
 from wolfscale.proxy.rules.diagnostics import Asked
+from wolfscale.proxy.rules.digest import MAX_WHOLE_BYTES
+from wolfscale.proxy.rules.refusals import KILL_IN_PROGRAM
 from wolfscale.proxy.rules.statement import Effect, Kind, Statement
+from wolfscale.proxy.sql.built_kills import may_spell_kill, spells_kill
 from wolfscale.proxy.sql.state_use import COUNTS, FOUND_ROWS, NOTHING, ROW_COUNT, Piece, State
 from wolfscale.proxy.sql.variable_names import quoted
 from wolfscale.proxy.state.hidden_state import MAX_UNEXAMINED
@@ -101,7 +105,7 @@ class StateChecks:
         if not self._is_examined(statement, writer, schema, may_be_local):
             return True
         use = self._programs.known_use(statement, schema, writer)
-        if use is None or use.needs & COUNTS or self._hidden.lost_among(use.needs):
+        if use is None or use.builds_sql or use.needs & COUNTS or self._hidden.lost_among(use.needs):
             return False
         self._hidden.examined = statement, use.sets
         return len(self._hidden.unexamined) <= MAX_UNEXAMINED and with_effects(statement, use) is statement
@@ -144,6 +148,7 @@ class StateChecks:
 
         Raises:
             SessionLost: the statement needs state that was lost.
+            RefusedStatement: it calls a procedure that may run KILL or SHUTDOWN.
             ProxyError: the definitions cannot be read, or the statement is killed meanwhile.
             ConnectionLost: the connection broke.
         """
@@ -155,6 +160,10 @@ class StateChecks:
                 if len(hidden.unexamined) > MAX_UNEXAMINED:
                     await self._programs.examine(writer)
                 use = await self._programs.use_of(statement, sql, schema, writer, self._settings)
+            # Other statements call no procedure, though they may name a table that has the name of one.
+            may_call = statement.is_opaque or Effect.NAMED_STATEMENTS in statement.effects
+            if may_call and use.builds_sql and (use.spells_kill or self._spells_kill(sql[:MAX_WHOLE_BYTES])):
+                raise KILL_IN_PROGRAM.error()
             statement = with_effects(statement, use)
             hidden.examined = statement, use.sets
         needs = use.needs
@@ -178,6 +187,12 @@ class StateChecks:
             return statement, frozenset()
         await self._diagnostics.keep_numbers()
         return statement, counts
+
+    def _spells_kill(self, sql: bytes) -> bool:
+        settings = self._settings
+        return may_spell_kill(sql) and spells_kill(
+            tokenize(decode_sql(sql, settings.character_set), settings.mode).tokens
+        )
 
     async def before_sending(
         self, writer: BackendConnection, statement: Statement, counts: frozenset[Piece]

@@ -1,7 +1,8 @@
 """The proxy refuses a write whose generated columns replicas would compute in another time zone.
 
 Row events carry no zone (MARIADB.md, 40.3). The proxy finds what the SQL writes, and the leader's node
-follows that to the tables. Nothing is read or asked for a statement in the global zone.
+follows that to the tables. Nothing is read or asked for a write in the global zone, unless a stored program
+sets a zone. DDL is refused if it would complete a pair of such a program and such a column.
 """
 
 import re
@@ -16,10 +17,11 @@ from wolfscale.mysql.constants import Command
 from wolfscale.mysql.ddl.alterations import Alteration
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.lexer import Token, decode_sql, encode_sql, tokenize
-from wolfscale.mysql.writes import Verb, Write, WriteFinder
+from wolfscale.mysql.writes import Occasion, Verb, Write, WriteFinder
 from wolfscale.proxy.backend.connection import BackendConnection
 from wolfscale.proxy.backend.requests import Request
 from wolfscale.proxy.cluster.backends import Backends
+from wolfscale.proxy.cluster.zone_verdicts import may_make_pair
 from wolfscale.proxy.errors import ControlLost, RefusedStatement
 from wolfscale.proxy.execution.table_checks import NotAlone
 from wolfscale.proxy.rules.digest import MAX_WHOLE_BYTES
@@ -57,7 +59,7 @@ class ZoneChecks:
         if _ZONE in statement.statement_scoped:
             return False
         zone, view = connection.variables.get(_ZONE, b"").decode("latin-1"), self._backends.views.current
-        if zone == view.time_zone or not zone:
+        if (zone == view.time_zone or not zone) and not view.has_zone_setters:
             return True
         try:
             verdicts = self._backends.node.zones
@@ -97,7 +99,7 @@ class ZoneChecks:
         is_dynamic = not statement.relayable and (
             bool(statement.effects & Effect.NAMED_STATEMENTS)
             or (statement.is_opaque and any("time_zone" in text.lower() for _, text in self._named.values()))
-            or (statement.may_write and statement.kind is Kind.OTHER and _ZONE in sql[:MAX_BYTES].lower())
+            or (statement.may_write and statement.kind is Kind.OTHER and may_make_pair(sql[:MAX_BYTES]))
         )
         if request.command not in _RUNS_SQL or (not is_dynamic and self.admits(statement, writer, schema)):
             return
@@ -173,7 +175,8 @@ class ZoneChecks:
         if not (Trait.ALTERS in statement.traits or (statement.needs_marker and _MAY_GENERATE.search(sql))):
             return False
         zones = self._backends.node.zones.global_zones(self._backends.views.current)
-        return any(each.zone not in zones and each.verb is not Verb.FUNCTION for each in writes)
+        runs = [each for each in writes if each.occasion is Occasion.RUN]
+        return any(each.zone not in zones and each.verb is not Verb.FUNCTION for each in runs)
 
     def _read(
         self, writer: BackendConnection, schema: str, zone: str, sql: bytes

@@ -1,9 +1,9 @@
 """The proxy replaces each `wolfscale_id()` in a client's SQL with a new id before anything else reads it.
 
-MariaDB has no such function, and a stored function could not ask the node. So each call is evaluated once per
-statement, like NOW(), however many rows the statement reads or writes. Several calls in one statement get
-different ids. A call is refused where its value would be stored and reused (a stored program, a view, a
-column default). A prepared statement gets new ids at each execution.
+MariaDB has no such function, and a stored function could not ask the node. So each call has one value, and is
+refused where that would serve several rows, or be stored and reused (a stored program, a view, a column
+default). Several calls in one statement get different ids. A prepared statement gets new ids at each
+execution.
 """
 
 import functools
@@ -17,6 +17,7 @@ from wolfscale.proxy.cluster.backends import Backends
 from wolfscale.proxy.cluster.id_requests import MAX_IDS
 from wolfscale.proxy.errors import ControlLost, ProxyError
 from wolfscale.proxy.sql.function_calls import FunctionCall, find_calls, split_at
+from wolfscale.proxy.sql.repeated_places import is_any_repeated
 
 _NAME = b"wolfscale_id"
 _EXAMPLE = 1 << 62
@@ -127,6 +128,12 @@ def _lexed_template(sql: bytes, mode: LexerMode, character_set: str) -> IdTempla
         return None
     lexed = tokenize(decode_sql(sql, character_set), mode)
     calls = list(_calls(lexed.tokens)) if lexed.complete else []
+    if calls and is_any_repeated(lexed.tokens, {call.start for call in calls}):
+        raise _refusal(
+            "wolfscale_id() gets its value before the statement is sent, so all rows would get the same id: "
+            "call it for each row of INSERT ... VALUES, add LIMIT 1 to a statement for one row, or use a "
+            "sequence. To give all rows one id, first SET @id = wolfscale_id()"
+        )
     if calls and character_set and not sql.isascii():
         raise _refusal(
             f"wolfscale_id() cannot be used in a statement with {character_set} text: get the id first, as "
@@ -155,12 +162,14 @@ def _calls(tokens: Sequence[Token]) -> Iterator[FunctionCall]:
 
 def _calls_in_rows(sql: bytes, mode: LexerMode) -> list[FunctionCall] | None:
     """Find the id calls in one INSERT or REPLACE of any length; return None if that needs the lexer."""
-    calls = []
+    calls, is_past_rows = [], False
     for found in _pattern(mode).finditer(sql):
         match found.lastgroup:
-            case "call":
+            case "call" if not is_past_rows:
                 calls.append(FunctionCall(*found.span(), is_item=False))
-            case "other":
+            case "update":
+                is_past_rows = True
+            case "call" | "other":
                 return None
     return calls
 
@@ -169,7 +178,7 @@ def _calls_in_rows(sql: bytes, mode: LexerMode) -> list[FunctionCall] | None:
 def _pattern(mode: LexerMode) -> re.Pattern[bytes]:
     """Return a pattern that skips quotes and comments and finds id calls as the group `call`.
 
-    The group `other` matches SQL that needs the lexer.
+    The group `other` matches SQL that needs the lexer, as a call does after the group `update`.
     """
     parts = []
     for quote in (b"'", b'"'):
@@ -183,7 +192,8 @@ def _pattern(mode: LexerMode) -> re.Pattern[bytes]:
     call = alone + rb"(?P<call>" + name + rb"[\x00-\x20]*+\([\x00-\x20]*+\))"
     word = alone + rb"(?:" + name + rb"|(?i:select|returning))(?![\w$\x80-\xff])"
     other = rb"(?P<other>[;'\"`]|/\*|" + word + rb")"
-    return re.compile(b"|".join((quoted, comments, names, call, other)), re.DOTALL)
+    update = alone + rb"(?P<update>(?i:update))(?![\w$\x80-\xff])"
+    return re.compile(b"|".join((quoted, comments, names, call, update, other)), re.DOTALL)
 
 
 def _refusal(message: str) -> ProxyError:

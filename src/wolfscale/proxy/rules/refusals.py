@@ -28,6 +28,7 @@ from wolfscale.mysql.names import as_utf8, ascii_upper, caseless
 from wolfscale.proxy.errors import RefusedStatement
 from wolfscale.proxy.rules.global_variables import NESTED, starts_action, why_not_global
 from wolfscale.proxy.rules.system_grants import why_not_granted
+from wolfscale.proxy.sql.built_kills import builds_sql, spells_kill
 from wolfscale.proxy.sql.set_statement import Assignment, Scope, parse_assignments
 from wolfscale.proxy.sql.splitting import is_compound
 
@@ -43,9 +44,9 @@ class Refusal:
     errno: int = Errno.SPECIFIC_ACCESS_DENIED_ERROR
     is_of_setting: bool = False
 
-    def error(self) -> RefusedStatement:
+    def error(self, kind: type[RefusedStatement] = RefusedStatement) -> RefusedStatement:
         """Return the error that the client gets for the refused statement."""
-        return RefusedStatement(self.errno, "42000", f"WolfScale does not allow this: {self.reason}")
+        return kind(self.errno, "42000", f"WolfScale does not allow this: {self.reason}")
 
 
 _REPLICATION = Refusal(
@@ -57,6 +58,12 @@ _SHUTDOWN = Refusal(
 NESTED_KILL = Refusal(
     "KILL could commit a transaction that still waits for a majority; send it as a statement of its own, "
     "over the MySQL protocol and not prepared",
+    Errno.NOT_SUPPORTED_YET,
+)
+KILL_IN_PROGRAM = Refusal(
+    "a stored program would run KILL or SHUTDOWN, which could commit a transaction that still waits for a "
+    "majority; let the client send each KILL as a statement of its own, or limit statements with "
+    "max_statement_time",
     Errno.NOT_SUPPORTED_YET,
 )
 NODE_ACCOUNT = Refusal("the account belongs to the node itself; change it in the node's configuration")
@@ -316,7 +323,7 @@ def compound_refusal(tokens: Sequence[Token], node_account: str = "") -> Refusal
             return _WRITABLE
         if is_program and any(map(_locks_for_writing, _literal_sql(statement))):
             return _WRITE_LOCK
-    return None
+    return KILL_IN_PROGRAM if is_program and builds_sql(tokens) and spells_kill(tokens) else None
 
 
 def _locks_for_writing(tokens: Sequence[Token]) -> bool:

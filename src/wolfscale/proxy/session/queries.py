@@ -453,6 +453,7 @@ class QueryHandler:
             self._statistics.refused_statements += 1
             raise refusal.error()
         await check_limits(context, inner, inner_sql, inner_sql)
+        await definer_step(context, inner, inner_sql, is_prepared=True)
         if mentions_fixed_variables(inner_sql):
             inner_sql = with_fixed_variables(inner_sql, inner_sql, mode, "")
         inner_sql = _with_programs_and_grants(inner_sql, inner_sql, context.settings)
@@ -490,6 +491,7 @@ class QueryHandler:
         if statement.kill:
             raise NESTED_KILL.error()
         await check_limits(context, statement, read, short)
+        await definer_step(context, statement, sql, is_prepared=True)
         # Rewrite it now, whatever sql_mode it is later executed in. No CREATE TABLE contains generated ids.
         statement, sql = _as_logged(statement, sql, settings)
         sql = _with_programs_and_grants(sql, short, settings)

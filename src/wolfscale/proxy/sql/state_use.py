@@ -70,6 +70,8 @@ class StateUse(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         names: what it may run, which may do more.
         inserts: it needs the earlier LAST_INSERT_ID() too, unless each of these generates an id.
         numbered: for the INSERT of a table, the AUTO_INCREMENT column, unless a trigger may assign it.
+        builds_sql: a stored program executes the value of an expression.
+        spells_kill: a stored program has the text of a KILL or SHUTDOWN. With `builds_sql`, it may run that.
     """
 
     sets: frozenset[Piece] = frozenset()
@@ -77,6 +79,8 @@ class StateUse(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     names: frozenset[Name] = frozenset()
     inserts: frozenset[Insert] = frozenset()
     numbered: str = ""
+    builds_sql: bool = False
+    spells_kill: bool = False
 
     def __or__(self, other: StateUse) -> StateUse:
         return StateUse(
@@ -85,6 +89,8 @@ class StateUse(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
             names=self.names | other.names,
             inserts=self.inserts | other.inserts,
             numbered=self.numbered or other.numbered,
+            builds_sql=self.builds_sql or other.builds_sql,
+            spells_kill=self.spells_kill or other.spells_kill,
         )
 
 
