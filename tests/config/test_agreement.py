@@ -23,6 +23,7 @@ def test_compared_keys_are_chosen_in_every_section() -> None:
         "heartbeat_interval_ms",
         "election_timeout_ms",
         "flow_control_lag_ms",
+        "statement_text_bytes",
         "verify_percent",
         "verify_interval_seconds",
     }

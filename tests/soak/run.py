@@ -10,7 +10,7 @@ from functools import partial
 
 import trio
 
-from tests.soak import damage, node_logs, resources, sickness, skipped, unsafe_ddl
+from tests.soak import damage, node_logs, passwords, resources, sickness, skipped, unsafe_ddl
 from tests.soak.copies import differences_from
 from tests.soak.cut_migration import CutMigration
 from tests.soak.dump import Dump
@@ -318,6 +318,8 @@ class Run:
         await self.restores.check(
             Sample(sequence, wanted), workloads[Calls].ledger, self._points, is_brief=self._is_brief
         )
+        for leak in await trio.to_thread.run_sync(list, passwords.leaks(cluster)):
+            problem(leak)
         levels = resources.measure(cluster)
         veteran = cluster.shape.veteran
         shown = (f"{self._warm[veteran][what]} to {level} {what}" for what, level in levels[veteran].items())

@@ -106,6 +106,7 @@ def tuning_of(config: Config) -> Tuning:
         background=Background(
             share=cluster.verify_percent / 100, interval_seconds=cluster.verify_interval_seconds
         ),
+        statement_text_bytes=cluster.statement_text_bytes,
     )
 
 

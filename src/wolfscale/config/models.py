@@ -365,6 +365,14 @@ class ClusterConfig(Section):
         "needs longer than this to catch up, in milliseconds; at least 2000. 0 switches flow control "
         "off.",
     )
+    statement_text_bytes: int = Field(
+        default=0,
+        ge=0,
+        le=65_536,
+        description="How many bytes of a statement's text the log keeps beside its rows, including values "
+        "such as keys and passwords; at most 65536. 0 keeps only the text before the first value, up to 256 "
+        "bytes.",
+    )
     avoid_slow_members: bool = Field(
         default=True,
         description="Whether this node gives up the leadership, its read lease and new clients while its "

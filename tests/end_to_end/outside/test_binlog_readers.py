@@ -12,11 +12,12 @@ from pymysqlreplication.row_event import WriteRowsEvent
 
 from tests.support.cluster.under_test import ClusterUnderTest
 from tests.support.mariadb import ScratchMariaDB
-from tests.support.waiting import TIMEOUT
+from tests.support.waiting import TIMEOUT, until
 from wolfscale.api.client import switch_over
 from wolfscale.demo.cluster import Part
 from wolfscale.mysql.binlog.dump import DumpDecoder
 from wolfscale.mysql.binlog.events import parse_gtid_event, parse_rotate, query_text
+from wolfscale.mysql.binlog.groups import CONTROL_EVENTS
 from wolfscale.mysql.binlog.header import EventType, parse_header
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.commands import BinlogDump
@@ -31,6 +32,7 @@ SET_UP = (
     replica_statement(USER, password_hash(PASSWORD)),
     "CREATE OR REPLACE TABLE demo.numbers (id INT PRIMARY KEY)",
 )
+WITH_PASSWORD = "CREATE OR REPLACE USER shop IDENTIFIED BY 'a', office IDENTIFIED BY 'b'"
 NON_BLOCKING, SEND_ANNOTATE_ROWS = 1, 2
 PRINTED_NUMBER = r"`numbers`\n### SET\n###   @1=(\d+)"
 
@@ -218,16 +220,45 @@ async def test_replica_follows_by_the_file_and_position_of_a_dump(
         )
         replica.execute("STOP SLAVE", "START SLAVE")
     assert replica.execute("SELECT id FROM demo.numbers") == ((2,), (3,), (4,))
+    # The hash makes this longer than it was on the leader.
+    await cluster.on_writable([WITH_PASSWORD])
+    file, offset = await master_status(cluster, node)
+    async with await replica.connect() as admin:
+
+        async def has_read_up_to_there() -> bool:
+            [status] = (await admin.query("SHOW SLAVE STATUS")).mappings()
+            return status["Read_Master_Log_Pos"] == status["Exec_Master_Log_Pos"] == str(offset)
+
+        await until(has_read_up_to_there)
     await cluster.on_writable(["DROP EVENT demo.`jährlich```"])
 
 
 async def test_mariadb_binlog_stops_at_a_reported_position(cluster: ClusterUnderTest) -> None:
-    await cluster.on_writable([*SET_UP, "FLUSH BINARY LOGS", "INSERT INTO demo.numbers VALUES (1)"])
+    # The log has more bytes of the first statement than the leader's binlog, and fewer of the second.
+    changed = (WITH_PASSWORD, f"INSERT INTO demo.numbers VALUES (LENGTH('{'x' * 200_000}') > 0)")
+    await cluster.on_writable([*SET_UP, "FLUSH BINARY LOGS", *changed])
     file, offset = await master_status(cluster, 1)
     await cluster.on_writable(["INSERT INTO demo.numbers VALUES (2)"])
     text = await run_client(cluster, 2, "mariadb-binlog", "-R", "-v", f"--stop-position={offset}", file)
     assert re.findall(PRINTED_NUMBER, text) == ["1"]
     assert re.findall(r"end_log_pos (\d+)", text)[-1] == str(offset)
+
+
+async def test_reader_starts_at_the_end_of_any_event_whose_length_has_changed(
+    cluster: ClusterUnderTest,
+) -> None:
+    await cluster.on_writable(SET_UP)
+    start = await master_status(cluster, 1)
+    await cluster.on_writable([WITH_PASSWORD, "INSERT INTO demo.numbers VALUES (1), (2)"])
+
+    async def ends_after(offset: int) -> list[int]:
+        events = await dump(cluster, 1, Position(start.file, offset), flags=SEND_ANNOTATE_ROWS)
+        return [parse_header(each).end_position for each in events if each[4] not in CONTROL_EVENTS]
+
+    ends = await ends_after(start.offset)
+    assert len(ends) >= 7
+    for place, end in enumerate(ends, start=1):
+        assert (await ends_after(end))[: len(ends) - place] == ends[place:]
 
 
 async def test_position_that_is_not_known_exactly_is_refused(cluster: ClusterUnderTest) -> None:
@@ -252,7 +283,7 @@ async def test_reader_gets_statements_and_gtids_only_if_it_asks(cluster: Cluster
     await cluster.on_writable(["INSERT INTO demo.numbers VALUES (2)"])
     asked = await dump(cluster, node, start, flags=SEND_ANNOTATE_ROWS)
     assert [event[19:-4] for event in of_type(asked, EventType.ANNOTATE_ROWS)] == [
-        b"INSERT INTO demo.numbers VALUES (2)"
+        b"INSERT INTO demo.numbers VALUES ("
     ]
     # Some libraries end the name as C does.
     plain = await dump(cluster, node, Position(f"{start.file}\0", start.offset), capability=0)

@@ -7,6 +7,7 @@ from hypothesis import strategies as st
 from tests.support.replication.logged_groups import FORMAT, events, marker
 from wolfscale.mysql.binlog.commit_marker import is_marker
 from wolfscale.mysql.binlog.events import thread_of_query
+from wolfscale.mysql.binlog.logged_text import LoggedText
 from wolfscale.mysql.binlog.primary_dump import PrimaryDump
 from wolfscale.mysql.framing import packet
 
@@ -27,7 +28,7 @@ def test_marked_group_cut_anywhere_is_captured_whole_and_transactional() -> None
     group = [*rows, marker(30), end]
     data = b"".join(packet(b"\0\xef\0" + event, number) for number, event in enumerate(group))
     for cut in range(len(data)):
-        dump = PrimaryDump()
+        dump = PrimaryDump(LoggedText())
         dump.assembler.format = FORMAT
         [piece] = dump.feed(b"") + dump.feed(data[:cut]) + dump.feed(data[cut:])
         assert (piece.data, piece.end.transactional, piece.end.statement) == (b"".join(group), True, None)

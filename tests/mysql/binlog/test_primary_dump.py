@@ -22,6 +22,7 @@ from wolfscale.mysql.binlog.events import build_heartbeat, build_rotate
 from wolfscale.mysql.binlog.format import BinlogFormat, build_format_description
 from wolfscale.mysql.binlog.groups import SLICE_BYTES, GroupAssembler
 from wolfscale.mysql.binlog.header import build_event
+from wolfscale.mysql.binlog.logged_text import LoggedText
 from wolfscale.mysql.binlog.primary_dump import SMALL_BYTES, Checkpoint, PrimaryDump
 from wolfscale.mysql.errors import ServerError
 from wolfscale.mysql.framing import packet
@@ -50,7 +51,7 @@ groups = st.one_of(
             [build_heartbeat("bin.000002", server_id=7, end_position=4)],
             [
                 gtid_event(7, 0x0C),
-                build_event(160, b"DELETE FROM t", server_id=7),
+                build_event(160, b"DELETE FROM t WHERE id = 7", server_id=7),
                 rows_event(5),
                 xid_event(9),
             ],
@@ -63,7 +64,7 @@ groups = st.one_of(
 
 class TheLongWay:
     def __init__(self):
-        self.decoder, self.assembler = DumpDecoder(), GroupAssembler()
+        self.decoder, self.assembler = DumpDecoder(), GroupAssembler(text=LoggedText())
 
     def feed(self, data):
         return [
@@ -106,18 +107,18 @@ def test_both_ways_agree(groups, flags, sizes, damage):
     if damage is not None and damage[0] < len(data):
         data[damage[0]] ^= damage[1]
     chunks = list(cut(bytes(data) + packet(build_eof(Eof()), 0), [*sizes, 3000]))
-    assert outcome(PrimaryDump(), chunks) == outcome(TheLongWay(), chunks)
+    assert outcome(PrimaryDump(LoggedText()), chunks) == outcome(TheLongWay(), chunks)
 
 
 def test_recorded_groups_come_out_alike_one_event_at_a_time():
     chunks = [packets([event]) for event in recorded_events()]
-    assert outcome(PrimaryDump(), chunks) == outcome(TheLongWay(), chunks) != "refused"
+    assert outcome(PrimaryDump(LoggedText()), chunks) == outcome(TheLongWay(), chunks) != "refused"
 
 
 def test_small_transactions_never_reach_the_assembler_wherever_they_are_cut(monkeypatch):
     data = packets([*transaction(1, 10, 20), *transaction(2, 30)], flags=[0, 0, 0, 0, 0, 0, 1])
     for at in range(len(data)):
-        reader = PrimaryDump()
+        reader = PrimaryDump(LoggedText())
         reader.feed(START)
         monkeypatch.setattr(reader, "assembler", type("Named", (), {"file": "bin.000001"}))
         slices = reader.feed(data[:at]) + reader.feed(data[at:])
@@ -128,7 +129,7 @@ def test_small_transactions_never_reach_the_assembler_wherever_they_are_cut(monk
 def test_large_group_has_the_same_slices_and_few_of_its_events_reach_the_assembler(monkeypatch, size):
     events = transaction(1, *[8000] * 500, 300_000, 8000)
     chunks = list(cut(packets(events), [SMALL_BYTES + 1, *[size] * 1000]))
-    reader = PrimaryDump()
+    reader = PrimaryDump(LoggedText())
     monkeypatch.setattr(reader.assembler, "receive", receive := Mock(wraps=reader.assembler.receive))
     slices, _ = found = outcome(reader, chunks)
     assert found == outcome(TheLongWay(), chunks)
@@ -143,7 +144,7 @@ def test_large_group_with_any_byte_of_a_row_packet_changed_comes_out_alike():
     outcomes = []
     for at in range(len(rest)):
         chunks = [beginning, rest[:at] + bytes([rest[at] ^ 1]) + rest[at + 1 :]]
-        outcomes.append(outcome(PrimaryDump(), chunks))
+        outcomes.append(outcome(PrimaryDump(LoggedText()), chunks))
         assert outcomes[-1] == outcome(TheLongWay(), chunks)
     assert outcomes.count("refused") >= sum(map(len, events[-4:]))
 
@@ -151,13 +152,13 @@ def test_large_group_with_any_byte_of_a_row_packet_changed_comes_out_alike():
 def test_checkpoint_comes_in_its_place_between_groups():
     checkpoint = build_event(161, b"", server_id=7, end_position=1052)
     events = [build_rotate("bin.000002", server_id=7), *transaction(1, 5), checkpoint, *transaction(2, 5)]
-    first, between, second = PrimaryDump().feed(START + packets(events))
+    first, between, second = PrimaryDump(LoggedText()).feed(START + packets(events))
     assert (first.gtid.sequence, second.gtid.sequence) == (1, 2)
     assert between == Checkpoint(file="bin.000002", end_position=1052)
 
 
 def test_short_error_in_the_middle_of_a_transaction_is_raised_at_once():
-    reader = PrimaryDump()
+    reader = PrimaryDump(LoggedText())
     reader.feed(START)
     with pytest.raises(ServerError):
         reader.feed(packets(transaction(1, 5)[:-1]) + packet(build_error(1053, "08S01", ""), 3))

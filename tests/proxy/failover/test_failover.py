@@ -459,7 +459,7 @@ async def test_client_that_has_got_a_part_when_a_leaving_leader_interrupts_is_to
 async def test_statement_that_a_leaving_leader_interrupts_runs_on_the_next_one(servers: Pair) -> None:
     count = "SELECT v FROM demo.counted"
     running = (
-        "SELECT ID FROM information_schema.PROCESSLIST WHERE STATE LIKE 'Updating' AND INFO LIKE '% v + 1'"
+        "SELECT ID FROM information_schema.PROCESSLIST WHERE STATE LIKE 'Updating' AND INFO LIKE '% v + 1%'"
     )
     servers.primary.execute(
         "CREATE OR REPLACE TABLE demo.counted (v INT)", "INSERT INTO demo.counted VALUES (0)"

@@ -10,11 +10,13 @@ import pytest
 
 from tests.support.proxy.dying_leader import by_the_node, dying, fill, told
 from tests.support.proxy.pair import Cluster, Pair, cluster
-from tests.support.proxy.raw_client import execution, raw_client
+from tests.support.proxy.raw_client import MODERN_CLIENT, RawClient, execution, raw_client
 from tests.support.proxy.replays import errno_of, run
 from tests.support.waiting import until
-from wolfscale.mysql.binlog.statement_tag import new_tag
+from wolfscale.mysql.binlog.statement_tag import can_be_tagged, new_tag, without_tag
+from wolfscale.mysql.lexer import LexerMode, tokenize
 from wolfscale.mysql.mariadb_versions import LOGS_CONNECTION_ID
+from wolfscale.proxy.sql.splitting import split_statements
 
 pytestmark = pytest.mark.mariadb
 
@@ -37,6 +39,8 @@ TAGGED = (
     "UPDATE demo.plain SET n = n + 1",
     "/* why */ DELETE FROM plain LIMIT 1",
     "UPDATE viewed SET n = n + 1",
+    "INSERT INTO plain VALUES (1) ;\n",
+    "INSERT INTO plain VALUES (1) -- why",
 )
 UNTAGGED = (
     "INSERT INTO audited VALUES (1)",
@@ -46,7 +50,7 @@ UNTAGGED = (
 """The log has the text of a trigger's or function's statement for these."""
 OTHERS = {
     "nobody": "DO 0",
-    "the same through a proxy": new_tag().decode() + "{}",
+    "the same through a proxy": "{}" + new_tag().decode(),
     "the same without a proxy": "{}",
     "a trigger of another table": "INSERT INTO other VALUES (1)",
     "MyISAM": "INSERT INTO old VALUES (1)",
@@ -130,6 +134,56 @@ async def test_name_that_ddl_may_have_redefined_rules_nothing_out(servers, monke
     assert servers.primary.execute("DROP TABLE demo.viewed_audited", "SELECT SUM(n) FROM demo.audited") == (
         (1,),
     )
+
+
+@pytest.mark.parametrize("prepared", [False, True])
+async def test_statement_with_any_ending_has_its_plain_outcome_and_its_tag_is_logged(servers, prepared):
+    pieces = (
+        ";",
+        " ",
+        "\n",
+        "\0",
+        "-- a",
+        "--",
+        "# a",
+        "/* a */",
+        "/* a",
+        "/*!",
+        "*/",
+        "'",
+        " RETURNING n + 1",
+    )
+    endings = ["".join(each) for count in (1, 2, 3) for each in itertools.product(pieces, repeat=count)]
+    endings = endings[: len(pieces)] + random.Random(7).sample(endings, 200)
+    servers.primary.execute(*DEFINITIONS)
+
+    async def outcome(client, sql):
+        command = b"\x03" + sql
+        if prepared:
+            await client.send(b"\x16" + sql)
+            if errno_of(response := await client.read_response(0x16)):
+                return errno_of(response)
+            command = b"\x17" + response[0][1:5] + b"\0\1\0\0\0"
+        await client.send(command)
+        response = await client.read_response(command[0])
+        return errno_of(response) or [packet for packet in response if packet[:1] not in b"\0\xfe"]
+
+    async with (
+        cluster(servers) as proxy,
+        raw_client(proxy) as client,
+        await servers.primary.connect(database="demo", capabilities=MODERN_CLIENT) as direct,
+    ):
+        for ending in endings:
+            sql = f"INSERT INTO plain VALUES (1){ending}".encode()
+            expected = await outcome(RawClient(direct), sql)
+            [(file, offset, *_)] = servers.primary.execute("SHOW MASTER STATUS")
+            assert await outcome(client, sql) == expected, sql
+            events = servers.primary.execute(f"SHOW BINLOG EVENTS IN '{file}' FROM {offset}")
+            for text in (event[5] for event in events if event[2] == "Annotate_rows"):
+                read = tokenize(sql.decode(), LexerMode())
+                is_whole = read.complete and len(list(split_statements(read.tokens))) == 1
+                has_tag = is_whole and can_be_tagged(sql) and not LOGS_CONNECTION_ID.is_in(servers.version)
+                assert (text.startswith("INSERT"), without_tag(text) != text) == (True, has_tag), sql
 
 
 async def test_process_list_shows_a_statement_as_its_client_has_sent_it(servers):

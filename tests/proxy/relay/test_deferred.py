@@ -238,5 +238,5 @@ def test_client_that_sets_autocommit_back_and_forth_has_its_server_told_once() -
     for sql in (b"SET autocommit = 0", b"ROLLBACK", b"SET autocommit = 1", b"ROLLBACK") * 30:
         assert session.query(sql) is Verdict.DONE
     assert session.query(WRITE) is Verdict.SEND
-    sent = (b"SET autocommit=1", b"ROLLBACK", session.fast_path.connection.tag + WRITE)
+    sent = (b"SET autocommit=1", b"ROLLBACK", WRITE + session.fast_path.connection.tag)
     assert session.fast_path.data == b"".join(packet(b"\x03" + text, 0) for text in sent)

@@ -150,7 +150,7 @@ def _connection(capabilities: int, *, leader: bool) -> BackendConnection:
         leader=leader,
         server_version="10.11.2-MariaDB",
     )
-    connection.tag = b"/* wolfscale 0123456789abcdef */ "  # Sessions that are compared need the same.
+    connection.tag = b" # wolfscale 0123456789abcdef"  # Sessions that are compared need the same.
     return connection
 
 

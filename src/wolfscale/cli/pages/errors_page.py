@@ -406,8 +406,9 @@ In these cases, error 1180 means that the **outcome is unknown**:
 These versions do not log which connection changed a row, so the proxy marks each commit. A commit
 without a mark gives error 1180 to every statement that may have made that commit.
 
-* A write with `autocommit` gets a comment such as `/* wolfscale 1f2e3d4c5b6a7988 */`. The log lacks
-  the comment if a trigger or stored function changes another table first, or if you have
+* A write with `autocommit` ends in a comment such as `# wolfscale 1f2e3d4c5b6a7988`. The log lacks
+  the comment if a trigger or stored function changes another table first, if the statement has a
+  semicolon before what looks like a comment, or if you have
   [switched the statements' text off](outside-replicas.md#statements-beside-their-rows).
 * A `COMMIT` is preceded by `SAVEPOINT wolfscale_commit`. There is no savepoint with an implicit
   commit, with temporary or Aria tables, or if only stored programs or `LOAD DATA` have changed

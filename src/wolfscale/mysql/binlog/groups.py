@@ -14,6 +14,7 @@ import zlib
 import msgspec
 
 from wolfscale.mysql.binlog.commit_marker import LOGGED_MARKERS
+from wolfscale.mysql.binlog.dump import PART_BYTES
 from wolfscale.mysql.binlog.errors import BinlogError, ChecksumMismatch
 from wolfscale.mysql.binlog.events import (
     NON_TRANSACTIONAL_FLAGS,
@@ -34,6 +35,9 @@ from wolfscale.mysql.binlog.header import (
     EventType,
     check_checksum,
 )
+from wolfscale.mysql.binlog.logged_passwords import with_hashes
+from wolfscale.mysql.binlog.logged_text import LoggedText
+from wolfscale.mysql.binlog.statement_tag import TAIL_BYTES
 
 SLICE_BYTES = 1 << 20
 
@@ -42,6 +46,8 @@ _QUERY = int(EventType.QUERY)
 _QUERY_COMPRESSED = int(EventType.QUERY_COMPRESSED)
 _GTID = int(EventType.GTID)
 _XID = int(EventType.XID)
+_ANNOTATE_ROWS = int(EventType.ANNOTATE_ROWS)
+_WITH_TEXT = (_QUERY, _ANNOTATE_ROWS)
 _STANDALONE = int(GroupFlag.STANDALONE)
 _TRANSACTIONAL = int(GroupFlag.TRANSACTIONAL)
 _CLASSIFYING_FLAGS = int(GroupFlag.TRANSACTIONAL | NON_TRANSACTIONAL_FLAGS)
@@ -111,7 +117,7 @@ class GroupSlice(msgspec.Struct, frozen=True, kw_only=True, gc=False):
 class _Event:
     """This object tracks a long event that arrives in parts: its header fields and its checksum so far."""
 
-    __slots__ = ("checksum", "end_position", "head", "left", "length", "tail", "type")
+    __slots__ = ("checksum", "end_position", "head", "held", "left", "length", "tail", "type")
 
     def __init__(self, head: bytes, event_type: int, length: int, end_position: int) -> None:
         self.head = head
@@ -121,6 +127,7 @@ class _Event:
         self.left = length
         self.checksum = 0
         self.tail = b""
+        self.held = bytearray()
 
     def add(self, data: bytes) -> None:
         """Count a part's bytes, and add them to the checksum except for the event's last four bytes."""
@@ -134,7 +141,7 @@ class _Event:
 class _Group:
     """This object collects the event group that is being received."""
 
-    __slots__ = ("begin", "flags2", "gtid", "number", "parts", "size", "statement")
+    __slots__ = ("begin", "flags2", "gtid", "number", "omitted", "parts", "size", "statement")
 
     def __init__(self, gtid: Gtid, flags2: int, begin: int) -> None:
         self.gtid = gtid
@@ -143,6 +150,7 @@ class _Group:
         self.number = 0
         self.parts: list[bytes | memoryview] = []
         self.size = 0
+        self.omitted = 0  # the file has this many bytes more
         self.statement: Statement | None = None
 
 
@@ -155,14 +163,23 @@ class GroupAssembler:
         ends_by_flag: the number of groups whose end only the primary's semi-sync flag indicated.
     """
 
-    def __init__(self, *, slice_bytes: int = SLICE_BYTES, file: str = "", checksums: bool = True) -> None:
+    def __init__(
+        self,
+        *,
+        slice_bytes: int = SLICE_BYTES,
+        file: str = "",
+        checksums: bool = True,
+        text: LoggedText | None = None,
+    ) -> None:
         """Create an assembler that starts between two event groups.
 
         Args:
             slice_bytes: the size of a slice; only the last slice of a group can be shorter.
             file: the name of the binlog file, if the events are read from a file.
             checksums: whether the events before the first Format Description event have a CRC32.
+            text: what to keep of statements' text in events with a CRC32; None leaves all events as they are.
         """
+        self._text = text
         self.file = file
         self.format: BinlogFormat | None = None
         self.ends_by_flag = 0
@@ -192,9 +209,14 @@ class GroupAssembler:
         """Return whether a group with checksums is open, and all its events so far are complete."""
         return self._group is not None and self._event is None and self._checksums
 
-    def receive_rows(self, events: bytes) -> list[GroupSlice]:
-        """Add whole row events whose checksums the caller has verified, and return the completed slices."""
-        return self._extend(self._open(events[4]), events)
+    def receive_rows(self, events: bytes, omitted: int) -> list[GroupSlice]:
+        """Add whole row events, and return the completed slices.
+
+        The caller has verified their checksums, and has left `omitted` bytes of their text out.
+        """
+        group = self._open(events[4])
+        group.omitted += omitted
+        return self._extend(group, events)
 
     def receive(
         self, data: bytes, *, first: bool = True, last: bool = True, acknowledge: bool = False
@@ -224,6 +246,8 @@ class GroupAssembler:
                 return []
             if event_type == _GTID:
                 self._begin_group(data, server_id, max(0, end_position - length))
+            elif self._text is not None and event_type in _WITH_TEXT and self._checksums:
+                data = self._kept(self._text, data, length)
             return self._append(data, data, event_type, end_position, whole=True, acknowledge=acknowledge)
         return self._receive_part(data, first=first, last=last, acknowledge=acknowledge)
 
@@ -242,14 +266,27 @@ class GroupAssembler:
         # An empty part may be the last one: a payload of exactly 16 MiB - 1 is followed by an empty packet.
         if event.left < 0 or (last and event.left):
             raise BinlogError(f"an event of type {event.type} is not {event.length} bytes long as it claims")
+        text = self._text if event.type in _WITH_TEXT and self._checksums else None
+        if text is not None:
+            event.held += data
+            if event.type == _ANNOTATE_ROWS:
+                del event.held[PART_BYTES:-TAIL_BYTES]
         if not last:
-            return self._extend(self._open(event.type), data)
+            return self._extend(self._open(event.type), data) if text is None else []
         self._event = None
         if self._checksums and event.checksum != int.from_bytes(event.tail, "little"):
             raise ChecksumMismatch(event.type, event.end_position)
+        if text is not None:
+            data = event.head = self._kept(text, bytes(event.held), event.length)
         return self._append(
             data, event.head, event.type, event.end_position, whole=False, acknowledge=acknowledge
         )
+
+    def _kept(self, text: LoggedText, event: bytes, length: int) -> bytes:
+        """Return what the open group keeps of an event with text, which had `length` bytes."""
+        kept = text.annotation(event) if event[4] == _ANNOTATE_ROWS else with_hashes(event, text.passwords)
+        self._open(event[4]).omitted += length - len(kept)
+        return kept
 
     def _extend(self, group: _Group, data: bytes) -> list[GroupSlice]:
         group.parts.append(data)
@@ -337,7 +374,7 @@ class GroupAssembler:
         begin = group.begin
         if self._long_file_end:
             begin = self._long_file_end + (begin - self._long_file_end) % HEADER_POSITIONS
-        end = begin + group.number * self._slice_bytes + group.size
+        end = begin + group.number * self._slice_bytes + group.size + group.omitted
         if end < HEADER_POSITIONS:
             return end_position
         # The byte count gives the number of 32-bit overflows, and the header gives the remainder.

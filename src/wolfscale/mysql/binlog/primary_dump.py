@@ -15,6 +15,7 @@ from wolfscale.mysql.binlog.dump import PART_BYTES, DumpDecoder
 from wolfscale.mysql.binlog.groups import GroupAssembler, GroupEnd, GroupSlice, is_transactional
 from wolfscale.mysql.binlog.gtid import Gtid
 from wolfscale.mysql.binlog.header import CHECKSUM_BYTES, CRC32_RESIDUE, HEADER_BYTES, EventType
+from wolfscale.mysql.binlog.logged_text import LoggedText
 from wolfscale.mysql.binlog.small_transactions import ROW_EVENTS, SMALL_BYTES
 
 _PACKET = struct.Struct("<I3s4xB4xI")
@@ -27,7 +28,7 @@ _BEFORE_EVENT = 7
 _SHORTEST = HEADER_BYTES + CHECKSUM_BYTES
 _LAST_BEGIN = (1 << 32) - SMALL_BYTES
 """A group that begins at this offset or later may have positions that overflow an event header's 32 bits."""
-_XID = int(EventType.XID)
+_XID, _ANNOTATE_ROWS = int(EventType.XID), int(EventType.ANNOTATE_ROWS)
 _FIRST = frozenset({int(EventType.GTID)})
 _CHECKPOINT = int(EventType.BINLOG_CHECKPOINT)
 
@@ -55,9 +56,11 @@ class PrimaryDump:
         assembler: the group assembler, which knows the file and the format of the events.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, text: LoggedText) -> None:
+        """Create a parser whose slices keep this much of the statements' text."""
+        self._text = text
         self.decoder = DumpDecoder()
-        self.assembler = GroupAssembler()
+        self.assembler = GroupAssembler(text=text)
         self._beginning = b""
         """These bytes are the beginning of a group that may turn out to be a small transaction."""
         self._is_between = False
@@ -80,9 +83,9 @@ class PrimaryDump:
             self._beginning = b""
         assembler = self.assembler
         if assembler.awaits_rows:
-            rows, data = _leading_rows(self.decoder.take_back() + data)
+            rows, omitted, data = _leading_rows(self.decoder.take_back() + data, self._text)
             if rows:
-                slices += assembler.receive_rows(rows)
+                slices += assembler.receive_rows(rows, omitted)
         for part in self.decoder.feed(data):
             slices += assembler.receive(
                 part.data, first=part.first, last=part.last, acknowledge=part.acknowledge
@@ -125,9 +128,11 @@ class PrimaryDump:
         return began, at - began <= SMALL_BYTES and (at + 4 >= size or not data[at + 4])
 
     def _slice_of(self, events: list[bytes], acknowledge: bool) -> GroupSlice | None:
-        for event in events:
+        for place, event in enumerate(events):
             if len(event) < _SHORTEST or crc32(event) != CRC32_RESIDUE:
                 return None
+            if event[4] == _ANNOTATE_ROWS:
+                events[place] = self._text.annotation(event)
         if len(events[0]) < _BEGINNING.size:
             return None
         server_id, length, position, sequence, domain, flags2 = _BEGINNING.unpack_from(events[0])
@@ -144,9 +149,10 @@ class PrimaryDump:
         return GroupSlice(gtid=gtid, flags2=flags2, number=0, data=b"".join(events), end=end)
 
 
-def _leading_rows(data: bytes) -> tuple[bytes, bytes]:
-    """Return the intact, unflagged row events of the leading packets, and the bytes after these packets."""
-    events, view, at = [], memoryview(data), 0
+def _leading_rows(data: bytes, text: LoggedText) -> tuple[bytes, int, bytes]:
+    """Return the leading packets' intact, unflagged row events, the bytes omitted of them, and the rest."""
+    events: list[bytes | memoryview] = []
+    view, at, omitted = memoryview(data), 0, 0
     size, read = len(data), _PACKET.unpack_from
     last = size - _PACKET.size
     while at <= last:
@@ -162,6 +168,10 @@ def _leading_rows(data: bytes) -> tuple[bytes, bytes]:
             or crc32(event := view[start:end]) != CRC32_RESIDUE
         ):
             break
-        events.append(event)
+        if kind == _ANNOTATE_ROWS:
+            events.append(text.annotation(data[start:end]))
+            omitted += length - len(events[-1])
+        else:
+            events.append(event)
         at = end
-    return b"".join(events), data[at:]
+    return b"".join(events), omitted, data[at:]

@@ -62,8 +62,13 @@ class EventSplitter:
         self._rest, self._missing = data[at:], missing
         return parts
 
-    def events(self, piece: bytes | memoryview, kinds: Container[int], enough_bytes: int) -> Iterator[bytes]:
-        """Yield the events that end in the next slice; see `whole_events`."""
+    def events(
+        self, piece: bytes | memoryview, kinds: Container[int], enough_bytes: int, tail_bytes: int = 0
+    ) -> Iterator[bytes]:
+        """Yield the events that end in the next slice; see `whole_events`.
+
+        With `tail_bytes`, a long event keeps that many of its last bytes, and lacks its middle instead.
+        """
         event = self._event
         for begins, part in self.parts(piece):
             if begins and event:
@@ -71,6 +76,8 @@ class EventSplitter:
                 event.clear()
             if part[4] in kinds if begins else 0 < len(event) < enough_bytes:
                 event += part
+            elif event and tail_bytes and not begins:
+                event += part[-tail_bytes:]
         if event and not self._missing:
             yield bytes(event)
             event.clear()

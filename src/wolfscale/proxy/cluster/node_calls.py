@@ -198,6 +198,7 @@ class NodeCalls:
         definition: bool = False,
         marked: bool = False,
         tag: bytes = b"",
+        end_tag: bytes = b"",
         table: TableName | None = None,
     ) -> Sequence[WrittenGroup] | None:
         """Return the event groups that one connection to a former leader's MariaDB has committed.
@@ -208,7 +209,9 @@ class NodeCalls:
             after: a GTID sequence of that leader; only later groups count.
             definition: the connection can only have written DDL.
             marked: the group in question has a commit marker, so groups that name no connection do not count.
-            tag: the tag of the statement in question, if it has one.
+            tag: the tag before the statement in question, which a proxy of release 0.7.0 sends.
+            end_tag: the tag after it, if it has one. A node of 0.7.0 must not take this for `tag`: it would
+                miss the tag in the log, and conclude that the statement has not run.
             table: the InnoDB table that it names as its target, if that is certain.
 
         Returns:
@@ -225,6 +228,7 @@ class NodeCalls:
         definition: bool = False,
         marked: bool = False,
         tag: bytes = b"",
+        end_tag: bytes = b"",
         table: TableName | None = None,
     ) -> Sequence[WrittenGroup] | None:
         """Return what `groups_written_by` does for the `thread_id` 0, which is not known."""

@@ -133,7 +133,7 @@ class NodeLink(NodeCalls):
             after=after,
             definition=definition,
             marked=marked,
-            tag=tag,
+            end_tag=tag,
             table=table,
         )
 

@@ -7,6 +7,7 @@ so the proxy keeps them for connections that have not received them.
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
 
+from wolfscale.mysql.binlog.statement_tag import tagged
 from wolfscale.mysql.constants import Command
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import RemoteProtocolError, ServerError
@@ -205,7 +206,7 @@ async def prepared_id(connection: BackendConnection, prepared: Prepared) -> int:
 
 def _prepare_command(connection: BackendConnection, prepared: Prepared) -> bytes:
     tag = tag_to_prepare(prepared.statement, prepared.sql, connection)
-    return bytes((Command.STMT_PREPARE,)) + tag + prepared.sql
+    return bytes((Command.STMT_PREPARE,)) + tagged(prepared.sql, tag)
 
 
 @asynccontextmanager

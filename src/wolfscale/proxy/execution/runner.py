@@ -15,6 +15,7 @@ from functools import cached_property, partial
 import trio
 
 from wolfscale.common import logs
+from wolfscale.mysql.binlog.statement_tag import tagged
 from wolfscale.mysql.constants import Command
 from wolfscale.mysql.errors import ConnectionLost, RemoteProtocolError, ServerError
 from wolfscale.mysql.lexer import decode_sql
@@ -412,7 +413,7 @@ class Runner:
         if request.once or with_cursor or (command in _EXECUTIONS and prepared is None):
             self._facts.transaction.on_unrecorded()
         if command == Command.QUERY and (tag := tag_to_run(statement, sql, connection, self._facts)):
-            payload = b"".join((payload[:1], tag, memoryview(payload)[1:]))
+            payload = tagged(payload, tag)
         applied = self._views.progress.applied_sequence
         waits = self._connections.waits
         if connection.is_pending:

@@ -3,6 +3,7 @@
 `failover.lost_responses` finds the statement in the log by its tag; see `mysql.binlog.statement_tag`.
 """
 
+from wolfscale.mysql.binlog.statement_tag import can_be_tagged
 from wolfscale.mysql.constants import MAX_PACKET_PAYLOAD
 from wolfscale.proxy.backend.connection import BackendConnection
 from wolfscale.proxy.rules.statement import Kind, Statement, Trait
@@ -16,7 +17,10 @@ _WRITE, _USES_FILE = Kind.WRITE, Trait.USES_FILE
 def tag_to_prepare(statement: Statement, sql: bytes, connection: BackendConnection) -> bytes:
     """Return the tag for SQL that is prepared, or nothing; any execution may be outside a transaction."""
     is_dml = statement.kind is _WRITE and statement.one_result and _USES_FILE not in statement.traits
-    return connection.tag if is_dml and connection.needs_markers and 0 < len(sql) <= MAX_SQL_BYTES else b""
+    # DML needs the DDL marker if it has an unclosed quote, which may begin a second statement.
+    if not is_dml or not connection.needs_markers or statement.needs_marker:
+        return b""
+    return connection.tag if len(sql) <= MAX_SQL_BYTES and can_be_tagged(sql) else b""
 
 
 def tag_to_run(statement: Statement, sql: bytes, connection: BackendConnection, facts: RoutingFacts) -> bytes:

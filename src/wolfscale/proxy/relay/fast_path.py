@@ -11,6 +11,7 @@ from collections.abc import Callable
 from functools import partial
 from time import monotonic
 
+from wolfscale.mysql.binlog.statement_tag import tagged
 from wolfscale.mysql.constants import Command
 from wolfscale.mysql.framing import packet
 from wolfscale.proxy.backend.connection import BackendConnection
@@ -195,12 +196,12 @@ class FastPath(ResponsePath):
             if not self._begin_preparing(statement, sql):
                 return FALL_BACK
             if tag := tag_to_prepare(statement, sql, connection):
-                data = packet(data[4:5] + tag + sql, 0)
+                data = packet(data[4:5] + tagged(sql, tag), 0)
             statement = preparing(statement)
         elif statement.kind is _WRITE and (
             tag := tag_to_run(statement, sql, connection, self._context.facts)
         ):
-            data = packet(data[4:5] + tag + sql, 0)
+            data = packet(data[4:5] + tagged(sql, tag), 0)
         return self._send(code, statement, connection, sql, data, self._schema)
 
     def _execute(self, data: bytes) -> Verdict:

@@ -41,7 +41,9 @@ def classify_show(tokens: Sequence[Token], *, parses: bool) -> Statement:
             opens=opens,
             unparsed=unparsed,
         )
-    return other_statement("shows what may differ from server to server", evaluates=True)
+    # The relay sends a cached statement for any account, but a log's events are not for all to see.
+    cacheable = not {"BINLOG", "RELAYLOG"} & words_of(rest)
+    return other_statement("shows what may differ from server to server", evaluates=True, cacheable=cacheable)
 
 
 def _names_system_schema(tokens: Sequence[Token]) -> bool:

@@ -4,7 +4,7 @@ from typing import Protocol
 
 from wolfscale.mysql.binlog.events import build_checkpoint, build_heartbeat, build_rotate
 from wolfscale.mysql.binlog.format import build_format_description
-from wolfscale.mysql.binlog.header import HEADER_POSITIONS, EventHeader
+from wolfscale.mysql.binlog.header import HEADER_POSITIONS, EventHeader, parse_header
 from wolfscale.replication.binlog_server.session import BINLOG_SERVER_ID
 from wolfscale.replication.log.file_names import file_name, number_for_readers
 from wolfscale.replication.log.file_positions import FilePosition
@@ -135,6 +135,14 @@ class PrimaryFiles:
             return b""
         event = build_checkpoint(self._name, server_id=BINLOG_SERVER_ID, length=gap, end_position=begin)
         return event if len(event) == gap else b""
+
+    def restate(self, group: LoggedGroup) -> bytes:
+        """Return the events that set a replica's position to the end of a group."""
+        self.advance(group, 0)
+        timestamp = parse_header(group.bodies[0]).timestamp if group.bodies else 0
+        # A replica forgets the format at a Rotate event.
+        described = build_format_description(group.format, server_id=BINLOG_SERVER_ID, timestamp=timestamp)
+        return self._rotate() + described
 
     @property
     def _name(self) -> str:

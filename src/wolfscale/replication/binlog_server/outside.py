@@ -28,6 +28,7 @@ from wolfscale.mysql.results import build_error
 from wolfscale.mysql.transport import PacketStream
 from wolfscale.replication.binlog_server.dummy_events import with_dummy_events
 from wolfscale.replication.binlog_server.dump import BinlogServerDump, BinlogServerStatistics, Gate
+from wolfscale.replication.binlog_server.event_lengths import Padding, has_grown
 from wolfscale.replication.binlog_server.files import PrimaryFiles
 from wolfscale.replication.binlog_server.outside_start import ADVICE, Start, find_outside_start, refusal
 from wolfscale.replication.binlog_server.session import ReplicaGone
@@ -105,6 +106,7 @@ class OutsideReplicas:
         name = (request.tool_file or b"").decode(errors="surrogateescape")
         files = PrimaryFiles(start.position, alias="" if file_number(name) else name, checksum=not is_tool)
         fills_gaps = request.file_position is not None and request.gtids
+        padding = Padding() if is_tool and fills_gaps and request.annotations else None
         skip = start.skip
 
         def select(group: LoggedGroup) -> Iterator[bytes]:
@@ -119,9 +121,13 @@ class OutsideReplicas:
             slices: Slices = reader.bodies(group)
             if request.dummy_events and not group.transactional and group.bodies is not None:
                 slices = [with_dummy_events(b"".join(group.bodies))]
+            if padding is not None:
+                slices = padding.padded(slices)
             yield from select_events(
                 slices, annotations=request.annotations, gtids=request.gtids, skip=skipped
             )
+            if request.dummy_events and has_grown(group):
+                yield files.restate(group)
 
         async def wait_more() -> None:
             await self._log.changes.wait_until(lambda: reader.has_more)

@@ -166,9 +166,10 @@ async def _events_before(reader: GroupReader, offset: int, *, after: int) -> int
     count, end = 0, after
     for parts in split_events(reader.bodies(groups[0])):
         for header in (parse_header(part) for begins, part in parts if begins):
-            end += (header.end_position - end) % HEADER_POSITIONS
+            begin, end = end, end + (header.end_position - end) % HEADER_POSITIONS
             if end > offset:
-                return count if end - header.length == offset else None
+                # Only the Gtid event is certain to have the length that it had in the file.
+                return count if (begin if count else end - header.length) == offset else None
             count += 1
         await trio.lowlevel.checkpoint()
     return None

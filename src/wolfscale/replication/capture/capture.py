@@ -25,12 +25,13 @@ from wolfscale.errors import WolfScaleError, first_leaf
 from wolfscale.mysql.binlog.errors import BinlogError
 from wolfscale.mysql.binlog.groups import GroupAssembler, GroupEnd, GroupSlice
 from wolfscale.mysql.binlog.gtid import Gtid
+from wolfscale.mysql.binlog.logged_text import LoggedText
 from wolfscale.mysql.binlog.primary_dump import Checkpoint, PrimaryDump
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.replication.capture.dump import Dump
-from wolfscale.replication.capture.dump_commands import start_dump
+from wolfscale.replication.capture.dump_commands import hashing_of, start_dump
 from wolfscale.replication.capture.flow_control import FlowControl, Gate, Piece, Sequences
 from wolfscale.replication.capture.groups import CapturedGroup, CaptureStatistics, captured_group
 from wolfscale.replication.errors import BinlogGap, Diverged, LeadershipLost
@@ -104,6 +105,7 @@ class Capture:
         sync: Callable[[], Awaitable[None]] | None = None,
         sequences: Sequences | None = None,
         may_compress: Callable[[], bool] = lambda: False,
+        text_bytes: int = 0,
     ) -> None:
         """Set up the capture without connecting to the primary.
 
@@ -123,6 +125,7 @@ class Capture:
             sync: makes the effect of a statement durable before flow control lets it into the log.
             sequences: supplies the marks that precede each group in the log.
             may_compress: returns whether the next fragment of a large group may be compressed.
+            text_bytes: how much is logged of the text beside rows; see `LoggedText`.
         """
         self.changes = Changes()
         self.statistics = statistics or CaptureStatistics()
@@ -137,6 +140,7 @@ class Capture:
         self._sync = sync
         self._sequences = sequences
         self._may_compress = may_compress
+        self._text_bytes = text_bytes
         self._sync_began: float | None = None
         self._captured = start
         self._proposed_end: GroupEnd | Checkpoint | None = None
@@ -235,6 +239,7 @@ class Capture:
     async def _capture_from(self, connection: Connection) -> None:
         """Capture the binlog over one connection until the connection breaks."""
         start = self._acknowledged
+        text = LoggedText(text_bytes=self._text_bytes, passwords=await hashing_of(connection))
         await start_dump(connection, start, server_id=CAPTURE_SERVER_ID)
         self._connection_id = connection.connection_id
         self.statistics.connections += 1
@@ -242,10 +247,9 @@ class Capture:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(dump.wait_failed)
             with self._log.changes.calling(partial(self._acknowledge, dump)):
-                await self._read(dump, start)
+                await self._read(dump, start, PrimaryDump(text))
 
-    async def _read(self, dump: Dump, start: Gtid | None) -> None:
-        reader = PrimaryDump()
+    async def _read(self, dump: Dump, start: Gtid | None, reader: PrimaryDump) -> None:
         decoder, assembler = reader.decoder, reader.assembler
         by_flag = self.statistics.ends_by_flag
         sync = self._timed_sync if self._sync else None

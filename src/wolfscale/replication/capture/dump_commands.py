@@ -3,6 +3,7 @@
 import struct
 
 from wolfscale.mysql.binlog.gtid import Gtid
+from wolfscale.mysql.binlog.logged_passwords import Hashing
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.commands import BinlogDump, RegisterSlave
 from wolfscale.mysql.framing import packet
@@ -14,6 +15,16 @@ HEARTBEAT_NANOSECONDS = 1_000_000_000
 MARIADB_CAPABILITY_GTID = 4
 FIRST_POSITION = 4
 _ACK_MAGIC = 0xEF
+
+
+async def hashing_of(connection: Connection) -> Hashing:
+    """Return in which of a primary's statements a hash may replace a password; it raises as `start_dump`."""
+    plugins = await connection.query(
+        "SELECT plugin_name FROM information_schema.plugins "
+        "WHERE plugin_type = 'PASSWORD VALIDATION' AND plugin_status = 'ACTIVE'"
+    )
+    old_passwords = (await connection.query("SELECT @@GLOBAL.old_passwords")).value != "0"
+    return Hashing.of([name or "" for (name,) in plugins.rows], old_passwords=old_passwords)
 
 
 async def start_dump(connection: Connection, start: Gtid | None, *, server_id: int) -> None:

@@ -110,6 +110,7 @@ class PrimaryRole:
                 sync=SchemaSync(context.database.data_directory).sync,
                 sequences=self._sequence_marks,
                 may_compress=lambda: all_accept_compressed(context.cluster),
+                text_bytes=context.tuning().statement_text_bytes,
             )
             nursery.start_soon(self._capture.run)
             nursery.start_soon(self._pace, self._flow_control, self._capture)

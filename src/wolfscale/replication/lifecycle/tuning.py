@@ -14,8 +14,10 @@ class Tuning:
         max_lag_seconds: the best follower's backlog above which a primary's commits are slowed.
         clone_bytes_per_second: the limit on the rate of the next clone; 0 for no limit.
         background: the settings of the background comparison.
+        statement_text_bytes: how much a primary logs of the text beside rows; see `LoggedText`.
     """
 
     max_lag_seconds: float = math.inf
     clone_bytes_per_second: int = 0
     background: Background = field(default_factory=Background)
+    statement_text_bytes: int = 0

@@ -1,8 +1,8 @@
 """This module decides whether one connection has written an event group, and never guesses.
 
 From MariaDB 11.5 on, each group names its connection. Before that, a group does so in any Query event: its
-DDL, a savepoint such as the commit marker, or the COMMIT of a non-transactional table. Or it begins with a
-tag. A group that names nobody can only be ruled out (MARIADB.md, 43).
+DDL, a savepoint such as the commit marker, or the COMMIT of a non-transactional table. Or its first statement
+has a tag. A group that names nobody can only be ruled out (MARIADB.md, 43).
 """
 
 from dataclasses import dataclass
@@ -13,13 +13,13 @@ from wolfscale.mysql.binlog.events import thread_of_group, thread_of_query
 from wolfscale.mysql.binlog.header import UNKNOWN_TYPES, EventType, is_unknown
 from wolfscale.mysql.binlog.rows import ROWS_EVENTS, TABLE_ID, mapped_table
 from wolfscale.mysql.binlog.selection import EventSplitter
-from wolfscale.mysql.binlog.statement_tag import tag_of_annotation
+from wolfscale.mysql.binlog.statement_tag import TAIL_BYTES, tags_of_annotation
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.replication.log.group_reader import GroupReader, LoggedGroup
 
 _TELLING = UNKNOWN_TYPES | {EventType.QUERY, EventType.ANNOTATE_ROWS, EventType.TABLE_MAP, *ROWS_EVENTS}
 _ENOUGH_BYTES = 1024
-"""An event has its connection id, its tag or its table's name within this many bytes."""
+"""An event has its connection id or its table's name within this many bytes; a tag may be at its end."""
 
 
 class _Clues:
@@ -27,7 +27,7 @@ class _Clues:
 
     Attributes:
         thread_id: the connection id in a Query event, or None.
-        tag: the tag of the first statement, which is empty if it has none; None if its text is not logged.
+        tags: the tags of the first statement, which may have none; None if its text is not logged.
         mapped: the tables that its statements may have changed, by their ids.
         first_changed: the table of its first rows, or None.
         has_unknown: whether it has an unknown event, so that these facts may be incomplete.
@@ -35,20 +35,20 @@ class _Clues:
 
     def __init__(self) -> None:
         self.thread_id: int | None = None
-        self.tag: bytes | None = None
+        self.tags: frozenset[bytes] | None = None
         self.mapped: dict[bytes, TableName] = {}
         self.first_changed: TableName | None = None
         self.has_unknown = False
 
     def feed(self, event: bytes) -> None:
-        """Examine the next event, or its beginning."""
+        """Examine the next event, which may lack its middle."""
         if event[4] == EventType.QUERY:
             self.thread_id = thread_of_query(event)
         elif event[4] == EventType.TABLE_MAP:
             self.mapped[event[TABLE_ID]] = mapped_table(event)
         elif event[4] == EventType.ANNOTATE_ROWS:
             if not self.mapped:
-                self.tag = tag_of_annotation(event)
+                self.tags = frozenset(filter(None, tags_of_annotation(event)))
         elif event[4] in UNKNOWN_TYPES:
             self.has_unknown |= is_unknown(event)
         elif self.first_changed is None:
@@ -82,10 +82,10 @@ class Writer:
             return False
         clues, splitter = _Clues(), EventSplitter()
         for piece in reader.bodies(group):
-            for event in splitter.events(piece, _TELLING, _ENOUGH_BYTES):
+            for event in splitter.events(piece, _TELLING, _ENOUGH_BYTES, TAIL_BYTES):
                 clues.feed(event)
-            if self.tag and clues.tag:
-                return clues.tag == self.tag
+            if self.tag and clues.tags:
+                return self.tag in clues.tags
             if self.thread_id and clues.thread_id is not None:
                 return clues.thread_id == self.thread_id
             if group.bodies is None:
@@ -101,4 +101,4 @@ class Writer:
         if self.table not in clues.mapped.values():
             return True
         # The text is theirs if they change a row first, but they cannot change the statement's own table.
-        return bool(self.tag) and clues.tag is not None and clues.first_changed == self.table
+        return bool(self.tag) and clues.tags is not None and clues.first_changed == self.table

@@ -56,9 +56,11 @@ class PastWrites:
         definition: bool = False,
         marked: bool = False,
         tag: bytes = b"",
+        end_tag: bytes = b"",
         table: TableName | None = None,
     ) -> Sequence[WrittenGroup] | None:
         """Return a connection's groups as `written_groups` finds them, or None if some may be missing."""
+        tag = end_tag or tag
         writer = Writer(thread_id=thread_id, definition=definition, marked=marked, tag=tag, table=table)
         groups = await groups_written(self._cluster.log, writer, term=term, after=after)
         # DDL commits the rows of an open transaction first, which show nothing of the DDL itself.

@@ -18,6 +18,7 @@ from wolfscale.proxy.rules.digest import MAX_WHOLE_BYTES
 from wolfscale.proxy.rules.own_tables import mentions_own_tables, own_tables_refusal
 from wolfscale.proxy.rules.refusals import Refusal, statements_in
 from wolfscale.proxy.rules.statement import Kind, Statement
+from wolfscale.proxy.session.admin.binlog_events import events_refusal
 
 _RETRY_SECONDS = 0.1
 _mentions_credentials = re.compile(rb"IDENTIFIED\b", re.IGNORECASE).search
@@ -28,7 +29,7 @@ _OF_SUPERUSER = Refusal(
 
 
 async def check_limits(context: SessionContext, statement: Statement, sql: bytes, short: bytes) -> None:
-    """Refuse SQL that would change the nodes' own tables, or give its account a superuser's privileges.
+    """Refuse SQL that would change the nodes' own tables, make its account a superuser, or show it the log.
 
     Args:
         context: the session's context.
@@ -57,6 +58,7 @@ async def check_limits(context: SessionContext, statement: Statement, sql: bytes
         tokens = tokenize(decode_sql(short, settings.character_set), settings.mode).tokens
         if users := set(_identified(tokens)):
             refusal = await _credentials_refusal(context, users)
+    refusal = refusal or await events_refusal(context, statement, short)
     if refusal is not None:
         context.statistics.refused_statements += 1
         raise refusal.error()
