@@ -17,6 +17,10 @@ PROMISES = {
         "replication/capture/test_capture_mariadb.py",
         "end_to_end/damage/test_unsafe_ddl.py::test_tables_that_are_filled",
     ],
+    "No event runs twice, and no sequence repeats a value": [
+        "replication/mariadb/test_event_record_mariadb.py::test_takeover_adds_the_logs_statements",
+        "faults/test_sequence_values.py::test_commit_is_not_held_up",
+    ],
     "A difference is found and repaired": ["end_to_end/damage/test_verify.py::test_each_kind"],
     "A repair destroys no good data": ["faults/test_conflicts.py"],
     "No acknowledged commit is lost": ["faults/test_power_cuts.py::test_power_cuts_of_leader_and_follower"],
