@@ -27,7 +27,12 @@ async def test_successor_is_there_soon_after_a_change_of_many_rows_without_a_key
             f"FROM seq_1_to_{ROWS}"
         )
         cursor.execute("CREATE OR REPLACE TABLE demo.second_keyless AS SELECT a, t FROM demo.first_keyless")
+        # No index may take the place of a foreign key's.
+        cursor.execute("CREATE TABLE demo.referred (id INT PRIMARY KEY) SELECT seq AS id FROM seq_1_to_2")
+        cursor.execute("CREATE TABLE demo.narrow (id INT REFERENCES referred (id)) SELECT 1 AS id")
+        cursor.execute("CREATE TABLE demo.wide (id INT REFERENCES referred (id), n INT) SELECT 1 AS id")
         cursor.execute("BEGIN")
+        cursor.execute("UPDATE demo.narrow, demo.wide SET narrow.id = 2, wide.id = 2")
         cursor.execute("UPDATE demo.first_keyless SET a = a + 1")
         cursor.execute("DELETE FROM demo.second_keyless WHERE a % 2")
         cursor.execute("COMMIT")
@@ -42,4 +47,6 @@ async def test_successor_is_there_soon_after_a_change_of_many_rows_without_a_key
     await cluster.wait_successor(leader)
     cluster.launch(leader)
     await assert_identical(cluster)
-    await cluster.on_writable(["DROP TABLE demo.first_keyless, demo.second_keyless, demo.like_keyless"])
+    await cluster.on_writable(
+        ["USE demo", "DROP TABLE first_keyless, second_keyless, like_keyless, narrow, wide, referred"]
+    )

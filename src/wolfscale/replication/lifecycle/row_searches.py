@@ -205,11 +205,21 @@ class RowSearches:
                 await self._make_index(table, _INNODB_KEY_BYTES)
 
     async def _make_index(self, table: tuple[str, str], key_bytes: int) -> None:
+        [columns] = (await Catalog(self._database.query).columns([TableName(*table)])).values()
+        # An index that begins like a foreign key replaces the one that MariaDB has made for that key, and
+        # could then never be dropped.
+        found = await self._database.query(
+            f"SELECT column_name FROM information_schema.key_column_usage WHERE {is_table(table)} "
+            "AND referenced_table_name IS NOT NULL AND ordinal_position = 1"
+        )
+        referring = {name for (name,) in found.rows}
+        parts = ", ".join(_index_parts([each for each in columns if each.name not in referring], key_bytes))
+        if referring and not parts:
+            self._refused.add(table)  # the replica searches by the index of a foreign key
+            return
         log.info(
             "adding a temporary index to apply a large change to a table without a key", table=".".join(table)
         )
-        [columns] = (await Catalog(self._database.query).columns([TableName(*table)])).values()
-        parts = ", ".join(_index_parts(columns, key_bytes))
         # A replica does not search a MEMORY table's default kind of index, a hash, unless it is unique.
         in_memory = await self._database.tables(f"{is_table(table)} AND engine = 'MEMORY'")
         kind = " USING BTREE" if in_memory else ""
