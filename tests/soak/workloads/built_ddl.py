@@ -30,7 +30,7 @@ class BuiltDdl(Migrations):
 
     DATABASE = "built"
     SCHEMA = (
-        "CREATE OR REPLACE DATABASE built",
+        "CREATE OR REPLACE DATABASE built CHARACTER SET utf8mb4 COLLATE utf8mb4_general_ci",
         "CREATE TABLE built.filled (id INT PRIMARY KEY) SELECT seq AS id FROM built.seq_1_to_20",
         "CREATE TABLE built.empty (n INT)",
         *procedures("built"),
