@@ -21,7 +21,8 @@ log = logs.logger("wolfscale.app.global_settings")
 RECORD = "settings.record"
 CHANGE = "settings.change"
 APPLY = "settings.apply"
-CALL_SECONDS = 8.0
+CALL_SECONDS = 30.0
+"""A call takes a dozen queries and a commit, each of which is slow on a full machine."""
 SPREAD_SECONDS = 2.0
 """A SET GLOBAL waits this long for the other nodes; a node that is down gets the value when it returns."""
 _SWITCH = dict.fromkeys(("'ON'", "1", "TRUE", "DEFAULT"), True) | dict.fromkeys(
