@@ -8,7 +8,7 @@ import random
 
 import pytest
 
-from tests.support.proxy.dying_leader import by_the_node, dying, fill, told
+from tests.support.proxy.dying_leader import by_the_node, dying, fill, overtaken_by_the_log, told
 from tests.support.proxy.pair import Cluster, Pair, cluster
 from tests.support.proxy.raw_client import MODERN_CLIENT, RawClient, execution, raw_client
 from tests.support.proxy.replays import errno_of, run
@@ -118,6 +118,7 @@ async def test_lost_statement_runs_once_and_is_unknown_only_if_the_log_cannot_te
 async def test_name_that_ddl_may_have_redefined_rules_nothing_out(servers, monkeypatch):
     sql = "INSERT INTO viewed_audited VALUES (1)"
     monkeypatch.setattr(Cluster, "groups_written", by_the_node)
+    monkeypatch.setattr(Cluster, "is_overtaken", overtaken_by_the_log, raising=False)
     async with dying(servers, monkeypatch) as (proxy, leader), raw_client(proxy) as client:
         await run(client, "DELETE FROM t WHERE id = 0")
         servers.primary.execute(*DEFINITIONS)
@@ -134,6 +135,28 @@ async def test_name_that_ddl_may_have_redefined_rules_nothing_out(servers, monke
     assert servers.primary.execute("DROP TABLE demo.viewed_audited", "SELECT SUM(n) FROM demo.audited") == (
         (1,),
     )
+
+
+@pytest.mark.parametrize("committed", [False, True])
+@pytest.mark.parametrize(
+    "ddl", ["ALTER TABLE noted ADD m INT", "CREATE OR REPLACE PROCEDURE idle() DO 1", "DROP VIEW viewed"]
+)
+async def test_ddl_of_other_objects_leaves_no_outcome_unknown(servers, monkeypatch, ddl, committed):
+    monkeypatch.setattr(Cluster, "groups_written", by_the_node)
+    monkeypatch.setattr(Cluster, "is_overtaken", overtaken_by_the_log, raising=False)
+    async with dying(servers, monkeypatch) as (proxy, leader), raw_client(proxy) as client:
+        await run(client, "DELETE FROM t WHERE id = 0")
+        servers.primary.execute(*DEFINITIONS)
+        await fill(proxy)
+
+        def write_and_redefine():
+            servers.primary.execute("USE demo", OTHERS["a trigger of another table"], ddl)
+            proxy.views.progress.note_redefined(proxy.views.progress.committed_sequence + 3)
+
+        leader.meanwhile = write_and_redefine
+        response = await leader.die(client, b"\x03INSERT INTO plain VALUES (1)", committed=committed)
+        assert told(response, client)[0] == 1
+    assert servers.primary.execute("SELECT SUM(n) FROM demo.plain") == ((1,),)
 
 
 @pytest.mark.parametrize("prepared", [False, True])

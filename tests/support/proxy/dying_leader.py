@@ -19,11 +19,13 @@ from tests.support.waiting import until
 from wolfscale.host.net.streams import NonblockingStream
 from wolfscale.mysql.binlog.rows import WrittenGroup
 from wolfscale.mysql.binlog.selection import split_events
+from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.framing import packet
 from wolfscale.mysql.results import parse_error, parse_ok
 from wolfscale.proxy.cluster.limits import SessionLimits
 from wolfscale.proxy.failover.commit_markers import MARKER_COMMAND
 from wolfscale.replication.log.group_writers import Writer
+from wolfscale.replication.log.recent_changes import RecentStatements
 from wolfscale.replication.log.written_groups import groups_written
 
 _MARKER = packet(MARKER_COMMAND, 0)
@@ -144,13 +146,23 @@ async def by_the_node(
     proxy: Cluster, *, term: int, after: int, **writer: Any
 ) -> Sequence[WrittenGroup] | None:
     """Respond with a node's own code, from a log that holds the primary's binary log."""
+    return await groups_written(_log_since(proxy, after), Writer(**writer), term=term, after=after)
+
+
+async def overtaken_by_the_log(proxy: Cluster, *, term: int, tables: Sequence[TableName], after: int) -> bool:
+    """Respond to `is_overtaken` in the same way."""
+    named = RecentStatements(_log_since(proxy, after)).named_after(after)
+    return named is None or not named.isdisjoint(tables)
+
+
+def _log_since(proxy: Cluster, after: int) -> MemoryLog:
     log = MemoryLog()
     for group, _ in proxy._logged():
         if group.sequence >= after:
             append_events(log, [event for _, event in next(split_events([group.events]))], term=1)
     log.append(b"", term=2, kind=0)
     log.commit()
-    return await groups_written(log, Writer(**writer), term=term, after=after)
+    return log
 
 
 async def fill(proxy: Cluster) -> None:

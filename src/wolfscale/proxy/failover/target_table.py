@@ -8,7 +8,7 @@ from wolfscale.mysql.lexer import Token
 from wolfscale.mysql.literals import literal
 from wolfscale.mysql.own_queries import select
 from wolfscale.mysql.writes import GLOBAL_ZONE, Verb, WriteFinder
-from wolfscale.proxy.errors import ProxyError
+from wolfscale.proxy.errors import ControlLost, ProxyError
 from wolfscale.proxy.execution.connections import Connections
 from wolfscale.proxy.state.tracking import SettingsTracker
 
@@ -41,10 +41,18 @@ async def target_table(
         reads_tables=True,
     )
     try:
-        rows = await connections.ask_leader(query)
-    except ProxyError, ServerError:
+        if not (rows := await connections.ask_leader(query)):
+            return None
+        table = TableName(*((part or b"").decode() for part in rows[0]))
+        return None if await _may_be_redefined(table, connections, since) else table
+    except ProxyError, ServerError, ControlLost:
         return None
-    told = connections.writer.redefined_sequence if connections.writer is not None else None
-    if not rows or max(told or 0, connections.backends.views.progress.redefined) > since:
-        return None
-    return TableName(*((part or b"").decode() for part in rows[0]))
+
+
+async def _may_be_redefined(table: TableName, connections: Connections, since: int) -> bool:
+    """Return whether DDL after a GTID sequence may have named a table that the leader has just shown."""
+    writer, backends = connections.writer, connections.backends
+    assert writer is not None
+    if max(writer.redefined_sequence or 0, backends.views.progress.redefined) <= since:
+        return False
+    return await backends.node.is_overtaken(term=writer.term, tables=[table], after=since)
