@@ -15,7 +15,7 @@ from wolfscale.cluster.proxy_calls.account_lookup import (
 )
 from wolfscale.node.errors import RpcFailed
 from wolfscale.node.node import Node
-from wolfscale.proxy.cluster.control_stream import REQUEST_TIMEOUT_S
+from wolfscale.proxy.cluster.declared_calls import REQUEST_TIMEOUT_S
 from wolfscale.replication.mariadb.database import Database
 
 

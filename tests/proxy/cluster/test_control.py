@@ -15,6 +15,7 @@ from wolfscale.errors import WolfScaleError
 from wolfscale.mysql.constants import NATIVE_PASSWORD
 from wolfscale.proxy.cluster.accounts import Account, Method
 from wolfscale.proxy.cluster.control_stream import MAX_FRAME_BYTES, ControlClient, serve_control
+from wolfscale.proxy.cluster.declared_calls import REQUEST_TIMEOUT_S
 from wolfscale.proxy.cluster.follow_requests import AGAIN_SECONDS
 from wolfscale.proxy.cluster.kill_calls import KillCall
 from wolfscale.proxy.cluster.view import View, Views
@@ -37,6 +38,8 @@ class _Node:
         if name == "lock_tables":
             older = f"this node knows no request {name!r}: worker and node differ in version"
             raise WolfScaleError(older if arguments["term"] == 1 else "the leader has changed since")
+        if name.endswith("_settings"):
+            await trio.sleep(2 * REQUEST_TIMEOUT_S)
         if name == "intent_begin":
             await self.gate.wait()
         if arguments.get("connection_id") == 13:
@@ -140,6 +143,15 @@ async def test_request_that_gets_no_response_fails_in_time() -> None:
     async with connected(node) as client:
         with pytest.raises(ControlLost, match="did not respond"):
             await client.intent_begin(1, term=1)
+
+
+@pytest.mark.autojump
+async def test_set_global_on_a_full_machine_outlasts_the_usual_timeout() -> None:
+    node = _Node()
+    async with connected(node) as client:
+        await client.spread_settings(term=1, names=["long_query_time"], defaults=[], user="app")
+        assert await client.change_settings(term=1, values={"long_query_time": "1"}, user="app") is None
+    assert [name for name, _ in node.seen] == ["spread_settings", "change_settings"]
 
 
 @pytest.mark.parametrize("user", ["app", "x" * 3_000_000], ids=["short", "long"])

@@ -11,6 +11,7 @@ from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.node.errors import NodeError
 from wolfscale.node.node import Node
+from wolfscale.proxy.cluster.node_calls import SETTING_SECONDS
 from wolfscale.proxy.rules.delegated_variables import is_delegated
 from wolfscale.replication.errors import DatabaseUnavailable
 from wolfscale.replication.lifecycle.lifecycle import Lifecycle
@@ -21,8 +22,6 @@ log = logs.logger("wolfscale.app.global_settings")
 RECORD = "settings.record"
 CHANGE = "settings.change"
 APPLY = "settings.apply"
-CALL_SECONDS = 30.0
-"""A call takes a dozen queries and a commit, each of which is slow on a full machine."""
 SPREAD_SECONDS = 2.0
 """A SET GLOBAL waits this long for the other nodes; a node that is down gets the value when it returns."""
 _SWITCH = dict.fromkeys(("'ON'", "1", "TRUE", "DEFAULT"), True) | dict.fromkeys(
@@ -78,7 +77,7 @@ class GlobalSettingCalls:
             RpcUnavailable, RpcUncertain, RpcFailed: the values may not have been recorded.
         """
         call = RecordCall(term=term, names=list(names), defaults=list(defaults), user=user)
-        await self._node.call(None, RECORD, msgspec.msgpack.encode(call), timeout=CALL_SECONDS)
+        await self._node.call(None, RECORD, msgspec.msgpack.encode(call), timeout=SETTING_SECONDS)
 
     async def change(self, *, term: int, values: dict[str, str], user: str) -> tuple[int, str, str] | None:
         """Ask the leader's node to set global variables on all nodes.
@@ -90,7 +89,7 @@ class GlobalSettingCalls:
             RpcUnavailable, RpcUncertain, RpcFailed: the values may not have been recorded.
         """
         call = ChangeCall(term=term, values=values, user=user)
-        refusal = await self._node.call(None, CHANGE, msgspec.msgpack.encode(call), timeout=CALL_SECONDS)
+        refusal = await self._node.call(None, CHANGE, msgspec.msgpack.encode(call), timeout=SETTING_SECONDS)
         return msgspec.msgpack.decode(refusal, type=tuple[int, str, str]) if refusal else None
 
     async def listed(self) -> list[dict[str, str]]:

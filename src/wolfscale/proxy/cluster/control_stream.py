@@ -15,7 +15,7 @@ import trio
 from wolfscale.errors import WolfScaleError
 from wolfscale.host.net.frames import FrameError
 from wolfscale.host.net.rpc import CallStream, PendingCalls
-from wolfscale.proxy.cluster.declared_calls import DECLARATIONS
+from wolfscale.proxy.cluster.declared_calls import DECLARATIONS, REQUEST_TIMEOUT_S
 from wolfscale.proxy.cluster.follow_requests import FollowRequests
 from wolfscale.proxy.cluster.node_link import NodeLink
 from wolfscale.proxy.cluster.progress import Progress
@@ -25,7 +25,6 @@ from wolfscale.proxy.errors import ControlLost
 
 MAX_FRAME_BYTES = 1 << 24
 """A frame may be this long, which is far more than the list of a cluster's sessions and statements."""
-REQUEST_TIMEOUT_S = 10.0
 MAX_REQUESTS = 4096
 """A worker may have this many requests pending; the node stops reading until it has responded to one."""
 
@@ -104,7 +103,8 @@ class Caller(PendingCalls[ControlReply]):
         """
         if self._closed:
             raise ControlLost(f"the {self._other} is gone")
-        with self.open() as call, trio.move_on_after(REQUEST_TIMEOUT_S):
+        seconds = DECLARATIONS[name].timeout_seconds if name in DECLARATIONS else REQUEST_TIMEOUT_S
+        with self.open() as call, trio.move_on_after(seconds):
             await self._frames.send(ControlRequest(call.number, name, arguments))
             await call.ended.wait()
         if call.response is None:

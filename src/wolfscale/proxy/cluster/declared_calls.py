@@ -18,6 +18,7 @@ from wolfscale.proxy.errors import ControlLost
 
 UNKNOWN_REQUEST = "knows no request"
 """The error of every release has these words for a call that it lacks."""
+REQUEST_TIMEOUT_S = 10.0
 
 
 class OnNewTerm(enum.Enum):
@@ -37,6 +38,7 @@ class Declaration:
     arguments: type[msgspec.Struct]
     needs_leader: bool
     on_new_term: OnNewTerm
+    timeout_seconds: float
 
 
 DECLARATIONS: dict[str, Declaration] = {}
@@ -44,7 +46,11 @@ DECLARATIONS: dict[str, Declaration] = {}
 
 
 def call[Method: Callable[..., Coroutine[Any, Any, Any]]](
-    name: str, *, needs_leader: bool = False, on_new_term: OnNewTerm = OnNewTerm.WAIT
+    name: str,
+    *,
+    needs_leader: bool = False,
+    on_new_term: OnNewTerm = OnNewTerm.WAIT,
+    timeout_seconds: float = REQUEST_TIMEOUT_S,
 ) -> Callable[[Method], Method]:
     """Turn a method without a body into one that sends its arguments with its object's `request`.
 
@@ -52,6 +58,7 @@ def call[Method: Callable[..., Coroutine[Any, Any, Any]]](
         name: the call's name on the wire.
         needs_leader: a node that is cut off from the leader fails the call instead of letting it wait.
         on_new_term: what a standalone proxy does if the term ends first.
+        timeout_seconds: how long the proxy waits for the response.
     """
 
     def declare(method: Method) -> Method:
@@ -66,6 +73,7 @@ def call[Method: Callable[..., Coroutine[Any, Any, Any]]](
             arguments=msgspec.defstruct(name, fields, kw_only=True),
             needs_leader=needs_leader,
             on_new_term=on_new_term,
+            timeout_seconds=timeout_seconds,
         )
         # A later release may give a result to a call that has none.
         result = Any if types["return"] is type(None) else types["return"]
