@@ -11,7 +11,7 @@ _NOT_FOR_CLIENTS = "('ucs2', 'utf16', 'utf16le', 'utf32')"
 
 
 @pytest.mark.parametrize(
-    ("collation", "codec"), [(8, "cp1252"), (33, "utf-8"), (45, "utf-8"), (2304, "utf-8")]
+    ("collation", "codec"), [(8, "cp1252"), (1032, "cp1252"), (33, "utf-8"), (45, "utf-8"), (2304, "utf-8")]
 )
 def test_codec_of_a_collation(collation: int, codec: str) -> None:
     assert codec_of_collation(collation) == codec
@@ -21,7 +21,8 @@ def test_codec_of_a_collation(collation: int, codec: str) -> None:
 def test_letter_of_any_character_set_is_the_one_that_mariadb_reads() -> None:
     with ScratchMariaDB() as server:
         collations = server.execute(
-            "SELECT id, character_set_name, is_default FROM information_schema.collations WHERE id < 256 AND "
+            "SELECT id, character_set_name, is_default FROM information_schema.collations "
+            "WHERE (id < 256 OR id BETWEEN 1024 AND 1279) AND "
             f"character_set_name NOT IN {_NOT_IN_PYTHON} AND character_set_name NOT IN {_NO_LETTERS} AND "
             f"character_set_name NOT IN {_NOT_FOR_CLIENTS}"
         )

@@ -32,6 +32,8 @@ _COLLATIONS = {
     "tis-620": (18, 89),
 }
 _CODECS = {collation: codec for codec, collations in _COLLATIONS.items() for collation in collations}
+_NO_PAD = 1024
+"""The id of a NO PAD collation is this much above that of the collation which pads."""
 
 
 _DEFAULT_COLLATIONS = {
@@ -77,7 +79,7 @@ def codec_of_collation(collation: int) -> str:
     Unlisted collations get UTF-8: the newer ones (uca1400 and the like) nearly all belong to Unicode
     character sets, and Python lacks the few sets that remain (dec8, swe7, armscii8, geostd8, keybcs2).
     """
-    return _CODECS.get(collation, "utf-8")
+    return _CODECS.get(collation - _NO_PAD if collation // _NO_PAD == 1 else collation, "utf-8")
 
 
 def is_utf8_collation(collation: int) -> bool:

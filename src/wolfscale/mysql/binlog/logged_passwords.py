@@ -6,26 +6,22 @@ is known to be the primary's.
 """
 
 import re
-import sys
 from collections.abc import Callable, Collection, Iterator, Sequence
 from enum import Enum, auto
 from hashlib import sha1
 
 from wolfscale.mysql.auth import double_sha1, stored_hash
-from wolfscale.mysql.binlog.events import QUERY_HEADER, query_text, query_variables
+from wolfscale.mysql.binlog.errors import BinlogError
 from wolfscale.mysql.binlog.header import CHECKSUM_BYTES, HEADER_BYTES, with_body
+from wolfscale.mysql.binlog.query import parse_query
 from wolfscale.mysql.binlog.repetition import head_of
 from wolfscale.mysql.binlog.status_variables import Variable
-from wolfscale.mysql.character_sets import codec_of_collation
 from wolfscale.mysql.constants import NATIVE_PASSWORD
 from wolfscale.mysql.ed25519 import ed25519_hash
-from wolfscale.mysql.lexer import LexerMode, Token, TokenKind, codec_of, tokenize
+from wolfscale.mysql.errors import RemoteProtocolError
+from wolfscale.mysql.lexer import Token, TokenKind, codec_of, tokenize
 
 _mentions_credentials = re.compile(rb"IDENTIFIED", re.IGNORECASE).search
-_ANSI_QUOTES, _NO_BACKSLASH_ESCAPES = 1 << 2, 1 << 20
-"""These are bits of sql_mode (sql/sql_class.h)."""
-_NO_PAD_COLLATIONS = 1024
-"""The id of a NO PAD collation is this much above that of the collation which pads."""
 
 
 def _native_hash(password: bytes) -> str:
@@ -61,22 +57,22 @@ def with_hashes(event: bytes, hashing: Hashing) -> bytes:
     if hashing is Hashing.NEVER or not _mentions_credentials(event):
         return event
     end = len(event) - CHECKSUM_BYTES
-    sql, variables = query_text(event, end), query_variables(event) or {}
-    if Variable.SQL_MODE not in variables or Variable.CHARACTER_SETS not in variables:
+    try:
+        query = parse_query(event[:end])
+    except RemoteProtocolError as error:
+        raise BinlogError(f"a Query event of {len(event)} bytes is shorter than the lengths in it") from error
+    if not {Variable.SQL_MODE, Variable.CHARACTER_SETS}.issubset(query.variables or ()):
         return event
-    codec = _codec(int.from_bytes(variables[Variable.CHARACTER_SETS][:2], "little"))
+    sql, codec = query.sql, codec_of(query.codec.replace("shift-jis", "sjis"))
     text = sql.decode(codec, "replace")
     # Some characters of cp932 and big5 have two encodings, which have different hashes.
     if text.encode(codec, "replace") != sql or (head := head_of(text)).object != "USER":
         return event
-    bits = int.from_bytes(variables[Variable.SQL_MODE], "little")
-    # MariaDB logs an executable comment that it has skipped as a plain one.
-    mode = LexerMode(not bits & _NO_BACKSLASH_ESCAPES, bool(bits & _ANSI_QUOTES), sys.maxsize)
-    tokens = tokenize(text, mode).tokens
+    tokens = tokenize(text, query.mode).tokens
     if hashing is Hashing.IF_ALL_ACCEPTED:
         # ALTER USER IF EXISTS makes a note of any error, and is logged if it has changed another account.
         may_hide = head.verb == "ALTER" and head.condition_end and any(each.word == "," for each in tokens)
-        if may_hide or QUERY_HEADER.unpack_from(event, HEADER_BYTES)[3]:
+        if may_hide or query.errno:
             return event
     pieces, at = list[str](), 0
     for start, stop, replacement in _replacements(tokens, codec):
@@ -84,12 +80,6 @@ def with_hashes(event: bytes, hashing: Hashing) -> bytes:
         at = stop
     hashed = "".join((*pieces, text[at:])).encode(codec)
     return with_body(event, event[HEADER_BYTES : end - len(sql)] + hashed.ljust(len(sql)))
-
-
-def _codec(collation: int) -> str:
-    """Return the codec that decodes a client's SQL for the lexer."""
-    pads = collation - _NO_PAD_COLLATIONS if collation // _NO_PAD_COLLATIONS == 1 else collation
-    return codec_of(codec_of_collation(pads).replace("shift-jis", "sjis"))
 
 
 def _replacements(tokens: Sequence[Token], codec: str) -> Iterator[tuple[int, int, str]]:
