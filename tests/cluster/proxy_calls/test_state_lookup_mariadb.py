@@ -1,12 +1,15 @@
 """The leader's node finds the state that the programs behind a statement use, through any depth."""
 
 import pytest
+import trio
 
 from tests.facts.facts_on_one_server import capturing_primary
+from tests.support.waiting import until
 from wolfscale.cluster.proxy_calls.state_lookup import state_uses
+from wolfscale.errors import WolfScaleError
 from wolfscale.mysql.lexer import LexerMode, tokenize
 from wolfscale.proxy.cluster.stored_programs import StoredPrograms
-from wolfscale.proxy.sql.state_use import INSERT_ID, NAMED_LOCK, SEQUENCES, Piece, State, state_use
+from wolfscale.proxy.sql.state_use import INSERT_ID, NAMED_LOCK, SEQUENCES, Name, Piece, State, state_use
 
 pytestmark = pytest.mark.mariadb
 
@@ -49,3 +52,22 @@ async def test_statement_uses_what_its_triggers_views_routines_and_defaults_use(
             own = state_use(tokenize(sql, LexerMode()).tokens, "app", LexerMode())
             use = (await programs.learn(own.names, 1, 0)).total(own)
             assert (use.sets, use.needs) == (set(sets), set(needs)), sql
+
+
+async def test_definition_that_ddl_has_locked_is_an_error_and_delays_no_other():
+    chained, audited = Name("app", "chained", "DELETE"), Name("other", "audited", "INSERT")
+    async with (
+        capturing_primary(*SCHEMA) as (node, _),
+        await node.database.connect() as connection,
+        await node.database.connect() as locker,
+        trio.open_nursery() as nursery,
+    ):
+        nursery.start_soon(locker.query, "CREATE OR REPLACE TABLE app.slow SELECT SLEEP(600) AS id")
+        sleeping = "SELECT id FROM information_schema.processlist WHERE state = 'User sleep'"
+        thread = await until(lambda: connection.value(sleeping))
+        with pytest.raises(WolfScaleError, match="could not be read"):
+            await state_uses(connection, [chained, Name("app", "slow", "INSERT")])
+        assert dict(await state_uses(connection, [audited]))[audited].sets == {TENANT}
+        nursery.cancel_scope.cancel()
+        with trio.CancelScope(shield=True):
+            await connection.query(f"KILL {thread}")

@@ -1,15 +1,15 @@
 """The leader's node reads the definitions behind some names, and says which session state they use.
 
-It reads only what the names lead to, with a few queries for each schema, since sessions wait for this after a
-failover. Its account sees all definitions, whereas a client's may not.
+It reads only what the names lead to, mostly in one round trip for each schema, since replays wait for this
+after a failover. Its account sees all definitions, whereas a client's may not.
 """
 
 import functools
 import operator
 import sys
 from collections import defaultdict
-from collections.abc import Collection, Iterable, Sequence
-from itertools import pairwise
+from collections.abc import Iterable, Sequence
+from itertools import batched, pairwise
 
 import trio
 from msgspec.structs import replace
@@ -26,6 +26,10 @@ from wolfscale.proxy.sql.state_use import NOTHING, Name, Piece, State, StateUse,
 
 _WITHOUT_PROGRAMS = frozenset({"information_schema", "performance_schema"})
 _EVENTS = ("", "INSERT", "UPDATE", "DELETE")
+_UNLOCKED = "SET STATEMENT lock_wait_timeout=0 FOR"
+"""A wait for a lock would delay the sessions that need other tables."""
+
+Rows = list[list[str]]
 
 
 async def state_uses(connection: Connection, names: Iterable[Name]) -> list[tuple[Name, StateUse]]:
@@ -34,10 +38,9 @@ async def state_uses(connection: Connection, names: Iterable[Name]) -> list[tupl
     Raises:
         WolfScaleError: DDL has locked a definition, or the server refused a query or is gone.
     """
-    # A wait here would delay the sessions that need other tables.
-    await connection.query("SET SESSION lock_wait_timeout=0")
     schemas = defaultdict[str, list[str]](list)
-    for [schema] in await _rows(connection, "SHOW DATABASES"):
+    [databases] = await _rows(connection, "SHOW DATABASES")
+    for [schema] in databases:
         schemas[folded(schema)] += [] if schema in _WITHOUT_PROGRAMS else [schema]
     found: dict[Name, StateUse] = {}
     pending, seen = set(names), set[Name]()
@@ -65,27 +68,21 @@ class _Schema:
 
     async def read(self, wanted: Sequence[Name]) -> dict[Name, StateUse]:
         """Return the use of each name that something has."""
-        names = {each.name for each in wanted}
-        await self._read_routines(names)
-        tables = []
-        for table, kind in await self._rows_of("TABLES", "TABLE_NAME, TABLE_TYPE", names):
-            if kind == "VIEW":
-                await self._read_view(table)
-            else:
-                tables.append(table)
-        await self._read_columns(tables)
-        await self._read_triggers(None if "" in names else tables)
+        queries = _queries(self._schema, {each.name for each in wanted})
+        routines, views, columns, triggers = await _rows(self._connection, *queries)
+        await self._read_routines(routines)
+        for [view] in views:
+            await self._read_view(view)
+        self._read_columns([row for row in columns if row[:1] not in views])
+        await self._read_triggers(triggers)
         found = {name: self._uses[collated(name.name), name.event] for name in wanted}
         for name in wanted:
             if name.event == "INSERT" and (column := self._numbered.get(collated(name.name))):
                 found[name] = [*found[name], StateUse(numbered=column)]
         return {name: functools.reduce(operator.or_, uses, NOTHING) for name, uses in found.items() if uses}
 
-    async def _read_routines(self, names: set[str]) -> None:
-        among = f"(name IN {_list(names)} OR type = 'FUNCTION')" if "" in names else f"name IN {_list(names)}"
-        routines = f"FROM mysql.proc WHERE db = {literal(self._schema)} AND type <> 'PACKAGE' AND {among}"
-        query = f"SELECT name, type, param_list, body, sql_mode {routines}"
-        for name, kind, parameters, body, sql_mode in await _rows(self._connection, query):
+    async def _read_routines(self, routines: Rows) -> None:
+        for name, kind, parameters, body, sql_mode in routines:
             tokens, use = await self._examine(body, sql_mode, parameters=parameters)
             if kind == "PACKAGE BODY" and {"FUNCTION", "PROCEDURE"}.isdisjoint(t.word for t in tokens[:2]):
                 variables = frozenset({Piece(State.PACKAGE, name, self._schema)})
@@ -100,12 +97,8 @@ class _Schema:
             written = frozenset(each._replace(event=event) for each in use.names)
             self._uses[collated(name), event].append(replace(use, names=use.names | written))
 
-    async def _read_columns(self, tables: list[str]) -> None:
-        fields = "TABLE_NAME, COLUMN_NAME, EXTRA, COLUMN_DEFAULT, GENERATION_EXPRESSION"
-        matters = "CONCAT_WS(' ', EXTRA, COLUMN_DEFAULT, GENERATION_EXPRESSION) RLIKE 'auto_increment|[@(]'"
-        for table, column, extra, default, computed in await self._rows_of(
-            "COLUMNS", fields, tables, matters
-        ):
+    def _read_columns(self, columns: Rows) -> None:
+        for table, column, extra, default, computed in columns:
             if "auto_increment" in extra:
                 self._numbered[collated(table)] = folded(column)
             for text, events in ((default, ("INSERT", "UPDATE")), (computed, ("",))):
@@ -114,13 +107,8 @@ class _Schema:
                 for event in events if use.sets or use.needs else ():
                     self._uses[collated(table), event].append(StateUse(sets=use.sets, needs=use.needs))
 
-    async def _read_triggers(self, tables: list[str] | None) -> None:
-        query = (
-            "SELECT EVENT_OBJECT_TABLE, EVENT_MANIPULATION, TRIGGER_NAME FROM information_schema.TRIGGERS "
-            f"WHERE EVENT_OBJECT_SCHEMA = {literal(self._schema)}"
-        )
-        among = "" if tables is None else f" AND EVENT_OBJECT_TABLE IN {_list(tables)}"
-        for table, events, name in await _rows(self._connection, query + among) if tables != [] else ():
+    async def _read_triggers(self, triggers: Rows) -> None:
+        for table, events, name in triggers:
             # ACTION_STATEMENT is not quite the text that MariaDB runs (MARIADB.md, 38.1).
             [(_, sql_mode, text, *_)] = await self._definition("TRIGGER", name)
             tokens, use = await self._examine(text, sql_mode, after=("EACH", "ROW"))
@@ -151,18 +139,27 @@ class _Schema:
         # Commits would wait while the node's own thread read a long body.
         return await trio.to_thread.run_sync(examine)
 
-    async def _definition(self, kind: str, name: str) -> list[list[str]]:
-        return await _rows(
-            self._connection, f"SHOW CREATE {kind} {identifier(self._schema)}.{identifier(name)}"
-        )
+    async def _definition(self, kind: str, name: str) -> Rows:
+        query = f"SHOW CREATE {kind} {identifier(self._schema)}.{identifier(name)}"
+        return (await _rows(self._connection, query))[0]
 
-    async def _rows_of(
-        self, view: str, fields: str, tables: Collection[str], condition: str = "TRUE"
-    ) -> list[list[str]]:
-        """Return the rows that a view of information_schema has for some tables."""
-        among = f"TABLE_SCHEMA = {literal(self._schema)} AND TABLE_NAME IN {_list(tables)}"
-        query = f"SELECT {fields} FROM information_schema.{view} WHERE {among} AND {condition}"
-        return await _rows(self._connection, query) if tables else []
+
+def _queries(schema: str, names: set[str]) -> tuple[str, ...]:
+    """Return the queries for routines, views, columns and triggers; "" names all functions and triggers."""
+    place, listed = literal(schema), f"({', '.join(map(literal, sorted(names)))})"
+    of_routines = f"(name IN {listed} OR type = 'FUNCTION')" if "" in names else f"name IN {listed}"
+    of_triggers = "TRUE" if "" in names else f"EVENT_OBJECT_TABLE IN {listed}"
+    of_tables = f"TABLE_SCHEMA = {place} AND TABLE_NAME IN {listed}"
+    expressions = "EXTRA, COLUMN_DEFAULT, GENERATION_EXPRESSION"
+    return (
+        "SELECT name, type, param_list, body, sql_mode FROM mysql.proc "
+        f"WHERE db = {place} AND type <> 'PACKAGE' AND {of_routines}",
+        f"SELECT TABLE_NAME FROM information_schema.TABLES WHERE {of_tables} AND TABLE_TYPE = 'VIEW'",
+        f"SELECT TABLE_NAME, COLUMN_NAME, {expressions} FROM information_schema.COLUMNS "
+        f"WHERE {of_tables} AND CONCAT_WS(' ', {expressions}) RLIKE 'auto_increment|[@(]'",
+        "SELECT EVENT_OBJECT_TABLE, EVENT_MANIPULATION, TRIGGER_NAME FROM information_schema.TRIGGERS "
+        f"WHERE EVENT_OBJECT_SCHEMA = {place} AND {of_triggers}",
+    )
 
 
 def _assigned_columns(body: Sequence[Token]) -> set[str]:
@@ -175,14 +172,15 @@ def _assigned_columns(body: Sequence[Token]) -> set[str]:
     }
 
 
-async def _rows(connection: Connection, query: str) -> list[list[str]]:
-    result = await connection.query(query)
-    # information_schema leaves out what it cannot lock. A table that does not open runs nothing.
-    for _, number, message in (await connection.query("SHOW WARNINGS")).rows if result.warnings else ():
-        if int(number or 0) in (Errno.LOCK_WAIT_TIMEOUT, Errno.WARN_I_S_SKIPPED_TABLE):
-            raise WolfScaleError(f"a definition could not be read: {message}")
-    return [[value or "" for value in row] for row in result.rows]
-
-
-def _list(names: Iterable[str]) -> str:
-    return f"({', '.join(map(literal, sorted(names)))})"
+async def _rows(connection: Connection, *queries: str) -> list[Rows]:
+    """Run queries in one round trip, and return the rows of each."""
+    body = "".join(f"{_UNLOCKED} {query}; SHOW WARNINGS; " for query in queries)
+    *results, _ = await connection.query_all(f"BEGIN NOT ATOMIC {body}END")
+    found = []
+    for result, warnings in batched(results, 2, strict=True):
+        # information_schema leaves out what it cannot lock. A table that does not open runs nothing.
+        for _level, number, message in warnings.rows:
+            if int(number or 0) in (Errno.LOCK_WAIT_TIMEOUT, Errno.WARN_I_S_SKIPPED_TABLE):
+                raise WolfScaleError(f"a definition could not be read: {message}")
+        found.append([[value or "" for value in row] for row in result.rows])
+    return found
