@@ -13,6 +13,7 @@ from tests.support.proxy.raw_client import RawClient, raw_client
 from tests.support.proxy.replays import errno_of, fail_over, lose_leader, run
 from tests.support.waiting import until
 from wolfscale.mysql.constants import Command
+from wolfscale.proxy.cluster.stored_programs import StoredPrograms
 
 pytestmark = pytest.mark.mariadb
 
@@ -94,6 +95,26 @@ async def test_statement_that_may_lock_waits_for_the_barrier(
         await until_at_barrier(proxy)
         proxy.change(replaying=False)
         assert not errno_of(await client.read_response(Command.QUERY))
+
+
+async def test_replay_does_not_queue_for_definitions_behind_a_write(servers: Pair) -> None:
+    asked_early = set()
+    async with session(servers) as (proxy, holder), raw_client(proxy) as writer:
+
+        async def ask(*, term, names):
+            asked_early.update(name.name for name in names if proxy.views.current.replaying)
+            return await proxy.state_uses(term=term, names=names)
+
+        await run(writer, "DELETE FROM t WHERE id = 0")
+        await run(holder, *WAYS_TO_LOCK["write"])
+        await lose_leader(proxy)
+        proxy.programs = StoredPrograms(ask)
+        await writer.send(b"\x03DELETE FROM t WHERE id = 0")
+        await proxy.until_sessions(lambda rows: any("for a leader" in row["State"] for row in rows))
+        proxy.change(writable=True)
+        assert not errno_of(await writer.read_response(Command.QUERY))
+        await run(holder, "COMMIT")
+    assert ("n" in asked_early, "t" in asked_early) == (True, False)
 
 
 async def test_statement_at_the_barrier_gets_1290_on_a_node_that_is_cut_off(servers: Pair) -> None:

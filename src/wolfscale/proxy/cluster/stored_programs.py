@@ -9,6 +9,7 @@ from typing import Protocol
 import msgspec
 import trio
 
+from wolfscale.proxy.errors import ControlLost
 from wolfscale.proxy.sql.state_use import INSERT_ID, NOTHING, Insert, Name, StateUse
 
 MAX_ENTRIES = 1 << 16
@@ -62,8 +63,9 @@ class StoredPrograms:
         self._ask = ask
         self._as_of = (0, 0)
         self._definitions = Definitions()
-        # After a failover many sessions need the same names.
+        # After a failover all sessions ask at once, and their replays have only the barrier's time.
         self._one_at_a_time = trio.Lock()
+        self._waiting: list[set[Name]] = []
 
     def known(self, term: int, redefined: int) -> Definitions:
         """Return what is known, given the newest term and `Progress.redefined` that the caller has."""
@@ -76,11 +78,27 @@ class StoredPrograms:
     async def learn(self, names: Iterable[Name], term: int, redefined: int) -> Definitions:
         """Return definitions that include these names. It raises what the call raises."""
         known, wanted = self.known(term, redefined), set(names)
-        if wanted.difference(known.by_name):
+        if not wanted.difference(known.by_name):
+            return known
+        self._waiting.append(wanted)
+        try:
             async with self._one_at_a_time:
                 # After DDL during the wait, each of the waiting sessions would fill an outdated object.
                 known = self.known(term, redefined)
                 if missing := wanted.difference(known.by_name):
-                    found = await self._ask(term=term, names=list(missing))
-                    known.by_name |= dict.fromkeys(missing, NOTHING) | dict(found)
+                    await self._fill(known, missing, term)
+        finally:
+            self._waiting.remove(wanted)
         return known
+
+    async def _fill(self, known: Definitions, missing: set[Name], term: int) -> None:
+        """Ask for some names, and in the same request for those of all sessions that wait."""
+        names = missing.union(*self._waiting).difference(known.by_name)
+        try:
+            found = await self._ask(term=term, names=list(names))
+        except ControlLost:
+            if names == missing:
+                raise
+            # DDL may have locked a definition that only another session needs.
+            names, found = missing, await self._ask(term=term, names=list(missing))
+        known.by_name |= dict.fromkeys(names, NOTHING) | dict(found)

@@ -346,7 +346,11 @@ class Connections:
                 if self.writer is not None:
                     await self._give_up_writer(rollback=rollback)
                 if not self._journal.hidden.is_known:
-                    await self._opening.carry_over()
+                    if view.replaying and read is None and self._transaction.record is None:
+                        # Replays need definitions too, and must not queue behind this session for them.
+                        await views.changes.wait()
+                    else:
+                        await self._opening.carry_over()
                     continue
                 try:
                     self.writer = await self._opening.open_in(
