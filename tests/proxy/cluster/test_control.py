@@ -38,8 +38,9 @@ class _Node:
         if name == "lock_tables":
             older = f"this node knows no request {name!r}: worker and node differ in version"
             raise WolfScaleError(older if arguments["term"] == 1 else "the leader has changed since")
-        if name.endswith("_settings"):
+        if name in ("spread_settings", "change_settings", "state_uses"):
             await trio.sleep(2 * REQUEST_TIMEOUT_S)
+            return [] if name == "state_uses" else None
         if name == "intent_begin":
             await self.gate.wait()
         if arguments.get("connection_id") == 13:
@@ -146,12 +147,13 @@ async def test_request_that_gets_no_response_fails_in_time() -> None:
 
 
 @pytest.mark.autojump
-async def test_set_global_on_a_full_machine_outlasts_the_usual_timeout() -> None:
+async def test_call_of_many_queries_outlasts_the_usual_timeout() -> None:
     node = _Node()
     async with connected(node) as client:
         await client.spread_settings(term=1, names=["long_query_time"], defaults=[], user="app")
         assert await client.change_settings(term=1, values={"long_query_time": "1"}, user="app") is None
-    assert [name for name, _ in node.seen] == ["spread_settings", "change_settings"]
+        assert not await client.state_uses(term=1, names=[])
+    assert len(node.seen) == 3
 
 
 @pytest.mark.parametrize("user", ["app", "x" * 3_000_000], ids=["short", "long"])

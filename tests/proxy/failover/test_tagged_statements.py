@@ -5,6 +5,7 @@ The oracle is the primary itself, which runs the same statements without a proxy
 
 import itertools
 import random
+from contextlib import asynccontextmanager
 
 import pytest
 
@@ -115,8 +116,9 @@ async def test_lost_statement_runs_once_and_is_unknown_only_if_the_log_cannot_te
         assert (told(response, client)[0], contents(servers)) == (rows, expected)
 
 
-async def test_name_that_ddl_may_have_redefined_rules_nothing_out(servers, monkeypatch):
-    sql = "INSERT INTO viewed_audited VALUES (1)"
+@asynccontextmanager
+async def dying_before_ddl(servers, monkeypatch, *statements):
+    """Yield a client, and a leader whose log gets these statements after that client's."""
     monkeypatch.setattr(Cluster, "groups_written", by_the_node)
     monkeypatch.setattr(Cluster, "is_overtaken", overtaken_by_the_log, raising=False)
     async with dying(servers, monkeypatch) as (proxy, leader), raw_client(proxy) as client:
@@ -125,13 +127,17 @@ async def test_name_that_ddl_may_have_redefined_rules_nothing_out(servers, monke
         await fill(proxy)
 
         def redefine():
-            servers.primary.execute(
-                "USE demo", "DROP VIEW viewed_audited", "CREATE TABLE viewed_audited (n INT)"
-            )
+            servers.primary.execute("USE demo", *statements)
             proxy.views.progress.note_redefined(proxy.views.progress.committed_sequence + 3)
 
         leader.meanwhile = redefine
-        assert errno_of(await leader.die(client, b"\x03" + sql.encode())) in (0, 1180)
+        yield client, leader
+
+
+async def test_name_that_ddl_may_have_redefined_rules_nothing_out(servers, monkeypatch):
+    ddl = ("DROP VIEW viewed_audited", "CREATE TABLE viewed_audited (n INT)")
+    async with dying_before_ddl(servers, monkeypatch, *ddl) as (client, leader):
+        assert errno_of(await leader.die(client, b"\x03INSERT INTO viewed_audited VALUES (1)")) in (0, 1180)
     assert servers.primary.execute("DROP TABLE demo.viewed_audited", "SELECT SUM(n) FROM demo.audited") == (
         (1,),
     )
@@ -142,18 +148,8 @@ async def test_name_that_ddl_may_have_redefined_rules_nothing_out(servers, monke
     "ddl", ["ALTER TABLE noted ADD m INT", "CREATE OR REPLACE PROCEDURE idle() DO 1", "DROP VIEW viewed"]
 )
 async def test_ddl_of_other_objects_leaves_no_outcome_unknown(servers, monkeypatch, ddl, committed):
-    monkeypatch.setattr(Cluster, "groups_written", by_the_node)
-    monkeypatch.setattr(Cluster, "is_overtaken", overtaken_by_the_log, raising=False)
-    async with dying(servers, monkeypatch) as (proxy, leader), raw_client(proxy) as client:
-        await run(client, "DELETE FROM t WHERE id = 0")
-        servers.primary.execute(*DEFINITIONS)
-        await fill(proxy)
-
-        def write_and_redefine():
-            servers.primary.execute("USE demo", OTHERS["a trigger of another table"], ddl)
-            proxy.views.progress.note_redefined(proxy.views.progress.committed_sequence + 3)
-
-        leader.meanwhile = write_and_redefine
+    untagged = OTHERS["a trigger of another table"]
+    async with dying_before_ddl(servers, monkeypatch, untagged, ddl) as (client, leader):
         response = await leader.die(client, b"\x03INSERT INTO plain VALUES (1)", committed=committed)
         assert told(response, client)[0] == 1
     assert servers.primary.execute("SELECT SUM(n) FROM demo.plain") == ((1,),)

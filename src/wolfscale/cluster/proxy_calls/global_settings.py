@@ -11,7 +11,7 @@ from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.node.errors import NodeError
 from wolfscale.node.node import Node
-from wolfscale.proxy.cluster.node_calls import SETTING_SECONDS
+from wolfscale.proxy.cluster.node_calls import SLOW_CALL_SECONDS
 from wolfscale.proxy.rules.delegated_variables import is_delegated
 from wolfscale.replication.errors import DatabaseUnavailable
 from wolfscale.replication.lifecycle.lifecycle import Lifecycle
@@ -77,7 +77,7 @@ class GlobalSettingCalls:
             RpcUnavailable, RpcUncertain, RpcFailed: the values may not have been recorded.
         """
         call = RecordCall(term=term, names=list(names), defaults=list(defaults), user=user)
-        await self._node.call(None, RECORD, msgspec.msgpack.encode(call), timeout=SETTING_SECONDS)
+        await self._node.call(None, RECORD, msgspec.msgpack.encode(call), timeout=SLOW_CALL_SECONDS)
 
     async def change(self, *, term: int, values: dict[str, str], user: str) -> tuple[int, str, str] | None:
         """Ask the leader's node to set global variables on all nodes.
@@ -89,7 +89,7 @@ class GlobalSettingCalls:
             RpcUnavailable, RpcUncertain, RpcFailed: the values may not have been recorded.
         """
         call = ChangeCall(term=term, values=values, user=user)
-        refusal = await self._node.call(None, CHANGE, msgspec.msgpack.encode(call), timeout=SETTING_SECONDS)
+        refusal = await self._node.call(None, CHANGE, msgspec.msgpack.encode(call), timeout=SLOW_CALL_SECONDS)
         return msgspec.msgpack.decode(refusal, type=tuple[int, str, str]) if refusal else None
 
     async def listed(self) -> list[dict[str, str]]:

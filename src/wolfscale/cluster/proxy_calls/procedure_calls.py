@@ -21,6 +21,7 @@ from wolfscale.mysql.names import lower_case
 from wolfscale.node.errors import RpcFailed
 from wolfscale.node.node import Node
 from wolfscale.node.peers.rpc import UNKNOWN_CALL
+from wolfscale.proxy.cluster.node_calls import SLOW_CALL_SECONDS
 from wolfscale.proxy.rules.procedures import Mentions, body_mentions, query_mentions
 from wolfscale.proxy.sql.state_use import Name, StateUse
 from wolfscale.replication.errors import DatabaseUnavailable
@@ -30,7 +31,6 @@ from wolfscale.replication.mariadb.database import Database
 IS_STATELESS = "procedure.is_stateless"
 STATE_USES = "procedure.state_uses"
 CALL_SECONDS = 5.0
-NAMES_SECONDS = 30.0
 MAX_PROGRAMS = 200
 MAX_CHARACTERS = 1 << 16
 """A longer program is not examined, since commits wait while the node's process scans it."""
@@ -71,7 +71,7 @@ class ProcedureCalls:
         """
         call = msgspec.msgpack.encode(NamesCall(term=term, names=names))
         try:
-            reply = await self._node.call(None, STATE_USES, call, timeout=NAMES_SECONDS)
+            reply = await self._node.call(None, STATE_USES, call, timeout=SLOW_CALL_SECONDS)
         except RpcFailed as error:
             if error.kind != UNKNOWN_CALL:
                 raise

@@ -23,8 +23,8 @@ Ask = Callable[..., Awaitable[Any]]
 """This function sends a request to the node, as `Caller.request` does."""
 Slots = tuple[int, ...]
 """These are the slots of an InnoDB table and of all tables that cascade to it; any other table has none."""
-SETTING_SECONDS = 30.0
-"""A SET GLOBAL takes a dozen queries and a commit, each of which is slow on a full machine."""
+SLOW_CALL_SECONDS = 30.0
+"""Proxy and node wait so long for a call of many queries, each of which is slow on a full machine."""
 
 
 class News(msgspec.Struct, frozen=True, kw_only=True):
@@ -145,7 +145,7 @@ class NodeCalls:
     async def is_stateless(self, *, term: int, procedure: TableName) -> bool:
         """Return whether the leader of a term finds a procedure stateless by the present definitions."""
 
-    @call("state_uses", needs_leader=True, on_new_term=OnNewTerm.FAIL)
+    @call("state_uses", needs_leader=True, on_new_term=OnNewTerm.FAIL, timeout_seconds=SLOW_CALL_SECONDS)
     async def state_uses(self, *, term: int, names: Sequence[Name]) -> Sequence[tuple[Name, StateUse]]:
         """Return which session state is used by the definitions of these names, and by all behind them."""
 
@@ -239,7 +239,7 @@ class NodeCalls:
     async def settings(self) -> list[dict[str, str]]:
         """Return one row of strings for each global variable that clients have set for the cluster."""
 
-    @call("spread_settings", needs_leader=True, on_new_term=OnNewTerm.FAIL, timeout_seconds=SETTING_SECONDS)
+    @call("spread_settings", needs_leader=True, on_new_term=OnNewTerm.FAIL, timeout_seconds=SLOW_CALL_SECONDS)
     async def spread_settings(
         self, *, term: int, names: Sequence[str], defaults: Sequence[str], user: str
     ) -> None:
@@ -252,7 +252,7 @@ class NodeCalls:
             user: the user who set them.
         """
 
-    @call("change_settings", needs_leader=True, on_new_term=OnNewTerm.FAIL, timeout_seconds=SETTING_SECONDS)
+    @call("change_settings", needs_leader=True, on_new_term=OnNewTerm.FAIL, timeout_seconds=SLOW_CALL_SECONDS)
     async def change_settings(
         self, *, term: int, values: dict[str, str], user: str
     ) -> tuple[int, str, str] | None:
