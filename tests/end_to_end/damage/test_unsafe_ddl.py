@@ -4,6 +4,7 @@ from functools import partial
 
 import pymysql
 import pytest
+import trio
 
 from tests.support.cluster.backups import backing_up, planned, wait_backup, wait_uploaded
 from tests.support.cluster.commands import config_of, run, wolfscale
@@ -12,10 +13,12 @@ from tests.support.cluster.logs import logged
 from tests.support.contents import contents, differences
 from tests.support.mariadb import ScratchMariaDB
 from tests.support.seeds import chance_from
+from tests.support.waiting import until
 from wolfscale.api.client import fetch_diagnosis
 from wolfscale.cli.common.exits import Exit
 from wolfscale.demo.servers import query_server
 from wolfscale.replication.members.backups import UNSAFE_DDL
+from wolfscale.replication.recovery.node_record import RECORD_FILE, RecordStore
 
 pytestmark = pytest.mark.cluster
 
@@ -28,6 +31,8 @@ USERS = (
 )
 ADD_TOKEN = "ALTER TABLE users ADD token CHAR(36) NOT NULL DEFAULT UUID()"
 TOKENS = "SELECT * FROM users ORDER BY id"
+GOES_ON = f"CREATE OR REPLACE PROCEDURE goes_on() BEGIN CALL built('{ADD_TOKEN}'); DO SLEEP(600); END"
+SLEEPING = "SELECT id FROM information_schema.processlist WHERE state = 'User sleep'"
 
 KEYS = {"primary key": ", PRIMARY KEY (n)", "unique key": ", UNIQUE (n)", "no key": ""}
 ENGINES = ("InnoDB", "InnoDB", "Aria", "MyISAM")
@@ -167,17 +172,24 @@ async def test_built_grant_that_fails_for_its_second_account_leaves_the_same_rig
     assert len({await cluster.query(number, "SHOW GRANTS FOR first") for number in cluster.numbers}) == 1
 
 
-async def lose_leader_before_the_fetch(cluster):
+async def lose_leader_before_the_fetch(cluster, *, amid_program=False):
     """Return the leader that is lost, and the tokens that it has shown."""
     leader = await cluster.wait_writable()
-    await run(cluster, leader, [BUILDS, *USERS])
+    await run(cluster, leader, [BUILDS, GOES_ON, *USERS])
     await wait_sound(cluster)
     # A reader's lock keeps each follower from executing the statement, and so from fetching the table.
     blockers = [await cluster.admin(number) for number in cluster.followers(leader)]
     for blocker in blockers:
         blocker.cursor().execute("LOCK TABLES demo.users READ")
-    _, tokens = await run(cluster, leader, [built(ADD_TOKEN), TOKENS])
-    await cluster.wait_checkpointed(leader, (await cluster.status_of(leader)).applied.index)
+    if amid_program:
+        blockers.append(await trio.to_thread.run_sync(cluster.clients.connect, leader))
+        blockers[-1]._execute_command(pymysql.constants.COMMAND.COM_QUERY, "CALL goes_on()")
+        await until(partial(cluster.query, leader, SLEEPING), "the program to go on")
+    else:
+        await run(cluster, leader, [built(ADD_TOKEN)])
+        record = partial(RecordStore.open, cluster.node(leader).data_dir / RECORD_FILE)
+        await until(lambda: not ((now := record().current).intent or now.unsettled), "the marker's end")
+    tokens = await cluster.query(leader, TOKENS, "demo")
     cluster.kill(leader)
     for blocker in blockers:
         blocker._force_close()
@@ -192,6 +204,20 @@ async def test_result_of_a_lost_leader_is_missed_in_status_and_counts_when_it_re
     leader, tokens = await lose_leader_before_the_fetch(cluster)
     cluster.launch(leader)
     await wait_sound(cluster)
+    assert await assert_one_result(cluster, TOKENS) == tokens
+
+
+async def test_result_of_a_leader_that_is_lost_amid_a_program_waits_for_the_operator(cluster):
+    leader, tokens = await lose_leader_before_the_fetch(cluster, amid_program=True)
+    successor = await cluster.wait_writable()
+    cluster.launch(leader)
+    await cluster.wait_for(
+        lambda found: any(len(each.members) == 3 for each in found[successor].verification.differing),
+        "a verdict on all three copies",
+    )
+    assert await cluster.query(leader, TOKENS, "demo") == tokens
+    code, _, words = await verify(cluster, "demo.users", "--repair", "--from", f"node-{leader}")
+    assert code == Exit.OK, words
     assert await assert_one_result(cluster, TOKENS) == tokens
 
 
