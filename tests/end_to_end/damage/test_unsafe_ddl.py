@@ -7,6 +7,7 @@ import pytest
 import trio
 
 from tests.support.cluster.backups import backing_up, planned, wait_backup, wait_uploaded
+from tests.support.cluster.checkpoints import wait_checkpointed
 from tests.support.cluster.commands import config_of, run, wolfscale
 from tests.support.cluster.damage import acknowledged, compare, verify, wait_graded, wait_sound
 from tests.support.cluster.logs import logged
@@ -18,7 +19,6 @@ from wolfscale.api.client import fetch_diagnosis
 from wolfscale.cli.common.exits import Exit
 from wolfscale.demo.servers import query_server
 from wolfscale.replication.members.backups import UNSAFE_DDL
-from wolfscale.replication.recovery.node_record import RECORD_FILE, RecordStore
 
 pytestmark = pytest.mark.cluster
 
@@ -187,8 +187,7 @@ async def lose_leader_before_the_fetch(cluster, *, amid_program=False):
         await until(partial(cluster.query, leader, SLEEPING), "the program to go on")
     else:
         await run(cluster, leader, [built(ADD_TOKEN)])
-        record = partial(RecordStore.open, cluster.node(leader).data_dir / RECORD_FILE)
-        await until(lambda: not ((now := record().current).intent or now.unsettled), "the marker's end")
+        await wait_checkpointed(cluster, leader, alone=True)
     tokens = await cluster.query(leader, TOKENS, "demo")
     cluster.kill(leader)
     for blocker in blockers:

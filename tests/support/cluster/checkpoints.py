@@ -7,9 +7,10 @@ from wolfscale.demo import DemoCluster
 from wolfscale.replication.recovery.node_record import RECORD_FILE, RecordStore
 
 
-async def wait_checkpointed(cluster: DemoCluster, leader: int) -> None:
-    """Wait until every member has checkpointed what the leader has written so far."""
-    paths = [node.data_dir / RECORD_FILE for node in cluster.plan.nodes]
+async def wait_checkpointed(cluster: DemoCluster, leader: int, *, alone: bool = False) -> None:
+    """Wait until every member, or the leader alone, has checkpointed what the leader has written so far."""
+    nodes = [cluster.node(leader)] if alone else cluster.plan.nodes
+    paths = [node.data_dir / RECORD_FILE for node in nodes]
     [(position,)] = await cluster.query(leader, "SELECT @@gtid_binlog_pos")
 
     def is_checkpointed(path: Path) -> bool:
