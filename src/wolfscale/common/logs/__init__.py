@@ -23,6 +23,8 @@ from typing import TextIO
 
 from wolfscale.common.logs.output import LogOutput
 
+AUDIT = "wolfscale.audit"
+"""The events of this logger are written at every log level."""
 HIDDEN = "[hidden]"
 DROPPED = "log lines were dropped here, because the output did not take them"
 _SECRET_FIELD = re.compile(
@@ -183,7 +185,8 @@ def configure(
     else:
         handler = logging.StreamHandler(stream or sys.stderr)
     handler.setFormatter(_EventFormatter(format, secrets))
-    handler.setLevel(level)
+    handler.addFilter(lambda record: record.levelno >= level or record.name == AUDIT)
+    logging.getLogger(AUDIT).setLevel(logging.INFO)
     logging.getLogger("trio.serve_listeners").addFilter(_refused_by_the_system)
     root = logging.getLogger()
     for old in list(root.handlers):
