@@ -33,7 +33,54 @@ from wolfscale.api.models import (
     VerificationStatus,
 )
 
+
+def with_both_secrets(status=None, **host):
+    """Return a cluster whose members all have a new secret and the previous one."""
+    status = status or node()
+    both = HostStatus(secret_fingerprint="new", previous_secret_fingerprint="old", **host)
+    return status.model_copy(
+        update={"members": tuple(one.model_copy(update={"host": both}) for one in status.members)}
+    )
+
+
+_REFUSED = {"file": "/a.pem", "subject": "", "serial": "", "ends": 0, "refusal": "why"}
+
 ROWS: list[Row] = [
+    (
+        "refused certificate",
+        with_member(2, host=HostStatus(certificates=[_REFUSED])),
+        WARNING,
+        "node-2 keeps its former certificate: why",
+        "do not restart",
+    ),
+    (
+        "secret of one",
+        with_member(2, host=with_both_secrets().members[1].host),
+        INFO,
+        "still needed by node-1 and node-3",
+        "Keep previous_secret",
+    ),
+    (
+        "secret of an import",
+        with_both_secrets(importing()),
+        INFO,
+        "still needed by the import",
+        "cancel an import",
+    ),
+    (
+        "secret of a client",
+        with_both_secrets(previous_secret_users=("x",)),
+        INFO,
+        "still needed by x",
+        "new token",
+    ),
+    (
+        "secret can go",
+        with_both_secrets(),
+        INFO,
+        "valid on node-1, node-2 and node-3",
+        "remove previous_secret",
+    ),
     ("first backup", backed_up(restorable_to=None), INFO, "no backup is known yet", "wait"),
     ("no backup", backed_up(restorable_to=None, problem="x"), ERROR, "no backup is known, so", "store"),
     ("stale log", backed_up(log_stale_at=NOW - 1), ERROR, "lacks the last 15 minutes", "store"),

@@ -52,12 +52,12 @@ async def test_certificate_of_the_operators_is_loaded_and_renewed(tmp_path: Path
     prepare(options, SECRET, None)
     served = client_tls(options, SECRET)
     assert served is not None
-    assert served.refresh is not None
-    await served.refresh()
+    assert served.given is not None
+    await served.given.refresh()
     (tmp_path / "cert").write_text("nothing of use")
-    await served.refresh()  # the one before stays in force
+    await served.given.refresh()  # the one before stays in force
     given(tmp_path, "b")
-    await served.refresh()
+    await served.given.refresh()
 
 
 def test_certificate_that_cannot_be_used_stops_the_node_at_its_start(tmp_path: Path) -> None:

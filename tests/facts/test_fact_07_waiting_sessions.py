@@ -65,7 +65,7 @@ async def test_fact_09_waiting_account_statement_hangs_nothing_of_the_nodes() ->
             assert not await EngineCommits(database, node.log).includes(node.log.newest().sequence + 1, end)
             await primary.checkpointer.checkpoint()
             with trio.move_on_after(0.3):
-                await database.native_password_hashes("plain")
+                await database.accounts("plain")
             # What hung was cut off, and the next query has a connection of its own.
             assert await database.value("SELECT 1") == "1"
             node.log.truncate()
@@ -80,10 +80,10 @@ async def test_fact_09_login_that_waited_for_an_account_statement_goes_on_after_
         node.log.held = True
         await primary.leave_waiting("CREATE USER newcomer@localhost IDENTIFIED BY 'x'")
         await primary.captured_everything()
-        found: list[str] = []
+        found: list[dict[str, str]] = []
 
         async def ask(node: Node) -> None:
-            found.extend(await node.database.native_password_hashes("newcomer"))
+            found.extend(await node.database.accounts("newcomer"))
 
         nursery.start_soon(ask, node)
         await trio.sleep(0.1)

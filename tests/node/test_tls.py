@@ -2,6 +2,7 @@
 
 import contextlib
 import datetime
+import itertools
 import ssl
 from pathlib import Path
 
@@ -13,7 +14,9 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
 
-from wolfscale.node import CertificateFiles, Credentials, Dialer, Unreachable
+from tests.support.dated_certificates import CLIENT_AUTH, SERVER_AUTH, certificate
+from tests.support.waiting import until
+from wolfscale.node import CertificateFiles, Credentials, Dialer, NodeError, Unreachable
 from wolfscale.node.peers.tls import HOSTNAME
 
 
@@ -52,6 +55,51 @@ async def test_other_secrets_are_refused_by_both_sides() -> None:
     careless = Credentials.from_secret(b"another secret", "stranger").client
     careless.verify_mode = ssl.CERT_NONE
     assert await shake_hands(careless, near.server) is None
+
+
+OLD, NEW, OTHER = b"the previous secret", b"the new secret", b"a mistyped secret"
+HOLDERS = [(OLD, None), (NEW, OLD), (NEW, None), (OTHER, OLD), (OTHER, None)]
+
+
+@pytest.mark.parametrize(("near", "far"), list(itertools.product(HOLDERS, repeat=2)))
+async def test_two_processes_connect_exactly_if_they_share_a_secret(near, far):
+    client, server = (Credentials.from_secret(secret, "node", previous) for secret, previous in (near, far))
+    assert bool(await shake_hands(client.client, server.server)) == bool({*near} & {*far} - {None})
+
+
+@pytest.mark.usefixtures("patient_with_files")
+@pytest.mark.parametrize("purpose", [CLIENT_AUTH, SERVER_AUTH])
+async def test_certificate_for_one_direction_is_refused_at_a_start_and_as_a_renewal(tmp_path, purpose):
+    path = certificate(tmp_path / "node.pem")
+    files = CertificateFiles(certificate=path, key=path, authority=path)
+    running = Credentials.from_files(files)
+    serial = running.loaded[0].serial
+    certificate(path, purposes=[purpose])
+    with pytest.raises(NodeError, match=r"purpose.*clientAuth"):
+        Credentials.from_files(files)
+    await running.refresh()
+    assert await shake_hands(running.client, running.server) == "TLSv1.3"
+    assert running.loaded[0].serial == serial
+    assert "purpose" in running.loaded[0].refusal
+
+
+@pytest.mark.usefixtures("patient_with_files")
+async def test_renewal_that_is_not_valid_yet_is_loaded_once_it_is(tmp_path, monkeypatch):
+    monkeypatch.setattr("wolfscale.host.security.watched_files.RETRY_SECONDS", 0)
+    path = certificate(tmp_path / "node.pem")
+    running = Credentials.from_files(CertificateFiles(certificate=path, key=path, authority=path))
+    serial = running.loaded[0].serial
+    certificate(
+        path, ends=datetime.datetime.now(datetime.UTC) + datetime.timedelta(days=1, seconds=2), days=1
+    )
+
+    async def is_renewed():
+        await running.refresh()
+        assert await shake_hands(running.client, running.server) == "TLSv1.3"
+        return running.loaded[0].serial != serial
+
+    await until(is_renewed)
+    assert not running.loaded[0].refusal
 
 
 async def test_client_without_a_certificate_is_refused() -> None:

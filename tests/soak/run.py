@@ -10,7 +10,7 @@ from functools import partial
 
 import trio
 
-from tests.soak import damage, node_logs, passwords, resources, sickness, skipped, unsafe_ddl
+from tests.soak import damage, node_logs, passwords, resources, secret_change, sickness, skipped, unsafe_ddl
 from tests.soak.copies import differences_from
 from tests.soak.cut_migration import CutMigration
 from tests.soak.dump import Dump
@@ -129,6 +129,7 @@ class Run:
         self._faults = Faults(stage, random.Random(chance.getrandbits(64)))
         self._points = random.Random(repr(chance.getstate()))  # it leaves the seed its faults
         self._reload_chance = random.Random(repr(chance.getstate()))
+        self._secrets = secret_change.Secrets(self._faults, random.Random(repr(chance.getstate())))
         self._warm: resources.Levels = {}
         self.restores = Restores(stage, outside, self._faults.damage)
 
@@ -191,8 +192,10 @@ class Run:
             self._warm = self._warm or resources.measure(self._cluster)
             await running.enter_async_context(self.restores.watching(self._points))
             await running.enter_async_context(mistake.running(is_brief=self._is_brief))
-            singles = [name for name in self._only or singles_of(number) if name != OVERLOAD]
+            singles = [name for name in self._only or singles_of(number) if name in SINGLES]
             await self._strike_singly(singles, workloads, chance)
+            if secret_change.NAME in self._only or not self._only:
+                await self._secrets.in_round(number, is_named=bool(self._only))
             if has_extras:
                 await wait_settled(self._stage)
                 await unsafe_ddl.migrate(self._stage, is_alone=True)
@@ -358,7 +361,8 @@ async def soak(seed: int, seconds: float, only: Sequence[str] = (), *, replays: 
     Raises:
         SoakFailed: there was a problem or a finding.
     """
-    assert set(only) <= {OVERLOAD, *SINGLES}, f"there are {OVERLOAD}, {', '.join(SINGLES)}"
+    names = (OVERLOAD, secret_change.NAME, *SINGLES)
+    assert set(only) <= set(names), f"there are {', '.join(names)}"
     chance, timeline = random.Random(seed), Timeline()
     shape = Shape.picked(chance)
     # All servers and commands inherit the zone.

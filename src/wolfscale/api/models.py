@@ -221,6 +221,24 @@ class DeadlyStatementStatus(Shown):
     user: str
 
 
+class CertificateStatus(Shown):
+    """A member has loaded this from a file of the operator's certificates.
+
+    Attributes:
+        file: the file's path.
+        subject: the subject of its first certificate; empty if it cannot be read.
+        serial: the serial number of that certificate, in hexadecimal.
+        ends: the earliest expiry of its certificates, in seconds since 1970; 0 if they cannot be read.
+        refusal: the reason why the file's present content is not loaded; empty if it is.
+    """
+
+    file: str
+    subject: str
+    serial: str
+    ends: float
+    refusal: str
+
+
 class HostStatus(Shown):
     """A member reports these facts about its machine and its process.
 
@@ -238,6 +256,10 @@ class HostStatus(Shown):
         certificate_due: the time by which that certificate should be replaced, in seconds since 1970; 0
             without any.
         certificate_file: the path of that certificate.
+        certificates: the operator's certificates that the member has loaded.
+        secret_fingerprint: a short name for its secret; empty when unknown.
+        previous_secret_fingerprint: that of the previous secret; empty unless it still accepts one.
+        previous_secret_users: the programs and HTTP clients that use the previous secret there, in words.
         clock_offset_seconds: the time by which the member's clock is ahead of the responding node's, to a
             fraction of a second.
         process_load: the load of the member's own process.
@@ -256,6 +278,10 @@ class HostStatus(Shown):
     certificate_ends: float = 0.0
     certificate_due: float = 0.0
     certificate_file: str = ""
+    certificates: tuple[CertificateStatus, ...] = ()
+    secret_fingerprint: str = ""
+    previous_secret_fingerprint: str = ""
+    previous_secret_users: tuple[str, ...] = ()
     clock_offset_seconds: float = 0.0
     process_load: LoadStatus = LoadStatus()
     worker_loads: tuple[LoadStatus, ...] = ()

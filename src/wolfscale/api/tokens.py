@@ -81,7 +81,7 @@ class TokenFile:
             TokenFileError: the file cannot be used.
         """
         self._path = path
-        self._file = WatchedFiles((path,), lambda: TokenList(self._read()))
+        self._file = WatchedFiles((path,), lambda _: TokenList(self._read()))
 
     async def refresh(self) -> None:
         """Reread the file if it has changed."""

@@ -10,7 +10,7 @@ from wolfscale.api.serving.origins import is_loopback
 from wolfscale.api.tokens import FILE_NAME, TokenFile, TokenList, made_tokens, write_tokens
 from wolfscale.common import logs
 from wolfscale.config import Config, outward_addresses, parse_address
-from wolfscale.host.security.certificates import CertificateUnusable, GivenCertificate, ServerCertificate
+from wolfscale.host.security.certificates import GivenCertificate, ServerCertificate
 
 log = logs.logger("wolfscale.app.http_access")
 
@@ -38,7 +38,7 @@ def http_options(config: Config, secret: bytes) -> ServerOptions:
             own_names=own_names(config),
         ),
         tls=given.context if given else _own_certificate(config, secret) if api.tls else None,
-        refresh=(lambda: _refresh(given)) if given else None,
+        refresh=given.refresh if given else None,
         body_bytes=api.max_body_kb << 10,
         connections=api.max_connections,
     )
@@ -82,17 +82,6 @@ def _tokens(config: Config, secret: bytes) -> TokenBook:
     if write_tokens(path, tokens):
         log.info("wrote the API tokens that HTTP clients on other machines need", path=path)
     return TokenList(tokens)
-
-
-async def _refresh(given: GivenCertificate) -> None:
-    try:
-        if await given.refresh():
-            log.info("serving HTTP with the certificate that was renewed")
-    except CertificateUnusable as error:
-        log.warning(
-            "the new certificate cannot be loaded, so the previous one stays in use: correct its files",
-            reason=str(error),
-        )
 
 
 def _own_certificate(config: Config, secret: bytes) -> ssl.SSLContext:

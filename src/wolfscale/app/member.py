@@ -114,14 +114,14 @@ async def _run(reloader: Reloader, bootstrap: bool, note: Path) -> int:
         storage=storage,
     )
     account = node_account(config, secret.value)
-    logs.hide(account.password)
+    logs.hide(*account.passwords)
     announcement = Announcement(
         config, leader=lambda: node.leader.id if node.leader else "", address=lambda: node.address
     )
     sizes = sizes_of(config)
     parts = build_database_parts(reloader, sizes, node, account, announcement, secret.value)
     try:
-        member = MemberParts(reloader, sizes, node, storage, parts, announcement, secret.value, note)
+        member = MemberParts(reloader, sizes, node, storage, parts, announcement, secret, note)
         return await _Run(member).run()
     finally:
         storage.close()

@@ -19,7 +19,9 @@ from wolfscale.cluster.announcement import Announcement
 from wolfscale.cluster.cluster import NodeCluster
 from wolfscale.cluster.http_sql.api_account import api_account
 from wolfscale.cluster.http_sql.gateway import Gateway
+from wolfscale.cluster.identity import given_to_clients
 from wolfscale.cluster.ids import NodeIds, NodePlace
+from wolfscale.cluster.key_watch import KeyWatch
 from wolfscale.cluster.leadership.removal import Removals
 from wolfscale.cluster.leadership.switch_over import SwitchOvers
 from wolfscale.cluster.links.descriptor_passing import DescriptorPassing
@@ -58,6 +60,7 @@ from wolfscale.config.reloader import Reloader
 from wolfscale.config.sizes import Sizes
 from wolfscale.importing.node.following import ImportDuty
 from wolfscale.importing.node.status import announced_import
+from wolfscale.node.membership.identity import ClusterSecret
 from wolfscale.node.node import Node
 from wolfscale.node.storage.raft_storage import RaftStorage
 from wolfscale.proxy.cluster.acknowledged import Acknowledged
@@ -81,10 +84,10 @@ class MemberParts:
         storage: RaftStorage,
         parts: DatabaseParts | None,
         announcement: Announcement,
-        secret: bytes,
+        secrets: ClusterSecret,
         note: Path,
     ) -> None:
-        config = reloader.current
+        config, secret = reloader.current, secrets.value
         self.reloader = reloader
         self.sizes = sizes
         self.announcement = announcement
@@ -95,6 +98,8 @@ class MemberParts:
         self.database_parts = parts
         self.waits = parts.database.waits if parts is not None else Waits()
         self.http_options = http_options(config, secret) if config.api.enabled else ServerOptions()
+        given = given_to_clients(config.api, *([config.proxy] if sizes.workers else []))
+        self.keys = KeyWatch(node, secrets, announcement, given, tuple)
         self.ids = NodeIds(NodePlace(node), config.data_dir)
         self.workers: Workers | None = None
         self.partitions = Partitions(node, announcement)
@@ -160,8 +165,8 @@ class MemberParts:
         self.backups = BackupDuty(config, secret, node, announcement, server)
         self.imports: ImportDuty | None = None
         self._statements = StatementCalls(node, callers)
-        self.api_account = api_account(secret)
-        logs.hide(self.api_account.password)
+        self.api_account = api_account(secret, secrets.previous)
+        logs.hide(*self.api_account.passwords)
         self.staleness = Staleness(config.proxy.max_staleness_seconds if parts is not None else 0)
         self.gateway = Gateway(
             node=node,

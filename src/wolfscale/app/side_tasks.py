@@ -28,6 +28,7 @@ def start_side_tasks(nursery: trio.Nursery, member: MemberParts) -> None:
     node, start = member.node, partial(member.side_tasks.start, nursery)
     start("log of long waits", member.waits.watch)
     start("history of leaders", node.leader_history.run)
+    start("watch on certificates", member.keys.run)
     start("lease on ids", member.ids.run)
     start("search for partitions", member.partitions.run, after_failure=member.partitions.forget)
     start("comparison of settings", member.settings_watch.run, after_failure=member.settings_watch.forget)

@@ -121,7 +121,7 @@ async def _follow(
             log.warning(
                 "cannot read the log from a node; trying the next node", node=address, reason=str(error)
             )
-            # All nodes may have been stopped to change the cluster secret.
+            # The cluster secret may have been changed.
             with suppress(CommandError, ConfigError):
                 dialer = dial_anew()
         except (ServerError, ArchiveUnusable) as error:

@@ -10,17 +10,11 @@ from typing import Final
 from wolfscale.cli.common.exits import CommandError, Exit
 from wolfscale.config import ConfigError, InvalidConfigError, commented_document, parse
 from wolfscale.config.expand import as_scalar, wants_scalar
+from wolfscale.config.models import SECRET_KEYS
 from wolfscale.config.shape import SECTIONS, unknown_key, unknown_section
 
 Key = tuple[str, str]
 
-_SECRETS: Final = tuple(
-    (section, key.removesuffix("_file"))
-    for section, model in SECTIONS.items()
-    for key in model.model_fields
-    if key.endswith("_file") and key.removesuffix("_file") in model.model_fields
-)
-"""These keys hold a secret, and each has a `_file` variant that names a file instead."""
 _REFERENCE_PAGE: Final = "docs/configuration.md explains every key"
 _REFERENCE: Final = re.compile(r"\$\{[A-Za-z_][A-Za-z0-9_]*\}")
 
@@ -52,13 +46,15 @@ class Draft:
 
     def _waits_for_file(self, problem: ConfigError) -> bool:
         section, _, key = problem.key.partition(".")
-        if (section, key.removesuffix("_file")) not in _SECRETS or not key.endswith("_file"):
+        if (section, key.removesuffix("_file")) not in SECRET_KEYS or not key.endswith("_file"):
             return False
         return not Path(str(self.values[section, key])).expanduser().exists()
 
     def holds_secrets(self) -> bool:
         """Return whether the draft contains a literal password or secret, so its file must be private."""
-        return any(key in self.values and not _REFERENCE.fullmatch(str(self.values[key])) for key in _SECRETS)
+        return any(
+            key in self.values and not _REFERENCE.fullmatch(str(self.values[key])) for key in SECRET_KEYS
+        )
 
 
 def default_node_id() -> str:

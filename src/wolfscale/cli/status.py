@@ -13,6 +13,7 @@ from rich.live import Live
 from wolfscale.api.client import Access, Diagnosis, fetch_diagnosis, fetch_status
 from wolfscale.api.errors import ApiError
 from wolfscale.api.findings.imports import import_lines
+from wolfscale.api.findings.keys import certificate_lines
 from wolfscale.api.findings.wording import duration, schema_progress, schema_tables
 from wolfscale.api.health import cluster_summary, health, spare_voters
 from wolfscale.api.models import NodeStatus
@@ -108,6 +109,7 @@ def _shown(diagnosis: Diagnosis) -> Group:
         _summary(status),
         _failover(status),
         _verification(status),
+        *certificate_lines(status),
         *(backup_lines(status.backup) if status.backup else ()),
     )
     importing = import_lines(status.importing) if status.importing else ()

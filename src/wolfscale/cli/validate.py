@@ -14,12 +14,11 @@ from wolfscale.cli.common.clear_files import clear_files
 from wolfscale.cli.common.configuration import ConfigOption, locate, read
 from wolfscale.cli.common.exits import CommandError, Exit
 from wolfscale.cluster.configured_options import configured_effects
-from wolfscale.cluster.identity import certificate_files, given_certificates, node_account
+from wolfscale.cluster.identity import certificate_files, given_to_clients, node_account
 from wolfscale.config import Config, DatabaseMode
 from wolfscale.config.sizes import sizes_of
 from wolfscale.errors import WolfScaleError
-from wolfscale.host.security.certificates import GivenCertificate
-from wolfscale.host.security.expiry import expiries, shown_time
+from wolfscale.host.security.expiry import shown_time
 from wolfscale.mysql.mariadb_versions import is_untested, series_name, tested_series
 from wolfscale.node.peers.tls import Credentials
 from wolfscale.replication.mariadb.hardening import encryption_option, hardening_of
@@ -71,16 +70,14 @@ def _check_certificates(settings: Config) -> None:
         CommandError: a certificate cannot be used.
     """
     try:
-        if (files := certificate_files(settings)) is not None:
-            Credentials.from_files(files)
-        for section in (settings.proxy, settings.api):
-            if section.tls_cert is not None and section.tls_key is not None:
-                GivenCertificate(section.tls_cert, section.tls_key)
+        files = certificate_files(settings)
+        peers = Credentials.from_files(files).loaded if files is not None else ()
+        clients = [each for given in given_to_clients(settings.proxy, settings.api) for each in given.loaded]
     except WolfScaleError as error:
         raise CommandError(str(error), exit_code=Exit.USAGE) from error
-    for expiry in expiries(given_certificates(settings)):
-        if time.time() >= expiry.due:
-            typer.echo(f"warning: the certificate {expiry.path} expires at {shown_time(expiry.ends)}")
+    for each in dict.fromkeys((*peers, *clients)):
+        if each.ends and time.time() >= each.due:
+            typer.echo(f"warning: the certificate {each.file} expires at {shown_time(each.ends)}")
 
 
 def _check_options(settings: Config, path: Path) -> ServerFiles | None:

@@ -11,14 +11,12 @@ import trio
 
 from wolfscale import __version__
 from wolfscale.cluster.configured_options import configured_effects
-from wolfscale.cluster.identity import given_certificates
 from wolfscale.common.orders.locked_slots import LockedSlots
 from wolfscale.common.reports.deadly_statements import DeadlyStatements
 from wolfscale.common.tasks.side_tasks import SideTasks
 from wolfscale.common.tasks.threads import Refresh
 from wolfscale.common.tasks.timers import sleep_aligned
 from wolfscale.config import Config
-from wolfscale.host.security.expiry import ExpiryWatch
 from wolfscale.node.storage.raft_storage import WAL_NAME
 from wolfscale.replication.members.backups import BackupNotice
 from wolfscale.replication.members.notice import HostNotice, MemberNotice, OptionEffect
@@ -26,7 +24,7 @@ from wolfscale.replication.members.slowness import SlownessNotice
 from wolfscale.replication.recovery.clone_space import measure_data, missing_bytes
 
 POLL_SECONDS = 10.0
-"""The figures about disk space and certificates are refreshed when they are older than this."""
+"""The figures about disk space are refreshed when they are older than this."""
 MEASURE_SECONDS, MEASURE_SHARE = 4.0, 0.005
 """The data's size is measured this often, or less often if that would take more than this share of a core."""
 
@@ -74,7 +72,6 @@ class Announcement:
         self._config = config
         self._address = address
         self._published_address = self._api_url = self._mysql_address = ""
-        self._certificates = ExpiryWatch(given_certificates(config))
         self._fsync = config.wal.fsync
         self.wants_vote = config.node.voter
         self._polled_at = time.monotonic()
@@ -164,15 +161,11 @@ class Announcement:
 
     def _look(self) -> None:
         total, free = least_room(self._directories)
-        expiry = self._certificates.look()
         self._host = HostNotice(
             version=__version__,
             disk_total_bytes=total,
             disk_free_bytes=free,
             fsync=self._fsync,
-            certificate_ends=expiry.ends if expiry else 0.0,
-            certificate_due=expiry.due if expiry else 0.0,
-            certificate_file=str(expiry.path) if expiry else "",
         )
 
 

@@ -29,6 +29,7 @@ class ChildOptions(msgspec.Struct, frozen=True, kw_only=True):
     Attributes:
         name: the node's name.
         secret: the cluster secret.
+        previous_secret: the secret that is being replaced, if any.
         certificates: the operator's certificate, key and CA files, if configured.
         log_format: the format of log lines.
         log_level: the lowest level that is logged.
@@ -36,6 +37,7 @@ class ChildOptions(msgspec.Struct, frozen=True, kw_only=True):
 
     name: str
     secret: bytes
+    previous_secret: bytes | None = None
     certificates: CertificateFiles | None
     log_format: logs.LogFormat = msgspec.field(default_factory=logs.current_format)
     log_level: int = msgspec.field(default_factory=logs.current_level)
@@ -70,7 +72,9 @@ def set_up_child(options: ChildOptions) -> Dialer:
     """Configure the log of this child process, and return its dialer."""
     secret = options.secret.decode(errors="replace")
     logs.configure(format=options.log_format, level=options.log_level, secrets=[secret])
-    return Dialer(Credentials.load(options.certificates, options.secret, options.name))
+    return Dialer(
+        Credentials.load(options.certificates, options.secret, options.name, options.previous_secret)
+    )
 
 
 async def send_line(stream: trio.abc.SendStream, message: msgspec.Struct) -> None:

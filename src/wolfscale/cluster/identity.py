@@ -6,8 +6,10 @@ import hmac
 import os
 from pathlib import Path
 
-from wolfscale.config import Config, find_secret, make_secret, secret_path
+from wolfscale.config import Config, find_secret, make_secret, previous_secret, secret_path
+from wolfscale.config.models import ApiConfig, ProxyConfig
 from wolfscale.errors import WolfScaleError
+from wolfscale.host.security.certificates import GivenCertificate
 from wolfscale.node.membership.identity import ClusterSecret
 from wolfscale.node.peers.dialer import Dialer
 from wolfscale.node.peers.tls import CertificateFiles, Credentials
@@ -49,13 +51,13 @@ def cluster_secret(config: Config, *, bootstrap: bool) -> ClusterSecret:
         SecretMissingError: no secret exists, and this node may not create one.
         OSError: the secret cannot be written.
     """
-    if not bootstrap:
-        return ClusterSecret(value=find_secret(config))
     path = secret_path(config)
-    existed = path.exists()
-    value = make_secret(config)
-    created = path.exists() and not existed
-    return ClusterSecret(value=value, path=path if created else None, created=created)
+    may_create = bootstrap and not path.exists()
+    value = make_secret(config) if bootstrap else find_secret(config)
+    created = may_create and path.exists()
+    return ClusterSecret(
+        value=value, previous=previous_secret(config, value), path=path if created else None, created=created
+    )
 
 
 def node_account(config: Config, secret: bytes) -> Account:
@@ -63,12 +65,19 @@ def node_account(config: Config, secret: bytes) -> Account:
 
     A derived password is the same on every node, as it must be, because accounts are cloned with the data.
     """
-    configured = config.database.password
+    user, configured = config.database.user, config.database.password
     if configured is not None:
-        password = configured.get_secret_value()
-    else:
-        password = hmac.new(secret, _ACCOUNT_PURPOSE, hashlib.sha256).hexdigest()
-    return Account(user=config.database.user, password=password)
+        return Account(user=user, password=configured.get_secret_value())
+    return derived_account(user, _ACCOUNT_PURPOSE, secret, previous_secret(config, secret))
+
+
+def derived_account(user: str, purpose: bytes, secret: bytes, previous: bytes | None) -> Account:
+    """Return one of the cluster's own accounts, which has a password for each valid secret."""
+
+    def password(key: bytes) -> str:
+        return hmac.new(key, purpose, hashlib.sha256).hexdigest()
+
+    return Account(user=user, password=password(secret), previous=password(previous) if previous else None)
 
 
 def peer_dialer(config: Config, secret: bytes, name: str) -> Dialer:
@@ -79,7 +88,7 @@ def peer_dialer(config: Config, secret: bytes, name: str) -> Dialer:
         secret: the cluster secret.
         name: the name by which the nodes know the caller.
     """
-    return Dialer(Credentials.load(certificate_files(config), secret, name))
+    return Dialer(Credentials.load(certificate_files(config), secret, name, previous_secret(config, secret)))
 
 
 def certificate_files(config: Config) -> CertificateFiles | None:
@@ -90,13 +99,14 @@ def certificate_files(config: Config) -> CertificateFiles | None:
     return CertificateFiles(certificate=cluster.tls_cert, key=cluster.tls_key, authority=cluster.tls_ca)
 
 
-def given_certificates(config: Config) -> list[Path]:
-    """Return the operator's certificate files for all enabled services, so that expiry can be checked."""
-    cluster, proxy, api = config.cluster, config.proxy, config.api
-    given = (
-        cluster.tls_cert,
-        cluster.tls_ca,
-        proxy.tls_cert if proxy.enabled else None,
-        api.tls_cert if api.enabled else None,
-    )
-    return [path for path in given if path is not None]
+def given_to_clients(*sections: ProxyConfig | ApiConfig) -> list[GivenCertificate]:
+    """Load the operator's certificates that these sections name for their clients.
+
+    Raises:
+        CertificateUnusable: one cannot be used.
+    """
+    return [
+        GivenCertificate(section.tls_cert, section.tls_key)
+        for section in sections
+        if section.enabled and section.tls_cert is not None and section.tls_key is not None
+    ]

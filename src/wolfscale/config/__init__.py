@@ -29,7 +29,7 @@ from wolfscale.config.models import (
 from wolfscale.config.reading import find_config, load, parse
 from wolfscale.config.reference import configuration_reference
 from wolfscale.config.relations import misleading_address
-from wolfscale.config.secret import find_secret, make_secret, secret_path
+from wolfscale.config.secret import find_secret, make_secret, previous_secret, secret_path
 
 __all__ = [
     "Address",
@@ -58,6 +58,7 @@ __all__ = [
     "outward_addresses",
     "parse",
     "parse_address",
+    "previous_secret",
     "secret_path",
     "toml_value",
 ]

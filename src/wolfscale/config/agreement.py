@@ -13,7 +13,7 @@ _OWN_KEYS = {
     "node": "*",
     # MariaDB's variables are compared instead, and `two_phase_alter` is meant to be set on any one member.
     "database": "*",
-    "cluster": "peers avoid_slow_members clone_mb_per_second secret* tls_*",
+    "cluster": "peers avoid_slow_members clone_mb_per_second *secret* tls_*",
     # `fsync` has a finding of its own, like `target` of [backup].
     "wal": "*",
     "proxy": "enabled bind_address workers *_connections proxy_protocol_networks drain_seconds read_wait_ms "

@@ -26,6 +26,13 @@ from wolfscale.config.addresses import Address, advertised_address, parse_addres
 from wolfscale.config.keywords import as_keyword
 
 MINIMUM_SECRET_CHARACTERS = 16
+SECRET_KEYS = (
+    ("database", "password"),
+    ("database", "application_password"),
+    ("cluster", "secret"),
+    ("cluster", "previous_secret"),
+)
+"""These keys hold a secret, and each has a `_file` variant that names a file instead."""
 _ORIGIN = re.compile(r"https?://(\[[0-9a-f:.]+\]|[a-z0-9._-]+)(:[0-9]{1,5})?", re.IGNORECASE)
 _REMOTE = re.compile(r"\w[\w .+@-]*:(?!//)[^\x00-\x1f]*")
 _TIME_OF_DAY = re.compile(r"([01]?[0-9]|2[0-3]):[0-5][0-9]")
@@ -407,6 +414,12 @@ class ClusterConfig(Section):
     secret_file: AbsolutePath | None = Field(
         default=None, description="A file that holds the secret; a newline at its end is ignored."
     )
+    previous_secret: Secret | None = Field(
+        default=None,
+        description="The secret that is being replaced. It stays valid beside the new one, with its tokens, "
+        "passwords and authorities.",
+    )
+    previous_secret_file: AbsolutePath | None = Field(default=None, description="A file that holds it.")
     tls_cert: AbsolutePath | None = Field(
         default=None,
         description="A certificate (PEM) for the links between nodes, read again when it changes. Default: "

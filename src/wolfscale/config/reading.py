@@ -18,7 +18,7 @@ from pydantic import SecretStr, ValidationError
 from wolfscale.common.reports.wording import counted
 from wolfscale.config.errors import ConfigError, InvalidConfigError
 from wolfscale.config.expand import as_scalar, expand, is_reference, wants_scalar
-from wolfscale.config.models import MINIMUM_SECRET_CHARACTERS, Config, Section
+from wolfscale.config.models import MINIMUM_SECRET_CHARACTERS, SECRET_KEYS, Config, Section
 from wolfscale.config.relations import Key, conflicts
 from wolfscale.config.shape import SECTIONS, describe, unknown_key, unknown_section
 from wolfscale.host.text_files import OtherEncoding, read_typed
@@ -33,7 +33,6 @@ _HINTS = (
     ("Cannot declare", "the section appears twice: merge the two"),
 )
 """Each of these `tomllib` error messages gets a hint about its most likely cause."""
-_SECRET_FILES = (("database", "password"), ("database", "application_password"), ("cluster", "secret"))
 _HEADER = re.compile(r"^\s*\[\[?\s*(?P<name>[^\[\]]+?)\s*\]\]?\s*(#.*)?$")
 _PART = r"""(?:[A-Za-z0-9_-]+|"(?:[^"\\]|\\.)*"|'[^']*')"""
 _KEY = re.compile(rf"^\s*(?P<key>{_PART}(?:\s*\.\s*{_PART})*)\s*=")
@@ -284,7 +283,7 @@ class _Reading:
 
     def _with_secret_files(self, config: Config) -> Config:
         updates: dict[str, Section] = {}
-        for section, key in _SECRET_FILES:
+        for section, key in SECRET_KEYS:
             values: Section = getattr(config, section)
             path: Path | None = getattr(values, f"{key}_file")
             if path is None or (section, f"{key}_file") in self._unusable:

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from wolfscale.config.addresses import Address, is_elsewhere, is_loopback, is_this_machine, parse_address
-from wolfscale.config.models import MINIMUM_SECRET_CHARACTERS, Config, Consistency
+from wolfscale.config.models import MINIMUM_SECRET_CHARACTERS, SECRET_KEYS, Config, Consistency
 
 Key = tuple[str, str]
 _MIN_FLOW_CONTROL_LAG_MS = 2000
@@ -272,11 +272,7 @@ def _application(config: Config) -> Iterator[Conflict]:
 
 
 def _one_source(config: Config) -> Iterator[Conflict]:
-    for section, key in (
-        ("database", "password"),
-        ("database", "application_password"),
-        ("cluster", "secret"),
-    ):
+    for section, key in SECRET_KEYS:
         values = getattr(config, section)
         if getattr(values, key) is not None and getattr(values, f"{key}_file") is not None:
             yield Conflict(
@@ -289,13 +285,14 @@ def _one_source(config: Config) -> Iterator[Conflict]:
 
 
 def _secret(config: Config) -> Iterator[Conflict]:
-    secret = config.cluster.secret
-    if secret is not None and 0 < len(secret.get_secret_value()) < MINIMUM_SECRET_CHARACTERS:
-        yield Conflict(
-            key=("cluster", "secret"),
-            reason=f"has fewer than {MINIMUM_SECRET_CHARACTERS} characters: make one with "
-            "`openssl rand -hex 32`",
-        )
+    for key in ("secret", "previous_secret"):
+        secret = getattr(config.cluster, key)
+        if secret is not None and 0 < len(secret.get_secret_value()) < MINIMUM_SECRET_CHARACTERS:
+            yield Conflict(
+                key=("cluster", key),
+                reason=f"has fewer than {MINIMUM_SECRET_CHARACTERS} characters: make one with "
+                "`openssl rand -hex 32`",
+            )
 
 
 def _user_rules(config: Config) -> Iterator[Conflict]:

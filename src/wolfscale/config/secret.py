@@ -59,6 +59,13 @@ def find_secret(config: Config, environment: Mapping[str, str] | None = None) ->
     return text.encode()
 
 
+def previous_secret(config: Config, secret: bytes) -> bytes | None:
+    """Return the secret that `secret` replaces and that is still valid, or None if there is none."""
+    given = config.cluster.previous_secret
+    previous = None if given is None else given.get_secret_value().encode()
+    return None if previous == secret else previous
+
+
 def make_secret(config: Config) -> bytes:
     """Return the cluster secret for a bootstrapping node, and create the secret file if none exists.
 

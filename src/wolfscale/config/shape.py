@@ -5,6 +5,7 @@ from collections.abc import Iterable, Mapping
 from typing import Any, Final
 
 from wolfscale.config.models import (
+    SECRET_KEYS,
     ApiConfig,
     BackupConfig,
     ClusterConfig,
@@ -43,9 +44,6 @@ _SYNONYMS: Final = {
     "schedule": "every_hours",
     "retention": "keep_days",
 }
-_SECRETS: Final = frozenset(
-    {("database", "password"), ("database", "application_password"), ("cluster", "secret")}
-)
 _EXAMPLES: Final = {("node", "id"): 'id = "node-1"'}
 _SIMILARITY = 0.6
 
@@ -89,7 +87,7 @@ def describe(section: str, key: str, detail: Mapping[str, Any]) -> str:
     kind, context = str(detail["type"]), detail.get("ctx", {})
     if kind == "missing":
         return f"is missing: write {_EXAMPLES.get((section, key), f'{key} = ...')} in [{section}]"
-    got = "" if (section, key) in _SECRETS else f", not {_shown(detail['input'])}"
+    got = "" if (section, key) in SECRET_KEYS else f", not {_shown(detail['input'])}"
     if kind == "value_error":
         reason = str(context["error"])
         return reason if reason.startswith("must") else f"{_shown(detail['input'])} {reason}"

@@ -17,6 +17,14 @@ USER = "wolfscale_import"
 _NONCE_BYTES = 12
 
 
+def import_secret(secret: bytes, previous: bytes | None) -> bytes:
+    """Return the secret of an import. It must be one for all members and commands, and for the whole import.
+
+    Status keeps the operator from removing the previous secret while there is an import.
+    """
+    return previous or secret
+
+
 def import_account(secret: bytes) -> Account:
     """Return the account with which an import writes."""
     return Account(user=USER, password=derived_key(secret, "import account").hex())

@@ -120,6 +120,8 @@ class Connection:
         self.packets = packets
         self.greeting = greeting
         self.capabilities = capabilities
+        self.had_login_dialogue = False
+        """The login took further exchanges, as it does with an account's second password."""
         self._lock = trio.Lock()
         self._closed = False
 
@@ -205,11 +207,13 @@ class Connection:
                     )
                 )
             )
-            await finish_login(packets, user, sha1_password, None if tls is None else password)
+            was_asked = await finish_login(packets, user, sha1_password, None if tls is None else password)
         except BaseException:
             await packets.aclose_forcefully()
             raise
-        return cls(packets, greeting, shared)
+        connection = cls(packets, greeting, shared)
+        connection.had_login_dialogue = was_asked
+        return connection
 
     async def query(self, sql: str | bytes) -> Result:
         """Run one statement and read its whole response.

@@ -164,7 +164,11 @@ class Node:
         identity = await trio.to_thread.run_sync(load_or_create_identity, options.data_dir, options.name)
         identity = await trio.to_thread.run_sync(execute_order, options.data_dir, identity, storage)
         credentials = await trio.to_thread.run_sync(
-            Credentials.load, options.certificates, options.secret.value, options.name
+            Credentials.load,
+            options.certificates,
+            options.secret.value,
+            options.name,
+            options.secret.previous,
         )
         node = cls(options=options, identity=identity, storage=storage, dialer=Dialer(credentials))
         if identity.number and not node.membership.members:

@@ -37,9 +37,11 @@ def opened() -> list[int]:
 
 @pytest.fixture
 def pool(server: ScratchMariaDB, opened: list[int]) -> Pool:
-    async def connect(epoch: int) -> Connection:
+    async def connect(epoch: int, account: Account) -> Connection:
         opened.append(epoch)
-        return await Connection.connect(user=API.user, password=API.password, socket_path=server.socket_path)
+        return await Connection.connect(
+            user=account.user, password=account.password, socket_path=server.socket_path
+        )
 
     return Pool(connect, API, size=2)
 

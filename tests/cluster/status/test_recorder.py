@@ -12,7 +12,6 @@ import pytest
 import trio
 import trio.testing
 
-from tests.support.dated_certificates import ENDS, certificate
 from tests.support.waiting import until
 from wolfscale.api.models import ProxyStatus
 from wolfscale.cluster.announcement import Announcement
@@ -203,11 +202,3 @@ async def test_member_tells_others_that_it_cannot_write_its_log(tmp_path: Path) 
 def test_announcement_of_a_directory_that_is_gone_says_nothing_of_its_disk(tmp_path: Path) -> None:
     notice = announcement(tmp_path / "nowhere").complete(MemberNotice())
     assert (notice.host.disk_total_bytes, notice.host.disk_free_bytes) == (0, 0)
-
-
-def test_announcement_names_the_certificate_for_clients_that_expires(tmp_path: Path) -> None:
-    path = certificate(tmp_path / "clients.pem")
-    notice = announcement(tmp_path, f'[proxy]\ntls_cert = "{path}"\ntls_key = "{path}"\n').complete(
-        MemberNotice()
-    )
-    assert (notice.host.certificate_file, notice.host.certificate_ends) == (str(path), ENDS.timestamp())

@@ -9,6 +9,8 @@ from cryptography.hazmat.primitives import serialization
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from tests.support.dated_certificates import CLIENT_AUTH, LONG_AGO
+from tests.support.dated_certificates import certificate as dated
 from wolfscale.host.security.certificates import (
     CertificateUnusable,
     GivenCertificate,
@@ -123,9 +125,8 @@ async def test_renewed_certificate_is_served_and_an_unusable_one_is_not(tmp_path
     put(first)
     given = GivenCertificate(chain, key)
     shake_hands(given.context, client, "first")
-    assert not await given.refresh()
     put(second)
-    assert await given.refresh()
+    await given.refresh()
     shake_hands(given.context, client, "second")
     for harm in (
         lambda: key.write_text("nothing"),
@@ -133,13 +134,39 @@ async def test_renewed_certificate_is_served_and_an_unusable_one_is_not(tmp_path
         key.unlink,
     ):
         harm()
-        with pytest.raises(CertificateUnusable):
-            await given.refresh()
-        assert not await given.refresh()
+        await given.refresh()
+        assert "cannot be used" in given.loaded[0].refusal
         shake_hands(given.context, client, "second")
     put(first)
-    assert await given.refresh()
+    await given.refresh()
+    assert not given.loaded[0].refusal
     shake_hands(given.context, client, "first")
+
+
+@pytest.mark.usefixtures("patient_with_files")
+@pytest.mark.parametrize(
+    ("flaw", "reason"),
+    [
+        ({"purposes": [CLIENT_AUTH]}, "purpose"),
+        ({"ends": LONG_AGO}, "expired"),
+        ({"days": 1}, "not yet valid"),
+    ],
+)
+async def test_renewal_that_a_client_would_refuse_is_not_served(tmp_path, flaw, reason):
+    given = GivenCertificate(path := dated(tmp_path / "node.pem"), path)
+    served = given.fingerprint
+    dated(path, **flaw)
+    await given.refresh()
+    assert given.fingerprint == served
+    assert reason in given.loaded[0].refusal
+
+
+def test_both_authorities_are_written_while_the_previous_one_issues(tmp_path):
+    changing = ServerCertificate.from_secret(b"the next secret", "node-1", NAMES, SECRET)
+    both = ssl.create_default_context(cafile=changing.write_authority(tmp_path))
+    for certificate in (made(), changing, made(b"the next secret")):
+        shake_hands(certificate.context(), both, "localhost")
+    assert changing.fingerprint == made().fingerprint
 
 
 def test_encrypted_key_is_refused_and_not_asked_for(tmp_path: Path) -> None:

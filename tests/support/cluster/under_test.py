@@ -71,6 +71,13 @@ class ClusterUnderTest(ForkedCluster):
             self._plan, nodes=tuple(node for node in self._plan.nodes if node.number != number)
         )
 
+    def configure(self, number: int, settings: Settings) -> None:
+        """Replace some sections of a node's own settings, in the plan and in its file."""
+        node = replace(self.node(number), settings={**self.node(number).settings, **settings})
+        nodes = tuple(node if each.number == number else each for each in self._plan.nodes)
+        self._plan = replace(self._plan, nodes=nodes)
+        self.plan.write_node(node)
+
     # Hurting
 
     def kill(self, number: int, part: Part = Part.BOTH) -> None:

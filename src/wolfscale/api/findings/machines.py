@@ -1,4 +1,4 @@
-"""These checks examine the machines' disks, clocks, certificates and installed versions."""
+"""These checks examine the machines' disks, clocks and installed versions."""
 
 from collections.abc import Iterator
 
@@ -8,7 +8,6 @@ from wolfscale.api.findings.texts.cluster import Members
 from wolfscale.api.findings.texts.machines import Machines
 from wolfscale.api.findings.texts.settings import Settings
 from wolfscale.api.findings.wording import duration, listed, names
-from wolfscale.host.security.expiry import shown_time
 from wolfscale.mysql.mariadb_versions import (
     Feature,
     is_untested,
@@ -21,8 +20,6 @@ from wolfscale.mysql.mariadb_versions import (
 CLOCK_SECONDS = 2.0
 """A clock offset up to this is ignored, since a member's notice can take a second to arrive."""
 DISK_LOW_SHARE, DISK_FULL_SHARE = 0.10, 0.03
-CERTIFICATE_SECONDS = 30 * 86400.0
-"""A certificate is due this long before it expires, unless its member reports another time."""
 
 _MEBIBYTE = 1 << 20
 _FEATURES = {
@@ -108,21 +105,6 @@ def failed_tasks(seen: Seen) -> Iterator[Finding]:
             yield Machines.TASK_FAILED.finding(
                 node=member.name, times=times, task=task.name, error=task.error
             )
-
-
-def expiring_certificates(seen: Seen) -> Iterator[Finding]:
-    """Report each certificate that expires soon or has expired."""
-    for member in seen.alive:
-        ends, file = member.host.certificate_ends, member.host.certificate_file
-        due = member.host.certificate_due or ends - CERTIFICATE_SECONDS
-        if not ends or not seen.now or seen.now < due:
-            continue
-        which = f"{file}, {shown_time(ends)}" if file else shown_time(ends)
-        if seen.now >= ends:
-            yield Machines.CERTIFICATE_EXPIRED.finding(node=member.name, file_and_date=which)
-        else:
-            left = duration(ends - seen.now)
-            yield Machines.CERTIFICATE_EXPIRES.finding(node=member.name, time=left, file_and_date=which)
 
 
 def mixed_versions(seen: Seen) -> Iterator[Finding]:

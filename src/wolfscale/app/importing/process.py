@@ -16,7 +16,7 @@ from wolfscale.common import logs
 from wolfscale.host.child_messages import decoded
 from wolfscale.host.watchdog.beating import as_child, ignore_interrupts
 from wolfscale.importing.follow.follower import follow
-from wolfscale.importing.keys import import_account
+from wolfscale.importing.keys import import_account, import_secret
 from wolfscale.importing.node.options import ImportOptions
 from wolfscale.importing.node.target import open_target
 
@@ -32,12 +32,13 @@ async def _run() -> None:
         if (line := await anext(lines, None)) is None:
             return
         options = decoded(line, ImportOptions)
-        dialer, account = set_up_child(options), import_account(options.secret)
+        secret = import_secret(options.secret, options.previous_secret)
+        dialer, account = set_up_child(options), import_account(secret)
         tempfile.tempdir = options.temporary_directory
         logs.hide(account.password)
         async with open_target(dialer, options.addresses, account) as target, trio.open_nursery() as nursery:
             nursery.start_soon(_cancel_at_end, lines, nursery.cancel_scope)
-            await follow(target, options.secret)
+            await follow(target, secret)
             nursery.cancel_scope.cancel()
 
 

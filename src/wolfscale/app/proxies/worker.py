@@ -22,6 +22,7 @@ from wolfscale.host.net.bell import Bell
 from wolfscale.host.net.host_names import HostNames
 from wolfscale.host.net.reactor import EventLoop
 from wolfscale.host.priority import raise_priority
+from wolfscale.host.security.expiry import keep_renewed
 from wolfscale.host.watchdog.beating import as_child, ignore_interrupts
 from wolfscale.node.peers.acceptor import Acceptor
 from wolfscale.node.peers.dialer import Dialer
@@ -60,7 +61,10 @@ def main() -> None:
 
 
 async def _run(options: WorkerOptions) -> None:
-    credentials = Credentials.load(options.certificates, options.secret, options.name)
+    credentials = Credentials.load(
+        options.certificates, options.secret, options.name, options.previous_secret
+    )
+    tls = client_tls(options.tls, options.secret, options.previous_secret)
     dialer = Dialer(credentials, HostNames(lambda: control.views.current.hosts))
     leader_links = LeaderLinks(dialer)
     clients = socket.socket(fileno=options.listen_descriptor)
@@ -112,13 +116,14 @@ async def _run(options: WorkerOptions) -> None:
                     open_local,
                 ),
                 options.settings,
-                tls=client_tls(options.tls, options.secret),
+                tls=tls,
                 acknowledged=acknowledged,
             )
             control.handler = listener.respond
             nursery.start_soon(
                 _serve_peers, peers, credentials, control, lease, connections, options.place - 1
             )
+            nursery.start_soon(keep_renewed, [credentials, *([tls.given] if tls and tls.given else [])])
             nursery.start_soon(_report, control, listener.statistics)
             nursery.start_soon(_follow_server, control.views, listener)
             nursery.start_soon(_drain_on_sigterm, listener)

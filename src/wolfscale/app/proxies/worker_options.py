@@ -14,6 +14,7 @@ class WorkerOptions(msgspec.Struct, frozen=True, kw_only=True):
     Attributes:
         name: the node's name, for the worker's certificate and log lines.
         secret: the cluster secret.
+        previous_secret: the secret that is being replaced, if any.
         certificates: the operator's certificate, key and CA files, if configured.
         listen_descriptor: the listening socket for clients.
         control_descriptor: the socket of the control stream.
@@ -31,6 +32,7 @@ class WorkerOptions(msgspec.Struct, frozen=True, kw_only=True):
 
     name: str
     secret: bytes
+    previous_secret: bytes | None = None
     certificates: CertificateFiles | None
     listen_descriptor: int
     control_descriptor: int

@@ -23,7 +23,7 @@ from wolfscale.cluster.proxy_calls.split.table_watch import TableWatch
 from wolfscale.cluster.proxy_calls.views import ViewPublisher
 from wolfscale.common import logs
 from wolfscale.common.tasks.changes import Changes
-from wolfscale.config import Config, parse_address
+from wolfscale.config import Config, parse_address, previous_secret
 from wolfscale.errors import first_leaf
 from wolfscale.host.child_messages import encoded
 from wolfscale.host.children import Child
@@ -132,7 +132,7 @@ class Workers:
         """This notifier fires when a worker has drained its client sessions or has exited."""
         self._tls = tls_options(config, node=config.node.id, listen=config.proxy.bind_address)
         if self._tls is not None:
-            prepare(self._tls, secret, config.data_dir)
+            prepare(self._tls, secret, config.data_dir, previous_secret(config, secret))
 
     async def run(self) -> None:
         """Keep the proxy workers running until cancelled, then stop them all."""
@@ -250,6 +250,7 @@ class Workers:
         return WorkerOptions(
             name=self._config.node.id,
             secret=self._secret,
+            previous_secret=previous_secret(self._config, self._secret),
             certificates=certificate_files(self._config),
             listen_descriptor=listen_descriptor,
             control_descriptor=control_descriptor,

@@ -13,13 +13,13 @@ import trio
 from wolfscale.app.node.database import allow_connections
 from wolfscale.app.proxies.tls_settings import tls_options
 from wolfscale.app.proxies.workers import bind_clients
-from wolfscale.cluster.identity import given_certificates, peer_dialer
+from wolfscale.cluster.identity import peer_dialer
 from wolfscale.cluster.links.followed_cluster import FollowedCluster
 from wolfscale.cluster.links.session_backends import SessionBackends, session_backends
 from wolfscale.common import logs
-from wolfscale.config import Config, find_secret
+from wolfscale.config import Config, find_secret, previous_secret
 from wolfscale.config.reloader import Reloader, ignore_hangups
-from wolfscale.host.security.expiry import ExpiryWatch
+from wolfscale.host.security.expiry import CertificateWatch
 from wolfscale.host.watchdog.service import as_service
 from wolfscale.proxy.cluster.acknowledged import Acknowledged
 from wolfscale.proxy.cluster.limits import DRAIN_SECONDS
@@ -64,13 +64,15 @@ async def _run(reloader: Reloader, listen: str, peers: tuple[str, ...]) -> int:
     allow_connections(config)
     clients = bind_clients(listen)
     cluster = FollowedCluster(dialer, peers)
-    tls = tls_options(config, node=NAME, listen=listen)
-    if tls is not None:
-        prepare(tls, secret, None)
+    options, previous = tls_options(config, node=NAME, listen=listen), previous_secret(config, secret)
+    if options is not None:
+        prepare(options, secret, None, previous)
+    tls = client_tls(options, secret, previous)
+    certificates = CertificateWatch([dialer.credentials, *([tls.given] if tls and tls.given else [])])
     proxy = Listener(
         SessionBackends(cluster),
         _settings(config),
-        tls=client_tls(tls, secret),
+        tls=tls,
         acknowledged=Acknowledged(cluster.numbers),
         of_session=functools.partial(session_backends, cluster),
     )
@@ -94,7 +96,7 @@ async def _run(reloader: Reloader, listen: str, peers: tuple[str, ...]) -> int:
 
             nursery.start_soon(cluster.watch)
             nursery.start_soon(reloader.run, configure)
-            nursery.start_soon(ExpiryWatch(given_certificates(config)).run)
+            nursery.start_soon(certificates.run)
             nursery.start_soon(serve)
             log.info("taking MySQL clients", address=listen)
             async for number in received:

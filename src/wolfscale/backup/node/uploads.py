@@ -19,7 +19,7 @@ from wolfscale.cluster.cluster import NodeCluster
 from wolfscale.cluster.identity import certificate_files
 from wolfscale.common import logs
 from wolfscale.common.tasks.timers import sleep_aligned
-from wolfscale.config import Config
+from wolfscale.config import Config, previous_secret
 from wolfscale.host.child_messages import decoded
 from wolfscale.node.node import Node
 from wolfscale.replication.lifecycle.lifecycle import Lifecycle
@@ -208,6 +208,7 @@ class BackupDuty:
         return UploaderOptions(
             name=self._node.name,
             secret=self._secret,
+            previous_secret=previous_secret(self._config, self._secret),
             certificates=certificate_files(self._config),
             target=self._own.target,
             rclone_config=backup.rclone_config,

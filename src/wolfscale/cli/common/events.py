@@ -41,7 +41,7 @@ LogLevelOption = Annotated[
 
 def configure_logs(config: Config, log_format: logs.LogFormat, log_level: LogLevel) -> None:
     """Send events to standard error, and keep the configuration's secrets out of them."""
-    hidden = [config.database.password, config.cluster.secret]
+    hidden = [config.database.password, config.cluster.secret, config.cluster.previous_secret]
     logs.configure(
         format=log_format,
         level=logging.getLevelNamesMapping()[log_level.value.upper()],

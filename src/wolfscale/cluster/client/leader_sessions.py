@@ -68,12 +68,16 @@ class LeaderSessions:
         term = cluster.views.current.term
         for closed in [each for each in self._terms if each.closed]:
             del self._terms[closed]
-        with cluster.views.while_term_lasts(), trio.move_on_after(CALL_SECONDS):
+
+        async def log_in(account: Account) -> Connection:
             with as_lost():
                 stream = await cluster.dialer.open_stream(address, "session", build_local())
-            connection = await Connection.connect(
+            return await Connection.connect(
                 user=account.user, password=account.password, stream=stream, capabilities=BULK_CAPABILITIES
             )
+
+        with cluster.views.while_term_lasts(), trio.move_on_after(CALL_SECONDS):
+            connection = await account.log_in(log_in)
             try:
                 await connection.query(_SESSION)
                 # A switchover ends only those sessions that it finds after it has turned read_only on.

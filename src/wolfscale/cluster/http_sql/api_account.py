@@ -4,15 +4,12 @@ The account has an application's privileges on application databases, and none o
 cluster's schema. No HTTP request can do more than that, whatever it contains.
 """
 
-import hashlib
-import hmac
-
 import trio
 
 from wolfscale.api.data import idempotency
+from wolfscale.cluster.identity import derived_account
 from wolfscale.common import logs
 from wolfscale.errors import WolfScaleError
-from wolfscale.mysql.auth import double_sha1, sha1_of_password, stored_hash
 from wolfscale.mysql.catalog import is_table
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.errors import ServerError
@@ -20,6 +17,7 @@ from wolfscale.mysql.literals import identifier, literal
 from wolfscale.mysql.privileges import SHIELDED
 from wolfscale.replication.lifecycle.lifecycle import Lifecycle
 from wolfscale.replication.mariadb.database import Database
+from wolfscale.replication.mariadb.server.changed_password import has_present_passwords, identified
 from wolfscale.replication.mariadb.server.password_rules import never_expires, query_unchecked
 from wolfscale.replication.mariadb.server.process import Account, open_connection
 
@@ -39,28 +37,23 @@ _RIGHTS = (
 )
 
 
-def api_account(secret: bytes) -> Account:
+def api_account(secret: bytes, previous: bytes | None = None) -> Account:
     """Return the HTTP API's account, whose password every node derives from the cluster secret."""
-    return Account(user=USER, password=hmac.new(secret, _PURPOSE, hashlib.sha256).hexdigest())
+    return derived_account(USER, _PURPOSE, secret, previous)
 
 
 def account_statements(account: Account) -> list[str]:
     """Return the idempotent statements that create the HTTP API's table, account and grants."""
     name = f"{identifier(account.user)}@localhost"
-    identified = f"IDENTIFIED VIA mysql_native_password USING {literal(_hash(account))}"
     return [
         idempotency.table_statement(),
-        f"CREATE USER IF NOT EXISTS {name} {identified}",
-        f"ALTER USER {name} {identified} PASSWORD EXPIRE NEVER",
+        f"CREATE USER IF NOT EXISTS {name} {identified(account)}",
+        f"ALTER USER {name} {identified(account)} PASSWORD EXPIRE NEVER",
         *(f"GRANT SHOW VIEW ON {identifier(schema)}.* TO {name}" for schema in SHIELDED),
         f"GRANT {_RIGHTS} ON `%`.* TO {name}",
         f"GRANT SELECT, INSERT, UPDATE, DELETE ON {idempotency.TABLE} TO {name}",
         f"ALTER TABLE {idempotency.TABLE} COMMENT={literal(_VERSION)}",
     ]
-
-
-def _hash(account: Account) -> str:
-    return stored_hash(double_sha1(sha1_of_password(account.password)))
 
 
 async def keep_account(database: Database, lifecycle: Lifecycle, account: Account) -> None:
@@ -112,7 +105,7 @@ async def _is_there(database: Database, account: Account) -> bool:
     )
     return (
         comment == _VERSION
-        and _hash(account) in await database.native_password_hashes(account.user)
+        and await has_present_passwords(database.query, account)
         and await never_expires(database.query, account.user)
     )
 

@@ -224,7 +224,6 @@ class Gateway:
         self._errors = errors
         self._deadly = deadly
         self._zones = ZoneVerdicts(zones.check)
-        self._account = account
         self._node_account = node_account
         self._committed = CommittedSequence(node.log)
         self._leader_links = LeaderLinks(node.dialer)
@@ -433,28 +432,29 @@ class Gateway:
             raise NoLeaderError(_CUT_OFF)
         raise NoLeaderError(f"{reason}; waited {self.write_wait_seconds:g} s")
 
-    async def _open_leader(self, term: int) -> Connection:
+    async def _open_leader(self, term: int, account: Account) -> Connection:
         view = self._views.current
         if view.term != term:
             raise ConnectionLost("the leader has just changed")
         if view.is_leader:
-            return await self._log_in(await _open_socket(view), PROXY_HEADER)
+            return await _log_in(account, await _open_socket(view), PROXY_HEADER)
         stream = await open_in_term(self._views, lambda newest: self._leader_links.open(newest, PROXY_HEADER))
-        return await self._log_in(stream, b"")
+        return await _log_in(account, stream, b"")
 
-    async def _open_replica(self, _epoch: int) -> Connection:
-        return await self._log_in(await _open_socket(self._views.current), PROXY_HEADER)
+    async def _open_replica(self, _epoch: int, account: Account) -> Connection:
+        return await _log_in(account, await _open_socket(self._views.current), PROXY_HEADER)
 
-    async def _log_in(self, stream: trio.abc.Stream, proxy_header: bytes) -> Connection:
-        connection = await Connection.connect(
-            user=self._account.user,
-            password=self._account.password,
-            stream=stream,
-            proxy_header=proxy_header,
-            capabilities=_CAPABILITIES,
-        )
-        connection.packets.max_payload_bytes = MAX_PACKET_BYTES
-        return connection
+
+async def _log_in(account: Account, stream: trio.abc.Stream, proxy_header: bytes) -> Connection:
+    connection = await Connection.connect(
+        user=account.user,
+        password=account.password,
+        stream=stream,
+        proxy_header=proxy_header,
+        capabilities=_CAPABILITIES,
+    )
+    connection.packets.max_payload_bytes = MAX_PACKET_BYTES
+    return connection
 
 
 async def _open_socket(view: View) -> trio.SocketStream:

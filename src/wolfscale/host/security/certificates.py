@@ -15,11 +15,11 @@ import contextlib
 import datetime
 import hashlib
 import ipaddress
-import os
 import re
 import ssl
 from collections.abc import Iterable
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 
 from cryptography import x509
@@ -27,10 +27,14 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
+from wolfscale.common import logs
 from wolfscale.errors import WolfScaleError
+from wolfscale.host.security.expiry import Loaded, described
+from wolfscale.host.security.handshakes import ANY_TIME, in_memory, load_chain, shake_hands, why_unusable
 from wolfscale.host.security.keys import derived_key
 from wolfscale.host.security.watched_files import WatchedFiles
-from wolfscale.host.system_calls import memfd_create
+
+log = logs.logger("wolfscale.app.client_tls")
 
 AUTHORITY_FILE = "tls-authority.pem"
 """This file in a node's data directory holds the CA that clients must trust; it is the same on every node."""
@@ -56,8 +60,8 @@ class CertificateUnusable(WolfScaleError):
         self.certificate = certificate
         self.key = key
         super().__init__(
-            f"the certificate {certificate} with the key {key} cannot be used: {why}. Give a PEM certificate "
-            "and its unencrypted PEM key"
+            f"the certificate {certificate} with the key {key} cannot be used: {why}. Give a valid PEM "
+            "certificate for servers, and its unencrypted PEM key"
         )
 
 
@@ -67,18 +71,22 @@ class ServerCertificate:
 
     Attributes:
         chain_pem: the certificate and its private key, to be kept in memory.
-        authority_pem: the CA certificate that clients must trust.
+        authority_pem: the certificate of the CA that has issued it.
+        trusted_pem: the CA certificates that clients must trust: also the next one, while the secret changes.
         names: the host names and addresses that the certificate is valid for.
         fingerprint: the SHA-256 of the certificate.
     """
 
     chain_pem: bytes
     authority_pem: bytes
+    trusted_pem: bytes
     names: tuple[str, ...]
     fingerprint: bytes
 
     @classmethod
-    def from_secret(cls, secret: bytes, node: str, names: Iterable[str]) -> ServerCertificate:
+    def from_secret(
+        cls, secret: bytes, node: str, names: Iterable[str], previous: bytes | None = None
+    ) -> ServerCertificate:
         """Derive a node's certificate from the cluster's secret; equal arguments give the same certificate.
 
         Args:
@@ -86,21 +94,28 @@ class ServerCertificate:
             node: the node's name.
             names: the host names and addresses by which clients reach the node. Names that a certificate
                 cannot hold are left out.
+            previous: the secret that is being replaced. Its CA issues the certificate, since some clients do
+                not know the next one yet.
         """
-        ca_key = _key(derived_key(secret, "wolfscale client authority"))
+        ca_key = _ca_key(previous or secret)
         authority = _ca_certificate(ca_key)
+        authority_pem = authority.public_bytes(serialization.Encoding.PEM)
+        next_pem = (
+            _ca_certificate(_ca_key(secret)).public_bytes(serialization.Encoding.PEM) if previous else b""
+        )
         wanted = tuple(dict.fromkeys(name.lower().rstrip(".") for name in names))
-        described = [(name, general) for name in wanted if (general := _general_name(name)) is not None]
+        usable = [(name, general) for name in wanted if (general := _general_name(name)) is not None]
         purpose = "\0".join(("wolfscale node certificate", node))
-        key = _key(derived_key(secret, purpose))
-        certificate = _leaf(key, ca_key, authority, node, [general for _, general in described])
+        key = _key(derived_key(previous or secret, purpose))
+        certificate = _leaf(key, ca_key, authority, node, [general for _, general in usable])
         private = key.private_bytes(
             serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
         )
         return cls(
             private + certificate.public_bytes(serialization.Encoding.PEM),
-            authority.public_bytes(serialization.Encoding.PEM),
-            tuple(name for name, _ in described),
+            authority_pem,
+            authority_pem + next_pem,
+            tuple(name for name, _ in usable),
             certificate.fingerprint(hashes.SHA256()),
         )
 
@@ -108,20 +123,20 @@ class ServerCertificate:
         """Create a TLS server context with this certificate."""
         # The CA is sent too, so that a client can distinguish an untrusted certificate from an incomplete
         # chain. It accepts the former from a server that authenticates itself by the password.
-        return _load(_server_context(), self.chain_pem + self.authority_pem, self.chain_pem)
+        return load_chain(_server_context(), self.chain_pem + self.authority_pem, self.chain_pem)
 
     def write_authority(self, data_dir: Path) -> Path:
-        """Write the CA certificate into the data directory for people to copy, and return its path.
+        """Write the CA certificates into the data directory for people to copy, and return its path.
 
         Raises:
             OSError: the file cannot be written.
         """
         path = data_dir / AUTHORITY_FILE
         with contextlib.suppress(FileNotFoundError):
-            if path.read_bytes() == self.authority_pem:
+            if path.read_bytes() == self.trusted_pem:
                 return path
         draft = path.with_name(f".{path.name}.new")
-        draft.write_bytes(self.authority_pem)
+        draft.write_bytes(self.trusted_pem)
         draft.chmod(0o644)
         draft.rename(path)
         return path
@@ -141,23 +156,30 @@ class GivenCertificate:
         Raises:
             CertificateUnusable: the files cannot be used.
         """
-        self._files = WatchedFiles((certificate, key), lambda: _read(certificate, key))
+        self._files = WatchedFiles((certificate, key), partial(_read, certificate, key))
         self.context = _server_context()
         self._serve(*self._files.content)
 
-    async def refresh(self) -> bool:
-        """Reload the certificate and its key if their files have changed, and return whether they had.
+    @property
+    def loaded(self) -> tuple[Loaded, ...]:
+        """Describe the certificate that is served."""
+        return (described(self._files.paths[0], self._files.content[0], self._files.refusal),)
 
-        Raises:
-            CertificateUnusable: the files cannot be used; the previous certificate stays in force.
-        """
-        if has_changed := await self._files.refresh():
-            self._serve(*self._files.content)
-        return has_changed
+    async def refresh(self) -> None:
+        """Serve the files' certificate if they have changed and are usable, and log the outcome."""
+        try:
+            if await self._files.refresh():
+                self._serve(*self._files.content)
+                log.info("serving clients with the certificate that was renewed", path=self._files.paths[0])
+        except CertificateUnusable as error:
+            log.warning(
+                "the new certificate cannot be loaded, so the previous one stays in use: correct its files",
+                reason=str(error),
+            )
 
     def _serve(self, chain: bytes, key: bytes) -> None:
         # Only the thread that runs the handshakes may change their context.
-        _load(self.context, chain, key)
+        load_chain(self.context, chain, key)
         self.fingerprint = _fingerprint(chain)
 
 
@@ -169,46 +191,28 @@ def _fingerprint(chain: bytes) -> bytes:
         return b""
 
 
-def _read(certificate: Path, key: Path) -> tuple[bytes, bytes]:
-    """Return the content of an operator's certificate and key files.
+def _read(certificate: Path, key: Path, is_renewal: bool) -> tuple[bytes, bytes]:
+    """Return the content of an operator's certificate and key files, if a client that trusts them accepts it.
+
+    Only a renewal must be valid now. At a start there is nothing better, and the clock may not be set yet.
 
     Raises:
-        CertificateUnusable: a file cannot be read, or the key does not match the certificate.
+        CertificateUnusable: a file cannot be read, the key does not match, or the handshake fails.
     """
     try:
         content = certificate.read_bytes(), key.read_bytes()
         # A certificate with the wrong key would leave the context that is in use with neither.
-        _load(_server_context(), *content)
+        server = load_chain(_server_context(), *content)
+        client = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        client.check_hostname = False
+        # Only the clients know the root, so each certificate of the file may stand for it.
+        client.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN | (0 if is_renewal else ANY_TIME)
+        with in_memory(content[0]) as path:
+            client.load_verify_locations(path)
+        shake_hands(client, server)
     except (OSError, ValueError) as error:
         raise CertificateUnusable(certificate, key, why_unusable(error)) from error
     return content
-
-
-def _load(context: ssl.SSLContext, chain: bytes, key: bytes) -> ssl.SSLContext:
-    # ssl loads a key only from a file name; these files are in memory and never have a name on a disk.
-    with contextlib.ExitStack() as stack:
-        paths = []
-        for content in (chain, key):
-            descriptor = memfd_create("wolfscale-client-key")
-            stack.callback(os.close, descriptor)
-            os.write(descriptor, content)
-            paths.append(f"/proc/self/fd/{descriptor}")
-        context.load_cert_chain(paths[0], paths[1], password=no_password)
-    return context
-
-
-def no_password() -> str:
-    """Refuse an encrypted key in `load_cert_chain`, where OpenSSL would otherwise prompt on the terminal."""
-    raise ValueError("the key is encrypted")
-
-
-def why_unusable(error: OSError | ValueError) -> str:
-    """Explain why `ssl` refused a certificate file or a key file."""
-    if isinstance(error, ssl.SSLError):
-        if error.reason == "KEY_VALUES_MISMATCH":
-            return "the key belongs to another certificate"
-        return error.reason or "they are not PEM files, or do not belong together"
-    return error.strerror if isinstance(error, OSError) and error.strerror else str(error)
 
 
 def _server_context() -> ssl.SSLContext:
@@ -217,6 +221,10 @@ def _server_context() -> ssl.SSLContext:
     context.set_ciphers(_CIPHERS)
     context.options |= ssl.OP_NO_COMPRESSION | ssl.OP_NO_RENEGOTIATION
     return context
+
+
+def _ca_key(secret: bytes) -> ec.EllipticCurvePrivateKey:
+    return _key(derived_key(secret, "wolfscale client authority"))
 
 
 def _key(seed: bytes) -> ec.EllipticCurvePrivateKey:

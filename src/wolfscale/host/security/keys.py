@@ -23,6 +23,11 @@ def derived_key(secret: bytes, purpose: str) -> bytes:
     return hmac.new(_stretched(secret), purpose.encode(), hashlib.sha256).digest()
 
 
+def fingerprint(secret: bytes) -> str:
+    """Return a short name by which members compare their secrets, and which does not reveal the secret."""
+    return derived_key(secret, "fingerprint")[:4].hex()
+
+
 @functools.lru_cache(maxsize=2)
 def _stretched(secret: bytes) -> bytes:
     return hashlib.scrypt(secret, salt=_SALT, n=2**14, r=8, p=1, dklen=32)

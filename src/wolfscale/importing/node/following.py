@@ -10,7 +10,7 @@ from wolfscale.cluster.child_process import child_process, send_line
 from wolfscale.cluster.identity import certificate_files
 from wolfscale.common import logs
 from wolfscale.common.tasks.changes import Changes
-from wolfscale.config import Config
+from wolfscale.config import Config, previous_secret
 from wolfscale.importing.node.options import ImportOptions
 from wolfscale.importing.node.status import for_notice
 from wolfscale.importing.records import SELECT_ALL, Phase, State, state_of
@@ -143,6 +143,7 @@ class ImportDuty:
         options = ImportOptions(
             name=self._node.name,
             secret=self._secret,
+            previous_secret=previous_secret(self._config, self._secret),
             certificates=certificate_files(self._config),
             addresses=tuple(member.address for member in self._node.membership.members),
             temporary_directory=str(self._config.node.data_dir),

@@ -42,11 +42,13 @@ class ClusterSecret:
 
     Attributes:
         value: the secret's bytes.
+        previous: the secret that is being replaced, and is still accepted.
         path: the file that holds the secret, or None if the configuration gave its value.
         created: True if the secret was generated during this start.
     """
 
     value: bytes = field(repr=False)
+    previous: bytes | None = field(default=None, repr=False)
     path: Path | None = None
     created: bool = False
 

@@ -1,6 +1,7 @@
 """The acceptor authenticates connections from other nodes, and dispatches each stream by its kind."""
 
 import socket
+import ssl
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 
@@ -66,6 +67,7 @@ class Acceptor:
         self._credentials = credentials
         self._handlers: dict[str, tuple[StreamHandler, StreamAdmission | None]] = {}
         self._streams: set[NonblockingStream] = set()
+        self._outdated: dict[NonblockingStream, tuple[str, str]] = {}
         self._handshakes = self._wrong_secret = self._failed = self._turned_away = 0
         self._complained_at = float("-inf")
 
@@ -88,6 +90,10 @@ class Acceptor:
             failed_handshakes=self._failed,
             turned_away=self._turned_away,
         )
+
+    def outdated_peers(self) -> set[tuple[str, str]]:
+        """Return the name and the host of each connected peer that has only the previous secret."""
+        return set(self._outdated.values())
 
     async def end_unresponsive(self) -> None:
         """Close the streams of dead peers, which releases their clients' locks; run until cancelled."""
@@ -198,6 +204,9 @@ class Acceptor:
     ) -> None:
         self._streams.add(stream)
         try:
+            assert isinstance(stream.socket, ssl.SSLSocket)
+            if (name := self._credentials.name_if_outdated(stream.socket)) is not None:
+                self._outdated[stream] = name, stream.socket.getpeername()[0]
             await handler(kind, header, stream)
             with trio.move_on_after(CLOSE_TIMEOUT):
                 await stream.aclose()
@@ -210,3 +219,4 @@ class Acceptor:
             log.error("an unexpected error ended a stream from a peer", error=error, kind=kind)
         finally:
             self._streams.discard(stream)
+            self._outdated.pop(stream, None)

@@ -5,6 +5,11 @@ itself a certificate under that CA, so a valid certificate shows knowledge of th
 never expire (a wrong clock must not split a cluster) and are never written to disk. The operator can provide
 certificates instead.
 
+While the secret changes, a process trusts the CAs of both secrets. It shows a certificate of the new CA, and
+with it the new CA's key signed by the previous one, so that a peer needs only one of the secrets. That
+certificate has its issuer's name, and so does not count against the path length (RFC 5280, 4.2.1.9). The new
+CA never signs the previous one, whose key may have leaked.
+
 The secret is stretched with scrypt (RFC 7914). A server presents its certificate to any client, so a weak
 secret could otherwise be guessed offline.
 """
@@ -12,8 +17,8 @@ secret could otherwise be guessed offline.
 import datetime
 import functools
 import hashlib
-import os
 import ssl
+from collections.abc import Iterable
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -24,9 +29,9 @@ from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from wolfscale.common import logs
-from wolfscale.host.security.certificates import no_password, why_unusable
+from wolfscale.host.security.expiry import Loaded, described
+from wolfscale.host.security.handshakes import ANY_TIME, in_memory, load_chain, shake_hands, why_unusable
 from wolfscale.host.security.watched_files import WatchedFiles
-from wolfscale.host.system_calls import memfd_create
 from wolfscale.node.errors import NodeError
 
 log = logs.logger("wolfscale.node.tls")
@@ -48,19 +53,24 @@ class CertificateFiles:
     authority: Path
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class _Contexts:
     client: ssl.SSLContext
     server: ssl.SSLContext
+    chain: bytes
+    trusted: bytes
 
 
 class Credentials:
     """Credentials hold the client and server TLS contexts with which nodes authenticate each other."""
 
-    def __init__(self, contexts: _Contexts, files: WatchedFiles[_Contexts] | None = None) -> None:
+    def __init__(
+        self, contexts: _Contexts, files: WatchedFiles[_Contexts] | None = None, previous_ca: bytes = b""
+    ) -> None:
         """Wrap existing TLS contexts; callers use `from_secret` or `from_files` instead."""
         self._contexts = contexts
         self._files = files
+        self._previous_ca = previous_ca
 
     @property
     def client(self) -> ssl.SSLContext:
@@ -72,32 +82,40 @@ class Credentials:
         """Return the TLS context for the next incoming connection."""
         return self._contexts.server
 
+    @property
+    def loaded(self) -> tuple[Loaded, ...]:
+        """Describe the operator's certificate and CA that are in use."""
+        if self._files is None:
+            return ()
+        certificate, _, authority = self._files.paths
+        return (
+            described(certificate, self._contexts.chain, self._files.refusal),
+            described(authority, self._contexts.trusted),
+        )
+
     @classmethod
-    def from_secret(cls, secret: bytes, name: str) -> Credentials:
+    def from_secret(cls, secret: bytes, name: str, previous: bytes | None = None) -> Credentials:
         """Issue a certificate for this process under the CA that the secret determines.
 
         The first use of a secret in a process takes about 50 ms of CPU.
 
         Args:
             secret: the cluster's secret.
-            name: the certificate's common name, which helps when inspecting the traffic.
+            name: the certificate's common name, by which status names a peer that needs the previous secret.
+            previous: the secret that is being replaced; a peer then needs only one of the two.
         """
-        ca_key = _ca_key(secret)
-        authority = _ca_certificate(ca_key)
-        key = Ed25519PrivateKey.generate()
-        certificate = _node_certificate(key, ca_key, authority, name)
-        chain = key.private_bytes(
+        ca_key, key = _ca_key(secret), Ed25519PrivateKey.generate()
+        trusted = [_ca_certificate(ca_key, ca_key)]
+        chain = [_node_certificate(key, ca_key, trusted[0], name)]
+        previous_ca = b""
+        if previous is not None:
+            trusted.append(_ca_certificate(_ca_key(previous), _ca_key(previous)))
+            chain.append(_ca_certificate(ca_key, _ca_key(previous)))
+            previous_ca = trusted[-1].public_bytes(serialization.Encoding.DER)
+        private = key.private_bytes(
             serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
-        ) + certificate.public_bytes(serialization.Encoding.PEM)
-        trusted = authority.public_bytes(serialization.Encoding.PEM).decode()
-        # `ssl` loads a key only from a path; this file lives in memory and never has a name on disk.
-        descriptor = memfd_create("wolfscale-node-key")
-        try:
-            os.write(descriptor, chain)
-            file = f"/proc/self/fd/{descriptor}"
-            return cls(_Contexts(_client_context(file, None, trusted), _server_context(file, None, trusted)))
-        finally:
-            os.close(descriptor)
+        )
+        return cls(_contexts(_pem(chain), private, _pem(trusted)), previous_ca=previous_ca)
 
     @classmethod
     def from_files(cls, files: CertificateFiles) -> Credentials:
@@ -106,20 +124,23 @@ class Credentials:
         `refresh` reloads the files when one of them has changed.
 
         Raises:
-            NodeError: a file cannot be read or does not match the other files.
+            NodeError: a file cannot be read, or two nodes with these files could not connect.
         """
         # A change builds new contexts: a CA that was removed from its file must no longer be trusted.
-        watched = WatchedFiles((files.certificate, files.key, files.authority), lambda: _contexts_from(files))
+        paths = files.certificate, files.key, files.authority
+        watched = WatchedFiles(paths, functools.partial(_proven_contexts, files))
         return cls(watched.content, watched)
 
     @classmethod
-    def load(cls, files: CertificateFiles | None, secret: bytes, name: str) -> Credentials:
+    def load(
+        cls, files: CertificateFiles | None, secret: bytes, name: str, previous: bytes | None = None
+    ) -> Credentials:
         """Load the operator's certificates if there are any, and otherwise derive them from the secret.
 
         Raises:
             NodeError: the operator's files cannot be used.
         """
-        return cls.from_files(files) if files is not None else cls.from_secret(secret, name)
+        return cls.from_files(files) if files is not None else cls.from_secret(secret, name, previous)
 
     async def refresh(self) -> None:
         """Take up the operator's certificates if they were renewed; call this before each connection."""
@@ -134,16 +155,35 @@ class Credentials:
                 reason=str(error),
             )
 
+    def name_if_outdated(self, connection: ssl.SSLSocket) -> str | None:
+        """Return the name of an authenticated peer that has only the previous secret, and else None."""
+        if not self._previous_ca or (chain := connection.get_verified_chain())[-1] != self._previous_ca:
+            return None
+        return x509.load_der_x509_certificate(chain[0]).subject.rfc4514_string().removeprefix("CN=")
 
-def _contexts_from(files: CertificateFiles) -> _Contexts:
+
+def _proven_contexts(files: CertificateFiles, is_renewal: bool) -> _Contexts:
+    """Return the contexts for an operator's files, if they can both open and accept a connection.
+
+    Only a renewal must be valid now. At a start there is nothing better, and the clock may not be set yet.
+    """
     try:
-        chain, key, trusted = str(files.certificate), str(files.key), files.authority
-        return _Contexts(_client_context(chain, key, trusted), _server_context(chain, key, trusted))
+        content = files.certificate.read_bytes(), files.key.read_bytes(), files.authority.read_bytes()
+        trial = _contexts(*content)
+        for context in (trial.client, trial.server):
+            context.verify_flags |= 0 if is_renewal else ANY_TIME
+        shake_hands(trial.client, trial.server)
+        return _contexts(*content)
     except (OSError, ValueError) as error:
         raise NodeError(
             f"the peer certificates cannot be used ({why_unusable(error)}): check {files.certificate}, "
-            f"{files.key} and {files.authority}"
+            f"{files.key} and {files.authority}. The certificate must be valid, come from that authority, "
+            "and allow both serverAuth and clientAuth"
         ) from error
+
+
+def _pem(certificates: Iterable[x509.Certificate]) -> bytes:
+    return b"".join(each.public_bytes(serialization.Encoding.PEM) for each in certificates)
 
 
 @functools.lru_cache(maxsize=4)
@@ -153,21 +193,23 @@ def _ca_key(secret: bytes) -> Ed25519PrivateKey:
     return Ed25519PrivateKey.from_private_bytes(seed)
 
 
-def _ca_certificate(key: Ed25519PrivateKey) -> x509.Certificate:
-    # Every field is fixed and Ed25519 signs deterministically (RFC 8032), so all nodes get the same bytes.
+def _ca_certificate(key: Ed25519PrivateKey, signer: Ed25519PrivateKey) -> x509.Certificate:
     name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "WolfScale cluster")])
     return (
         x509.CertificateBuilder()
         .subject_name(name)
         .issuer_name(name)
         .public_key(key.public_key())
-        .serial_number(1)
+        .serial_number(x509.random_serial_number())
         .not_valid_before(_NOT_BEFORE)
         .not_valid_after(_NOT_AFTER)
         .add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
         .add_extension(_key_usage(authority=True), critical=True)
         .add_extension(x509.SubjectKeyIdentifier.from_public_key(key.public_key()), critical=False)
-        .sign(key, None)
+        .add_extension(
+            x509.AuthorityKeyIdentifier.from_issuer_public_key(signer.public_key()), critical=False
+        )
+        .sign(signer, None)
     )
 
 
@@ -207,25 +249,15 @@ def _key_usage(*, authority: bool) -> x509.KeyUsage:
     )
 
 
-def _client_context(chain: str, key: str | None, trusted: str | Path) -> ssl.SSLContext:
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    context.check_hostname = False
-    return _restricted(context, chain, key, trusted)
-
-
-def _server_context(chain: str, key: str | None, trusted: str | Path) -> ssl.SSLContext:
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    context.num_tickets = 0  # sessions are never resumed, and a ticket would be unread data at close
-    return _restricted(context, chain, key, trusted)
-
-
-def _restricted(context: ssl.SSLContext, chain: str, key: str | None, trusted: str | Path) -> ssl.SSLContext:
-    context.minimum_version = ssl.TLSVersion.TLSv1_3
-    context.verify_mode = ssl.CERT_REQUIRED
-    if isinstance(trusted, Path):
-        # OpenSSL reads the file itself, since it may have a byte-order mark or non-ASCII comments.
-        context.load_verify_locations(cafile=trusted)
-    else:
-        context.load_verify_locations(cadata=trusted)
-    context.load_cert_chain(chain, key, password=no_password)
-    return context
+def _contexts(chain: bytes, key: bytes, trusted: bytes) -> _Contexts:
+    client, server = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT), ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    client.check_hostname = False
+    server.num_tickets = 0  # sessions are never resumed, and a ticket would be unread data at close
+    for context in (client, server):
+        context.minimum_version = ssl.TLSVersion.TLSv1_3
+        context.verify_mode = ssl.CERT_REQUIRED
+        # Only as a file may the text have a byte-order mark, or comments that are not ASCII.
+        with in_memory(trusted) as path:
+            context.load_verify_locations(cafile=path)
+        load_chain(context, chain, key)
+    return _Contexts(client=client, server=server, chain=chain, trusted=trusted)

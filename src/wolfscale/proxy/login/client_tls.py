@@ -1,12 +1,13 @@
 """The proxy terminates its clients' TLS: it offers or requires TLS, and switches to it during a login."""
 
 import ssl
-from collections.abc import Awaitable, Callable
+from collections.abc import Callable
 from dataclasses import dataclass
 
 import trio
 
 from wolfscale.host.net.streams import NonblockingStream, start_tls
+from wolfscale.host.security.expiry import Renewable
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ConnectionLost
 from wolfscale.mysql.transport import PacketStream
@@ -21,13 +22,13 @@ class ClientTls:
     Attributes:
         context: the server-side context with the certificate.
         required: clients that do not ask for TLS are turned away.
-        refresh: a callback before each handshake that loads a renewed certificate; it must not fail.
+        given: the operator's certificate, which is refreshed before each handshake.
         fingerprint: a function that returns the current certificate's SHA-256, or b"" if it is unknown.
     """
 
     context: ssl.SSLContext
     required: bool = False
-    refresh: Callable[[], Awaitable[None]] | None = None
+    given: Renewable | None = None
     fingerprint: Callable[[], bytes] = bytes
 
 
@@ -61,8 +62,8 @@ async def secure(client: PacketStream, tls: ClientTls, *, tls_1_3_only: bool) ->
     Raises:
         ConnectionLost: the handshake failed.
     """
-    if tls.refresh is not None:
-        await tls.refresh()
+    if tls.given is not None:
+        await tls.given.refresh()
     tls.context.minimum_version = ssl.TLSVersion.TLSv1_3 if tls_1_3_only else ssl.TLSVersion.TLSv1_2
     stream, fingerprint = client.stream, tls.fingerprint()
     if not isinstance(stream, NonblockingStream):

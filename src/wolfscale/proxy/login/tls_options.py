@@ -9,7 +9,7 @@ from pathlib import Path
 import msgspec
 
 from wolfscale.common import logs
-from wolfscale.host.security.certificates import CertificateUnusable, GivenCertificate, ServerCertificate
+from wolfscale.host.security.certificates import GivenCertificate, ServerCertificate
 from wolfscale.proxy.login.client_tls import ClientTls
 
 log = logs.logger("wolfscale.app.client_tls")
@@ -31,7 +31,7 @@ class TlsOptions(msgspec.Struct, frozen=True, kw_only=True):
     names: tuple[str, ...]
 
 
-def prepare(options: TlsOptions, secret: bytes, data_dir: Path | None) -> None:
+def prepare(options: TlsOptions, secret: bytes, data_dir: Path | None, previous: bytes | None = None) -> None:
     """Check that the proxy's certificate is usable, and write a generated CA to the data directory.
 
     Raises:
@@ -42,7 +42,7 @@ def prepare(options: TlsOptions, secret: bytes, data_dir: Path | None) -> None:
         GivenCertificate(options.certificate, options.key)
         log.info("taking MySQL clients with TLS", certificate=options.certificate)
         return
-    certificate = ServerCertificate.from_secret(secret, options.node, options.names)
+    certificate = ServerCertificate.from_secret(secret, options.node, options.names, previous)
     trust = certificate.write_authority(data_dir) if data_dir is not None else "tls-authority.pem of any node"
     log.info(
         "taking MySQL clients with TLS and the cluster's own certificate",
@@ -51,7 +51,7 @@ def prepare(options: TlsOptions, secret: bytes, data_dir: Path | None) -> None:
     )
 
 
-def client_tls(options: TlsOptions | None, secret: bytes) -> ClientTls | None:
+def client_tls(options: TlsOptions | None, secret: bytes, previous: bytes | None = None) -> ClientTls | None:
     """Load the certificate and TLS context for MySQL clients; return None if TLS is off.
 
     Raises:
@@ -61,21 +61,6 @@ def client_tls(options: TlsOptions | None, secret: bytes) -> ClientTls | None:
         return None
     if options.certificate is not None and options.key is not None:
         given = GivenCertificate(options.certificate, options.key)
-        return ClientTls(
-            context=given.context,
-            refresh=lambda: _refresh(given),
-            fingerprint=lambda: given.fingerprint,
-        )
-    certificate = ServerCertificate.from_secret(secret, options.node, options.names)
+        return ClientTls(context=given.context, given=given, fingerprint=lambda: given.fingerprint)
+    certificate = ServerCertificate.from_secret(secret, options.node, options.names, previous)
     return ClientTls(context=certificate.context(), fingerprint=lambda: certificate.fingerprint)
-
-
-async def _refresh(given: GivenCertificate) -> None:
-    try:
-        if await given.refresh():
-            log.info("serving MySQL clients with the certificate that was renewed")
-    except CertificateUnusable as error:
-        log.warning(
-            "the new certificate cannot be loaded, so the previous one stays in use: correct its files",
-            reason=str(error),
-        )

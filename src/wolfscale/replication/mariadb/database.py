@@ -390,19 +390,6 @@ class Database:
 
     # ------------------------------------------------------------------ housekeeping
 
-    async def native_password_hashes(self, user: str) -> list[str]:
-        """Return the stored mysql_native_password hashes of all accounts of a user name.
-
-        An account without a password yields an empty string.
-        """
-        rows = (
-            await self.query(
-                "SELECT JSON_VALUE(Priv, '$.authentication_string') FROM mysql.global_priv "
-                f"WHERE User={literal(user)} AND JSON_VALUE(Priv, '$.plugin')='mysql_native_password'"
-            )
-        ).rows
-        return [row[0] or "" for row in rows]
-
     async def accounts(self, user: str) -> list[dict[str, str]]:
         """Return the accounts that a login with this user name could match, including anonymous ones.
 

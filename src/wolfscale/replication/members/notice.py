@@ -7,6 +7,7 @@ import msgspec
 
 from wolfscale.common.reports.deadly_statements import DeadlyStatement
 from wolfscale.common.tasks.side_tasks import FailedTask
+from wolfscale.host.security.expiry import Loaded
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.redaction import shorten
 from wolfscale.replication.members.backups import BackupNotice, WrongData
@@ -88,6 +89,10 @@ class HostNotice(msgspec.Struct, frozen=True, kw_only=True):
         certificate_due: the time by which that certificate should be replaced, in seconds since 1970; 0
             without any.
         certificate_file: the path of that certificate.
+        certificates: the operator's certificates that the member has loaded.
+        secret_fingerprint: a short name for its secret; empty when unknown.
+        previous_secret_fingerprint: that of the previous secret; empty unless it still accepts one.
+        previous_secret_users: the programs and HTTP clients that use the previous secret there, in words.
         process_load: the load of the node's process.
         worker_loads: the load of each proxy worker.
         failed_tasks: the side tasks that have failed lately.
@@ -105,6 +110,10 @@ class HostNotice(msgspec.Struct, frozen=True, kw_only=True):
     certificate_ends: float = 0.0
     certificate_due: float = 0.0
     certificate_file: str = ""
+    certificates: tuple[Loaded, ...] = ()
+    secret_fingerprint: str = ""
+    previous_secret_fingerprint: str = ""
+    previous_secret_users: tuple[str, ...] = ()
     process_load: Load = Load()
     worker_loads: tuple[Load, ...] = ()
     failed_tasks: tuple[FailedTask, ...] = ()

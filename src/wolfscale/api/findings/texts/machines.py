@@ -97,6 +97,24 @@ class Machines(Alert):
         "jump at a failover",
         note="No data is at risk. Check the clocks with `timedatectl`.",
     )
+    CERTIFICATE_REFUSED = warning(
+        "{node} keeps its former certificate: {reason}",
+        "correct the files, or put the former ones back. Until then, do not restart the node",
+        note="Check [the new files](operations.md#renew-certificates) with `wolfscale validate`.",
+    )
+    SECRET_NEEDED = info(
+        "the cluster's secret is being changed, and the previous one is still needed by {users}",
+        "give each member and proxy the new secret and each HTTP client a new token, and finish or cancel an "
+        "import. Keep previous_secret until then",
+        note="An HTTP client is named for an hour after its last request with a previous token.",
+    )
+    SECRET_CAN_GO = info(
+        "the previous secret can go, since no member, connected proxy or import needs it; it is still valid "
+        "on {nodes}",
+        "make sure that all clients have the new tokens and tls-authority.pem. Then remove previous_secret "
+        "and restart, one machine at a time",
+        note="See [how to change the secret](operations.md#change-the-secret-or-the-nodes-password).",
+    )
     CERTIFICATE_EXPIRED = error(
         "a certificate of {node} has expired: {file_and_date}",
         _RENEW,

@@ -24,7 +24,10 @@ from wolfscale.host.children import (
 )
 from wolfscale.host.system_calls import memfd_create
 from wolfscale.replication.mariadb.schema import own_account_statements, schema_statements
-from wolfscale.replication.mariadb.server.changed_password import start_with_present_password
+from wolfscale.replication.mariadb.server.changed_password import (
+    set_present_passwords,
+    start_with_present_password,
+)
 from wolfscale.replication.mariadb.server.data_directory import (
     create_data_directory,
     password_hash,
@@ -361,7 +364,9 @@ class ManagedServer:
 
                 nursery.start_soon(watch)
                 try:
-                    version = await wait_until_open(self.socket_path, self.account, tail)
+                    version = await wait_until_open(
+                        self.socket_path, self.account, tail, set_present_passwords
+                    )
                 except ServerStartFailed as error:
                     refused = error  # not raised here, where the nursery would wrap it
                 nursery.cancel_scope.cancel()

@@ -2,7 +2,7 @@
 
 import os
 import re
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
@@ -57,10 +57,26 @@ class Account:
     Attributes:
         user: the account's user name, at localhost.
         password: the account's password, which is never shown.
+        previous: the password from the secret that is being replaced, which is valid too.
     """
 
     user: str = "wolfscale"
     password: str = field(repr=False)
+    previous: str | None = field(default=None, repr=False)
+
+    @property
+    def passwords(self) -> tuple[str, ...]:
+        """Return the valid passwords, beginning with the one that stays."""
+        return (self.password,) if self.previous is None else (self.password, self.previous)
+
+    async def log_in[Result](self, connect: Callable[[Account], Awaitable[Result]]) -> Result:
+        """Call `connect`, and again with the previous password if the server lacks the new one."""
+        try:
+            return await connect(self)
+        except ServerError as error:
+            if self.previous is None or error.errno != Errno.ACCESS_DENIED_ERROR:
+                raise
+        return await connect(Account(user=self.user, password=self.previous))
 
 
 class Server(Protocol):
@@ -182,15 +198,24 @@ async def open_connection(
     return connection
 
 
-async def wait_until_open(socket_path: str, account: Account, log: LogTail) -> str:
-    """Retry the login until the server accepts it, and return the server's version string.
+async def wait_until_open(
+    socket_path: str,
+    account: Account,
+    log: LogTail,
+    first: Callable[[Connection, Account], Awaitable[None]] | None = None,
+) -> str:
+    """Retry the login until the server accepts it, run `first` there, and return the server's version string.
 
     Raises:
         ServerStartFailed: the server refuses the account.
     """
     while True:
         try:
-            async with await open_connection(socket_path, account, check_expiry=True) as connection:
+            async with await account.log_in(
+                partial(open_connection, socket_path, check_expiry=True)
+            ) as connection:
+                if first is not None:
+                    await first(connection, account)
                 return connection.server_version
         except ConnectionLost:
             pass
