@@ -31,7 +31,7 @@ container-packages:
 	@docker/install-packages docker-compose podman buildah runc conmon netavark aardvark-dns iptables nftables debootstrap
 
 fault-packages:
-	@docker/install-packages e2fsprogs haproxy nftables strace
+	@docker/install-packages curl e2fsprogs haproxy nftables strace
 
 older-mariadb:
 	@docker/older-mariadb
@@ -81,7 +81,7 @@ newer-rclone:
 	@touch $@
 
 test-packages: older-mariadb newer-rclone .venv/wheels/complete
-	@docker/install-packages chromium docker-compose dpkg-dev e2fsprogs haproxy lintian nftables percona-toolkit strace sysbench systemd xfsprogs
+	@docker/install-packages chromium curl docker-compose dpkg-dev e2fsprogs haproxy lintian nftables percona-toolkit strace sysbench systemd xfsprogs
 
 # The import contracts are among the fast tests.
 check: export WOLFSCALE_HYPOTHESIS ?= brief

@@ -1,5 +1,7 @@
 """Who may do what: the table of routes, and the decision on one request."""
 
+from dataclasses import replace
+
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
@@ -10,8 +12,10 @@ from wolfscale.api.serving.scopes import RULES, Scope, needed_scope, rule_of
 from wolfscale.api.tokens import Token, TokenList
 
 REMOTE = "192.168.1.20"
+OTHER_USER = 54321
 TOKENS = TokenList(
     [
+        Token(scope=Scope.MONITOR, value="monitor-token-0123456789"),
         Token(scope=Scope.READ, value="read-token-0123456789"),
         Token(scope=Scope.WRITE, value="write-token-0123456789"),
         Token(scope=Scope.ADMIN, value="admin-token-0123456789"),
@@ -23,14 +27,21 @@ SHARING = AccessPolicy(tokens=TOKENS, allowed_origins=("https://intranet.example
 
 
 def asked(
-    method: str = "GET", path: str = "/status", *, peer: str | None = "127.0.0.1", **headers: str
+    method: str = "GET",
+    path: str = "/status",
+    *,
+    peer: str | None = "127.0.0.1",
+    scheme: str = "http",
+    user: int | None = 0,
+    **headers: str,
 ) -> Asked:
     named = {"host": "localhost:8080"} | {name.replace("_", "-"): value for name, value in headers.items()}
     return Asked(
         method=method,
         path=path,
-        scheme="http",
+        scheme=scheme,
         peer=peer,
+        user=user,
         headers={name: [value] for name, value in named.items()},
     )
 
@@ -55,7 +66,7 @@ def granted(request: Asked, policy: AccessPolicy = POLICY) -> Granted:
 
 
 @pytest.mark.parametrize("peer", ["127.0.0.1", "127.8.9.10", "::1", "::ffff:127.0.0.1", "::1%lo"])
-def test_request_from_loopback_needs_no_token(peer: str) -> None:
+def test_request_of_root_from_loopback_needs_no_token(peer: str) -> None:
     assert granted(asked("POST", "/write/ddl", peer=peer)).scope is Scope.ADMIN
 
 
@@ -71,6 +82,19 @@ def test_request_from_elsewhere_needs_a_token(peer: str | None, method: str, pat
     assert ("www-authenticate", 'Bearer realm="WolfScale"') in response.headers
 
 
+@pytest.mark.parametrize(("user", "words"), [(OTHER_USER, "Use sudo"), (None, "cannot tell")])
+def test_other_or_unknown_local_user_only_monitors(user: int | None, words: str) -> None:
+    assert granted(asked(user=user)).scope is Scope.MONITOR
+    response = refused(asked("POST", "/query", user=user))
+    assert response.status == 401
+    assert words in response.message
+    assert "api-tokens" in response.message
+
+
+def test_user_whom_the_operator_names_needs_no_token() -> None:
+    assert granted(asked(user=OTHER_USER), replace(POLICY, admin_users=(OTHER_USER,))).scope is Scope.ADMIN
+
+
 def test_loopback_needs_a_token_when_told_so() -> None:
     assert refused(asked(), STRICT).status == 401
     assert granted(asked(authorization=bearer("read")), STRICT).scope is Scope.READ
@@ -81,7 +105,7 @@ def test_loopback_needs_a_token_when_told_so() -> None:
 )
 def test_request_that_a_proxy_passes_on_needs_a_token(header: str) -> None:
     assert refused(asked(**{header: "127.0.0.1"})).status == 401
-    assert granted(asked(**{header: "127.0.0.1", "authorization": bearer("read")})).scope is Scope.READ
+    assert granted(asked(**{header: "127.0.0.1", "authorization": bearer("monitor")})).scope is Scope.MONITOR
 
 
 def test_forwarding_header_from_elsewhere_is_never_believed() -> None:
@@ -93,10 +117,12 @@ def test_forwarding_header_from_elsewhere_is_never_believed() -> None:
 
 @pytest.mark.parametrize("peer", ["127.0.0.1", REMOTE])
 def test_token_counts_wherever_it_comes_from(peer: str) -> None:
-    response = refused(asked("POST", "/write/insert", peer=peer, authorization=bearer("read")))
+    response = refused(
+        asked("POST", "/write/insert", peer=peer, scheme="https", authorization=bearer("read"))
+    )
     assert (response.status, response.error) == (403, "scope_too_small")
     assert "needs write" in response.message
-    assert granted(asked("POST", "/write/insert", peer=peer, authorization=bearer("write")))
+    assert granted(asked("POST", "/write/insert", peer=peer, scheme="https", authorization=bearer("write")))
 
 
 @pytest.mark.parametrize(
@@ -110,6 +136,52 @@ def test_unusable_token_is_refused_from_loopback_too(value: str) -> None:
         assert any(name == "www-authenticate" for name, _ in response.headers)
 
 
+@pytest.mark.parametrize(
+    ("peer", "scheme", "headers", "is_accepted"),
+    [
+        (REMOTE, "http", {}, False),
+        (REMOTE, "http", {"x_forwarded_proto": "https"}, False),
+        (REMOTE, "https", {}, True),
+        (REMOTE, "https", {"x_forwarded_for": "192.0.2.7"}, True),
+        (REMOTE, "https", {"x_forwarded_proto": "http"}, False),
+        ("127.0.0.1", "http", {}, True),
+        ("127.0.0.1", "http", {"x_forwarded_for": "192.0.2.7"}, False),
+        ("127.0.0.1", "http", {"x_forwarded_proto": "HTTPS"}, True),
+        ("127.0.0.1", "http", {"x_forwarded_proto": "https, http"}, False),
+        ("127.0.0.1", "http", {"forwarded": 'for="[2001:db8::1]";Proto="https"'}, True),
+        ("127.0.0.1", "http", {"forwarded": "proto=http", "x_forwarded_proto": "https"}, False),
+    ],
+)
+def test_token_for_rows_must_not_cross_a_network_unencrypted(
+    peer: str, scheme: str, headers: dict[str, str], is_accepted: bool
+) -> None:
+    assert granted(asked(peer=peer, scheme=scheme, authorization=bearer("monitor"), **headers))
+    for word in ("read", "write", "admin"):
+        request = asked(peer=peer, scheme=scheme, authorization=bearer(word), **headers)
+        assert granted(request, replace(POLICY, unencrypted_tokens=True)).scope.word == word
+        if is_accepted:
+            assert granted(request).scope.word == word
+        else:
+            assert (refused(request).status, refused(request).error) == (403, "https_wanted")
+
+
+def test_node_that_requires_https_serves_only_bare_health_without_it() -> None:
+    policy = replace(POLICY, https_only=True)
+    for headers in ({}, {"authorization": bearer("monitor")}):
+        assert granted(asked(path="/health", **headers), policy).scope is Scope.NOTHING
+        for path in ("/", "/status"):
+            assert refused(asked(path=path, **headers), policy).error == "https_wanted"
+            assert granted(asked(path=path, scheme="https", **headers), policy)
+
+
+def test_node_without_the_data_api_refuses_exactly_its_routes() -> None:
+    policy = replace(POLICY, serves_data=False)
+    decisions = {rule.path: decide(asked(rule.method, rule.path), policy) for rule in RULES}
+    closed = {path: each.error for path, each in decisions.items() if isinstance(each, Refused)}
+    writes = [f"/write/{kind}" for kind in ("insert", "update", "delete", "batch", "ddl")]
+    assert closed == dict.fromkeys(["/query", "/ids", *writes], "data_api_off")
+
+
 def test_two_tokens_are_none() -> None:
     request = asked(peer=REMOTE)
     headers = {**request.headers, "authorization": [bearer("read"), bearer("admin")]}
@@ -119,7 +191,7 @@ def test_two_tokens_are_none() -> None:
 
 def test_scheme_of_the_header_is_read_in_any_case() -> None:
     token = bearer("admin").removeprefix("Bearer ")
-    assert granted(asked(peer=REMOTE, authorization=f"bEARER {token}")).scope is Scope.ADMIN
+    assert granted(asked(peer=REMOTE, scheme="https", authorization=f"bEARER {token}")).scope is Scope.ADMIN
 
 
 def test_stranger_sees_health_and_pages_and_nothing_else() -> None:
@@ -141,14 +213,14 @@ def test_bad_token_makes_nobody_less_than_a_stranger() -> None:
         ("HEAD", "/health", Scope.NOTHING),
         ("POST", "/health", Scope.ADMIN),
         ("GET", "/health/", Scope.READ),
-        ("GET", "/status", Scope.READ),
+        ("GET", "/status", Scope.MONITOR),
         ("POST", "/query", Scope.READ),
         ("POST", "/write/insert", Scope.WRITE),
         ("POST", "/write/batch", Scope.WRITE),
         ("POST", "/write/ddl", Scope.ADMIN),
         ("GET", "/docs/../status", Scope.READ),
         ("GET", "/docs/a/b", Scope.READ),
-        ("GET", "/dashboard/data", Scope.READ),
+        ("GET", "/dashboard/data", Scope.MONITOR),
         ("GET", "/nothing", Scope.READ),
         ("PUT", "/nothing", Scope.ADMIN),
         ("DELETE", "/", Scope.ADMIN),
@@ -300,22 +372,24 @@ def test_no_header_lets_a_stranger_in(
         assert needed_scope(method, path) is Scope.NOTHING
 
 
-@given(METHODS, PATHS, HEADERS, HEADERS, POLICIES)
+@given(METHODS, PATHS, HEADERS, HEADERS, POLICIES, st.sampled_from([0, OTHER_USER, None]))
 def test_no_further_header_gives_a_local_request_more(
     method: str,
     path: str,
     headers: dict[str, list[str]],
     further: dict[str, list[str]],
     policy: AccessPolicy,
+    user: int | None,
 ) -> None:
     def scope(sent: dict[str, list[str]]) -> Scope | None:
         decision = decide(
-            Asked(method=method, path=path, scheme="http", peer="127.0.0.1", headers=sent), policy
+            Asked(method=method, path=path, scheme="http", peer="127.0.0.1", headers=sent, user=user), policy
         )
         return decision.scope if isinstance(decision, Granted) else None
 
     more = scope({**further, "host": ["localhost"], **headers})
     plain = scope({"host": ["localhost"]})
+    assert more is None or more <= Scope.MONITOR or user == 0
     if more is not None:
         assert plain is None or more <= plain or "authorization" in {*headers, *further}
         assert more is Scope.NOTHING or policy is not STRICT

@@ -424,11 +424,12 @@ async def test_tls_offers_neither_http2_nor_an_old_version(tmp_path: Path) -> No
             assert (await read_response(stream)).status == 200
 
 
-async def test_plain_request_where_https_is_spoken_is_told_so() -> None:
+async def test_one_port_takes_http_and_https_and_closes_on_anything_else(tmp_path: Path) -> None:
     made = ServerCertificate.from_secret(b"a secret", "node-1", ["localhost"])
+    access = Access(ca_file=made.write_authority(tmp_path))
     async with serving(ServerOptions(tls=made.context())) as port:
-        response = await exchange(port, "GET", "/health")
-        assert (response.status, response.json["error"]) == (400, "https_wanted")
+        for scheme in ("http", "https"):
+            assert await fetch_status(f"{scheme}://localhost:{port}", access=access) == node()
         async with await connect(port) as stream:
             await stream.send_all(b"neither the one nor the other\r\n\r\n")
             assert await is_closed(stream)
@@ -438,7 +439,20 @@ async def test_handshake_that_does_not_come_is_given_up(monkeypatch: pytest.Monk
     monkeypatch.setattr(server, "_HANDSHAKE_SECONDS", 0.05)
     made = ServerCertificate.from_secret(b"a secret", "node-1", ["localhost"])
     async with serving(ServerOptions(tls=made.context())) as port, await connect(port) as stream:
+        await stream.send_all(b"\x16")
         assert await is_closed(stream)
+
+
+async def test_client_changes_to_https_where_the_node_requires_it(tmp_path: Path) -> None:
+    made = ServerCertificate.from_secret(b"a secret", "node-1", ["localhost"])
+    async with serving(ServerOptions(tls=made.context(), policy=AccessPolicy(https_only=True))) as port:
+        assert (await exchange(port, "GET", "/health")).json == {"healthy": True, "reason": ""}
+        response = await exchange(port, "GET", "/status")
+        assert (response.status, response.json["error"]) == (403, "https_wanted")
+        access = Access(cluster_ca_file=made.write_authority(tmp_path))
+        assert await fetch_status(f"http://localhost:{port}", access=access) == node()
+        with pytest.raises(NodeUnreachableError, match=r"https://.*not trusted"):
+            await fetch_status(f"http://localhost:{port}")
 
 
 async def test_certificate_of_the_operator_is_served(tmp_path: Path) -> None:

@@ -1,5 +1,6 @@
 """The tokens: made, stored, read, exchanged."""
 
+import hashlib
 import logging
 import os
 import stat
@@ -21,9 +22,9 @@ SECOND = "second-0123456789abcdef"
 def test_made_tokens_are_the_same_wherever_the_secret_is() -> None:
     tokens = made_tokens(SECRET)
     assert tokens == made_tokens(SECRET)
-    assert [token.scope for token in tokens] == [Scope.READ, Scope.WRITE, Scope.ADMIN]
+    assert [token.scope for token in tokens] == [Scope.MONITOR, Scope.READ, Scope.WRITE, Scope.ADMIN]
     values = {token.value for token in (*tokens, *made_tokens(SECRET + b"!"))}
-    assert len(values) == 6
+    assert len(values) == 8
     assert all(len(value) >= 40 for value in values)
 
 
@@ -61,6 +62,13 @@ def own_file(tmp_path: Path, text: str) -> Path:
     return path
 
 
+def test_token_is_named_by_its_line_or_else_by_its_right_and_hash(tmp_path: Path) -> None:
+    tokens = TokenFile(own_file(tmp_path, f"write {FIRST} shop # ours\nwrite {SECOND} # blog\n"))
+    assert tokens.name_of(FIRST) == "shop"
+    assert tokens.name_of(SECOND) == f"write-{hashlib.sha256(SECOND.encode()).hexdigest()[:8]}"
+    assert tokens.name_of("unknown") is None
+
+
 def test_tokens_of_the_operator_are_read_with_comments(tmp_path: Path) -> None:
     path = own_file(tmp_path, f"\ufeffread {FIRST}  # the dashboard\r\n\r\nread {SECOND}\r\n")
     tokens = TokenFile(path)
@@ -73,9 +81,11 @@ def test_tokens_of_the_operator_are_read_with_comments(tmp_path: Path) -> None:
     [
         ("", "holds no token"),
         ("# nothing\n", "holds no token"),
-        (f"owner {FIRST}\n", "line 1: must be read, write or admin"),
-        (f"\n{FIRST}\n", "line 2: must be read"),
-        (f"read {FIRST} {SECOND}\n", "line 1: must be read"),
+        (f"owner {FIRST}\n", "line 1: must be monitor, read, write or admin"),
+        (f"\n{FIRST}\n", "line 2: must be monitor"),
+        (f"read {FIRST} {SECOND}\n", "line 1: the name must be at most 15"),
+        (f"read shop {FIRST}\n", "fewer than 16 characters"),
+        (f"read {FIRST} the shop\n", "line 1: must be monitor"),
         ("read short\n", "fewer than 16 characters"),
         ("read ümlaut-0123456789abcdef\n", "characters other than"),
     ],

@@ -34,11 +34,11 @@ def test_tokens_are_written_at_the_first_start_and_named_in_the_log(
     path = tmp_path / "api-tokens"
     assert stat.S_IMODE(path.stat().st_mode) == 0o600
     tokens = read_tokens(path)
-    assert [policy.tokens.scope_of(token.value) for token in tokens] == [Scope.READ, Scope.WRITE, Scope.ADMIN]
+    assert [policy.tokens.scope_of(token.value) for token in tokens] == list(Scope)[1:]
     assert [record for record in caplog.records if str(path) in str(record.__dict__)]
     caplog.clear()
     http_options(config(tmp_path), SECRET)
-    assert not caplog.records
+    assert "wrote the API tokens" not in caplog.text
 
 
 def test_no_token_comes_out_in_the_log(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
@@ -74,7 +74,24 @@ def test_decisions_of_the_operator_reach_the_server(tmp_path: Path) -> None:
     )
     assert options.policy.token_on_loopback
     assert options.policy.allowed_origins == ("https://a.example",)
-    assert (options.body_bytes, options.connections, options.tls) == (2048, 3, None)
+    assert (options.body_bytes, options.connections) == (2048, 3)
+
+
+def test_default_offers_https_and_each_key_reaches_the_policy(tmp_path: Path) -> None:
+    def chosen(api: str) -> tuple[object, ...]:
+        options = http_options(config(tmp_path, api), SECRET)
+        assert options.tls is not None
+        policy = options.policy
+        return policy.https_only, policy.unencrypted_tokens, policy.serves_data, policy.admin_users
+
+    assert chosen("") == chosen("tls = false") == (False, False, True, ())
+    assert chosen("tls = true\nserve_data = false") == (True, False, False, ())
+    assert chosen('allow_unencrypted_tokens = true\nadmin_users = ["root", "7"]') == (
+        False,
+        True,
+        True,
+        (0, 7),
+    )
 
 
 def test_node_accepts_its_names_and_addresses(tmp_path: Path) -> None:

@@ -98,7 +98,25 @@ def test_own_node_is_asked_with_its_own_token_and_authority(tmp_path: Path) -> N
     (tmp_path / "tls-authority.pem").write_text("")
     own = Access(token="of-this-node", ca_file=tmp_path / "tls-authority.pem")
     assert target(None, config, None, None) == ("https://127.0.0.1:8080", own)
-    assert target("http://other:1", config, None, None) == ("http://other:1", Access())
+    shared = Access(cluster_ca_file=tmp_path / "tls-authority.pem")
+    assert target("http://other:1", config, None, None) == ("http://other:1", shared)
+
+
+@pytest.mark.parametrize(
+    ("content", "only_monitors"),
+    [
+        ("monitor one prometheus\nadmin two\n", True),
+        ("ws_monitor_0123\n", True),
+        ("monitor one\nadmin one\n", False),
+        ("read one\n", False),
+        ("one\n", False),
+    ],
+)
+def test_only_a_known_monitor_token_may_travel_unencrypted(
+    tmp_path: Path, content: str, only_monitors: bool
+) -> None:
+    (tmp_path / "token").write_text(content)
+    assert access(tmp_path / "token", None).only_monitors is only_monitors
 
 
 def test_node_that_serves_no_http_is_named(tmp_path: Path) -> None:

@@ -56,9 +56,13 @@ def named_options(directory: Path, capsys: pytest.CaptureFixture[str], keys: str
     ("options", "keys", "named"),
     [
         ("--local-infile=0 --wait-timeout=60 --skip-name-resolve", "", []),
-        ("--require-secure-transport", "[api]\ntls = true", []),
-        ("--require_secure_transport=1", "[proxy]\ntls = false", ["warning: require_secure_transport"] * 2),
-        ("--tls-version=TLSv1.3", "[api]\ntls = true", ["note: tls_version"]),
+        ("--require-secure-transport", "", []),
+        (
+            "--require_secure_transport=1",
+            "[proxy]\ntls = false\n[api]\nallow_unencrypted_tokens = true",
+            ["warning: require_secure_transport"] * 2,
+        ),
+        ("--tls-version=TLSv1.3", "", ["note: tls_version"]),
         ("--secure-timestamp=yes --skip-networking", "", ["note: skip_networking", "note: secure_timestamp"]),
         ("--max-connect-errors=3 --connect-timeout=10", "", ["note: max_connect_errors"]),
         ("--skip-ssl --ssl-crl=/dev/null", "", ["note: ssl", "warning: ssl_crl"]),

@@ -8,7 +8,9 @@ from pathlib import Path
 import pytest
 
 from tests.support.paths import ROOT
+from tests.support.requirements import Requirement
 from tests.support.waiting import until_blocking
+from wolfscale.config import load
 from wolfscale.demo.plan import free_ports
 from wolfscale.demo.processes import kill_now, server_processes, with_descendants
 
@@ -74,6 +76,19 @@ def test_demo_prints_how_to_connect_and_ends_cleanly_when_told_to(
     assert "Stopped." in told
     assert server_processes(directory) == []
     assert directory.exists() is keep
+
+
+@pytest.mark.requires(Requirement.ROOT)
+def test_demo_under_sudo_lets_its_starter_in(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("SUDO_UID", "4321")
+    with demo(tmp_path) as process:
+        try:
+            told_until(process, "mysql+pymysql")
+            [config] = tmp_path.glob("node-1/*.toml")
+            assert load(config).api.admin_user_ids() == (4321,)
+        finally:
+            process.terminate()
+            process.communicate()
 
 
 def test_demo_restarts_a_killed_node_until_it_fails_by_itself(tmp_path: Path) -> None:

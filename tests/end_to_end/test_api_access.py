@@ -51,7 +51,7 @@ class HttpResponse:
 
 
 class OpenCluster(ClusterUnderTest):
-    """Three nodes whose HTTP side listens on every address, the third one's with TLS."""
+    """Three nodes whose HTTP side listens on every address."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -64,6 +64,9 @@ class OpenCluster(ClusterUnderTest):
     def tokens(self, number: int) -> dict[Scope, str]:
         found = read_tokens(self.node(number).data_dir / FILE_NAME)
         return {token.scope: token.value for token in found}
+
+    def trusting(self) -> ssl.SSLContext:
+        return ssl.create_default_context(cafile=self.node(1).data_dir / AUTHORITY_FILE)
 
 
 @contextmanager
@@ -149,7 +152,9 @@ async def test_request_from_outside_needs_a_token_that_every_node_knows(opened: 
         health = await ask(opened, number, "GET", "/health")
         assert (health.status, health.body) == (200, {"healthy": True, "reason": ""})
         for token in tokens.values():
-            assert (await ask(opened, number, "GET", "/status", token=token)).status == 200
+            assert (
+                await ask(opened, number, "GET", "/status", token=token, tls=opened.trusting())
+            ).status == 200
 
 
 @needs_an_outside
@@ -160,12 +165,13 @@ async def test_token_allows_what_it_is_for_and_no_more(opened: OpenCluster) -> N
     ddl = {"ddl": "CREATE TABLE IF NOT EXISTS made_by_admin (id INT PRIMARY KEY)"}
     allowed = {
         scope: [
-            (await ask(opened, 2, "POST", path, body, token=token)).status
+            (await ask(opened, 2, "POST", path, body, token=token, tls=opened.trusting())).status
             for path, body in (("/query", query), ("/write/insert", insert), ("/write/ddl", ddl))
         ]
         for scope, token in tokens.items()
     }
     assert allowed == {
+        Scope.MONITOR: [403, 403, 403],
         Scope.READ: [200, 403, 403],
         Scope.WRITE: [200, 200, 403],
         Scope.ADMIN: [200, 200, 200],
@@ -267,6 +273,7 @@ async def find_nothing(opened: OpenCluster, place: str) -> None:
         headers = [
             f"Authorization: Bearer {opened.tokens(leader)[Scope.ADMIN]}",
             "X-Forwarded-For: 192.0.2.1",
+            "X-Forwarded-Proto: https",
         ]
     else:
         url, seconds, headers = opened.node(opened.followers(leader)[0]).endpoint, FUZZ_SECONDS, []

@@ -40,11 +40,14 @@ class NetworkCluster(ClusterUnderTest):
         node_settings: Mapping[int, Settings] | None,
         *,
         has_proxy: bool = False,
+        opens_http: bool = False,
     ) -> None:
         settings = dict(settings or {})
         settings["proxy"] = {"workers": WORKERS, **settings.get("proxy", {})}
         super().__init__(nodes + has_proxy, settings=settings, node_settings=node_settings)
         hosts = tuple(replace(node, peer_host=host_address(node.number)) for node in self.plan.nodes)
+        if opens_http:
+            hosts = tuple(_with_open_http(node) for node in hosts)
         self._plan = replace(self.plan, nodes=hosts[:nodes])
         self.proxy = replace(hosts[-1], settings={"proxy": {"workers": 1}}) if has_proxy else None
         self.network = Network({node.number: (node.mysql_port, node.http_port) for node in hosts})
@@ -76,6 +79,11 @@ class NetworkCluster(ClusterUnderTest):
             process.wait()
 
 
+def _with_open_http(node: NodePlan) -> NodePlan:
+    api = {**node.settings.get("api", {}), "bind_address": f"0.0.0.0:{node.http_port}"}
+    return replace(node, settings={**node.settings, "api": api})
+
+
 @asynccontextmanager
 async def network_cluster(
     nodes: int = 3,
@@ -83,9 +91,10 @@ async def network_cluster(
     settings: Settings | None = None,
     node_settings: Mapping[int, Settings] | None = None,
     has_proxy: bool = False,
+    opens_http: bool = False,
 ) -> AsyncIterator[NetworkCluster]:
     """Yield a cluster whose nodes all serve. Its files stay if the block fails."""
-    cluster = NetworkCluster(nodes, settings, node_settings, has_proxy=has_proxy)
+    cluster = NetworkCluster(nodes, settings, node_settings, has_proxy=has_proxy, opens_http=opens_http)
     with closing(cluster.network):
         try:
             await cluster.start()

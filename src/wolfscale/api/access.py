@@ -1,11 +1,12 @@
 """This module authorizes an HTTP request from its peer address and its headers. It does no I/O.
 
-A request from loopback may do everything without a token, since a user with a shell on the machine is
-trusted. That does not apply if the configuration requires a token there, if a proxy forwards the request, or
-if a browser sends it for another site. A request from anywhere else needs a token. A token that is sent
-always decides, wherever the request comes from.
+Without a token, root and the node's own user may do everything over loopback, since they can read the tokens
+anyway, and the machine's other users may monitor. That does not apply if the configuration requires a token
+there, if a proxy forwards the request, or if a browser sends it for another site. A request from anywhere
+else needs a token. A token that is sent always decides, wherever the request comes from.
 """
 
+import os
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 from typing import Final, Protocol
@@ -13,14 +14,16 @@ from typing import Final, Protocol
 from wolfscale.api.serving.origins import (
     Headers,
     foreign_origin,
+    forwarded_schemes,
     is_foreign_fetch,
     is_forwarded,
     is_known_host,
     is_loopback,
 )
-from wolfscale.api.serving.scopes import Scope, is_safe, needed_scope
+from wolfscale.api.serving.scopes import DATA_PATHS, Scope, is_safe, needed_scope
 
 CHALLENGE: Final = 'Bearer realm="WolfScale"'
+HTTPS_WANTED: Final = "https_wanted"
 _ALLOWED_METHODS: Final = "GET, POST"
 _ALLOWED_HEADERS: Final = "Authorization, Content-Type, Idempotency-Key"
 _PREFLIGHT_SECONDS: Final = 600
@@ -35,6 +38,9 @@ class TokenBook(Protocol):
     def scope_of(self, token: str) -> Scope | None:
         """Return a token's scope, or None if it is unknown; the timing must not reveal known tokens."""
 
+    def name_of(self, token: str) -> str | None:
+        """Return the name that a token has in the audit trail, or None if it is unknown."""
+
 
 class NoTokens:
     """This token book knows no tokens."""
@@ -43,6 +49,10 @@ class NoTokens:
         """Do nothing, because there are no tokens."""
 
     def scope_of(self, _token: str) -> Scope | None:
+        """Return None, because every token is unknown."""
+        return None
+
+    def name_of(self, _token: str) -> str | None:
         """Return None, because every token is unknown."""
         return None
 
@@ -56,12 +66,20 @@ class AccessPolicy:
         token_on_loopback: true if a request from loopback needs a token too.
         allowed_origins: other origins whose web pages may send requests, such as `https://intranet.example`.
         own_names: the names of this machine that a request from loopback may use as its Host.
+        admin_users: the ids of the Unix users who need no token, besides root and the node's own user.
+        https_only: true if plain http serves nothing but `/health`.
+        unencrypted_tokens: true if every token may come from another machine without TLS.
+        serves_data: false if the data API is switched off.
     """
 
     tokens: TokenBook = field(default_factory=NoTokens)
     token_on_loopback: bool = False
     allowed_origins: Sequence[str] = ()
     own_names: Sequence[str] = ()
+    admin_users: Sequence[int] = ()
+    https_only: bool = False
+    unencrypted_tokens: bool = False
+    serves_data: bool = True
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -70,6 +88,7 @@ class Asked:
 
     Attributes:
         peer: the address at the other end of the socket; None if unknown.
+        user: the id of the Unix user who owns that end; None if unknown, as on another machine.
     """
 
     method: str
@@ -77,6 +96,14 @@ class Asked:
     scheme: str
     peer: str | None
     headers: Headers
+    user: int | None = None
+
+    @property
+    def token(self) -> str | None:
+        """Return the request's bearer token, or None unless it has exactly one."""
+        given = self.headers.get("authorization", ())
+        kind, _, token = given[0].partition(" ") if len(given) == 1 else ("", "", "")
+        return token.strip() if kind.lower() == "bearer" else None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -120,6 +147,8 @@ class Preflight:
 
 def decide(asked: Asked, policy: AccessPolicy) -> Granted | Refused | Preflight:
     """Decide whether a request is authorized, and with which scope."""
+    if policy.https_only and asked.scheme != "https" and asked.path != "/health":
+        return _HTTPS_ONLY
     headers = asked.headers
     foreign = foreign_origin(headers, asked.scheme, policy.allowed_origins)
     if foreign is not None:
@@ -151,6 +180,16 @@ _PREFLIGHT_HEADERS: Final = (
     ("access-control-allow-headers", _ALLOWED_HEADERS),
     ("access-control-max-age", str(_PREFLIGHT_SECONDS)),
 )
+_HTTPS_ONLY: Final = Refused(
+    status=403,
+    error=HTTPS_WANTED,
+    message="this node serves only /health without TLS: write https:// instead of http://",
+)
+_NO_DATA: Final = Refused(
+    status=403,
+    error="data_api_off",
+    message="this node serves no data over HTTP, since serve_data in [api] is false: use the MySQL port",
+)
 
 
 def _sharing_headers(headers: Headers, policy: AccessPolicy) -> tuple[tuple[str, str], ...]:
@@ -164,11 +203,12 @@ def _decide_on_caller(
     asked: Asked, policy: AccessPolicy, sharing: tuple[tuple[str, str], ...]
 ) -> Granted | Refused:
     needed = needed_scope(asked.method, asked.path)
-    by = _scope_by_token if "authorization" in asked.headers else _scope_by_place
-    has, refusal = by(asked, policy)
+    has, refusal = _scope_of(asked, policy)
+    # Some routes are public, and an invalid token gives no less access than no token.
     if has >= needed:
-        # Some routes are public, and an invalid token gives no less access than no token.
-        return Granted(scope=has, headers=sharing)
+        if policy.serves_data or not asked.path.startswith(DATA_PATHS):
+            return Granted(scope=has, headers=sharing)
+        refusal = _NO_DATA
     if refusal is None:
         refusal = Refused(
             status=403,
@@ -180,19 +220,49 @@ def _decide_on_caller(
     return replace(refusal, headers=(*refusal.headers, *sharing))
 
 
+def _scope_of(asked: Asked, policy: AccessPolicy) -> tuple[Scope, Refused | None]:
+    """Return the caller's scope, and the refusal to send if the request needs more."""
+    if policy.https_only and asked.scheme != "https":
+        return Scope.NOTHING, _HTTPS_ONLY
+    return (_scope_by_token if "authorization" in asked.headers else _scope_by_place)(asked, policy)
+
+
 def _scope_by_token(asked: Asked, policy: AccessPolicy) -> tuple[Scope, Refused | None]:
-    """Return the scope of the request's token, and a refusal if the token is malformed or unknown."""
-    given = asked.headers["authorization"]
-    kind, _, token = given[0].partition(" ")
-    if len(given) > 1 or kind.lower() != "bearer":
+    """Return the scope of the request's token, and a refusal if it is malformed, unknown or unencrypted."""
+    if (token := asked.token) is None:
         refusal = _unauthorized(
             "the Authorization header must be 'Bearer TOKEN'", ', error="invalid_request"'
         )
         return Scope.NOTHING, refusal
-    scope = policy.tokens.scope_of(token.strip())
+    scope = policy.tokens.scope_of(token)
     if scope is None:
         return Scope.NOTHING, _unauthorized("this node does not know the token", ', error="invalid_token"')
+    if scope > Scope.MONITOR and not policy.unencrypted_tokens and (exposure := _exposure(asked)):
+        refusal = Refused(
+            status=403,
+            error=HTTPS_WANTED,
+            message=f"this token allows {scope.word}, and {exposure}. Only a monitor token needs no TLS, "
+            "unless allow_unencrypted_tokens in [api] is true",
+        )
+        return Scope.NOTHING, refusal
     return scope, None
+
+
+def _exposure(asked: Asked) -> str | None:
+    """Say how a request may have crossed a network unencrypted and what to do, or return None."""
+    schemes = forwarded_schemes(asked.headers)
+    if schemes - {"https"}:
+        return "a reverse proxy has received it unencrypted: use https to that proxy"
+    if asked.scheme == "https":
+        return None
+    if not is_loopback(asked.peer):
+        return "it came unencrypted from another machine: write https:// instead of http://"
+    if is_forwarded(asked.headers) and not schemes:
+        return (
+            "a reverse proxy has passed it on without saying that it came by https: let the proxy set "
+            "the header X-Forwarded-Proto"
+        )
+    return None
 
 
 def _scope_by_place(asked: Asked, policy: AccessPolicy) -> tuple[Scope, Refused | None]:
@@ -214,7 +284,14 @@ def _scope_by_place(asked: Asked, policy: AccessPolicy) -> tuple[Scope, Refused 
             ),
         )
         return Scope.NOTHING, refusal
-    return Scope.ADMIN, None
+    if asked.user in (0, os.geteuid(), *policy.admin_users):
+        return Scope.ADMIN, None
+    if asked.user is None:
+        return Scope.MONITOR, _unauthorized("this node cannot tell which Unix user has sent the request")
+    return Scope.MONITOR, _unauthorized(
+        "without a token, only root and the node's own Unix user get more than status, metrics and the "
+        f"dashboard, and this is the user with the id {asked.user}. Use sudo, or a token"
+    )
 
 
 def _unauthorized(what: str, challenge: str = "") -> Refused:

@@ -5,7 +5,7 @@ import math
 import os
 import ssl
 import urllib.parse
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
@@ -13,6 +13,7 @@ import h11
 import trio
 from pydantic import BaseModel, RootModel, ValidationError
 
+from wolfscale.api.access import HTTPS_WANTED
 from wolfscale.api.dashboard_models import Finding
 from wolfscale.api.errors import (
     AuthorityInvalidError,
@@ -23,9 +24,11 @@ from wolfscale.api.errors import (
     NodeUnreachableError,
     TokenRefusedError,
 )
+from wolfscale.api.findings.wording import printable
 from wolfscale.api.leader_changes import LeaderChanges
 from wolfscale.api.models import ClusterStatus, NodeStatus, Shown
 from wolfscale.api.removal import MemberRemoved, RemovalFailed
+from wolfscale.api.serving.origins import is_loopback
 from wolfscale.api.switching import ClusterChangeFailed, SwitchedOver, SwitchOverFailed
 from wolfscale.api.verification import VerifyFailed
 from wolfscale.common.reports.statements import StatementOrder, StatementReport
@@ -45,13 +48,17 @@ class Access:
     """The client uses these credentials to call a node.
 
     Attributes:
-        token: the bearer token; a node on this machine needs none.
+        token: the bearer token; root needs none for a node on this machine.
         ca_file: a PEM file with the CA of an https node's certificate, or with that certificate itself; by
             default the system's CAs.
+        cluster_ca_file: a PEM file with further CAs, which are trusted like the system's.
+        only_monitors: true if the token has no right but `monitor`, so that it needs no encryption.
     """
 
     token: str | None = field(default=None, repr=False)
     ca_file: Path | None = None
+    cluster_ca_file: Path | None = None
+    only_monitors: bool = False
 
 
 class Diagnosis(Shown):
@@ -88,6 +95,11 @@ class _Target:
         host = f"[{self.host}]" if ":" in self.host else self.host
         return f"{host}:{self.port}"
 
+    @property
+    def is_local(self) -> bool:
+        """Return whether a request to this target stays on this machine."""
+        return self.host == "localhost" or is_loopback(self.host)
+
 
 async def ask(
     endpoint: str,
@@ -98,6 +110,9 @@ async def ask(
     body: Any = None,
 ) -> HttpResponse:
     """Send one GET, or one POST with a body, and return the JSON response, whatever its status.
+
+    Whatever the endpoint says, https is used if the node demands it, and for a token that goes to another
+    machine and does more than monitor. The client never falls back to plain http.
 
     Args:
         endpoint: `http://host:port` or `https://host:port`; the scheme defaults to http.
@@ -113,6 +128,24 @@ async def ask(
         NodeAnswerError: the response is not HTTP or not JSON.
     """
     target = _target(endpoint)
+    is_exposed = access.token is not None and not access.only_monitors and not target.is_local
+    if target.encrypted or not is_exposed:
+        response = await _ask(target, endpoint, path, access, timeout_seconds, body)
+        if target.encrypted or _problem(response, "error") != HTTPS_WANTED:
+            return response
+    secure = replace(target, encrypted=True)
+    return await _ask(secure, f"https://{target.header}", path, access, timeout_seconds, body)
+
+
+def _problem(response: HttpResponse, name: str) -> str:
+    """Return a field of an error response without control characters; empty if there is none."""
+    found = response.body.get(name, "") if isinstance(response.body, dict) else ""
+    return printable(str(found))
+
+
+async def _ask(
+    target: _Target, endpoint: str, path: str, access: Access, timeout_seconds: float, body: Any
+) -> HttpResponse:
     with trio.move_on_after(timeout_seconds) as scope:
         try:
             async with await _connect(target, access) as stream:
@@ -130,19 +163,25 @@ async def ask(
 
 
 async def _connect(target: _Target, access: Access) -> trio.abc.Stream:
-    context = None
-    if target.encrypted:
-        # Load the CA file before connecting: an unusable file is the caller's mistake, not the node's.
-        try:
-            context = ssl.create_default_context(cafile=access.ca_file)
-        except ssl.SSLError as error:
-            if access.ca_file is None:
-                raise
-            raise AuthorityInvalidError(access.ca_file) from error
+    # The CA files are loaded before connecting: an unusable file is the caller's mistake, not the node's.
+    context = _context(access) if target.encrypted else None
     stream = await trio.open_tcp_stream(target.host, target.port, happy_eyeballs_delay=math.inf)
     if context is None:
         return stream
     return trio.SSLStream(stream, context, server_hostname=target.host, https_compatible=True)
+
+
+def _context(access: Access) -> ssl.SSLContext:
+    path = access.ca_file or access.cluster_ca_file
+    try:
+        context = ssl.create_default_context(cafile=access.ca_file)
+        if access.ca_file is None and path is not None:
+            context.load_verify_locations(path)
+    except ssl.SSLError as error:
+        if path is None:
+            raise
+        raise AuthorityInvalidError(path) from error
+    return context
 
 
 def _request(target: _Target, path: str, access: Access, content: bytes) -> h11.Request:
@@ -167,7 +206,7 @@ def _reason(error: BaseException) -> str:
         return f"its certificate is not trusted ({error.verify_message})"
     if isinstance(error, ssl.SSLError):
         if error.reason in {"WRONG_VERSION_NUMBER", "HTTP_REQUEST", "RECORD_LAYER_FAILURE"}:
-            return "it does not speak TLS: write http://"
+            return "it does not speak TLS: write http://, which takes only a monitor token to another machine"
         return f"TLS failed ({error.reason or error})"
     if isinstance(error, OSError) and error.errno:
         return os.strerror(error.errno) if error.errno > 0 else str(error.strerror)
@@ -286,7 +325,13 @@ def _validated[Model: BaseModel](
     model: type[Model], endpoint: str, response: HttpResponse, access: Access
 ) -> Model:
     if response.status in {401, 403}:
-        raise TokenRefusedError(endpoint, status=response.status, token_given=access.token is not None)
+        raise TokenRefusedError(
+            endpoint,
+            status=response.status,
+            token_given=access.token is not None,
+            # The advice to send a header is of no use to the user of a command.
+            reason=_problem(response, "message").partition(": send ")[0],
+        )
     if response.status != 200:
         raise NodeAnswerError(endpoint, f"HTTP status {response.status}")
     try:

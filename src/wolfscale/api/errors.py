@@ -76,10 +76,12 @@ class TokenRefusedError(NodeAnswerError):
     Attributes:
         endpoint: the requested address, as a URL.
         status: the HTTP status: 401, or 403 if the token is known but allows too little.
+        reason: the node's own explanation; may be empty.
     """
 
-    def __init__(self, endpoint: str, *, status: int, token_given: bool) -> None:
+    def __init__(self, endpoint: str, *, status: int, token_given: bool, reason: str = "") -> None:
         self.status = status
+        self.reason = reason
         super().__init__(endpoint, "")
         if not token_given:
             why = "requires a token"
@@ -87,7 +89,7 @@ class TokenRefusedError(NodeAnswerError):
             why = "knows this token, but the token does not allow this request"
         else:
             why = "does not know this token"
-        self.args = (f"{endpoint} {why}",)
+        self.args = (f"{endpoint} {why}" + (f" ({reason})" if reason else ""),)
 
 
 class TokenFileError(ApiError):
@@ -103,6 +105,6 @@ class TokenFileError(ApiError):
         self.line = line
         where = f"{path}, line {line}" if line is not None else f"{path}"
         super().__init__(
-            f"the token file ([api] tokens_file) {where}: {why}. It holds lines of read, write or admin and "
-            "a token; make one with `openssl rand -hex 20`"
+            f"the token file ([api] tokens_file) {where}: {why}. Each line has a right (monitor, "
+            "read, write or admin), a token and perhaps a name; make a token with `openssl rand -hex 20`"
         )

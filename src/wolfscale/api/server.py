@@ -19,6 +19,10 @@ from wolfscale.api.services import Services
 from wolfscale.api.serving.connection import Connections
 from wolfscale.api.serving.gate import DEFAULT_BODY_BYTES, HEADER_BYTES, Gate
 from wolfscale.api.serving.requests import CountedRequests
+from wolfscale.api.serving.unix_users import can_tell_users
+from wolfscale.common import logs
+
+log = logs.logger("wolfscale.api.server")
 
 # When the node stops, open requests get this long to finish.
 _GRACEFUL_SECONDS = 2.0
@@ -36,7 +40,7 @@ class ServerOptions:
 
     Attributes:
         policy: the access policy; by default only requests from this machine are admitted.
-        tls: the TLS context for https; None for plain http.
+        tls: the TLS context for clients that use https; without one the port takes only plain http.
         body_bytes: the maximum size of a request body.
         connections: the maximum number of open connections.
         refresh: called once a minute to reload what the operator may have changed; must not fail.
@@ -93,19 +97,25 @@ async def serve_http(
     gate = Gate(build_app(services), options.policy, body_bytes=options.body_bytes)
     app = CountedRequests(partial(services.data_requests.serve, gate), services.requests)
     context = WorkerContext(None)
+    if not (tells_users := await trio.to_thread.run_sync(can_tell_users, listener)):
+        log.warning(
+            "the kernel does not say who owns a socket, so even root needs a token for rows and "
+            "administration over HTTP: load the module tcp_diag, allow AF_NETLINK, and restart the node"
+        )
     connections = Connections(
         ASGIWrapper(app),  # type: ignore[arg-type]
         _hypercorn_config(),
         context,
         limit=options.connections,
+        tls=options.tls,
+        tells_users=tells_users,
     )
     accepting = trio.SocketListener(trio.socket.from_stdlib_socket(listener))
     async with accepting, trio.open_nursery() as serving:
         async with trio.open_nursery() as taking:
-            listeners: list[trio.abc.Listener[trio.abc.Stream]] = [
-                trio.SSLListener(accepting, options.tls, https_compatible=True) if options.tls else accepting
-            ]
-            taking.start_soon(_take, connections, listeners, serving)
+            taking.start_soon(
+                partial(trio.serve_listeners, connections.serve, [accepting], handler_nursery=serving)
+            )
             taking.start_soon(connections.close_idle_after, services.data_requests.draining)
             services.side_tasks.start(
                 taking, "health history", lambda: services.health.run(services.status.status)
@@ -123,12 +133,6 @@ async def _repeat(refresh: Callable[[], Awaitable[None]]) -> None:
     while True:
         await trio.sleep(_REFRESH_SECONDS)
         await refresh()
-
-
-async def _take(
-    connections: Connections, listeners: list[trio.abc.Listener[trio.abc.Stream]], serving: trio.Nursery
-) -> None:
-    await trio.serve_listeners(connections.serve, listeners, handler_nursery=serving)
 
 
 def _hypercorn_config() -> HypercornConfig:

@@ -1,7 +1,7 @@
 """Bearer tokens are derived from the cluster's secret, or read from the operator's file.
 
 Tokens belong to the cluster, not to a node: an application that a load balancer or a failover sends to
-another node must be known there too. Every node has the cluster's secret, so each derives the same three
+another node must be known there too. Every node has the cluster's secret, so each derives the same four
 tokens, and nothing has to be copied or replicated. The node writes them to `api-tokens` in its data directory
 for people to read. Derived tokens change only with the secret. To rotate tokens, or to give each application
 its own, the operator names a file in `tokens_file`.
@@ -29,24 +29,27 @@ log = logs.logger("wolfscale.api.tokens")
 FILE_NAME: Final = "api-tokens"
 MINIMUM_CHARACTERS: Final = 16
 _MADE_BYTES: Final = 20
-_GRANTED: Final = (Scope.READ, Scope.WRITE, Scope.ADMIN)
+_GRANTED: Final = (Scope.MONITOR, Scope.READ, Scope.WRITE, Scope.ADMIN)
 _WORDS: Final = {scope.word: scope for scope in _GRANTED}
 _TOKEN = re.compile(r"[A-Za-z0-9._~+/-]+=*")  # RFC 6750, 2.1
+_NAME = re.compile(r"[A-Za-z0-9._@-]{1,15}")
+"""A name is shorter than any token, so that a token in the wrong column never appears in a log."""
 _OPEN_TO_OTHERS: Final = stat.S_IRWXG | stat.S_IRWXO
 
 _HEADING: Final = """\
 # The tokens for this cluster's HTTP side, the same on every node: made from the cluster's secret at each
 # start, so that a change here is lost. For tokens of your own write a file like this one and name it in
-# tokens_file in [api]. Each line is a right (read, write or admin) and a token.
+# tokens_file in [api]. Each line is a right (monitor, read, write or admin) and a token.
 """
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Token:
-    """A token pairs a secret bearer value with the scope that it grants."""
+    """A token pairs a secret bearer value with the scope that it grants, and may have a name."""
 
     scope: Scope
     value: str = field(repr=False)
+    name: str = ""
 
 
 class TokenList:
@@ -54,17 +57,26 @@ class TokenList:
 
     def __init__(self, tokens: Iterable[Token]) -> None:
         # Digests all have the same length, and a digest that leaks through timing reveals no token.
-        self._known = [(_digest(token.value), token.scope) for token in tokens]
+        self._known = [(_digest(token.value), token) for token in sorted(tokens, key=lambda each: each.scope)]
 
     async def refresh(self) -> None:
         """Do nothing, because these tokens never change."""
 
     def scope_of(self, token: str) -> Scope | None:
         """Return the greatest scope that a token grants, or None if the token is unknown."""
-        digest, found = _digest(token), None
-        for known, scope in self._known:
+        found = self._find(token)
+        return None if found is None else found.scope
+
+    def name_of(self, token: str) -> str | None:
+        """Return a token's name, or else its scope and the start of its SHA-256; None if it is unknown."""
+        found = self._find(token)
+        return None if found is None else found.name or f"{found.scope.word}-{_digest(token)[:4].hex()}"
+
+    def _find(self, value: str) -> Token | None:
+        digest, found = _digest(value), None
+        for known, token in self._known:
             if hmac.compare_digest(known, digest):
-                found = scope if found is None else max(found, scope)
+                found = token
         return found
 
 
@@ -98,6 +110,10 @@ class TokenFile:
         """Return a token's scope, or None if it is unknown."""
         return self._file.content.scope_of(token)
 
+    def name_of(self, token: str) -> str | None:
+        """Return a token's name, or None if it is unknown."""
+        return self._file.content.name_of(token)
+
     def _read(self) -> Sequence[Token]:
         tokens = read_tokens(self._path)
         logs.hide(*(token.value for token in tokens))
@@ -122,7 +138,9 @@ def write_tokens(path: Path, tokens: Iterable[Token]) -> bool:
     Raises:
         OSError: the file cannot be written.
     """
-    text = _HEADING + "".join(f"{token.scope.word} {token.value}\n" for token in tokens)
+    text = _HEADING + "".join(
+        f"{each.scope.word} {each.value} {each.name}".rstrip() + "\n" for each in tokens
+    )
     try:
         if path.read_text(encoding="utf-8") == text and not path.stat().st_mode & _OPEN_TO_OTHERS:
             return False
@@ -133,7 +151,7 @@ def write_tokens(path: Path, tokens: Iterable[Token]) -> bool:
 
 
 def read_tokens(path: Path) -> tuple[Token, ...]:
-    """Read a token file, whose lines hold `read`, `write` or `admin` and a token; `#` begins a comment.
+    """Read a token file, whose lines hold a right, a token and perhaps a name; `#` begins a comment.
 
     Raises:
         TokenFileError: the file cannot be read, has an invalid line, or holds no token.
@@ -157,14 +175,18 @@ def read_tokens(path: Path) -> tuple[Token, ...]:
 
 
 def _parsed(path: Path, number: int, words: Sequence[str]) -> Token:
-    if len(words) != 2 or words[0] not in _WORDS:
-        raise TokenFileError(path, number, "must be read, write or admin, then a space and a token")
-    scope, value = words
+    if len(words) not in {2, 3} or words[0] not in _WORDS:
+        raise TokenFileError(
+            path, number, "must be monitor, read, write or admin, then a token, and perhaps a name"
+        )
+    scope, value, name = (*words, "")[:3]
     if len(value) < MINIMUM_CHARACTERS:
         raise TokenFileError(path, number, f"the token has fewer than {MINIMUM_CHARACTERS} characters")
     if not _TOKEN.fullmatch(value):
         raise TokenFileError(path, number, "the token has characters other than letters, digits and ._~+/-")
-    return Token(scope=_WORDS[scope], value=value)
+    if name and not _NAME.fullmatch(name):
+        raise TokenFileError(path, number, "the name must be at most 15 letters, digits and ._@-")
+    return Token(scope=_WORDS[scope], value=value, name=name)
 
 
 def _digest(token: str) -> bytes:

@@ -28,7 +28,7 @@ def http_options(config: Config, secret: bytes) -> ServerOptions:
     """
     api = config.api
     given = None
-    if api.tls and api.tls_cert is not None and api.tls_key is not None:
+    if api.tls_cert is not None and api.tls_key is not None:
         given = GivenCertificate(api.tls_cert, api.tls_key)
     return ServerOptions(
         policy=AccessPolicy(
@@ -36,8 +36,12 @@ def http_options(config: Config, secret: bytes) -> ServerOptions:
             token_on_loopback=api.require_token_on_loopback,
             allowed_origins=api.allowed_origins,
             own_names=own_names(config),
+            admin_users=api.admin_user_ids(),
+            https_only=api.tls,
+            unencrypted_tokens=api.allow_unencrypted_tokens,
+            serves_data=api.serve_data,
         ),
-        tls=given.context if given else _own_certificate(config, secret) if api.tls else None,
+        tls=given.context if given else _own_certificate(config, secret),
         refresh=(lambda: _refresh(given)) if given else None,
         body_bytes=api.max_body_kb << 10,
         connections=api.max_connections,

@@ -1,5 +1,6 @@
 """`wolfscale demo` runs a trial cluster on this machine, and can play a scripted tour on it."""
 
+import os
 import shlex
 import shutil
 import signal
@@ -21,7 +22,7 @@ from wolfscale.demo.accounts import ACCOUNT, DATABASE, PASSWORD
 from wolfscale.demo.cluster import DemoCluster
 from wolfscale.demo.conditions import Statuses, is_serving, writable_node
 from wolfscale.demo.errors import DemoError
-from wolfscale.demo.plan import HTTP_PORT, LOOPBACK, MYSQL_PORT, PEER_PORT, ClusterPlan, taken_ports
+from wolfscale.demo.plan import HTTP_PORT, LOOPBACK, MYSQL_PORT, PEER_PORT, ClusterPlan, Settings, taken_ports
 from wolfscale.demo.restarts import keep_running
 from wolfscale.demo.tour import Tour
 
@@ -80,7 +81,12 @@ def command(
         raise CommandError(f"the tour needs {_TOUR_NODES} nodes or more", exit_code=Exit.USAGE)
     with _Scratch(directory, keep=keep) as scratch:
         plan = ClusterPlan.with_fixed_ports(
-            scratch.path, nodes, mysql_port=mysql_port, http_port=http_port, peer_port=peer_port
+            scratch.path,
+            nodes,
+            mysql_port=mysql_port,
+            http_port=http_port,
+            peer_port=peer_port,
+            settings=_settings(),
         )
         if taken := taken_ports(plan):
             ports = ", ".join(map(str, taken))
@@ -92,6 +98,12 @@ def command(
         held = trio.run(show.run, tour)
     if not held:
         raise typer.Exit(int(Exit.FAILED))
+
+
+def _settings() -> Settings:
+    """Let whoever has started the demo with sudo send HTTP requests without it."""
+    starter = os.environ.get("SUDO_UID", "")
+    return {"api": {"admin_users": [starter]}} if starter.isdecimal() and os.geteuid() == 0 else {}
 
 
 class _Scratch:

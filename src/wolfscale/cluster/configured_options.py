@@ -18,11 +18,13 @@ def configured_effects(
         hardening: the server's watched variables, from `hardening_of`.
         in_files: the options in the option files of an external server, if they have been read.
     """
+    is_plain = config.api.allow_unencrypted_tokens and config.api.serve_data
     proxy, api = (
         Port(
             is_public=not is_loopback(parse_address(section.bind_address).host),
-            offers_tls=section.tls,
+            offers_tls=section is config.api or section.tls,
             has_certificate=section.tls_cert is not None,
+            allows_plain_data=section is config.api and is_plain,
         )
         if section.enabled
         else None

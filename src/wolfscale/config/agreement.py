@@ -18,7 +18,7 @@ _OWN_KEYS = {
     "wal": "*",
     "proxy": "enabled bind_address workers *_connections proxy_protocol_networks drain_seconds read_wait_ms "
     "tls_*",
-    "api": "enabled bind_address require_token_on_loopback tokens_file tls* max_connections",
+    "api": "enabled bind_address require_token_on_loopback admin_users tokens_file tls* max_connections",
     "backup": "target rclone_config",
 }
 """These keys describe one machine, or only tune it; * stands for any text."""

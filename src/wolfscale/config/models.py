@@ -5,6 +5,7 @@ The rules between keys are in `relations`. The descriptions become docs/configur
 
 import ipaddress
 import os
+import pwd
 import re
 from enum import Enum, StrEnum
 from pathlib import Path
@@ -569,14 +570,23 @@ class ApiConfig(Section):
         default="0.0.0.0:8080",
         description="Where. Requests from other machines need a token; see docs/http.md.",
     )
+    serve_data: bool = Field(
+        default=True,
+        description="Whether this node serves `/query`, `/write/*` and `/ids`. Health, status, metrics and "
+        "the commands work without them.",
+    )
     require_token_on_loopback: bool = Field(
         default=False,
-        description="Whether requests from this machine need a token too: for machines with users who must "
-        "not reach the data.",
+        description="Whether all requests from this machine need a token too, as behind a TCP proxy on it.",
+    )
+    admin_users: Annotated[tuple[str, ...], Field(strict=False)] = Field(
+        default=(),
+        description="The Unix users, by name or id, who may do everything from this machine without a "
+        "token, besides root and the node's own user.",
     )
     tokens_file: AbsolutePath | None = Field(
         default=None,
-        description="A file of tokens; see docs/http.md. Default: three tokens made from the "
+        description="A file of tokens; see docs/http.md. Default: four tokens made from the "
         "cluster's secret, the same on all nodes, in the file `api-tokens` in the data directory.",
     )
     allowed_origins: Annotated[tuple[OriginText, ...], Field(strict=False)] = Field(
@@ -584,10 +594,15 @@ class ApiConfig(Section):
         description='Web pages that may ask this node from a browser, as in `["https://intranet.example"]`; '
         "pages of all other origins are refused.",
     )
+    allow_unencrypted_tokens: bool = Field(
+        default=False,
+        description="Whether `read`, `write` and `admin` tokens are accepted from other machines over plain "
+        "http, where anybody on the network can copy them.",
+    )
     tls: bool = Field(
         default=False,
-        description="Whether this node speaks https instead of http: with `tls_cert`, or with a certificate "
-        "that the cluster makes; see docs/http.md.",
+        description="Whether every request but `/health` must use https. The port always offers https: with "
+        "`tls_cert`, or with a certificate that the cluster makes; see docs/http.md.",
     )
     tls_cert: AbsolutePath | None = Field(
         default=None,
@@ -609,6 +624,16 @@ class ApiConfig(Section):
         le=100_000,
         description="Connections at once; a further one replaces the one that was idle for longest.",
     )
+
+    def admin_user_ids(self) -> tuple[int, ...]:
+        """Return the ids of `admin_users`, which may ask a directory service.
+
+        Raises:
+            KeyError: one of them does not exist.
+        """
+        return tuple(
+            int(user) if user.isdecimal() else pwd.getpwnam(user).pw_uid for user in self.admin_users
+        )
 
 
 class BackupConfig(Section):

@@ -323,7 +323,8 @@ def _tls(config: Config) -> Iterator[Conflict]:
         yield from _together(config, section, _SERVER_TLS_FILES)
         values = getattr(config, section)
         for key in (*_SERVER_TLS_FILES, "tls_names", "require_tls"):
-            if getattr(values, key, None) and not values.tls:
+            # The HTTP port offers TLS whatever its key says.
+            if section == "proxy" and getattr(values, key) and not values.tls:
                 yield Conflict(
                     key=(section, key),
                     reason="has no effect without tls = true",
@@ -355,7 +356,26 @@ def _together(config: Config, section: str, keys: Sequence[str]) -> Iterator[Con
 
 
 def _tokens(config: Config) -> Iterator[Conflict]:
-    path = config.api.tokens_file
+    api = config.api
+    try:
+        api.admin_user_ids()
+    except (KeyError, ValueError) as error:
+        yield Conflict(
+            key=("api", "admin_users"), reason=f"must name users of this machine ({error.args[0]})"
+        )
+    if api.admin_users and api.require_token_on_loopback:
+        yield Conflict(
+            key=("api", "admin_users"),
+            reason="has no effect with require_token_on_loopback = true",
+            involves=(("api", "require_token_on_loopback"),),
+        )
+    if api.allow_unencrypted_tokens and api.tls:
+        yield Conflict(
+            key=("api", "allow_unencrypted_tokens"),
+            reason="contradicts tls = true, which requires https: keep one",
+            involves=(("api", "tls"),),
+        )
+    path = api.tokens_file
     if path is not None and not path.is_file():
         yield Conflict(key=("api", "tokens_file"), reason=f"there is no file {path}")
 

@@ -153,6 +153,10 @@ class SqlGateway(Protocol):
         """Return how long a read waits for this node's MariaDB before it goes to the leader."""
         ...
 
+    def without_values(self, sql: str) -> str:
+        """Return a statement's digest text, which has neither literals nor comments."""
+        ...
+
     def summarize(self, sql: str) -> StatementSummary:
         """Analyse SQL without running it, and return its summary."""
         ...

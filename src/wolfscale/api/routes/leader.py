@@ -2,12 +2,13 @@
 
 from typing import Annotated
 
-from fastapi import APIRouter
+from fastapi import APIRouter, Request
 from pydantic import BaseModel, ConfigDict, Field
 
 from wolfscale.api.leader_changes import LeaderChanges
 from wolfscale.api.problems import Problem, ProblemBody, change_problem
 from wolfscale.api.services import Services
+from wolfscale.api.serving.audit_trail import entry_of
 from wolfscale.api.serving.json_body import StrictJsonRoute
 from wolfscale.api.switching import SwitchedOver, SwitchOverFailed
 
@@ -49,16 +50,19 @@ def router(services: Services) -> APIRouter:
     routes = APIRouter(tags=["cluster"], route_class=StrictJsonRoute)
 
     @routes.post("/cluster/leader", responses=_RESPONSES)
-    async def switch_over(body: LeaderRequest) -> SwitchedOver:
+    async def switch_over(body: LeaderRequest, request: Request) -> SwitchedOver:
         """Transfer leadership to another member, and respond when that member takes writes."""
+        entry_of(request).describe(action="switchover", to=body.to, accept_damage=body.accept_damage)
         if services.leader is None:
             raise Problem(503, "starting", "this node is starting; try again")
         try:
-            return await services.leader.switch_over(
+            done = await services.leader.switch_over(
                 body.to, accept_damage=body.accept_damage, wait_seconds=body.wait_seconds
             )
         except SwitchOverFailed as error:
             raise change_problem(error, "to") from error
+        entry_of(request).add(leader=done.leader)
+        return done
 
     @routes.get("/cluster/history", responses={503: {"model": ProblemBody, "description": "Starting."}})
     async def history() -> LeaderChanges:

@@ -2,12 +2,13 @@
 
 from typing import Annotated
 
-from fastapi import APIRouter
+from fastapi import APIRouter, Request
 from pydantic import BaseModel, ConfigDict, Field
 
 from wolfscale.api.problems import Problem, ProblemBody, change_problem
 from wolfscale.api.removal import MemberRemoved, RemovalFailed
 from wolfscale.api.services import Services
+from wolfscale.api.serving.audit_trail import entry_of
 from wolfscale.api.serving.json_body import StrictJsonRoute
 
 _RESPONSES: dict[int | str, dict[str, object]] = {
@@ -39,8 +40,9 @@ def router(services: Services) -> APIRouter:
     routes = APIRouter(tags=["cluster"], route_class=StrictJsonRoute)
 
     @routes.post("/cluster/remove", responses=_RESPONSES)
-    async def remove_member(body: RemovalRequest) -> MemberRemoved:
+    async def remove_member(body: RemovalRequest, request: Request) -> MemberRemoved:
         """Remove a member for good; its node stops by itself."""
+        entry_of(request).describe(action="removal", member=body.member)
         if services.members is None:
             raise Problem(503, "starting", "this node is starting; try again")
         try:

@@ -4,15 +4,17 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Annotated
 
-from fastapi import APIRouter, Query
+from fastapi import APIRouter, Query, Request
 
 from wolfscale.api.problems import Problem, ProblemBody, change_problem
 from wolfscale.api.services import Services
+from wolfscale.api.serving.audit_trail import entry_of
 from wolfscale.api.serving.json_body import StrictJsonRoute
 from wolfscale.api.verification import (
     AcceptReport,
     AcceptRequest,
     DataVerifier,
+    Named,
     RepairReport,
     RepairRequest,
     VerifyFailed,
@@ -44,8 +46,9 @@ def router(services: Services) -> APIRouter:
             raise change_problem(error, "member") from error
 
     @routes.post("/cluster/verify")
-    async def start_comparison(body: VerifyRequest) -> VerifyReport:
+    async def start_comparison(body: VerifyRequest, request: Request) -> VerifyReport:
         """Begin to compare the members' data. The comparison ends if nobody asks for its report for 15 s."""
+        entry_of(request).describe(action="verify", tables=_name(body))
         with asking() as verifier:
             return await verifier.start(body)
 
@@ -56,8 +59,10 @@ def router(services: Services) -> APIRouter:
             return await verifier.report(id)
 
     @routes.post("/cluster/repair")
-    async def start_repair(body: RepairRequest) -> RepairReport:
+    async def start_repair(body: RepairRequest, request: Request) -> RepairReport:
         """Begin to make tables of a follower equal to the leader's; it serves no reads meanwhile."""
+        tables = ", ".join(map(_name, body.tables))
+        entry_of(request).describe(action="repair", member=body.member, source=body.source, tables=tables)
         with asking() as verifier:
             return await verifier.repair(body)
 
@@ -68,9 +73,14 @@ def router(services: Services) -> APIRouter:
             return await verifier.repair_report(member)
 
     @routes.post("/cluster/accept-skipped")
-    async def accept_skipped(body: AcceptRequest) -> AcceptReport:
+    async def accept_skipped(body: AcceptRequest, request: Request) -> AcceptReport:
         """Clear the error about what a forced recovery has skipped; copies may then be replaced again."""
+        entry_of(request).describe(action="accept-skipped", ids=", ".join(body.ids))
         with asking() as verifier:
             return await verifier.accept(body)
 
     return routes
+
+
+def _name(named: Named) -> str:
+    return f"{named.database or '*'}.{named.table or '*'}"

@@ -1,7 +1,8 @@
 """This module restricts hypercorn's connections to HTTP/1.1 and gives them limits and timeouts.
 
-hypercorn relays between a socket, h11 and the application. The subclasses here differ from it in four ways:
+hypercorn relays between a socket, h11 and the application. The subclasses here differ from it in five ways:
 
+* One port takes http and https, which are told apart by the first byte.
 * HTTP/2 is never used, whether by upgrade, prior knowledge or negotiation. No client of a node gains from it,
   and its streams would multiply every limit. Upgrades are ignored, as a server may do (RFC 9110, 7.8).
 * A client that does not read its response is disconnected. hypercorn would wait for ever, even if cancelled.
@@ -12,6 +13,8 @@ hypercorn relays between a socket, h11 and the application. The subclasses here 
 """
 
 import json
+import socket
+import ssl
 from collections.abc import Awaitable, Callable
 from typing import Any, Final, cast
 
@@ -28,6 +31,7 @@ from hypercorn.trio.worker_context import WorkerContext
 from hypercorn.typing import AppWrapper, ConnectionState
 from hypercorn.utils import parse_socket_addr
 
+from wolfscale.api.serving.unix_users import peer_user
 from wolfscale.common import logs
 from wolfscale.errors import first_leaf
 
@@ -40,6 +44,8 @@ _UNUSED_SECONDS: Final = 1.0
 _PIECE_BYTES: Final = 64 << 10
 _LINGER_SECONDS: Final = 2.0
 _LINGER_BYTES: Final = 16 << 20
+_TLS_HANDSHAKE: Final = b"\x16"
+"""This is the content type of a client's first TLS record (RFC 8446, 5.1); no method of HTTP begins so."""
 _GONE: Final = (trio.BrokenResourceError, trio.ClosedResourceError, OSError)
 
 _REASONS: Final = {
@@ -55,13 +61,6 @@ def _problem(error: str, message: str) -> bytes:
     return json.dumps(
         {"error": error, "message": message, "field": None, "errno": None, "sqlstate": None}
     ).encode()
-
-
-_PLAIN_BODY: Final = _problem("https_wanted", "this port speaks https: write https:// instead of http://")
-_PLAIN: Final = (
-    b"HTTP/1.1 400 Bad Request\r\nContent-Type: application/json\r\nConnection: close\r\n"
-    b"Content-Length: %d\r\n\r\n%s" % (len(_PLAIN_BODY), _PLAIN_BODY)
-)
 
 
 class Http1(H11Protocol):
@@ -122,9 +121,14 @@ class Connection(TCPServer):
         app: AppWrapper,
         config: HypercornConfig,
         context: WorkerContext,
-        stream: trio.SocketStream | trio.SSLStream[trio.SocketStream],
+        stream: trio.SocketStream,
+        *,
+        tls: ssl.SSLContext | None,
+        user: int | None,
     ) -> None:
-        super().__init__(app, config, context, ConnectionState({}), cast(Any, stream))
+        super().__init__(app, config, context, ConnectionState({"unix_user": user}), cast(Any, stream))
+        self._socket = stream.socket
+        self._tls = tls
         self._whole = trio.CancelScope()
         self._reading = trio.CancelScope()
         self._lingers = False
@@ -149,44 +153,39 @@ class Connection(TCPServer):
         self._whole.cancel()
 
     async def _run(self) -> None:
-        encrypted = isinstance(self.stream, trio.SSLStream)
-        if encrypted and not await self._shake_hands():
-            return
-        socket = self.stream.transport_stream.socket if encrypted else self.stream.socket
         async with TaskGroup() as task_group:
             self._task_group = task_group
-            self.protocol = cast(
-                Any,
-                Http1(
-                    self.app,
-                    self.config,
-                    self.context,
-                    task_group,
-                    ConnectionState(self.state),
-                    encrypted,
-                    parse_socket_addr(socket.family, socket.getpeername()),
-                    parse_socket_addr(socket.family, socket.getsockname()),
-                    self.protocol_send,
-                ),
-            )
             await self.idle_task.restart(task_group, self._idle_timeout)
             with self._reading:
-                await self._read_data()
+                if await self._shake_hands():
+                    self.protocol = cast(Any, self._protocol(task_group))
+                    await self._read_data()
             if self._lingers:
                 await self._linger()
                 self.drop()
             await self.idle_task.stop()
 
+    def _protocol(self, task_group: TaskGroup) -> Http1:
+        return Http1(
+            self.app,
+            self.config,
+            self.context,
+            task_group,
+            ConnectionState(self.state),
+            isinstance(self.stream, trio.SSLStream),
+            parse_socket_addr(self._socket.family, self._socket.getpeername()),
+            parse_socket_addr(self._socket.family, self._socket.getsockname()),
+            self.protocol_send,
+        )
+
     async def _shake_hands(self) -> bool:
+        """Begin TLS if the client does, and return whether a request can follow."""
+        if self._tls is None or await self._socket.recv(1, socket.MSG_PEEK) != _TLS_HANDSHAKE:
+            return True
+        self.stream = trio.SSLStream(self.stream, self._tls, server_side=True, https_compatible=True)
         with trio.move_on_after(self.config.ssl_handshake_timeout):
-            try:
-                await self.stream.do_handshake()
-                return True
-            except trio.BrokenResourceError as error:
-                if getattr(error.__cause__, "reason", None) != "HTTP_REQUEST":
-                    raise
-                await self.stream.transport_stream.send_all(_PLAIN)
-                await self.stream.transport_stream.send_eof()
+            await self.stream.do_handshake()
+            return True
         return False
 
     async def protocol_send(self, event: Event) -> None:
@@ -234,6 +233,8 @@ class Connections:
     Args:
         limit: the maximum number of connections. A further connection replaces the one that has been idle
             longest; if all are busy, the new one is closed at once.
+        tls: the context for clients that begin with TLS; None if there is no certificate.
+        tells_users: whether the kernel can name the owner of a client's socket.
     """
 
     def __init__(
@@ -243,19 +244,25 @@ class Connections:
         context: WorkerContext,
         *,
         limit: int,
+        tls: ssl.SSLContext | None,
+        tells_users: bool,
     ) -> None:
         self._app = cast(AppWrapper, app)
         self._config = config
         self._context = context
         self._limit = limit
+        self._tls = tls
+        self._tells_users = tells_users
         self._open: set[Connection] = set()
 
-    async def serve(self, stream: trio.SocketStream | trio.SSLStream[trio.SocketStream]) -> None:
+    async def serve(self, stream: trio.SocketStream) -> None:
         """Serve one client until its connection ends."""
         if len(self._open) >= self._limit and not self._evict_idle():
             await trio.aclose_forcefully(stream)
             return
-        connection = Connection(self._app, self._config, self._context, stream)
+        # Asked once and at once: a request may still be read when its socket's port has another owner.
+        user = peer_user(stream.socket) if self._tells_users else None
+        connection = Connection(self._app, self._config, self._context, stream, tls=self._tls, user=user)
         self._open.add(connection)
         try:
             await connection.run()

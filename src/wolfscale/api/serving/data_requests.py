@@ -3,10 +3,8 @@
 import trio
 
 from wolfscale.api.serving.gate import App, Message, Receive, Scope, Send
+from wolfscale.api.serving.scopes import DATA_PATHS
 from wolfscale.common.tasks.changes import Changes
-
-_PATHS = ("/query", "/write/", "/ids")
-"""A stop does not wait for the operator's requests, since one of them may wait for the stop."""
 
 
 class DataRequests:
@@ -38,7 +36,8 @@ class DataRequests:
 
     async def serve(self, app: App, scope: Scope, receive: Receive, send: Send) -> None:
         """Pass one request on to an application."""
-        if scope["type"] != "http" or not scope["path"].startswith(_PATHS):
+        # A stop does not wait for the operator's requests, since one of them may wait for the stop.
+        if scope["type"] != "http" or not scope["path"].startswith(DATA_PATHS):
             await app(scope, receive, send)
             return
 

@@ -1,8 +1,8 @@
 """The gate runs before the routes: it authorizes requests, limits their size, and adds response headers.
 
 It is plain ASGI, since the usual middleware needs asyncio and does not run on trio. The routes see the
-caller's scope as `request.state.scope`. They get a body that has already arrived, so no route waits for a
-client.
+caller's scope as `request.state.scope`, and the request's line of the audit trail through `entry_of`. They
+get a body that has already arrived, so no route waits for a client.
 """
 
 import json
@@ -12,9 +12,10 @@ from typing import Any, Final
 import trio
 
 from wolfscale.api.access import AccessPolicy, Asked, Granted, Preflight, Refused, decide
-from wolfscale.api.refusals import RefusalLog
-from wolfscale.api.serving.origins import Headers
+from wolfscale.api.serving.audit_trail import Entry
+from wolfscale.api.serving.origins import Headers, is_forwarded
 from wolfscale.api.serving.scopes import is_safe, rule_of
+from wolfscale.api.serving.unix_users import UserNames
 from wolfscale.common import logs
 
 Scope = MutableMapping[str, Any]
@@ -58,7 +59,7 @@ class Gate:
         self._app = app
         self._policy = policy
         self._body_bytes = body_bytes
-        self._refusals = RefusalLog()
+        self._users = UserNames()
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Handle one ASGI call: check an HTTP request, pass lifespan events on, or close a WebSocket."""
@@ -78,20 +79,36 @@ class Gate:
             scheme=scope["scheme"],
             peer=client[0] if client else None,
             headers=headers,
+            # The owner of a proxy's socket is not the caller.
+            user=None if is_forwarded(headers) else scope.get("state", {}).get("unix_user"),
         )
         if "authorization" in headers:
             await self._policy.tokens.refresh()
         decision = decide(asked, self._policy)
-        if isinstance(decision, Granted):
-            await self._pass_to_app(scope, headers, decision, receive, send)
-            return
-        whole = await _discard(receive)
-        ending = () if whole else (("connection", "close"),)
-        if isinstance(decision, Preflight):
-            await _send_empty(send, 204, (*decision.headers, *ending))
-        else:
-            self._refusals.note(asked, decision)
-            await _send_problem(send, decision, ending)
+        # A health check leaves no line, and must not wait for a user's name.
+        is_silent = isinstance(decision, Granted) and is_safe(asked.method)
+        entry = Entry(
+            asked,
+            None if is_silent or asked.token is None else self._policy.tokens.name_of(asked.token),
+            None if is_silent or asked.user is None else await self._users.name_of(asked.user),
+        )
+
+        async def send_noted(message: Message) -> None:
+            entry.note_response(message)
+            if message["type"] == "http.response.body" and not message.get("more_body", False):
+                entry.write()  # before the client can have its response
+            await send(message)
+
+        if isinstance(decision, Refused):
+            entry.write_refusal(decision.status, decision.error)
+        try:
+            if isinstance(decision, Granted):
+                state = {**scope.get("state", {}), "scope": decision.scope, "audit": entry}
+                await self._pass_to_app({**scope, "state": state}, headers, decision, receive, send_noted)
+            else:
+                await _turn_away(decision, receive, send_noted)
+        finally:
+            entry.write()
 
     async def _pass_to_app(
         self, scope: Scope, headers: Headers, granted: Granted, receive: Receive, send: Send
@@ -124,7 +141,6 @@ class Gate:
 
         # The routes know only GET; the server omits the body of a response to HEAD.
         asked = {**scope, "method": "GET" if scope["method"] == "HEAD" else scope["method"]}
-        asked["state"] = {**scope.get("state", {}), "scope": granted.scope}
         try:
             await self._app(asked, _repeating(body, receive), send_on)
         except Exception as error:
@@ -204,6 +220,14 @@ def _unusable_type(method: str, path: str, headers: Headers) -> Refused | None:
         message=f"the body must be JSON: send the header 'Content-Type: application/json', {found}",
         field="Content-Type",
     )
+
+
+async def _turn_away(decision: Refused | Preflight, receive: Receive, send: Send) -> None:
+    ending = () if await _discard(receive) else (("connection", "close"),)
+    if isinstance(decision, Preflight):
+        await _send_empty(send, 204, (*decision.headers, *ending))
+    else:
+        await _send_problem(send, decision, ending)
 
 
 async def _discard(receive: Receive) -> bool:

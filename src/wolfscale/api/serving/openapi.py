@@ -19,9 +19,10 @@ _METHODS: Final = frozenset({"get", "put", "post", "delete", "options", "head", 
 DESCRIPTION: Final = """\
 Every node accepts all of these requests, and passes on to the leader what only the leader can do.
 
-From the node's own machine no token is needed, unless `require_token_on_loopback` is set. From elsewhere
-send `Authorization: Bearer TOKEN` with one of the tokens in the file `api-tokens` in a node's data directory.
-`x-wolfscale-scope` says which one: `admin` includes `write`, `write` includes `read`.
+On the node's own machine, root and the node's Unix user need no token, and other users none for `monitor`.
+Otherwise send `Authorization: Bearer TOKEN` with one of the tokens in the file `api-tokens` in a node's data
+directory. `x-wolfscale-scope` says which one: each of `monitor`, `read`, `write` and `admin` includes those
+before it. From another machine, all but `monitor` need https.
 
 An error response has the form of `ProblemBody`.
 """
@@ -30,7 +31,8 @@ _ERRORS: Final[dict[str, tuple[str, str]]] = {
     "401": ("Unauthorized", "The token is missing or unknown."),
     "403": (
         "Forbidden",
-        "The token does not allow this request, or it comes from a web page of another site.",
+        "The token does not allow this request or needs https, the data API is switched off, or the request "
+        "comes from a web page of another site.",
     ),
     "408": ("TooSlow", "The body did not arrive in time."),
     "413": ("TooLarge", "The body is longer than `max_body_kb` allows."),
@@ -85,7 +87,7 @@ def _completed(document: dict[str, Any]) -> dict[str, Any]:
 def _complete_operation(operation: dict[str, Any], method: str, path: str) -> None:
     scope = needed_scope(method, path)
     operation["x-wolfscale-scope"] = scope.word
-    # The empty requirement means that a request from the node's own machine needs no token.
+    # The empty requirement means that a request from the node's own machine may need no token.
     operation["security"] = [{_SECURITY: []}, {}] if scope is not Scope.NOTHING else []
     statuses = [*_ALWAYS]
     if scope is not Scope.NOTHING:

@@ -42,21 +42,48 @@ _HOST = re.compile(r"(\[[0-9A-Fa-f:.]+\]|[A-Za-z0-9._-]+)(?::(\d{1,5}))?")
 _ORIGIN = re.compile(r"(https?)://(.+)", re.IGNORECASE)
 
 
+def plain_address(host: str) -> ipaddress.IPv4Address | ipaddress.IPv6Address:
+    """Parse a socket's address; an IPv4 client of an IPv6 listener gets its IPv4 address.
+
+    Raises:
+        ValueError: the text is no address.
+    """
+    address = ipaddress.ip_address(host.partition("%")[0])
+    mapped = address.ipv4_mapped if isinstance(address, ipaddress.IPv6Address) else None
+    return mapped or address
+
+
 def is_loopback(peer: str | None) -> bool:
     """Return whether a socket's peer address is a loopback address."""
-    if peer is None:
-        return False
     try:
-        address = ipaddress.ip_address(peer.partition("%")[0])
+        return peer is not None and plain_address(peer).is_loopback
     except ValueError:
         return False
-    mapped = address.ipv4_mapped if isinstance(address, ipaddress.IPv6Address) else None
-    return (mapped or address).is_loopback
 
 
 def is_forwarded(headers: Headers) -> bool:
     """Return whether a proxy has forwarded the request for another client."""
     return not FORWARDING_HEADERS.isdisjoint(headers)
+
+
+def forwarded_for(headers: Headers) -> str:
+    """Return what a request's proxies say about its client's address; empty if they say nothing."""
+    named = headers.get("x-forwarded-for") or _forwarded(headers, "for") or headers.get("x-real-ip", ())
+    return ", ".join(named)
+
+
+def forwarded_schemes(headers: Headers) -> set[str]:
+    """Return the schemes by which a request's proxies say that they have received it."""
+    listed = (scheme for value in headers.get("x-forwarded-proto", ()) for scheme in value.split(","))
+    return {scheme.strip().lower() for scheme in (*listed, *_forwarded(headers, "proto"))}
+
+
+def _forwarded(headers: Headers, name: str) -> list[str]:
+    """Return the values of one parameter of the header `Forwarded` (RFC 7239, 4)."""
+    pairs = (
+        pair.partition("=") for value in headers.get("forwarded", ()) for pair in re.split("[,;]", value)
+    )
+    return [value.strip(' \t"') for key, _, value in pairs if key.strip().lower() == name]
 
 
 def parse_host(text: str, scheme: str = "http") -> tuple[str, int] | None:

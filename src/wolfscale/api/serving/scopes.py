@@ -1,8 +1,8 @@
 """One table defines the scope that each route requires.
 
-`read` shows the cluster and its data, `write` changes rows, and `admin` does whatever the database's owner
-may. DDL needs `admin`: a caller that can create a table can also drop one, or create an account and grant it
-everything, so a token for DDL would be an administrator's token under another name.
+`monitor` shows the cluster but no row, `read` shows rows too, `write` changes them, and `admin` does whatever
+the database's owner may. DDL needs `admin`: a caller that can create a table can also drop one, so a token
+for DDL would be an administrator's token under another name.
 
 A request that matches no rule needs `read` if its method is safe, and `admin` otherwise. The router then
 responds with 404 or 405, to authorized callers only. A test checks that every route has its own rule.
@@ -18,9 +18,10 @@ class Scope(IntEnum):
 
     NOTHING = 0
     """The caller may use only the public routes."""
-    READ = 1
-    WRITE = 2
-    ADMIN = 3
+    MONITOR = 1
+    READ = 2
+    WRITE = 3
+    ADMIN = 4
 
     @property
     def word(self) -> str:
@@ -61,8 +62,9 @@ RULES: Final = (
     *_rules(Scope.NOTHING, "GET", "/health"),
     # These pages hold no data: their scripts fetch it with the token that the user enters.
     *_rules(Scope.NOTHING, "GET", "/", "/dashboard/assets/*", "/docs", "/docs/*", "/favicon.ico"),
-    *_rules(Scope.READ, "GET", "/status", "/cluster", "/cluster/nodes", "/dashboard/data", "/metrics"),
-    *_rules(Scope.READ, "GET", "/cluster/statements", "/cluster/history", "/ids", "/openapi.json"),
+    *_rules(Scope.MONITOR, "GET", "/status", "/cluster", "/cluster/nodes", "/dashboard/data", "/metrics"),
+    *_rules(Scope.MONITOR, "GET", "/cluster/statements", "/cluster/history", "/openapi.json"),
+    *_rules(Scope.READ, "GET", "/ids"),
     *_rules(Scope.READ, "POST", "/query"),
     *_rules(Scope.WRITE, "POST", "/write/insert", "/write/update", "/write/delete", "/write/batch"),
     *_rules(Scope.ADMIN, "POST", "/write/ddl", "/cluster/leader", "/cluster/remove"),
@@ -70,6 +72,9 @@ RULES: Final = (
     # A report names accounts and keys.
     *_rules(Scope.ADMIN, "GET", "/cluster/verify/report", "/cluster/repair/report"),
 )
+
+DATA_PATHS: Final = ("/query", "/write/", "/ids")
+"""The paths of the data API begin with one of these."""
 
 _SAFE_METHODS: Final = frozenset({"GET", "HEAD", "OPTIONS"})
 

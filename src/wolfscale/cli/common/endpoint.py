@@ -3,6 +3,8 @@
 import os
 import tomllib
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from dataclasses import replace
 from pathlib import Path
 from typing import Annotated, Final
 
@@ -36,7 +38,8 @@ EndpointOption = Annotated[
         "-e",
         metavar="URL",
         envvar="WOLFSCALE_ENDPOINT",
-        help="A node's HTTP API, as in http://host:8080. Default: [api] bind_address as configured.",
+        help="A node's HTTP API, as in host:8080; https is used where it is needed. "
+        "Default: [api] bind_address as configured.",
     ),
 ]
 TokenFileOption = Annotated[
@@ -60,7 +63,8 @@ AuthorityOption = Annotated[
         exists=True,
         dir_okay=False,
         readable=True,
-        help="The authority (PEM) that an https node's certificate must come from. Default: the system's.",
+        help="The authority (PEM) that an https node's certificate must come from. "
+        "Default: the system's, and that of the configured node's cluster.",
     ),
 ]
 
@@ -71,18 +75,21 @@ def target(
     token_file: Path | None,
     ca_file: Path | None,
     *,
-    right: str = "read",
+    right: str = "monitor",
 ) -> tuple[str, Access]:
     """Return the URL and credentials for a request, with the least privileged token that grants `right`.
 
     Unless an endpoint is given, the URL is that of the configured node. The token and the CA certificate are
-    then read from that node's files, if this user may read them.
+    then read from that node's files, if this user may read them. The CA certificate serves for any endpoint,
+    since all nodes share it.
 
     Raises:
         CommandError: the named configuration cannot be used, or the given token is invalid.
     """
     given = access(token_file, ca_file, right=right)
     if endpoint is not None:
+        with suppress(ConfigError):
+            given = replace(given, cluster_ca_file=_own_ca_file(load(config or find_config())))
         return endpoint, given
     try:
         found = config or find_config()
@@ -105,23 +112,23 @@ def target(
             next_step="name another node with --endpoint http://HOST:PORT",
         )
     url = _url(settings.api.bind_address, encrypted=settings.api.tls)
-    return url, Access(
-        token=given.token or _own_token(settings, right), ca_file=given.ca_file or _own_ca_file(settings)
+    return url, replace(
+        given if given.token else _own_token(settings, right),
+        ca_file=given.ca_file or _own_ca_file(settings),
     )
 
 
-def _own_token(config: Config, right: str) -> str | None:
+def _own_token(config: Config, right: str) -> Access:
     path = config.api.tokens_file or config.data_dir / "api-tokens"
     try:
         return _token_in(read_typed(path), right)
     except OSError, OtherEncoding:
-        return None
+        return Access()
 
 
 def _own_ca_file(config: Config) -> Path | None:
     path = config.data_dir / "tls-authority.pem"
-    own = config.api.tls and config.api.tls_cert is None
-    return path if own and os.access(path, os.R_OK) else None
+    return path if config.api.tls_cert is None and os.access(path, os.R_OK) else None
 
 
 def _url(bind_address: str, *, encrypted: bool = False) -> str:
@@ -140,7 +147,7 @@ def _bind_address(path: Path) -> str | None:
     return str(address)
 
 
-def access(token_file: Path | None, ca_file: Path | None, *, right: str = "read") -> Access:
+def access(token_file: Path | None, ca_file: Path | None, *, right: str = "monitor") -> Access:
     """Return the HTTP credentials: the token from its file or from `WOLFSCALE_TOKEN`, and the CA file.
 
     Raises:
@@ -148,10 +155,10 @@ def access(token_file: Path | None, ca_file: Path | None, *, right: str = "read"
     """
     if token_file is not None:
         try:
-            token = _token_in(read_typed(token_file), right)
+            found = _token_in(read_typed(token_file), right)
         except OtherEncoding as error:
             raise CommandError(f"{token_file} {error.reason}", exit_code=Exit.USAGE) from error
-        if token is None:
+        if found.token is None:
             raise CommandError(
                 f"{token_file} holds no token: the file must have a token alone, or the format of a node's "
                 "api-tokens",
@@ -166,28 +173,38 @@ def access(token_file: Path | None, ca_file: Path | None, *, right: str = "read"
                 exit_code=Exit.USAGE,
                 next_step=_TOKENS,
             )
-    return Access(token=token, ca_file=ca_file)
+        found = _with_token(token)
+    return replace(found, ca_file=ca_file)
 
 
-def _token_in(text: str, right: str) -> str | None:
+def _token_in(text: str, right: str) -> Access:
     """Return a token file's only token, or the least privileged of its tokens that grants `right`."""
     lines = [words for line in text.splitlines() if (words := line.partition("#")[0].split())]
     if len(lines) == 1 and len(lines[0]) == 1 and _is_token(lines[0][0]):
-        return lines[0][0]
-    by_right = {words[0]: words[1] for words in lines if len(words) == 2 and _is_token(words[1])}
+        return _with_token(lines[0][0])
+    listed = [(words[0], words[1]) for words in lines if len(words) in {2, 3} and _is_token(words[1])]
+    by_right = dict(listed)
     enough = _RIGHTS[_RIGHTS.index(right) :]
-    return next((by_right[word] for word in (*enough, *reversed(_RIGHTS)) if word in by_right), None)
+    token = next((by_right[word] for word in (*enough, *reversed(_RIGHTS)) if word in by_right), None)
+    return Access(
+        token=token, only_monitors={word for word, value in listed if value == token} == {"monitor"}
+    )
+
+
+def _with_token(token: str | None) -> Access:
+    """Return the credentials for a token whose right only its own text can tell."""
+    return Access(token=token, only_monitors=token is not None and token.startswith("ws_monitor_"))
 
 
 def _is_token(text: str) -> bool:
     return text.isascii() and text.isprintable() and not any(map(str.isspace, text))
 
 
-_RIGHTS: Final = ("read", "write", "admin")
+_RIGHTS: Final = ("monitor", "read", "write", "admin")
 _TOKENS: Final = (
     "give one of the cluster's tokens with --token-file FILE or in the variable WOLFSCALE_TOKEN. Each node "
     "keeps them in the file api-tokens in its data directory, unless tokens_file in [api] names another one; "
-    "on the node's own machine --config is enough"
+    "on the node's own machine, run the command as root or as the node's user"
 )
 
 

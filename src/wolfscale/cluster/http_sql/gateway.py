@@ -39,7 +39,7 @@ from wolfscale.proxy.cluster.zone_verdicts import ZoneVerdicts, may_make_pair
 from wolfscale.proxy.errors import ClosedDatabase
 from wolfscale.proxy.rules.summary import StatementSummary, summarize
 from wolfscale.proxy.sql.database_names import named_databases
-from wolfscale.proxy.sql.digest_text import digest_text
+from wolfscale.proxy.sql.digest_text import DigestText, digest_text
 from wolfscale.raft.errors import RaftError
 from wolfscale.replication.log.positions import CommittedSequence
 from wolfscale.replication.mariadb.server.process import PROXY_HEADER, Account
@@ -258,10 +258,13 @@ class Gateway:
         """Classify an SQL statement and return its summary."""
         return summarize(sql, node_account=self._node_account)
 
+    def without_values(self, sql: str) -> str:
+        """Return a statement's digest text, which has neither literals nor comments."""
+        return _digest(sql).text
+
     def report_deadly(self, sql: str) -> DeadlyStatement:
         """Name a statement that has lost too many servers in the log and in status, and return its record."""
-        lexed = tokenize(sql[:_DIGESTED_CHARACTERS], LexerMode())
-        digest = digest_text(lexed, is_whole=len(sql) <= _DIGESTED_CHARACTERS, is_decoded=True)
+        digest = _digest(sql)
         statement = DeadlyStatement(digest=digest.id, text=digest.text, user="")
         log.warning(DEADLY, digest=digest.id, statement=digest.text)
         self._deadly.note(statement)
@@ -472,3 +475,8 @@ def _differs(view: View, seen: View) -> bool:
         getattr(view, name) != getattr(seen, name)
         for name in ("term", "writable", "database_ready", "cut_off")
     )
+
+
+def _digest(sql: str) -> DigestText:
+    lexed = tokenize(sql[:_DIGESTED_CHARACTERS], LexerMode())
+    return digest_text(lexed, is_whole=len(sql) <= _DIGESTED_CHARACTERS, is_decoded=True)

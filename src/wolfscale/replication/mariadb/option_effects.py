@@ -32,11 +32,13 @@ class Port:
         is_public: whether other machines can reach the port.
         offers_tls: whether clients can use TLS.
         has_certificate: whether the operator has given the port a certificate.
+        allows_plain_data: whether the operator lets HTTP serve rows to other machines without TLS.
     """
 
     is_public: bool
     offers_tls: bool
     has_certificate: bool
+    allows_plain_data: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -116,14 +118,14 @@ def _of_tls(ports: Ports, hardening: Mapping[str, str]) -> Iterator[OptionEffect
             remedy="set tls = true in [proxy], or turn the option off",
             harmful=True,
         )
-    if requires_tls(hardening) and api and api.is_public and not api.offers_tls:
+    if requires_tls(hardening) and api and api.is_public and api.allows_plain_data:
         yield OptionEffect(
             option="require_secure_transport",
             effect="the HTTP API still serves data without TLS",
-            remedy="set tls = true in [api], or bind it to 127.0.0.1",
+            remedy="remove allow_unencrypted_tokens from [api], or bind it to 127.0.0.1",
             harmful=True,
         )
-    if tls_1_3_only(hardening) and api and api.is_public and api.offers_tls:
+    if tls_1_3_only(hardening) and api and api.is_public:
         yield OptionEffect(
             option="tls_version",
             effect="the HTTP API still accepts TLS 1.2",
