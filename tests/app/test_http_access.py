@@ -118,7 +118,7 @@ def test_own_certificate_is_for_all_names_and_its_authority_stands_in_the_direct
     assert options.tls is not None
     made = ServerCertificate.from_secret(SECRET, "node-1", ["localhost"])
     assert (tmp_path / AUTHORITY_FILE).read_bytes() == made.authority_pem
-    assert options.refresh is None
+    assert options.given is None
 
 
 @pytest.mark.usefixtures("patient_with_files")
@@ -127,14 +127,14 @@ async def test_given_certificate_is_read_again(tmp_path: Path, caplog: pytest.Lo
     chain.write_bytes(ServerCertificate.from_secret(SECRET, "a", ["a"]).chain_pem)
     settings = f'tls = true\ntls_cert = "{chain}"\ntls_key = "{chain}"'
     options = http_options(config(tmp_path, settings), SECRET)
-    assert options.refresh is not None
+    assert options.given is not None
     assert not (tmp_path / AUTHORITY_FILE).exists()
     caplog.set_level(logging.INFO)
     chain.write_bytes(ServerCertificate.from_secret(SECRET, "b", ["bb"]).chain_pem)
-    await options.refresh()
+    await options.given.refresh()
     assert "renewed" in caplog.text
     chain.write_text("nothing")
-    await options.refresh()
+    await options.given.refresh()
     assert "the previous one stays in use" in caplog.text
     with pytest.raises(CertificateUnusable):
         http_options(config(tmp_path, settings), SECRET)

@@ -11,6 +11,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 from typing import Final, Protocol
 
+from wolfscale.api.previous_tokens import PreviousTokens
 from wolfscale.api.serving.origins import (
     Headers,
     foreign_origin,
@@ -63,6 +64,7 @@ class AccessPolicy:
 
     Attributes:
         tokens: the known bearer tokens.
+        previous_tokens: those of them that end with the previous secret.
         token_on_loopback: true if a request from loopback needs a token too.
         allowed_origins: other origins whose web pages may send requests, such as `https://intranet.example`.
         own_names: the names of this machine that a request from loopback may use as its Host.
@@ -73,6 +75,7 @@ class AccessPolicy:
     """
 
     tokens: TokenBook = field(default_factory=NoTokens)
+    previous_tokens: PreviousTokens = field(default_factory=PreviousTokens)
     token_on_loopback: bool = False
     allowed_origins: Sequence[str] = ()
     own_names: Sequence[str] = ()

@@ -21,6 +21,7 @@ from wolfscale.api.serving.gate import DEFAULT_BODY_BYTES, HEADER_BYTES, Gate
 from wolfscale.api.serving.requests import CountedRequests
 from wolfscale.api.serving.unix_users import can_tell_users
 from wolfscale.common import logs
+from wolfscale.host.security.expiry import Renewable
 
 log = logs.logger("wolfscale.api.server")
 
@@ -30,7 +31,6 @@ _BACKLOG = 128
 _IDLE_SECONDS = 30.0
 """A connection is closed if it sends no complete request line and headers within this time."""
 _HANDSHAKE_SECONDS = 10.0
-_REFRESH_SECONDS = 60.0
 DEFAULT_CONNECTIONS = 500
 
 
@@ -43,14 +43,14 @@ class ServerOptions:
         tls: the TLS context for clients that use https; without one the port takes only plain http.
         body_bytes: the maximum size of a request body.
         connections: the maximum number of open connections.
-        refresh: called once a minute to reload what the operator may have changed; must not fail.
+        given: the operator's certificate in that context, which the caller keeps renewed.
     """
 
     policy: AccessPolicy = field(default_factory=AccessPolicy)
     tls: ssl.SSLContext | None = None
     body_bytes: int = DEFAULT_BODY_BYTES
     connections: int = DEFAULT_CONNECTIONS
-    refresh: Callable[[], Awaitable[None]] | None = None
+    given: Renewable | None = None
 
 
 def bind_http(address: str) -> socket.socket:
@@ -120,19 +120,11 @@ async def serve_http(
             services.side_tasks.start(
                 taking, "health history", lambda: services.health.run(services.status.status)
             )
-            if options.refresh is not None:
-                taking.start_soon(_repeat, options.refresh)
             task_status.started()
             await stop()
             taking.cancel_scope.cancel()
         await context.terminated.set()
         serving.cancel_scope.deadline = trio.current_time() + _GRACEFUL_SECONDS
-
-
-async def _repeat(refresh: Callable[[], Awaitable[None]]) -> None:
-    while True:
-        await trio.sleep(_REFRESH_SECONDS)
-        await refresh()
 
 
 def _hypercorn_config() -> HypercornConfig:

@@ -2,14 +2,16 @@
 
 import socket
 import ssl
+from collections.abc import Sequence
 from pathlib import Path
 
 from wolfscale.api.access import AccessPolicy, TokenBook
+from wolfscale.api.previous_tokens import PreviousTokens
 from wolfscale.api.server import ServerOptions
 from wolfscale.api.serving.origins import is_loopback
-from wolfscale.api.tokens import FILE_NAME, TokenFile, TokenList, made_tokens, write_tokens
+from wolfscale.api.tokens import FILE_NAME, Token, TokenFile, TokenList, made_tokens, write_tokens
 from wolfscale.common import logs
-from wolfscale.config import Config, outward_addresses, parse_address
+from wolfscale.config import Config, outward_addresses, parse_address, previous_secret
 from wolfscale.host.security.certificates import GivenCertificate, ServerCertificate
 
 log = logs.logger("wolfscale.app.http_access")
@@ -27,12 +29,15 @@ def http_options(config: Config, secret: bytes) -> ServerOptions:
         OSError: the data directory cannot be written.
     """
     api = config.api
+    previous = previous_secret(config, secret)
+    outgoing = made_tokens(previous) if previous is not None and api.tokens_file is None else ()
     given = None
     if api.tls_cert is not None and api.tls_key is not None:
         given = GivenCertificate(api.tls_cert, api.tls_key)
     return ServerOptions(
         policy=AccessPolicy(
-            tokens=_tokens(config, secret),
+            tokens=_tokens(config, secret, outgoing),
+            previous_tokens=PreviousTokens(token.value for token in outgoing),
             token_on_loopback=api.require_token_on_loopback,
             allowed_origins=api.allowed_origins,
             own_names=own_names(config),
@@ -41,8 +46,8 @@ def http_options(config: Config, secret: bytes) -> ServerOptions:
             unencrypted_tokens=api.allow_unencrypted_tokens,
             serves_data=api.serve_data,
         ),
-        tls=given.context if given else _own_certificate(config, secret),
-        refresh=given.refresh if given else None,
+        tls=given.context if given else _own_certificate(config, secret, previous),
+        given=given,
         body_bytes=api.max_body_kb << 10,
         connections=api.max_connections,
     )
@@ -77,20 +82,20 @@ def _full_names(host: str, hosts_file: Path) -> list[str]:
     return [name for name in names if name.partition(".")[0].lower() == host.partition(".")[0].lower()]
 
 
-def _tokens(config: Config, secret: bytes) -> TokenBook:
+def _tokens(config: Config, secret: bytes, outgoing: Sequence[Token]) -> TokenBook:
     if config.api.tokens_file is not None:
         return TokenFile(config.api.tokens_file)
     tokens = made_tokens(secret)
-    logs.hide(*(token.value for token in tokens))
+    logs.hide(*(token.value for token in (*tokens, *outgoing)))
     path = config.data_dir / FILE_NAME
     if write_tokens(path, tokens):
         log.info("wrote the API tokens that HTTP clients on other machines need", path=path)
-    return TokenList(tokens)
+    return TokenList((*tokens, *outgoing))
 
 
-def _own_certificate(config: Config, secret: bytes) -> ssl.SSLContext:
+def _own_certificate(config: Config, secret: bytes, previous: bytes | None) -> ssl.SSLContext:
     names = ("localhost", "127.0.0.1", "::1", *own_names(config))
-    certificate = ServerCertificate.from_secret(secret, config.node.id, names)
+    certificate = ServerCertificate.from_secret(secret, config.node.id, names, previous)
     path = certificate.write_authority(config.data_dir)
     log.info("serving HTTP with the cluster's own certificate", trust=path, names=" ".join(certificate.names))
     return certificate.context()

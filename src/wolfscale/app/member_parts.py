@@ -98,8 +98,10 @@ class MemberParts:
         self.database_parts = parts
         self.waits = parts.database.waits if parts is not None else Waits()
         self.http_options = http_options(config, secret) if config.api.enabled else ServerOptions()
-        given = given_to_clients(config.api, *([config.proxy] if sizes.workers else []))
-        self.keys = KeyWatch(node, secrets, announcement, given, tuple)
+        # The workers check the same files as often, and so hold the same certificate for clients.
+        given = [*(given_to_clients(config.proxy) if sizes.workers else ()), self.http_options.given]
+        http_clients = self.http_options.policy.previous_tokens.clients
+        self.keys = KeyWatch(node, secrets, announcement, list(filter(None, given)), http_clients)
         self.ids = NodeIds(NodePlace(node), config.data_dir)
         self.workers: Workers | None = None
         self.partitions = Partitions(node, announcement)

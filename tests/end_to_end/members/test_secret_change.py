@@ -75,6 +75,12 @@ class Applications:
             yield
 
 
+async def command(cluster, number, *arguments):
+    code, output, errors = await wolfscale(*arguments, *config_of(cluster, number))
+    assert code == 0, (output, errors)
+    return output.decode()
+
+
 async def restart(cluster, applications, number):
     async with applications.avoiding(number):
         assert await cluster.terminate(number) == 0
@@ -86,17 +92,21 @@ async def restart(cluster, applications, number):
 async def assert_all_works_under_each_leader(cluster, applications, leaders):
     for leader in leaders:
         if await cluster.wait_writable() != leader:
-            code, _, words = await wolfscale("switch-over", f"node-{leader}", *config_of(cluster, leader))
-            assert code == 0, words
+            await command(cluster, leader, "switch-over", f"node-{leader}")
         await applications.wait_served()
         for number in cluster.numbers:
-            name = f"user{next(applications.ids)}"
-            code, _, words = await wolfscale(
-                "account", "create", name, "--database", "demo", *config_of(cluster, number)
+            await command(
+                cluster,
+                number,
+                "account",
+                "create",
+                f"user{next(applications.ids)}",
+                "--database",
+                "demo",
+                "--password-file",
+                str(cluster.plan.directory / "password"),
             )
-            assert code == 0, words
-            diagnosis = await wolfscale("status", *config_of(cluster, number))
-            assert b"differ" not in diagnosis[1]
+            assert "differ" not in await command(cluster, number, "status")
 
 
 async def assert_refused(cluster, secret, accounts, token):
@@ -117,8 +127,9 @@ async def test_secret_changes_node_by_node_without_a_failed_request():
     async with planned(3, {"database": {"options": ["--init-connect=SET @x = 1"]}}) as cluster:
         await cluster.start()
         await run(cluster, 1, ["CREATE TABLE hits (id INT PRIMARY KEY)", "INSERT INTO hits VALUES (-1)"])
+        (cluster.plan.directory / "password").write_text("a password")
         backup = cluster.plan.directory / "before"
-        assert (await wolfscale("backup", str(backup), *config_of(cluster, 1)))[0] == 0
+        await command(cluster, 2, "backup", str(backup))
         change, applications = SecretChange(cluster), Applications(cluster)
         former = Applications(cluster)
         secret = cluster.plan.secret_path.read_bytes().strip()
@@ -158,7 +169,7 @@ async def test_secret_changes_node_by_node_without_a_failed_request():
         )
         with pytest.raises(pymysql.OperationalError, match="certificate verify failed"):
             await trio.to_thread.run_sync(former.by_sql, 1, -3)
-        assert (await wolfscale("verify", *config_of(cluster, 1)))[0] == 0
+        await command(cluster, 1, "verify")
         assert_no_secret(cluster)
         await cluster.stop()
         async with cluster_from(backup) as restored:

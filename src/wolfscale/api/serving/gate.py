@@ -13,7 +13,7 @@ import trio
 
 from wolfscale.api.access import AccessPolicy, Asked, Granted, Preflight, Refused, decide
 from wolfscale.api.serving.audit_trail import Entry
-from wolfscale.api.serving.origins import Headers, is_forwarded
+from wolfscale.api.serving.origins import Headers, is_forwarded, plain_address
 from wolfscale.api.serving.scopes import is_safe, rule_of
 from wolfscale.api.serving.unix_users import UserNames
 from wolfscale.common import logs
@@ -85,6 +85,8 @@ class Gate:
         if "authorization" in headers:
             await self._policy.tokens.refresh()
         decision = decide(asked, self._policy)
+        if asked.token is not None and asked.peer is not None:
+            self._policy.previous_tokens.note(asked.token, str(plain_address(asked.peer)))
         # A health check leaves no line, and must not wait for a user's name.
         is_silent = isinstance(decision, Granted) and is_safe(asked.method)
         entry = Entry(

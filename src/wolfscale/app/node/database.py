@@ -3,7 +3,7 @@
 from pathlib import Path
 
 from wolfscale.common import logs
-from wolfscale.config import Config, DatabaseMode, is_elsewhere
+from wolfscale.config import Config, DatabaseMode, is_elsewhere, previous_secret
 from wolfscale.config import Durability as ConfiguredDurability
 from wolfscale.config.sizes import Sizes
 from wolfscale.host.process import allow_open_files
@@ -161,4 +161,5 @@ def _server_connections(config: Config) -> int:
 def _certificate(config: Config, secret: bytes) -> bytes:
     """Return the managed server's certificate chain, for the proxies and local clients of its TCP port."""
     names = ("localhost", "127.0.0.1", "::1", config.node.id)
-    return ServerCertificate.from_secret(secret, config.node.id, names).chain_pem
+    previous = previous_secret(config, secret)
+    return ServerCertificate.from_secret(secret, config.node.id, names, previous).chain_pem
