@@ -92,7 +92,7 @@ async def restart(cluster, applications, number):
 async def assert_all_works_under_each_leader(cluster, applications, leaders):
     for leader in leaders:
         if await cluster.wait_writable() != leader:
-            await command(cluster, leader, "switch-over", f"node-{leader}")
+            await command(cluster, leader, "switch-over", "--to", f"node-{leader}")
         await applications.wait_served()
         for number in cluster.numbers:
             await command(
