@@ -29,7 +29,7 @@ def test_compared_keys_are_chosen_in_every_section() -> None:
     }
     assert compared["proxy"] >= {"consistency", "transaction_replay", "max_staleness_seconds", "require_tls"}
     assert compared["proxy"] >= {"user_consistency", "users_without_fallback"}
-    assert compared["api"] == {"allowed_origins", "max_body_kb"}
+    assert compared["api"] == {"allowed_origins", "max_body_kb", "serve_data", "allow_unencrypted_tokens"}
     assert compared["backup"] == {"every_hours", "at_utc", "keep_days", "archive_every_seconds"}
 
 

@@ -131,7 +131,7 @@ async def check_token(cluster: DemoCluster, chromium: Chromium, number: int) -> 
         await page.goto(f"{cluster.node(number).endpoint}/")
         await page.wait_until("document.activeElement.id === 'token-value'")
         assert "node-" not in await page.evaluate("document.body.innerText")
-        await page.write(words["monitor"])
+        await page.write(words["read"])
         await page.press("Enter")
         await page.wait_until(LIVE)
         assert "takes writes" in await page.text("#verdict-headline")

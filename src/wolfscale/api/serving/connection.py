@@ -182,7 +182,8 @@ class Connection(TCPServer):
         """Begin TLS if the client does, and return whether a request can follow."""
         if self._tls is None or await self._socket.recv(1, socket.MSG_PEEK) != _TLS_HANDSHAKE:
             return True
-        self.stream = trio.SSLStream(self.stream, self._tls, server_side=True, https_compatible=True)
+        plain = cast(trio.SocketStream, self.stream)
+        self.stream = trio.SSLStream(plain, self._tls, server_side=True, https_compatible=True)
         with trio.move_on_after(self.config.ssl_handshake_timeout):
             await self.stream.do_handshake()
             return True
