@@ -65,7 +65,7 @@ async def test_every_route_is_shown_with_the_right_that_it_needs(chromium: Chrom
         assert sorted(paths) == sorted(PATHS)
         rights = dict(zip(paths, await page.texts("summary .scope"), strict=True))
         assert rights["/health"] == "open to all"
-        assert rights["/status"] == "needs read"
+        assert rights["/status"] == "needs monitor"
         assert page.complaints == []
 
 
