@@ -242,6 +242,13 @@ ROWS: list[Row] = [
         "wait",
     ),
     (
+        "recovering without a reason",
+        with_member(2, database=database(DatabaseState.RECOVERING)),
+        INFO,
+        "MariaDB on node-2 is not ready for clients, and was last in state 'recovering'",
+        "wait",
+    ),
+    (
         "recovering",
         with_member(2, database=database(DatabaseState.RECOVERING, "the log is behind")),
         INFO,

@@ -9,7 +9,7 @@ from wolfscale.api.client import Diagnosis
 from wolfscale.api.dashboard_models import History
 from wolfscale.api.errors import EndpointInvalidError, NodeUnreachableError, TokenRefusedError
 from wolfscale.api.findings.checks import findings
-from wolfscale.api.models import DatabaseState, DatabaseStatus, NodeStatus, RaftRole
+from wolfscale.api.models import DatabaseState, DatabaseStatus, LockStatus, NodeStatus, RaftRole
 from wolfscale.cli import main, status
 
 URL = "http://db1:8080"
@@ -65,6 +65,18 @@ def test_check_with_a_dead_voter_warns_while_status_succeeds(run: Run) -> None:
     assert first.startswith("WOLFSCALE WARNING - node-3")
     assert len(rest) == len(findings(ONE_DEAD, History(), ()))
     assert run(ONE_DEAD)[0] == 0
+
+
+def test_status_and_check_say_that_writes_wait_for_a_lock(run: Run) -> None:
+    locked = {"database": DatabaseStatus(state=DatabaseState.PRIMARY, lock=LockStatus(seconds=3))}
+    seen = node(members=(member(1, writable=True).model_copy(update=locked), member(2), member(3)))
+    code, lines = run(seen)
+    text = " ".join(" ".join(lines).split())
+    assert code == 0
+    assert "node-1 leader writes wait primary" in text
+    assert "it can serve clients, but writes wait: a session holds a lock on the leader node-1" in text
+    code, [first, *_] = run(seen, "--check")
+    assert (code, first[:31]) == (1, "WOLFSCALE WARNING - writes wait")
 
 
 @pytest.mark.parametrize(

@@ -2,10 +2,11 @@
 
 import re
 
+from wolfscale.api.findings.writes import why_writes_wait
 from wolfscale.api.health import is_current, member_role, takes_writes
 from wolfscale.api.models import DatabaseState, MemberStatus, NodeStatus
 
-TAKES_WRITES, UP, NOT_SERVING = "takes writes", "up", "not serving"
+TAKES_WRITES, WRITES_WAIT, UP, NOT_SERVING = "takes writes", "writes wait", "up", "not serving"
 NO_LEADER, UNREACHABLE, NOT_RESPONDING = "no leader", "unreachable", "not responding"
 _SERVING = frozenset({DatabaseState.REPLICA, DatabaseState.NONE})
 """A member in one of these states is healthy, although it does not accept writes."""
@@ -33,14 +34,18 @@ def member_state(member: MemberStatus, seen_by: NodeStatus) -> str:
     if member.unreachable:
         return UNREACHABLE
     if takes_writes(member, seen_by):
-        return TAKES_WRITES
+        return _writer_state(seen_by)
     return UP if member.database.state in _SERVING else NOT_SERVING
 
 
 def own_state(status: NodeStatus) -> str:
     """Return the label of `member_state` for the node that reports."""
     if status.writable:
-        return TAKES_WRITES
+        return _writer_state(status)
     if status.leader is None:
         return NO_LEADER
     return UP if status.database.state in _SERVING else NOT_SERVING
+
+
+def _writer_state(seen_by: NodeStatus) -> str:
+    return WRITES_WAIT if why_writes_wait(seen_by) else TAKES_WRITES

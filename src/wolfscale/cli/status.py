@@ -14,7 +14,8 @@ from wolfscale.api.client import Access, Diagnosis, fetch_diagnosis, fetch_statu
 from wolfscale.api.errors import ApiError
 from wolfscale.api.findings.imports import import_lines
 from wolfscale.api.findings.wording import duration, schema_progress, schema_tables
-from wolfscale.api.health import cluster_summary, health, spare_voters
+from wolfscale.api.findings.writes import tolerated_failures, why_writes_wait
+from wolfscale.api.health import health
 from wolfscale.api.models import NodeStatus
 from wolfscale.cli.backup_status import backup_lines
 from wolfscale.cli.common.configuration import ConfigOption
@@ -132,6 +133,8 @@ def _summary(status: NodeStatus) -> str:
     result = health(status)
     leader = f"leader {status.leader.name}" if status.leader else "no leader"
     verdict = "can serve clients" if result.healthy else f"cannot serve clients: {result.reason}"
+    if result.healthy and (reason := why_writes_wait(status)):
+        verdict += f", but writes wait: {reason}"
     return f"{status.name} answers: term {status.term}, {leader}; it {verdict}"
 
 
@@ -151,7 +154,7 @@ def _failover(status: NodeStatus) -> str:
         return ""
     if failover.seconds is None:
         return "no failover is possible now"
-    may_fail = min(spare_voters(cluster_summary(status)), failover.spare_leaders)
+    may_fail = tolerated_failures(status)
     about = duration(failover.seconds) if failover.seconds >= 10 else f"{max(1, failover.seconds):.0f} s"
     return f"a failover would take about {about} now, to {failover.successor}; {may_fail} more may fail"
 

@@ -16,6 +16,7 @@ from wolfscale.api.client import Diagnosis
 from wolfscale.api.dashboard_models import Severity
 from wolfscale.api.errors import ApiError, NodeUnreachableError
 from wolfscale.api.findings.wording import printable
+from wolfscale.api.findings.writes import why_writes_wait
 from wolfscale.api.health import cluster_summary, health, takes_writes
 from wolfscale.api.models import RaftRole
 from wolfscale.cli.common.endpoint import no_response
@@ -63,6 +64,8 @@ def _result(diagnosis: Diagnosis) -> tuple[State, list[str]]:
     problems = [(_STATES[finding.severity], finding.what) for finding in diagnosis.findings]
     if not (writers := [member.name for member in status.members if takes_writes(member, status)]):
         problems.append((State.CRITICAL, f"{status.name} knows no member that takes writes"))
+    if reason := why_writes_wait(status):
+        problems.append((State.WARNING, f"writes wait: {reason}"))
     # A witness never serves clients.
     if not (result := health(status)).healthy and status.role is not RaftRole.WITNESS:
         problems.append((State.WARNING, f"{status.name} cannot serve clients: {result.reason}"))

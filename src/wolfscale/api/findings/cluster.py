@@ -57,10 +57,13 @@ def no_leader(seen: Seen) -> Iterator[Finding]:
 def leader_takes_no_writes(seen: Seen) -> Iterator[Finding]:
     """Report a leader whose MariaDB is not writable."""
     leader = seen.status.leader
-    if leader is None or seen.cluster.writable:
+    if leader is None:
         return
     member = next((member for member in seen.status.members if member.id == leader.id), None)
     state = member.database.state if member is not None and member.alive else None
+    # A member still reports that it is writable for a moment after its server has died.
+    if seen.cluster.writable and state is DatabaseState.PRIMARY:
+        return
     if member is not None and member.alive and member.database.needs_version:
         return  # `databases.outdated_servers` reports it
     if state is None:

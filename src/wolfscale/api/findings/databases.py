@@ -15,6 +15,7 @@ from wolfscale.api.findings.wording import (
     printable,
     schema_tables,
 )
+from wolfscale.api.member_words import NOT_SERVING, member_state
 from wolfscale.api.models import DatabaseState, MemberStatus
 from wolfscale.common.reports.wording import counted
 from wolfscale.mysql.mariadb_versions import series_name
@@ -31,6 +32,14 @@ def not_serving(seen: Seen) -> Iterator[Finding]:
         finding = _database(member)
         if finding is not None:
             yield finding
+        elif member_state(member, seen.status) == NOT_SERVING and not _is_reported_elsewhere(seen, member):
+            yield Databases.NOT_READY.finding(node=member.name, state=member.database.state.value)
+
+
+def _is_reported_elsewhere(seen: Seen, member: MemberStatus) -> bool:
+    """Return whether `outdated_servers` or `cluster.leader_takes_no_writes` reports a member's state."""
+    leader = seen.status.leader
+    return bool(member.database.needs_version) or (leader is not None and leader.id == member.id)
 
 
 def _database(member: MemberStatus) -> Finding | None:

@@ -23,6 +23,10 @@ class Databases(Alert):
         note="If [an external server](import.md#turn-a-server-into-a-cluster) is not ready, "
         "`wolfscale validate` prints the missing commands.",
     )
+    NOT_READY = info(
+        "MariaDB on {node} is not ready for clients, and was last in state '{state}'",
+        "wait while the node starts, recovers or changes its role. If this lasts, read the node's messages",
+    )
     DIFFERS = error(
         "{table} differs on {nodes}",
         "run `wolfscale verify DATABASE.TABLE` to see the rows, and add `--repair` to make them equal",
