@@ -14,7 +14,9 @@ from wolfscale.api.dashboard_models import (
     Severity,
     StatementCounts,
 )
+from wolfscale.api.findings.headline import headline
 from wolfscale.api.health import cluster_summary
+from wolfscale.api.member_words import member_state
 from wolfscale.api.models import MemberStatus, NodeStatus, ProcessStatus, ProxyStatus
 
 NOW = time.time()
@@ -35,9 +37,20 @@ def healthy_node() -> NodeStatus:
 def healthy_members() -> Sequence[MemberStatus]:
     """Three of them."""
     return [
-        member(number, writable=number == 1).model_copy(update={"api_url": f"http://127.0.0.1:{number}"})
+        member(number, writable=number == 1).model_copy(
+            update={"api_url": f"http://127.0.0.1:{number}", "mysql_address": f"127.0.0.1:{3306 + number}"}
+        )
         for number in (1, 2, 3)
     ]
+
+
+def published_at(url: str, status: NodeStatus | None = None) -> NodeStatus:
+    """Return the status of a node that publishes this address of its page; by default a healthy one's."""
+    status = status or healthy_node()
+    members = (
+        one.model_copy(update={"api_url": url}) if one.id == status.id else one for one in status.members
+    )
+    return status.model_copy(update={"members": tuple(members)})
 
 
 def history(seconds: int = 600, *, unknown: Sequence[int] = ()) -> History:
@@ -82,6 +95,10 @@ def data(
     status = status or healthy_node()
     return DashboardData(
         node=status.name,
+        time=NOW,
+        forwarded=False,
+        headline=headline(status, findings),
+        member_states={one.id: member_state(one, status) for one in status.members},
         status=status,
         cluster=cluster_summary(status),
         history=shown_history or history(),

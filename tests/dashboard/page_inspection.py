@@ -7,6 +7,9 @@ from urllib.parse import urlsplit
 
 from tests.support.browser.chromium import Page
 
+LIVE = "document.body?.dataset.state === 'live'"
+SILENT = "document.body?.dataset.state === 'silent'"
+
 TEXT_RATIO = 4.5
 """WCAG 2.2, 1.4.3, level AA."""
 LINE_RATIO = 3.0
@@ -50,6 +53,22 @@ async def overflow(page: Page) -> list[str]:
             ".filter((one) => one.getBoundingClientRect().right > width + 0.5)"
             ".map((one) => one.outerHTML.slice(0, 120))"
             ".concat(document.documentElement.scrollWidth > width ? ['page'] : []); })()"
+        )
+    )
+
+
+async def broken_numbers(page: Page) -> list[str]:
+    """Return the numbers, times and addresses that begin on one line and end on another."""
+    return list(
+        await page.evaluate(
+            "(() => { const texts = document.createTreeWalker(document.body, NodeFilter.SHOW_TEXT);"
+            "const broken = [], range = document.createRange();"
+            "while (texts.nextNode()) { const text = texts.currentNode;"
+            "if (text.parentElement.closest('.unseen, thead')) continue;"
+            r"for (const found of text.data.matchAll(/\d[\d,.:]*\d/g)) {"
+            "range.setStart(text, found.index); range.setEnd(text, found.index + found[0].length);"
+            "if (new Set(Array.from(range.getClientRects(), (box) => box.top)).size > 1)"
+            "broken.push(text.data); } } return broken; })()"
         )
     )
 

@@ -8,7 +8,7 @@ import trio
 from fastapi import FastAPI, Request, Response
 from hypercorn.config import Config
 
-from tests.dashboard.dashboard_values import data, healthy_node
+from tests.dashboard.dashboard_values import data, healthy_node, published_at
 from wolfscale.api.dashboard_models import DashboardData
 from wolfscale.api.models import NodeStatus
 from wolfscale.api.problems import ProblemBody
@@ -86,7 +86,10 @@ class FakeNode:
             return _problem(self.failure, "the log is being read, try again")
         if self.token is not None and request.headers.get("authorization") != f"Bearer {self.token}":
             return _problem(401, "this node does not know the token")
-        return Response(self.data.model_dump_json(), media_type="application/json")
+        status = published_at(self.url.rstrip("/"), self.data.status)
+        return Response(
+            self.data.model_copy(update={"status": status}).model_dump_json(), media_type="application/json"
+        )
 
 
 def _problem(status: int, message: str) -> Response:

@@ -7,7 +7,7 @@ import pytest
 import trio
 
 from tests.dashboard.page_inspection import contrasts, foreign_requests, overflow
-from tests.support.browser.chromium import Chromium, Page
+from tests.support.browser.chromium import TIMEOUT_SECONDS, Chromium, Page
 from wolfscale.app.admin import admin_connection_info
 from wolfscale.demo import ClusterPlan, DemoCluster, Part, running_cluster
 from wolfscale.demo.conditions import serving
@@ -30,7 +30,7 @@ async def open_page(page: Page, cluster: DemoCluster, number: int) -> None:
 
 
 async def check_leader_is_shown(page: Page, cluster: DemoCluster, leader: int) -> None:
-    await page.wait_until(f"{HEADLINE} === 'The cluster takes writes, node-{leader} leads'")
+    await page.wait_until(f"{HEADLINE}.startsWith('The cluster takes writes, node-{leader} leads')")
     await page.wait_until(
         "Array.from(document.querySelectorAll('#members tbody tr'), (row) => row.innerText)"
         f".some((row) => row.startsWith('node-{leader}') && row.includes('leader, takes writes'))"
@@ -78,6 +78,18 @@ async def check_slow_query_is_found(page, cluster, number):
     await page.wait_until("document.querySelectorAll('#digests tbody tr').length > 8")
 
 
+async def check_locks_are_shown(page: Page, cluster: DemoCluster, leader: int) -> None:
+    """Hold each lock of a backup through a proxy, with which no write commits."""
+    waits = f"{HEADLINE} === 'Writes wait: a session holds a lock on the leader node-{leader}'"
+    for statements in (["FLUSH TABLES WITH READ LOCK"], ["BACKUP STAGE START", "BACKUP STAGE BLOCK_COMMIT"]):
+        with await trio.to_thread.run_sync(connect, cluster.node(leader).mysql_port) as client:
+            for statement in statements:
+                await trio.to_thread.run_sync(client.cursor().execute, statement)
+            await page.wait_until(waits)
+            assert "takes writes" not in await page.text("#members")
+        await check_leader_is_shown(page, cluster, leader)
+
+
 async def url(page: Page) -> str:
     return str(await page.evaluate("location.href"))
 
@@ -92,6 +104,9 @@ async def play(cluster: DemoCluster, chromium: Chromium) -> None:
         await check_leader_is_shown(page, cluster, leader)
         await check_leader_is_shown(doomed, cluster, leader)
         assert len(await page.texts("#members tbody tr")) == 3
+        addresses = [f"127.0.0.1:{cluster.node(number).mysql_port}" for number in cluster.numbers]
+        assert await page.texts("#members [data-label=Clients]") == addresses
+        await check_locks_are_shown(page, cluster, leader)
         await check_writes_are_shown(page, cluster)
         await check_slow_query_is_found(page, cluster, other)
 
@@ -109,7 +124,7 @@ async def play(cluster: DemoCluster, chromium: Chromium) -> None:
         await page.resize(360, 740, touch=True)
         assert await overflow(page) == []
 
-        await doomed.evaluate("document.querySelector('#verdict-detail a').click()")
+        await doomed.evaluate("document.querySelector('#verdict-links a').click()")
         await doomed.wait_until(f"document.readyState === 'complete' && {LIVE}")
         assert await url(doomed) in {f"{cluster.node(number).endpoint}/" for number in (follower, other)}
         await check_leader_is_shown(doomed, cluster, successor)
@@ -120,6 +135,25 @@ async def play(cluster: DemoCluster, chromium: Chromium) -> None:
         assert page.complaints == []
         assert foreign_requests(page, await url(page)) == []
     await check_token(cluster, chromium, follower)
+    await check_lost_majority(cluster, chromium)
+
+
+async def check_lost_majority(cluster: DemoCluster, chromium: Chromium) -> None:
+    """Kill both followers, and read each response of the leader until it has stepped down."""
+    leader = await cluster.wait_writable()
+    async with chromium.open_page() as page:
+        await open_page(page, cluster, leader)
+        for number in set(cluster.numbers) - {leader}:
+            cluster.kill(number, Part.BOTH)
+        with trio.fail_after(TIMEOUT_SECONDS):
+            while True:
+                data = await page.evaluate("fetch('dashboard/data').then((response) => response.json())")
+                if data["cluster"]["alive_voters"] == 1:
+                    assert data["headline"]["severity"] == "error"
+                    assert "takes writes" not in f"{data['headline']} {data['member_states']}"
+                    if data["cluster"]["leader"] is None:
+                        break
+        await page.wait_until(f"{HEADLINE} === 'No writes: 1 of 3 voters alive, 2 needed'")
 
 
 async def check_token(cluster: DemoCluster, chromium: Chromium, number: int) -> None:
@@ -134,7 +168,8 @@ async def check_token(cluster: DemoCluster, chromium: Chromium, number: int) -> 
         await page.write(words["read"])
         await page.press("Enter")
         await page.wait_until(LIVE)
-        assert "takes writes" in await page.text("#verdict-headline")
+        await page.wait_until(f"{HEADLINE}.includes('takes writes')")
+        assert await page.texts("nav a") == [f"node-{number}"]
 
 
 async def test_page_follows_a_real_cluster_through_the_death_of_its_leader(chromium: Chromium) -> None:

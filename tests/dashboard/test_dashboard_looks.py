@@ -5,11 +5,12 @@ import itertools
 import pytest
 
 from tests.dashboard.dashboard_values import NOW, WORRIES, data, healthy_members, healthy_node
-from tests.dashboard.page_inspection import contrasts, overflow
+from tests.dashboard.page_inspection import broken_numbers, contrasts, overflow
 from tests.dashboard.page_node import FakeNode
 from tests.support.browser.chromium import Chromium
 from tests.support.statuses import altering
-from wolfscale.api.dashboard_models import Event, Finding, Severity
+from wolfscale.api.dashboard_models import Event, Finding, Severity, StatementCounts
+from wolfscale.api.models import AppliedStatus, HostStatus, LogStatus
 
 pytestmark = pytest.mark.browser
 
@@ -41,10 +42,12 @@ async def test_contrast_is_enough_in_every_state(chromium: Chromium, node: FakeN
         assert (await contrasts(page)).too_low == []
 
 
-@pytest.mark.parametrize("width", [320, 360, 600, 768, 1024, 1160, 1920])
+@pytest.mark.parametrize("width", [320, 360, 600, 768, 1024, 1210, 1920])
 async def test_nothing_sticks_out_at_any_width(chromium: Chromium, node: FakeNode, width: int) -> None:
     members = tuple(
-        member.model_copy(update={"name": f"{LONG}-{member.number}", "address": f"{LONG}:7400"})
+        member.model_copy(
+            update={"name": f"{LONG}-{member.number}", "address": f"{LONG}:7400", "mysql_address": LONG}
+        )
         for member in healthy_members()
     )
     status = healthy_node().model_copy(update={"name": LONG, "members": members, "term": 10**9})
@@ -66,6 +69,30 @@ async def test_nothing_sticks_out_at_any_width(chromium: Chromium, node: FakeNod
             await page.wait_until(LIVE)
         await page.wait_until(SILENT)
         assert await overflow(page) == []
+
+
+async def test_no_number_breaks_in_the_middle_at_any_width(chromium: Chromium, node: FakeNode) -> None:
+    many = 12_345_678_901
+    applied = AppliedStatus(sequence=many, lag_groups=123_456, lag_seconds=600, settled_index=many)
+    changes = {
+        "match_index": many,
+        "applied": applied,
+        "sessions": 12_345,
+        "address": "192.168.177.111:7400",
+        "mysql_address": "192.168.177.111:3307",
+        "host": HostStatus(version="0.8.0", disk_total_bytes=1 << 40, disk_free_bytes=123 << 30),
+    }
+    members = tuple(member.model_copy(update=changes) for member in healthy_members())
+    log = LogStatus(first_index=many, last_index=many, commit_index=many)
+    status = healthy_node().model_copy(update={"members": members, "log": log, "applied": applied})
+    counts = StatementCounts(**dict.fromkeys(StatementCounts.model_fields, many))
+    node.data = data(altering(status), findings=WORRIES).model_copy(update={"statements": counts})
+    async with node.served(), chromium.open_page() as page:
+        await page.goto(node.url)
+        await page.wait_until(LIVE)
+        for width in (320, 360, 390, 600, 900, 1024, 1210, 1280, 1920):
+            await page.resize(width, 740, touch=width < 700)
+            assert (width, await broken_numbers(page), await overflow(page)) == (width, [], [])
 
 
 async def test_page_has_landmarks_headings_and_a_table_that_can_be_read_out(
@@ -104,7 +131,7 @@ async def test_screen_reader_is_told_of_changes_that_matter_only(chromium: Chrom
     async with node.served(), chromium.open_page() as page:
         await page.goto(node.url)
         await page.wait_until(LIVE)
-        said = "The cluster takes writes, node-1 leads. 1 error, 1 warning."
+        said = "The cluster takes writes, node-1 leads, with 1 error, 1 warning and 1 note."
         assert await page.text("#announcement") == said
         await page.evaluate(
             "window.said = 0;"
@@ -117,10 +144,7 @@ async def test_screen_reader_is_told_of_changes_that_matter_only(chromium: Chrom
         assert await page.evaluate("window.said") == 0
         node.data = data()
         await page.wait_until("window.said > 0")
-        assert (
-            await page.text("#announcement")
-            == "The cluster takes writes, node-1 leads. 0 errors, 0 warnings."
-        )
+        assert await page.text("#announcement") == "The cluster takes writes, node-1 leads."
 
 
 async def test_keyboard_reaches_everything_in_order(chromium: Chromium, node: FakeNode) -> None:

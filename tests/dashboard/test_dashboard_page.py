@@ -21,7 +21,9 @@ from wolfscale.api.models import (
     FailoverStatus,
     HostStatus,
     ImportStatus,
+    LockStatus,
     RaftRole,
+    VerificationStatus,
 )
 
 pytestmark = pytest.mark.browser
@@ -58,7 +60,7 @@ async def test_healthy_cluster_shows_first_that_it_takes_writes(chromium: Chromi
         ]
         assert await page.evaluate("document.title") == "node-1: takes writes – WolfScale"
         rows = [row.split("\t") for row in await page.texts("#members tbody tr")]
-        assert [[cell.strip() for cell in (*row[:7], row[-1])] for row in rows] == [
+        assert [[cell.strip() for cell in (*row[:7], row[-1].split()[-1])] for row in rows] == [
             [
                 "node-1 (this node)",
                 "leader, takes writes",
@@ -137,7 +139,7 @@ async def test_findings_come_with_their_next_step(chromium: Chromium, node: Fake
         ({"members": (*healthy_members()[:1],)}, "The cluster takes writes, node-1 leads"),
         (
             {"members": tuple(m.model_copy(update={"alive": m.number == 1}) for m in healthy_members())},
-            "The cluster takes writes, node-1 leads",
+            "Writes wait: 1 of 3 voters can acknowledge them, 2 needed",
         ),
         (
             {
@@ -242,6 +244,49 @@ async def test_banner_is_amber_while_no_voter_may_fail(chromium: Chromium, node:
         assert "Writes can stop if a voter fails now." in await page.text("#verdict-detail")
 
 
+async def test_members_show_their_addresses_for_clients(chromium: Chromium, node: FakeNode) -> None:
+    one, two, three = healthy_members()
+    local = {"mysql_address": ""}
+    members = (one.model_copy(update=local), two, three.model_copy(update=local))
+    node.data = data(healthy_node().model_copy(update={"members": members}))
+    async with shown(chromium, node) as page:
+        assert await page.texts("#members [data-label=Clients]") == ["127.0.0.1:3307", "127.0.0.1:3308", "–"]
+
+
+async def test_nothing_says_takes_writes_while_they_wait(chromium: Chromium, node: FakeNode) -> None:
+    one, *others = healthy_members()
+    locked = {"database": DatabaseStatus(state=DatabaseState.PRIMARY, lock=LockStatus(seconds=3))}
+    node.data = data(healthy_node().model_copy(update={"members": (one.model_copy(update=locked), *others)}))
+    async with shown(chromium, node) as page:
+        assert (await page.text("#verdict-headline")).startswith("Writes wait: a session holds a lock")
+        assert await page.evaluate("document.title") == "node-1: writes wait – WolfScale"
+        assert await page.text("#members .chip[data-look=warning]") == "leader, writes wait"
+        assert "takes writes" not in await page.text("body")
+
+
+async def test_banner_and_title_are_as_severe_as_the_findings(chromium: Chromium, node: FakeNode) -> None:
+    node.data = data(findings=WORRIES)
+    async with shown(chromium, node) as page:
+        assert (await page.text("#verdict-headline")).endswith("leads, with 1 error, 1 warning and 1 note")
+        assert await page.evaluate("document.querySelector('#verdict').dataset.look") == "error"
+        assert await page.evaluate("document.title") == "node-1: error, takes writes – WolfScale"
+
+
+async def test_ages_and_times_go_by_the_nodes_clock(chromium: Chromium, node: FakeNode) -> None:
+    now = 1_600_000_007
+    backup = BackupStatus(targets={}, proof=DrillStatus(at=now - 600, seconds=5, outcome="compared"))
+    changes = {"backup": backup, "verification": VerificationStatus(equal_at=now - 42)}
+    event = Event(time=now - 1, kind="leader", text="node-1 leads")
+    node.data = data(healthy_node().model_copy(update=changes), events=[event]).model_copy(
+        update={"time": now}
+    )
+    async with shown(chromium, node) as page:
+        facts = await page.text("#verdict-facts")
+        assert re.search(r"found equal\s+42 s ago.*Restore proven\s+10 min ago", facts, re.DOTALL)
+        assert re.fullmatch(r"Live, \d\d:\d\d:47", await page.text("#link-text"))
+        assert re.fullmatch(r"\d\d:\d\d:46", await page.text("#events time"))
+
+
 async def test_schema_change_is_shown_while_it_runs(chromium: Chromium, node: FakeNode) -> None:
     node.data = data(altering(healthy_node()))
     async with shown(chromium, node) as page:
@@ -330,9 +375,15 @@ async def test_hidden_page_asks_nothing_and_goes_on_when_it_is_seen(
             "document.dispatchEvent(new Event('visibilitychange'))"
         )
         await page.wait_until("document.body?.dataset.state === 'paused'")
+        assert await page.evaluate("document.title") == "node-1: paused – WolfScale"
         # Two of the page's own seconds later it may have had one request under way, no more.
         before = node.asked
         await page.evaluate("new Promise((resolve) => setTimeout(resolve, 2500))")
         assert node.asked <= before + 1
-        await page.evaluate("window.covered = false; document.dispatchEvent(new Event('visibilitychange'))")
+        # What the node said before is not the present, until it has responded again.
+        assert await page.evaluate(
+            "window.covered = false; document.dispatchEvent(new Event('visibilitychange'));"
+            "[document.title, document.querySelector('#verdict-headline').innerText]"
+        ) == ["node-1: connecting – WolfScale", "Asking the node"]
         await page.wait_until(LIVE)
+        assert await page.evaluate("document.title") == "node-1: takes writes – WolfScale"

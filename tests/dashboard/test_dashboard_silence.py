@@ -26,7 +26,7 @@ async def test_dead_node_is_shown_as_such_with_the_way_on_and_found_again(
         assert detail.startswith("No data since ")
         assert "it cannot be reached" in detail
         links = await page.evaluate(
-            "Array.from(document.querySelectorAll('#verdict-detail a'), (a) => [a.innerText, a.href])"
+            "Array.from(document.querySelectorAll('#verdict-links a'), (a) => [a.innerText, a.href])"
         )
         assert links == [["node-2", "http://127.0.0.1:2/"], ["node-3", "http://127.0.0.1:3/"]]
         assert (await page.text("#link-text")).startswith("No answer for ")
@@ -110,7 +110,8 @@ async def test_token_is_asked_for_kept_in_the_tab_and_forgotten_on_request(
         await page.goto(node.url)
         await page.wait_until("!document.querySelector('#token').hidden")
         assert "node-1" not in await page.evaluate("document.body.innerText")
-        assert await page.text("#token-reason") == ""
+        assert await page.text("#token-reason") == "The node says: this node does not know the token"
+        assert "the monitor token" in await page.text("#token-hint")
 
         await give(page, "wrong-horse")
         await page.wait_until("document.querySelector('#token-reason').innerText.includes('refused')")
@@ -143,6 +144,36 @@ async def test_token_is_asked_for_kept_in_the_tab_and_forgotten_on_request(
         assert not await page.evaluate("document.querySelector('#open-links').checkVisibility()")
         assert foreign_requests(page, node.url) == []
         assert [text for text in page.complaints if "401" not in text] == []
+
+
+@pytest.mark.parametrize("token", ["correct-h\u043erse", "\u201ccorrect-horse\u201d", "correct-h\xf6rse"])
+async def test_token_with_a_foreign_character_is_refused_by_the_form(
+    chromium: Chromium, node: FakeNode, token: str
+) -> None:
+    node.token = "correct-horse"
+    async with node.served(), chromium.open_page() as page:
+        await page.goto(node.url)
+        await give(page, token)
+        await page.wait_until("document.querySelector('#token-reason').innerText.includes('curly quote')")
+        assert await page.evaluate("document.querySelector('#token').checkVisibility()")
+        assert await page.evaluate("sessionStorage.length") == 0
+        await give(page, "correct-horse")
+        await page.wait_until(LIVE)
+
+
+@pytest.mark.parametrize("status", [403, 431])
+async def test_any_refusal_of_a_token_is_shown_in_the_nodes_words(
+    chromium: Chromium, node: FakeNode, status: int
+) -> None:
+    node.token = "correct-horse"
+    async with node.served(), chromium.open_page() as page:
+        await page.goto(node.url)
+        await page.wait_until("!document.querySelector('#token').hidden")
+        node.failure = status
+        await give(page, "correct-horse")
+        reason = "The token was refused: the log is being read, try again"
+        await page.wait_until(f"document.querySelector('#token-reason').innerText === '{reason}'")
+        assert await page.evaluate("document.querySelector('#token').checkVisibility()")
 
 
 async def test_token_that_is_no_longer_good_is_asked_for_again(chromium: Chromium, node: FakeNode) -> None:

@@ -93,6 +93,30 @@ class Finding(Shown):
     next_step: str
 
 
+class Writes(StrEnum):
+    """The writes of a node's clients are taken, wait at a writable leader, or reach no such leader."""
+
+    TAKEN = "takes writes"
+    WAITING = "writes wait"
+    NONE = "no writes"
+
+
+class Headline(Shown):
+    """The headline sums up a node's status and findings.
+
+    Attributes:
+        writes: what happens to the writes of the node's clients.
+        severity: the worst severity of that and of all findings; None when all is well.
+        text: the headline, for people.
+        tolerated_failures: the number of further voters that may fail before writes stop.
+    """
+
+    writes: Writes
+    severity: Severity | None
+    text: str
+    tolerated_failures: int
+
+
 class StatementCounts(Shown):
     """These counters show where the statements of this node's clients ran since the node started.
 
@@ -118,6 +142,10 @@ class DashboardData(Shown):
 
     Attributes:
         node: the name of the responding node.
+        time: the node's clock, in seconds since 1970.
+        forwarded: true if the request has come through a reverse proxy that says so.
+        headline: the summary of the status and the findings.
+        member_states: each member's state in the words of `wolfscale status`, by id.
         status: the node's own status.
         cluster: the cluster as the node sees it.
         history: the node's measurements of the last minutes.
@@ -127,6 +155,10 @@ class DashboardData(Shown):
     """
 
     node: str
+    time: float
+    forwarded: bool
+    headline: Headline
+    member_states: dict[str, str]
     status: NodeStatus
     cluster: ClusterStatus
     history: History

@@ -1,8 +1,8 @@
 /**
  * Asks the node once a second while somebody looks, and says how that goes.
  *
- * States: `connecting` before the first answer, `live`, `paused` while the page is hidden, `silent` when no
- * answer came for a while, `locked` while the node wants a token.
+ * States: `connecting` before the first answer since the page was shown, `live`, `paused` while the page is
+ * hidden, `silent` when no answer came for a while, `locked` while the node wants a token.
  */
 
 const INTERVAL_MS = 1000;
@@ -11,6 +11,13 @@ const ANSWER_WITHIN_MS = 5000;
 // One late answer is no alarm, three missed ones are.
 const SILENT_AFTER_MS = 3000;
 const TOKEN_KEY = "wolfscale-token";
+// `fetch` throws for a header with most other characters, just as it does for a node that is down.
+const SENDABLE = /^[ -~]*$/;
+const UNSENDABLE =
+  "This is not a token: it has a character that no token has, such as a curly quote or a letter that is not " +
+  "in the English alphabet. Copy the token again.";
+// The last is the answer to a token that is too long.
+const REFUSALS = new Set([401, 403, 431]);
 
 /** The node wants a token, or another one. */
 class TokenWanted extends Error {}
@@ -29,8 +36,8 @@ export class Connection {
   /**
    * @param url what is asked.
    * @param options.onData gets each answer.
-   * @param options.onState gets `{name, reason, lastAnswer, age}` at each change and at least once a second:
-   *   why there is none, when the last answer came (a `Date`, null before the first), how many seconds ago.
+   * @param options.onState gets `{name, reason, age}` at each change and at least once a second:
+   *   why there is no answer, and how many seconds ago the last one came (null before the first).
    */
   constructor(url, { onData, onState }) {
     this.#url = url;
@@ -51,6 +58,7 @@ export class Connection {
     if (token === null) sessionStorage.removeItem(TOKEN_KEY);
     else sessionStorage.setItem(TOKEN_KEY, token);
     this.#lockedBecause = null;
+    this.#waitingSince = performance.now();
     this.askNow();
   }
 
@@ -75,7 +83,7 @@ export class Connection {
       this.#show(await this.get(this.#url));
       this.#failures = 0;
       this.#reason = "";
-      this.#lastAnswer = { date: new Date(), at: performance.now() };
+      this.#lastAnswer = performance.now();
     } catch (error) {
       if (error instanceof TokenWanted) {
         sessionStorage.removeItem(TOKEN_KEY);
@@ -100,6 +108,7 @@ export class Connection {
   /** Fetch JSON from the node, with this tab's token. */
   async get(url) {
     const token = sessionStorage.getItem(TOKEN_KEY);
+    if (!SENDABLE.test(token ?? "")) throw new TokenWanted(UNSENDABLE);
     const response = await fetch(url, {
       headers: token === null ? {} : { Authorization: `Bearer ${token}` },
       cache: "no-store",
@@ -108,8 +117,8 @@ export class Connection {
     }).catch((error) => {
       throw new Error(error.name === "TimeoutError" ? "it took too long" : "it cannot be reached");
     });
-    if (response.status === 401 || response.status === 403) {
-      throw new TokenWanted(token === null ? "" : `The token was refused: ${await problem(response)}`);
+    if (REFUSALS.has(response.status)) {
+      throw new TokenWanted(`${token === null ? "The node says" : "The token was refused"}: ${await problem(response)}`);
     }
     if (!response.ok) throw new Error(await problem(response));
     return response.json().catch(() => {
@@ -137,16 +146,15 @@ export class Connection {
     this.#onState({
       name: this.#stateName(now),
       reason: this.#lockedBecause ?? this.#reason,
-      lastAnswer: last?.date ?? null,
-      age: last === null ? null : (now - last.at) / 1000,
+      age: last === null ? null : (now - last) / 1000,
     });
   }
 
   #stateName(now) {
     if (this.#lockedBecause !== null) return "locked";
     if (document.hidden) return "paused";
-    if (now - Math.max(this.#waitingSince, this.#lastAnswer?.at ?? 0) > SILENT_AFTER_MS) return "silent";
-    return this.#lastAnswer === null ? "connecting" : "live";
+    if (now - Math.max(this.#waitingSince, this.#lastAnswer ?? 0) > SILENT_AFTER_MS) return "silent";
+    return this.#lastAnswer !== null && this.#lastAnswer >= this.#waitingSince ? "live" : "connecting";
   }
 }
 

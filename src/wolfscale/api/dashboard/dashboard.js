@@ -4,11 +4,12 @@ import { Connection } from "./connection.js";
 import { Digests } from "./digests.js";
 import { setAttribute, setText } from "./dom.js";
 import { clock, duration } from "./format.js";
-import { showMembers, showNodes } from "./members.js";
+import { showNodes } from "./links.js";
+import { showMembers } from "./members.js";
 import { showEvents, showNode, showStatements } from "./panels.js";
 import { Plots } from "./plots.js";
 import { showSchemaChanges } from "./schema_changes.js";
-import { announce, showFindings, showNothing, showSilence, showVerdict } from "./summary.js";
+import { announce, showFindings, showNothing, showOutdated, showSilence, showVerdict } from "./summary.js";
 
 const part = (id) => document.getElementById(id);
 const show = (id, visible) => setAttribute(part(id), "hidden", visible ? null : "");
@@ -26,29 +27,28 @@ function onData(answer) {
   }
   data = answer;
   show("shown", true);
-  document.title = `${data.node}: ${data.cluster.writable ? "takes writes" : "no writes"} – WolfScale`;
   setText(part("plots-title"), `The last minutes on ${data.node}`);
   setText(part("events-title"), `Events on ${data.node}`);
   showVerdict(data);
   showFindings(data.findings);
-  showMembers(data.status);
+  showMembers(data);
   showSchemaChanges(data.status.schema_changes);
-  showNodes(data.status);
+  showNodes(data);
   plots.update(data.history);
   showStatements(data.statements);
   digests.refresh();
   showNode(data.status);
-  showEvents(data.events, Date.now() / 1000);
-  announce(data.findings);
+  showEvents(data.events, data.time);
+  announce();
 }
 
 function onState(state) {
   setAttribute(document.body, "data-state", state.name);
   setText(part("link-text"), linkText(state));
+  document.title = `${titleText(state)} – WolfScale`;
   const locked = state.name === "locked";
   if (locked) {
     forget();
-    document.title = "Token wanted – WolfScale";
     askForToken(state.reason);
   }
   show("token", locked);
@@ -57,19 +57,31 @@ function onState(state) {
   show("forget", connection.hasToken);
   show("open-links", !locked && !connection.hasToken);
   if (state.name === "silent") {
-    document.title = "No answer – WolfScale";
     showSilence(state, data);
-    announce(null);
+    announce();
+  } else if (state.name !== "live" && data !== null) {
+    showOutdated(data);
   }
 }
 
+/** The title stays in sight while the page is hidden and asks nothing, so only a live page's tells of the cluster. */
+function titleText(state) {
+  if (state.name === "locked") return "Token wanted";
+  if (state.name === "silent") return "No answer";
+  if (data === null) return "Connecting";
+  if (state.name !== "live") return `${data.node}: ${state.name}`;
+  const { writes, severity } = data.headline;
+  const isTroubled = writes === "takes writes" && (severity === "error" || severity === "warning");
+  return `${data.node}: ${isTroubled ? `${severity}, ` : ""}${writes}`;
+}
+
 function linkText(state) {
-  const last = state.lastAnswer === null ? "" : clock(state.lastAnswer / 1000);
+  const last = data === null ? "" : `, ${clock(data.time)}`;
   switch (state.name) {
     case "live":
-      return `Live, ${last}`;
+      return `Live${last}`;
     case "paused":
-      return `Paused, ${last}`;
+      return `Paused${last}`;
     case "silent":
       return state.age === null ? "No answer" : `No answer for ${duration(state.age)}`;
     case "locked":

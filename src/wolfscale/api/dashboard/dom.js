@@ -24,36 +24,62 @@ export function setAttribute(target, name, value) {
   else if (target.getAttribute(name) !== String(value)) target.setAttribute(name, value);
 }
 
-/** Set a text; one that stands there already is left alone, so that a selection survives. */
+/** Set a text. Only the part that differs is replaced, so that a selection in the rest survives. */
 export function setText(target, text) {
-  if (target.textContent !== String(text)) target.textContent = text;
+  const [old, wanted] = [target.textContent, String(text)];
+  if (old === wanted) return;
+  if (target.childNodes.length !== 1 || !(target.firstChild instanceof Text) || wanted === "") {
+    target.textContent = wanted;
+    return;
+  }
+  const shorter = Math.min(old.length, wanted.length);
+  let [start, end] = [0, 0];
+  while (start < shorter && old[start] === wanted[start]) start += 1;
+  while (start + end < shorter && old.at(-1 - end) === wanted.at(-1 - end)) end += 1;
+  target.firstChild.replaceData(start, old.length - start - end, wanted.slice(start, wanted.length - end));
 }
 
 /**
  * Make a container's children those of a list, keeping the elements of items that are there already.
  *
+ * An element that is moved loses its focus, its selection and a click that has begun. So one that is in use stays
+ * where it is, and the others move around it.
+ *
  * @param container whose children are all made here.
  * @param items what shall be shown, in order.
- * @param keyOf says which item an element belongs to; no two items may have the same key.
+ * @param keyOf says which item an element belongs to; items with the same key are told apart by their order.
  * @param make builds the element of a new item.
  * @param update brings an element up to date with its item.
  */
 export function showList(container, items, keyOf, make, update) {
+  const counts = new Map();
+  const keys = items.map((item) => {
+    const key = String(keyOf(item));
+    counts.set(key, (counts.get(key) ?? 0) + 1);
+    return `${counts.get(key)} ${key}`;
+  });
+  const wanted = new Set(keys);
+  for (const child of Array.from(container.children)) if (!wanted.has(child.dataset.key)) child.remove();
   const old = new Map(Array.from(container.children, (child) => [child.dataset.key, child]));
   let next = container.firstElementChild;
-  for (const item of items) {
-    const key = String(keyOf(item));
-    let child = old.get(key);
-    if (child === undefined) {
-      child = make(item);
-      child.dataset.key = key;
-    }
-    old.delete(key);
+  items.forEach((item, index) => {
+    const child = old.get(keys[index]) ?? make(item);
+    setAttribute(child, "data-key", keys[index]);
     update(child, item);
+    while (child !== next && isInUse(child)) {
+      const passed = next;
+      next = next.nextElementSibling;
+      container.append(passed);
+    }
     if (child === next) next = next.nextElementSibling;
     else container.insertBefore(child, next);
-  }
-  for (const left of old.values()) left.remove();
+  });
+}
+
+function isInUse(child) {
+  const selection = getSelection();
+  const isSelected = !selection.isCollapsed && selection.containsNode(child, true);
+  return child.isConnected && (isSelected || child.matches(":active, :focus-within"));
 }
 
 /** Show pairs of term and value in a `dl`; a pair whose value is null is left out. */

@@ -1,8 +1,8 @@
-/** The table of members, and the links to their pages. */
+/** The table of members. */
 
 import { element, setAttribute, setText, shape, showList } from "./dom.js";
 import { bytes, duration, lag, whole } from "./format.js";
-import { memberLink } from "./summary.js";
+import { byName } from "./links.js";
 
 const LABELS = {
   role: "Role",
@@ -14,48 +14,44 @@ const LABELS = {
   sessions: "Sessions",
   disk: "Disk free",
   versions: "Versions",
-  address: "Peer",
 };
-const COLUMNS = ["name", ...Object.keys(LABELS)];
+const COLUMNS = ["name", ...Object.keys(LABELS), "addresses"];
 const NUMBERS = new Set(["lag", "behind", "applied", "missing", "sessions", "disk"]);
 const UNKNOWN = "–";
-
-/** node-2 comes before node-10. */
-function byName(members) {
-  const order = new Intl.Collator("en", { numeric: true });
-  return members.toSorted((one, other) => order.compare(one.name, other.name));
-}
+const LEADER_LOOKS = { "takes writes": "good", "writes wait": "warning" };
 
 /** Show all members. */
-export function showMembers(status) {
+export function showMembers({ status, member_states: states }) {
   setAttribute(document.getElementById("members"), "data-role", status.role);
   showList(
     document.querySelector("#members tbody"),
     byName(status.members),
     (member) => member.id,
     () => element("tr", { role: "row" }, ...COLUMNS.map(makeCell)),
-    (row, member) => updateRow(row, member, status),
+    (row, member) => updateRow(row, member, states[member.id], status),
   );
 }
 
 function makeCell(column) {
   const head = column === "name";
-  return element(head ? "th" : "td", {
+  const lines = column === "addresses" ? ["Clients", "Peer"] : [];
+  const attributes = {
     scope: head ? "row" : null,
     role: head ? "rowheader" : "cell",
     class: NUMBERS.has(column) ? `${column} number` : column,
     "data-label": LABELS[column] ?? null,
-  });
+  };
+  return element(head ? "th" : "td", attributes, ...lines.map((label) => element("div", { "data-label": label })));
 }
 
-function updateRow(row, member, status) {
+function updateRow(row, member, state, status) {
   const cell = Object.fromEntries(COLUMNS.map((column, index) => [column, row.children[index]]));
   const own = member.id === status.id;
   const leads = member.id === status.leader?.id;
   const applies = member.suffrage !== "witness";
   setAttribute(row, "data-alive", member.alive);
   setText(cell.name, own ? `${member.name} (this node)` : member.name);
-  showRole(cell.role, member, roleOf(member, leads, own, status));
+  showRole(cell.role, member, state, roleOf(member, leads, own, status));
   // A frozen leader counts as alive for some seconds after another has taken its place.
   const current = own || (member.alive && (leads || member.database.state !== "primary"));
   setText(cell.database, current ? databaseText(member.database) : `${member.database.state}, when last heard`);
@@ -68,7 +64,10 @@ function updateRow(row, member, status) {
   setText(cell.sessions, alive && Number.isInteger(sessions) ? whole(sessions) : UNKNOWN);
   setText(cell.disk, alive && host.disk_total_bytes ? diskText(host) : UNKNOWN);
   setText(cell.versions, alive ? versionsText(member) : UNKNOWN);
-  setText(cell.address, member.address);
+  const [clients, peer] = cell.addresses.children;
+  // A proxy for local clients publishes no address.
+  setText(clients, member.mysql_address || (own && status.proxy?.address) || UNKNOWN);
+  setText(peer, member.address);
 }
 
 function diskText(host) {
@@ -82,21 +81,18 @@ function versionsText(member) {
 }
 
 function roleOf(member, leads, own, status) {
-  if (leads) return member.writable ? "leader, takes writes" : "leader";
+  if (leads) return "leader";
   if (own) return status.role;
   const waitsForVote = member.suffrage === "learner" && member.wants_vote;
   return waitsForVote || member.suffrage === "witness" ? member.suffrage : "follower";
 }
 
-function showRole(cell, member, role) {
-  const look = member.alive ? (role.startsWith("leader") ? "good" : "plain") : "error";
-  const text = member.alive ? role : `not heard from (${member.suffrage})`;
-  const key = `${look} ${text}`;
-  if (cell.dataset.shown === key) return;
-  cell.dataset.shown = key;
-  cell.replaceChildren(
-    element("span", { class: "chip", "data-look": look }, look === "plain" ? null : shape(look), text),
-  );
+function showRole(cell, member, state, role) {
+  const writes = role === "leader" && state in LEADER_LOOKS;
+  const look = member.alive ? (writes ? LEADER_LOOKS[state] : "plain") : "error";
+  const text = member.alive ? (writes ? `${role}, ${state}` : role) : `not heard from (${member.suffrage})`;
+  const chip = () => element("span", { class: "chip", "data-look": look }, look === "plain" ? null : shape(look), text);
+  showList(cell, [text], String, chip, () => {});
 }
 
 function databaseText(database) {
@@ -109,19 +105,4 @@ function databaseText(database) {
   }
   const [reason] = database.reason.split("\n"); // a finding has all of it
   return reason ? `${database.state}: ${reason}` : database.state;
-}
-
-/** Show the way to every member's page; this node's own is marked. */
-export function showNodes(status) {
-  showList(
-    document.getElementById("nodes"),
-    byName(status.members).filter((member) => member.id === status.id || member.api_url),
-    (member) => `${member.id} ${member.api_url}`,
-    (member) => element("li", {}, member.id === status.id ? ownNode(member) : memberLink(member)),
-    () => {},
-  );
-}
-
-function ownNode(member) {
-  return element("a", { "aria-current": "page" }, member.name);
 }

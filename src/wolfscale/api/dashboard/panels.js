@@ -51,16 +51,10 @@ let everyEvent = false;
 /** Show what happened, the newest first: a few, or all on request. */
 export function showEvents(events, nowSeconds) {
   const shown = everyEvent ? events : events.slice(0, FEW_EVENTS);
-  const seen = new Map();
   showList(
     document.getElementById("events"),
     shown.length ? shown : [null],
-    (event) => {
-      // Equal events of one moment are told apart by their number, counted from the oldest.
-      const text = event === null ? "none" : `${event.time} ${event.kind} ${event.text}`;
-      seen.set(text, (seen.get(text) ?? 0) + 1);
-      return `${text} ${seen.get(text)}`;
-    },
+    (event) => (event === null ? "none" : `${event.time} ${event.kind} ${event.text}`),
     makeEvent,
     (item, event) => event && setText(item.querySelector("time"), moment(event.time, nowSeconds)),
   );

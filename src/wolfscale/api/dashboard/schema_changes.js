@@ -16,8 +16,7 @@ export function showSchemaChanges(changes) {
 }
 
 function showProgress(list, members) {
-  // A lost member may have the name of the one that replaces it.
-  showList(list, members, (member) => `${members.indexOf(member)} ${member.name}`, makeRow, updateRow);
+  showList(list, members, (member) => member.name, makeRow, updateRow);
 }
 
 function makeRow(member) {

@@ -2,51 +2,47 @@
 
 import { element, setAttribute, setText, shape, showList, showPairs } from "./dom.js";
 import { clock, counted, duration, moment, whole, zone } from "./format.js";
+import { otherPages, pageLink } from "./links.js";
 
 const SEVERITIES = { error: "Error", warning: "Warning", info: "Note" };
 
-/** Show the cluster's state as the node sees it. */
+/** Show the cluster's state as the node sees it. The node words and grades the headline. */
 export function showVerdict(data) {
-  const { cluster } = data;
-  const majority = Math.floor(cluster.voters / 2) + 1;
-  const [look, headline] = verdict(cluster, majority);
+  const { cluster, headline, time: now } = data;
   const { failover, importing } = data.status;
-  const acknowledging = cluster.alive_voters - cluster.blocked_voters;
-  const spare = Math.min(acknowledging - majority, failover?.spare_leaders ?? Infinity);
-  const isFragile = look === "good" && spare <= 0;
-  const warning = isFragile ? " Writes can stop if a voter fails now." : "";
-  present(isFragile ? "warning" : look, headline, `As ${data.node} sees it.${warning}`);
+  const spare = headline.tolerated_failures;
+  const warning = headline.writes === "takes writes" && spare === 0 ? " Writes can stop if a voter fails now." : "";
+  present(headline.severity ?? "good", headline.text, `As ${data.node} sees it.${warning}`);
   showPairs(document.getElementById("verdict-facts"), [
     ["Leader", cluster.leader?.name ?? "none"],
     ["Term", whole(cluster.term)],
     ["Voters alive", `${cluster.alive_voters} of ${cluster.voters}`],
     ["May still fail", spare > 0 ? counted(spare, "voter") : "none"],
     ["A failover now", failoverText(failover)],
-    ["Data found equal", equalText(data.status.verification)],
-    ["Restorable", restorableText(data.status.backup)],
-    ...(data.status.backup ? [["Restore proven", proofText(data.status.backup.proof)]] : []),
+    ["Data found equal", equalText(data.status.verification, now)],
+    ["Restorable", restorableText(data.status.backup, now)],
+    ...(data.status.backup ? [["Restore proven", proofText(data.status.backup.proof, now)]] : []),
     ...(importing ? [["Import", importText(importing)]] : []),
     ["Committed log entries", whole(cluster.commit_index)],
   ]);
 }
 
-function equalText(verification) {
+function equalText(verification, now) {
   if (!verification) return "–";
   if (verification.differing.length) return "no";
   if (verification.equal_at === null) return "not yet";
-  return `${duration(Math.max(1, Math.round(Date.now() / 1000 - verification.equal_at)))} ago`;
+  return `${duration(Math.max(1, Math.round(now - verification.equal_at)))} ago`;
 }
 
-function restorableText(backup) {
+function restorableText(backup, now) {
   if (!backup) return "no automatic backups";
   if (backup.restorable_to === null) return "not yet";
-  const now = Date.now() / 1000;
   return `from ${moment(backup.restorable_from, now)} to ${moment(backup.restorable_to, now)} ${zone(now)}`;
 }
 
-function proofText(proof) {
+function proofText(proof, now) {
   if (!proof) return "not yet";
-  return `${duration(Math.max(1, Math.round(Date.now() / 1000 - proof.at)))} ago, in ${duration(proof.seconds)}`;
+  return `${duration(Math.max(1, Math.round(now - proof.at)))} ago, in ${duration(proof.seconds)}`;
 }
 
 function importText(status) {
@@ -69,25 +65,16 @@ function failoverText(failover) {
   return `about ${duration(Math.max(1, Math.round(failover.seconds)))}`;
 }
 
-function verdict(cluster, majority) {
-  const leader = cluster.leader?.name;
-  if (cluster.writable && leader) return ["good", `The cluster takes writes, ${leader} leads`];
-  const ledBy = cluster.members.find((member) => member.alive && member.leader)?.leader;
-  const unheard = cluster.members.find((member) => member.id === ledBy && !member.alive);
-  if (!leader && unheard) return ["error", `No writes here: ${unheard.name} leads, and this node does not hear from it`];
-  if (cluster.alive_voters < majority) {
-    return ["error", `No writes: ${cluster.alive_voters} of ${cluster.voters} voters alive, ${majority} needed`];
-  }
-  if (!leader) return ["error", "No writes: the voters are electing a leader"];
-  const state = cluster.members.find((member) => member.id === cluster.leader.id)?.database.state;
-  return ["error", `No writes yet: ${leader} leads, its MariaDB is not ready (${state ?? "unknown"})`];
-}
-
 /** Show that nothing is known yet, or no longer. */
 export function showNothing() {
   present("plain", "Asking the node", "");
   showPairs(document.getElementById("verdict-facts"), []);
   setText(document.getElementById("announcement"), "");
+}
+
+/** Show that the last answer, from before the page was hidden, says nothing of the present. */
+export function showOutdated(data) {
+  present("plain", "Asking the node", `Below is what ${data.node} said at ${clock(data.time)}.`);
 }
 
 /**
@@ -97,37 +84,25 @@ export function showNothing() {
  * @param data the last answer; null before the first.
  */
 export function showSilence(state, data) {
-  const name = data?.node ?? "This node";
-  const since = state.lastAnswer === null ? "" : ` since ${clock(state.lastAnswer / 1000)} (${duration(state.age)})`;
-  const others = (data?.status.members ?? []).filter((member) => member.id !== data.status.id && member.api_url);
-  const links = others.flatMap((member) => [" ", memberLink(member)]);
+  const since = data === null ? "" : ` since ${clock(data.time)} (${duration(state.age)})`;
+  const others = data === null ? [] : otherPages(data);
   present(
     "error",
-    `${name} does not answer`,
+    `${data?.node ?? "This node"} does not answer`,
     `No data${since}: ${state.reason || "nothing came"}. ` +
       (data === null ? "" : "Below is what it said last; the cluster may be well without it. ") +
-      `This page goes on trying. Open another node’s${links.length ? ":" : "."}`,
-    links,
+      `This page goes on trying. Open another node’s${others.length ? ":" : "."}`,
+    others,
   );
 }
 
-function present(look, headline, detail, links = []) {
+function present(look, headline, detail, others = []) {
   const section = document.getElementById("verdict");
   setAttribute(section, "data-look", look);
   setAttribute(document.getElementById("verdict-shape"), "href", `#shape-${look === "plain" ? "info" : look}`);
   setText(document.getElementById("verdict-headline"), headline);
-  const paragraph = document.getElementById("verdict-detail");
-  const key = JSON.stringify([detail, links.map((link) => link.href ?? link)]);
-  if (paragraph.dataset.key !== key) {
-    paragraph.dataset.key = key;
-    paragraph.replaceChildren(detail, ...links);
-  }
-}
-
-/** A link to a member's page; only a plain http or https address becomes one. */
-export function memberLink(member) {
-  const safe = /^https?:\/\/[^/]+$/.test(member.api_url);
-  return element("a", { href: safe ? `${member.api_url}/` : null }, member.name);
+  setText(document.getElementById("verdict-detail"), detail);
+  showList(document.getElementById("verdict-links"), others, (member) => member.api_url, pageLink, () => {});
 }
 
 /** Show what is wrong; says so too when nothing is. */
@@ -136,8 +111,8 @@ export function showFindings(findings) {
   showList(
     document.getElementById("findings"),
     findings.length ? findings : [none],
-    // Figures in a text change from second to second: the place in the list keeps the element.
-    (finding) => `${finding.severity} ${(findings.length ? findings : [none]).indexOf(finding)}`,
+    // The figures in `what` change from second to second.
+    (finding) => `${finding.severity} ${finding.next_step}`,
     (finding) =>
       element(
         "li",
@@ -154,11 +129,10 @@ export function showFindings(findings) {
   );
 }
 
-/** Tell a screen reader what changed: the verdict and how much is wrong (null: not known), not each figure. */
-export function announce(findings) {
-  const headline = document.getElementById("verdict-headline").textContent;
-  const count = (severity) => findings.filter((finding) => finding.severity === severity).length;
-  const wrong =
-    findings === null ? "" : ` ${counted(count("error"), "error")}, ${counted(count("warning"), "warning")}.`;
-  setText(document.getElementById("announcement"), `${headline}.${wrong}`);
+/** Tell a screen reader when the headline changes, but not of each figure in it. */
+export function announce() {
+  const headline = `${document.getElementById("verdict-headline").textContent}.`;
+  const announcement = document.getElementById("announcement");
+  const withoutShare = (text) => text.replace(/\d+%/, "");
+  if (withoutShare(announcement.textContent) !== withoutShare(headline)) announcement.textContent = headline;
 }

@@ -1,14 +1,19 @@
 """`GET /dashboard/data` returns everything that the dashboard shows, in one JSON value."""
 
+import time
+
 import trio
-from fastapi import APIRouter
+from fastapi import APIRouter, Request
 
 from wolfscale.api.dashboard_models import DashboardData, StatementCounts
 from wolfscale.api.findings.checks import findings
 from wolfscale.api.findings.failover import delaying_sequence
+from wolfscale.api.findings.headline import headline
 from wolfscale.api.health import cluster_summary
+from wolfscale.api.member_words import member_state
 from wolfscale.api.models import ProxyStatus
 from wolfscale.api.services import Services
+from wolfscale.api.serving.origins import is_forwarded
 
 AUTHOR_SECONDS = 3.0
 """The findings wait this long for the author of a commit; their readers give up after five seconds."""
@@ -19,7 +24,7 @@ def router(services: Services) -> APIRouter:
     routes = APIRouter(tags=["status"])
 
     @routes.get("/dashboard/data")
-    async def dashboard_data() -> DashboardData:
+    async def dashboard_data(request: Request) -> DashboardData:
         """Return the status of this node and its cluster, the last ten minutes' history, and the findings."""
         status = services.status.status()
         history, events = services.history.history(), services.history.events()
@@ -28,13 +33,18 @@ def router(services: Services) -> APIRouter:
         if services.statements is not None and (sequence := delaying_sequence(status)):
             with trio.move_on_after(AUTHOR_SECONDS):
                 author = await services.statements.author(sequence)
+        found = findings(status, history, events, author)
         return DashboardData(
             node=status.name,
+            time=time.time(),
+            forwarded=is_forwarded(request.headers),
+            headline=headline(status, found),
+            member_states={member.id: member_state(member, status) for member in status.members},
             status=status,
             cluster=cluster_summary(status),
             history=history,
             events=events,
-            findings=findings(status, history, events, author),
+            findings=found,
             statements=statement_counts(status.proxy),
         )
 
