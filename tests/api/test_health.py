@@ -10,7 +10,7 @@ from wolfscale.api.health import (
     cluster_summary,
     health,
 )
-from wolfscale.api.models import DatabaseState, DatabaseStatus, NodeStatus, RaftRole
+from wolfscale.api.models import DatabaseState, DatabaseStatus, HostStatus, NodeStatus, RaftRole
 
 
 @pytest.mark.parametrize("status", [node(), follower()])
@@ -88,6 +88,32 @@ def test_unhealthy_node_keeps_its_sessions_only_while_it_has_a_leader_and_a_serv
     status: NodeStatus, expected: int, prefer: Preference
 ) -> None:
     assert balancer_status(status, WantedRole.ANY, prefer) == expected
+
+
+def changed(status: NodeStatus, number: int, **fields: object) -> NodeStatus:
+    members = tuple(one.model_copy(update=fields) if one.number == number else one for one in status.members)
+    return status.model_copy(update={"members": members})
+
+
+@pytest.mark.parametrize("status", [node(), follower()])
+def test_node_whose_proxy_opens_no_sessions_is_unhealthy_for_itself_and_for_others(status):
+    host = HostStatus(proxy_problem="no proxy worker runs")
+    broken = changed(status, status.number, host=host)
+    assert "no proxy worker runs" in health(broken).reason
+    assert balancer_status(broken, WantedRole.ANY, Preference.ANY) == 503
+    assert health(broken, past=RecentPast(had_writes=frozenset({status.id}))).healthy
+    seen = cluster_nodes(changed(follower(3), status.number, host=host))
+    assert [one.number for one in seen.nodes if not one.healthy] == [status.number]
+
+
+@pytest.mark.parametrize("wanted", [WantedRole.ANY, WantedRole.MEMBER])
+@pytest.mark.parametrize("state", [DatabaseState.RECOVERING, DatabaseState.STOPPED])
+def test_stopping_node_keeps_its_sessions_without_a_server_but_not_without_a_leader(wanted, state):
+    serverless = node(2, role=RaftRole.FOLLOWER, state=state, writable=False)
+    stopping = changed(serverless, 2, stopping=True)
+    assert balancer_status(serverless, wanted, Preference.ANY) == 503
+    assert balancer_status(stopping, wanted, Preference.ANY) == 404
+    assert balancer_status(changed(stopping, 1, alive=False), wanted, Preference.ANY) == 503
 
 
 def test_cluster_summary_counts_voters_and_those_alive() -> None:

@@ -99,6 +99,10 @@ class Network:
         pairs = [(source, target) for target in targets or self._others(source)]
         self._drop(pairs, f"tcp sport >= {FIRST_OUTGOING_PORT}")
 
+    def block_new_connections(self, source: int, *targets: int) -> None:
+        """Let a host make no connection to the targets, while those that it has made continue."""
+        self._drop(((source, target) for target in targets), "tcp flags & (syn | ack) == syn")
+
     def drop_packets(self, source: int, *targets: int) -> None:
         """Drop what a host sends to the targets (default: all others), but not what they send to it."""
         self._drop((source, target) for target in targets or self._others(source))

@@ -27,6 +27,7 @@ _CHANGING_ROLE = frozenset({DatabaseState.PROMOTING, DatabaseState.DEMOTING})
 _RUNNING = frozenset({DatabaseState.REPLICA, DatabaseState.PRIMARY, *_CHANGING_ROLE})
 _NO_VOTE = frozenset({RaftRole.LEARNER, RaftRole.WITNESS, RaftRole.JOINING})
 _NO_LEADER = "this node knows no leader"
+_NO_SESSIONS = "proxy cannot open sessions on the leader"
 _REPLACED = "a takeover has replaced this cluster"
 _LEADS_UNREADY = "this node is the leader, and its MariaDB does not accept writes yet"
 
@@ -90,7 +91,10 @@ def balancer_status(
     if health(status, wanted, past).healthy:
         is_spared = prefer is Preference.FOLLOWERS and _leaves_clients_to_followers(status, past)
         return HTTPStatus.NOT_FOUND if is_spared or _is_stopping(status) else HTTPStatus.OK
-    is_lost = _why_not(status, WantedRole.MEMBER, past) or status.reads_unconfirmed or _why_cut_off(status)
+    # The sessions of a node that stops finish on the leader if its own MariaDB has ceased to serve, as the
+    # last old server does when it has left the leadership to an upgraded one.
+    lacks_server = not _is_stopping(status) and _why_no_database(status.database)
+    is_lost = _why_no_member(status, past) or lacks_server or status.reads_unconfirmed or _why_cut_off(status)
     return HTTPStatus.SERVICE_UNAVAILABLE if is_lost else HTTPStatus.NOT_FOUND
 
 
@@ -106,21 +110,22 @@ def _leaves_clients_to_followers(status: NodeStatus, past: RecentPast) -> bool:
     return status.role is RaftRole.LEADER and followers >= MIN_PREFERRED_FOLLOWERS
 
 
-def _why_not(status: NodeStatus, wanted: WantedRole, past: RecentPast) -> str:
+def _why_no_member(status: NodeStatus, past: RecentPast) -> str:
     if status.replaced:
         return _REPLACED
     if status.role in _NO_VOTE:
         waits = f": {status.joining}" if status.joining else ""
         return f"this node is {_described(status.role)}{waits}"
-    had_writes = status.id in past.had_writes
-    if not had_writes and status.leader is None:
-        return _NO_LEADER
-    reason = _why_no_database(status.database)
+    return _NO_LEADER if status.leader is None and status.id not in past.had_writes else ""
+
+
+def _why_not(status: NodeStatus, wanted: WantedRole, past: RecentPast) -> str:
+    reason = _why_no_member(status, past) or _why_no_database(status.database)
     if reason or wanted is WantedRole.MEMBER:
         return reason
     if _is_stopping(status):
         return "this node is stopping"
-    if not had_writes and (reason := _why_no_writes(status)):
+    if status.id not in past.had_writes and (reason := _why_no_writes(status)):
         return reason
     if status.reads_unconfirmed:
         return _why_no_writes(status) or "no leader confirms this node's reads"
@@ -162,14 +167,14 @@ def _why_cut_off(status: NodeStatus) -> str:
         return _NO_LEADER
     if status.log.problem:
         return f"this node cannot write its log: {status.log.problem}"
-    if status.role is RaftRole.LEADER:
-        return ""
-    name, leader = status.leader.name, _member(status, status.leader.id)
-    if leader is not None and leader.unreachable:
-        return f"this node cannot reach the leader {name}: {leader.unreachable}"
-    if leader is None or not leader.alive:
-        return f"this node has not heard from the leader {name} lately"
-    return ""
+    if status.role is not RaftRole.LEADER:
+        name, leader = status.leader.name, _member(status, status.leader.id)
+        if leader is not None and leader.unreachable:
+            return f"this node cannot reach the leader {name}: {leader.unreachable}"
+        if leader is None or not leader.alive:
+            return f"this node has not heard from the leader {name} lately"
+    own = _member(status, status.id)
+    return f"this node's {_NO_SESSIONS}: {own.host.proxy_problem}" if own and own.host.proxy_problem else ""
 
 
 def _why_no_writes(status: NodeStatus) -> str:
@@ -190,6 +195,8 @@ def why_no_writes_through(member: MemberStatus, seen_by: NodeStatus) -> str:
         return "it knows no leader"
     if member.host.log_problem:
         return f"it cannot write its log: {member.host.log_problem}"
+    if member.host.proxy_problem:
+        return f"its {_NO_SESSIONS}: {member.host.proxy_problem}"
     leader = _member(seen_by, member.leader)
     if leader is not None and leader.alive and not leader.writable:
         return f"its leader {leader.name} does not accept writes yet"

@@ -233,6 +233,7 @@ class MemberParts:
                     tables=tables,
                     lost=lost,
                     descriptor_passing=DescriptorPassing(node, sizes.workers),
+                    show_problem=lambda problem: announcement.show_of_host(proxy_problem=problem),
                 )
                 self.takeovers.handle_stream("watch", self.workers.watch)
             PeerStreams(

@@ -7,11 +7,14 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 
 import pytest
+import trio
 
 from tests.support.cluster.checkpoints import wait_checkpointed
 from tests.support.cluster.commands import config_of, run, wolfscale
 from tests.support.cluster.comparing import assert_identical
 from tests.support.cluster.damage import damage, wait_sound
+from tests.support.cluster.health import get
+from tests.support.cluster.proxy import rows
 from tests.support.cluster.under_test import ClusterUnderTest
 from tests.support.cluster.writing import assert_nothing_lost, writers_running
 from tests.support.exact_repairs import BODY, TABLES
@@ -128,6 +131,27 @@ async def test_nodes_upgraded_one_by_one_under_writers_lose_nothing_and_stay_ide
         await assert_nothing_lost(cluster, writers)
         await assert_identical(cluster)
         assert all(cluster.keeps_its_data(number) for number in cluster.numbers)
+
+
+async def test_last_old_leader_keeps_its_sessions_behind_a_load_balancer_while_it_stops() -> None:
+    async with older_cluster() as cluster:
+        leader = await cluster.wait_writable()
+        for number in cluster.followers(leader):
+            await upgrade(cluster, number)
+        settings = {**older_settings(), "proxy": {"drain_seconds": int(TIMEOUT)}}
+        cluster.plan.write_node(dataclasses.replace(cluster.node(leader), settings=settings))
+        assert (await wolfscale("reload", *config_of(cluster, leader)))[0] == 0
+        async with trio.open_nursery() as nursery:
+            with cluster.clients.connect(leader) as session:
+                session.query("CREATE TABLE t (id INT PRIMARY KEY)")
+                nursery.start_soon(cluster.terminate, leader)
+                await cluster.wait_successor(leader)
+                session.query("INSERT INTO t VALUES (1)")
+                await cluster.wait_for(lambda seen: needs_upgrade(seen[leader]), "the old server to wait")
+                for check in ("/health?prefer=followers", "/health?role=member&prefer=any"):
+                    assert (await get(cluster, leader, check))[0] == 404
+                session.query("INSERT INTO t VALUES (2)")
+                assert rows(session, "SELECT id FROM t") == [(1,), (2,)]
 
 
 async def test_newer_server_leads_only_when_no_older_one_can_and_those_wait_for_their_upgrade() -> None:

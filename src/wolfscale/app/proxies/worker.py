@@ -23,6 +23,7 @@ from wolfscale.host.net.host_names import HostNames
 from wolfscale.host.net.reactor import EventLoop
 from wolfscale.host.priority import raise_priority
 from wolfscale.host.watchdog.beating import as_child, ignore_interrupts
+from wolfscale.node.errors import NodeError
 from wolfscale.node.peers.acceptor import Acceptor
 from wolfscale.node.peers.dialer import Dialer
 from wolfscale.node.peers.tls import Credentials
@@ -42,6 +43,8 @@ from wolfscale.proxy.statistics import Statistics
 log = logs.logger("wolfscale.app.worker")
 
 REPORT_SECONDS = 0.25
+LINK_SECONDS = 1.0
+"""A worker checks this often that it has a link to the leader."""
 
 
 def main() -> None:
@@ -99,6 +102,7 @@ async def _run(options: WorkerOptions) -> None:
         async with stream, trio.open_nursery() as nursery:
             await nursery.start(control.run)
             nursery.start_soon(leader_links.run)
+            nursery.start_soon(_keep_leader_link, control, leader_links)
             nursery.start_soon(lease.run)
             nursery.start_soon(bell.run, control.views.moves.notify)
             nursery.start_soon(unchecked_reads.run)
@@ -157,6 +161,27 @@ async def _report(control: ControlClient, statistics: Statistics) -> None:
                 await control.report_counters(now.as_dict())
                 reported = now
         await sleep_aligned(REPORT_SECONDS)
+
+
+async def _keep_leader_link(control: ControlClient, links: LeaderLinks) -> None:
+    """Keep a link to the leader ready for the next session, and report to the node why that fails.
+
+    Raft's links do not show this, since they can outlive the ability to make new connections.
+    """
+    reported = None
+    while True:
+        problem = ""
+        try:
+            with control.views.while_term_lasts():
+                if not (view := control.views.current).is_leader:
+                    await links.prepare(view)
+        except NodeError as error:
+            problem = str(error)
+        if problem != reported:
+            with contextlib.suppress(ControlLost):
+                await control.report_leader_link(problem)
+                reported = problem
+        await sleep_aligned(LINK_SECONDS)
 
 
 async def _serve_peers(

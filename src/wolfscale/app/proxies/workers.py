@@ -8,6 +8,7 @@ import os
 import signal
 import socket
 from collections import Counter
+from collections.abc import Callable
 from contextlib import nullcontext
 from functools import partial
 
@@ -90,6 +91,7 @@ class Workers:
         tables: the publisher of the changes of tables; `run` runs it.
         lost: the interrupter of the statements that a worker leaves behind when it dies.
         descriptor_passing: the sender of other nodes' sessions to the workers; `run` closes it.
+        show_problem: takes the reason why a new client could get no session on the leader, or "".
 
     Raises:
         CertificateUnusable: the operator's certificate for clients cannot be used.
@@ -109,6 +111,7 @@ class Workers:
         tables: TableWatch,
         lost: LostStatements,
         descriptor_passing: DescriptorPassing,
+        show_problem: Callable[[str], None],
     ) -> None:
         self._config = config
         self._count = count
@@ -123,6 +126,9 @@ class Workers:
         self._tables = tables
         self._lost = lost
         self._descriptor_passing = descriptor_passing
+        self._show_problem = show_problem
+        self._link_problems: dict[int, str] = {}
+        """Each worker that has started says why it cannot reach the leader, or "" if it can."""
         self._reports: dict[int, dict[str, int]] = {}
         self._past: Counter[str] = Counter()
         self._children: dict[int, Child] = {}
@@ -190,6 +196,8 @@ class Workers:
                     code = await self._run_one(number, reads, bell, connections)
                 left = self._lost.left_in(ConnectionFile(connections))
             nursery.start_soon(end_sessions, self._lost.interrupt, self._publisher.views.current.term, left)
+            self._link_problems.pop(number, None)
+            self._update_problem()
             report = self._reports.pop(number, {})
             report.pop("sessions", None)
             self._past.update(report)
@@ -198,6 +206,11 @@ class Workers:
                     "a proxy worker ended; starting another", worker=number, exit_code=code, times=times
                 )
             await trio.sleep(RESTART_SECONDS)
+
+    def _update_problem(self) -> None:
+        # A client may be accepted by any worker that runs.
+        problems = self._link_problems.values()
+        self._show_problem(max(problems, default="" if self._draining else "no proxy worker runs"))
 
     async def _run_one(self, number: int, reads: socket.socket, bell: socket.socket, connections: int) -> int:
         ours, theirs = socket.socketpair()
@@ -299,6 +312,10 @@ class Workers:
         def on_peer_sessions(open: int) -> None:
             self._descriptor_passing.note(number, open)
 
+        def on_leader_link(problem: str) -> None:
+            self._link_problems[number] = problem
+            self._update_problem()
+
         def on_drained() -> None:
             self._drained.add(number)
             self._ends.notify()
@@ -306,6 +323,7 @@ class Workers:
         handlers = Handlers(self._handlers)
         handlers.add(NodeCalls.report_counters, on_counters)
         handlers.add(NodeCalls.report_peer_sessions, on_peer_sessions)
+        handlers.add(NodeCalls.report_leader_link, on_leader_link)
         handlers.add(NodeCalls.report_drained, on_drained)
         handlers.add(NodeCalls.report_unchecked_reads, self._publisher.readers.on_unchecked_reads)
         return handlers
