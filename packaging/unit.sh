@@ -34,6 +34,21 @@ unit_url() {
   done < <(printf %s "$1")
 }
 
+# Prints the directories whose disks systemd must mount first. It does not wait for those with nofail or _netdev
+# otherwise, and it follows no symbolic link. The database does not wait for the directory of backups.
+write_needed_mounts() {
+  local path paths=("$config" "$(setting cluster.secret_file)")
+  [ "$kind" != node ] || paths+=("$data_dir/wal" "$data_dir/mysql" "$(setting 'MariaDB directory')")
+  for path in "${paths[@]}"; do
+    [[ $path == /* ]] || continue
+    realpath --canonicalize-missing --no-symlinks "$path"
+    # The links of the machine that builds the package say nothing about others.
+    [ -z "$settings" ] || realpath --canonicalize-missing "$path"
+  done | sort -u | while IFS= read -r path; do
+    echo "RequiresMountsFor=$(unit_word "$path")"
+  done
+}
+
 write_unit() { # the version of systemd, the README's path
   cat <<UNIT
 [Unit]
@@ -41,6 +56,7 @@ Description=WolfScale $kind
 Documentation=$(unit_url "$2")
 Wants=network-online.target
 After=network-online.target
+$(write_needed_mounts)
 # A database is started again and again, however long its disk or its network is away.
 StartLimitIntervalSec=0
 

@@ -113,6 +113,29 @@ def test_unit_of_a_node_stops_it_gently_and_starts_it_again(config: Path) -> Non
     assert unit["NoNewPrivileges"] == "yes"
 
 
+def awaited(unit: str) -> set[str]:
+    return {shlex.split(word)[0] for word in re.findall(r"^RequiresMountsFor=(.*)", unit, re.MULTILINE)}
+
+
+def test_unit_waits_for_the_disks_behind_links_but_not_for_that_of_backups(config: Path, tmp_path: Path):
+    (tmp_path / "data").symlink_to("my 100% disk")
+    config.write_text(f'{config.read_text()}[backup]\ntarget = "/mnt/backup/db"\n')
+    unit = written_unit(dry("node", config))
+    below = {f"{tmp_path}/{top}/{name}" for top in ("data", "my 100%% disk") for name in ("wal", "mysql")}
+    assert awaited(unit) == {str(config), *below}
+    assert awaited(written_unit(dry("proxy", config))) == {str(config)}
+    verified(unit, tmp_path)
+
+
+def test_unit_waits_for_the_disk_that_an_external_servers_option_file_names(config: Path, tmp_path: Path):
+    (tmp_path / "server").mkdir()
+    (tmp_path / "my.cnf").write_text(f"[mysqld]\ndatadir = {tmp_path}/server\n")
+    config.write_text(f'{EXTERNAL.format()}options = ["--defaults-file={tmp_path}/my.cnf"]\n')
+    assert f"{tmp_path}/server" in awaited(written_unit(dry("node", config)))
+    config.write_text(f'{EXTERNAL.format()}data_dir = "/srv/mysql"\n')
+    assert "/srv/mysql" in awaited(written_unit(dry("node", config)))
+
+
 def test_unit_of_a_proxy_runs_the_proxy(config: Path) -> None:
     unit = settings(written_unit(dry("proxy", config)))
     assert shlex.split(unit["ExecStart"]) == [f"{ROOT}/.venv/bin/wolfscale", "proxy", "--config", str(config)]

@@ -176,6 +176,24 @@ def test_node_goes_from_the_script_to_the_package_through_an_upgrade_and_a_purge
     assert machine.shell(list_data) == data
 
 
+def test_node_of_the_package_starts_after_its_disk_and_never_without_it(machine: Machine, package: Path):
+    machine.put(package, "/tmp/wolfscale.deb")
+    machine.shell(
+        "dpkg --install /tmp/wolfscale.deb\n"
+        "mkdir -p /srv/disk /run/disk; echo '/run/disk /srv/disk none bind,nofail' >/etc/fstab\n"
+        "systemctl daemon-reload; systemctl start srv-disk.mount\n"
+        "wolfscale-setup node --bootstrap -- --yes --id db1 --data-dir /srv/disk/node"
+    )
+    machine.until("the node takes writes", "wolfscale status")
+    assert "srv-disk.mount" in machine.shell("systemctl show -P After wolfscale-node").split()
+    machine.shell("systemctl stop wolfscale-node srv-disk.mount")
+    refused = machine.run("runuser", "-u", "wolfscale", "wolfscale", "start", check=False).stderr
+    assert "not mounted at /srv/disk" in refused
+    assert machine.shell("ls -A /srv/disk") == ""
+    machine.shell("systemctl start wolfscale-node")
+    machine.until("the node takes writes again", "wolfscale status")
+
+
 def test_build_is_deleted_once_it_is_neither_current_nor_running(tmp_path: Path) -> None:
     old, running, new = (os.urandom(8).hex() for _ in range(3))
     for name in (old, running, new):

@@ -21,6 +21,7 @@ from wolfscale.app.side_tasks import start_database_side_tasks, start_side_tasks
 from wolfscale.cluster.announcement import Announcement
 from wolfscale.cluster.bootstrap import check_not_bootstrapped_before
 from wolfscale.cluster.cluster import NodeCluster
+from wolfscale.cluster.disks import SUFFIX, require_disks
 from wolfscale.cluster.identity import (
     certificate_files,
     cluster_secret,
@@ -38,7 +39,7 @@ from wolfscale.host.priority import raise_priority
 from wolfscale.host.watchdog.service import as_service
 from wolfscale.node.node import Node
 from wolfscale.node.options import NodeOptions
-from wolfscale.node.storage.raft_storage import RaftStorage
+from wolfscale.node.storage.raft_storage import WAL_NAME, RaftStorage
 from wolfscale.raft.types import Suffrage
 from wolfscale.replication.lifecycle.lifecycle import Lifecycle
 from wolfscale.replication.lifecycle.promotion import ANNOUNCED_SECONDS
@@ -78,6 +79,8 @@ def run(config: Config, *, bootstrap: bool, note: Path, source: Path | None = No
 
 async def _run(reloader: Reloader, bootstrap: bool, note: Path) -> int:
     config = reloader.current
+    disks = note.with_suffix(SUFFIX)
+    require_disks(disks, config.data_dir, config.data_dir / WAL_NAME)
     if bootstrap:
         check_not_bootstrapped_before(note, config.data_dir)
     lock_data_directory(config.data_dir)
@@ -121,6 +124,8 @@ async def _run(reloader: Reloader, bootstrap: bool, note: Path) -> int:
     sizes = sizes_of(config)
     parts = build_database_parts(reloader, sizes, node, account, announcement, secret.value)
     try:
+        if parts is not None:
+            require_disks(disks, parts.database.data_directory)
         member = MemberParts(reloader, sizes, node, storage, parts, announcement, secret.value, note)
         return await _Run(member).run()
     finally:

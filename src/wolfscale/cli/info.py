@@ -11,6 +11,7 @@ from typing import Annotated
 import typer
 
 from wolfscale import __version__
+from wolfscale.app.node.database import external_data_directory
 from wolfscale.cli.common.configuration import ConfigOption
 from wolfscale.config import Config, ConfigError, DatabaseMode, find_config, load, secret_path
 from wolfscale.config.shape import SECTIONS
@@ -74,6 +75,8 @@ def _settings(config: Config) -> dict[str, str]:
         else f"external, {config.database_address}",
         "cluster secret": _secret(config),
     }
+    if mode is DatabaseMode.EXTERNAL:
+        rows["MariaDB directory"] = str(external_data_directory(config))
     try:
         rows["advertised address"] = config.advertised_address()
     except ConfigError as error:
@@ -92,7 +95,7 @@ def _secret(config: Config) -> str:
     if config.cluster.secret is not None:
         return "configured"
     path = secret_path(config)
-    return f"in {path}" if path.exists() else f"none yet; `wolfscale start --bootstrap` makes {path}"
+    return f"in {path}" if path.exists() else f"none yet in {path}"
 
 
 def _shown(value: object) -> str:

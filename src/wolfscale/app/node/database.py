@@ -6,6 +6,7 @@ from wolfscale.common import logs
 from wolfscale.config import Config, DatabaseMode, is_elsewhere
 from wolfscale.config import Durability as ConfiguredDurability
 from wolfscale.config.sizes import Sizes
+from wolfscale.errors import WolfScaleError
 from wolfscale.host.process import allow_open_files
 from wolfscale.host.security.certificates import ServerCertificate
 from wolfscale.replication.mariadb.server.external import ExternalServer
@@ -77,6 +78,18 @@ def build_server(config: Config, sizes: Sizes, account: Account, secret: bytes) 
             )
         case DatabaseMode.EXTERNAL:
             return build_external_server(config, account)
+
+
+def external_data_directory(config: Config) -> Path:
+    """Return an external server's data directory, which its option files name unless it is configured."""
+    database = config.database
+    if database.data_dir is not None:
+        return database.data_dir
+    try:
+        program = database.mariadbd or find_program("mariadbd")
+        return read_server_files(program, database.options).data_directory
+    except WolfScaleError:
+        return EXTERNAL_DATA
 
 
 def build_external_server(config: Config, account: Account) -> ExternalServer:

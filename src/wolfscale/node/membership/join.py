@@ -140,8 +140,9 @@ class Joiner:
         addresses = tuple(dict.fromkeys((*self._peers, *also)))
         if not addresses:
             raise JoinRefused(
-                "this node belongs to no cluster and knows no peer: start it with --bootstrap to make a new "
-                "cluster, or list the cluster's nodes under [cluster] peers"
+                "this node belongs to no cluster and knows no peer: if it had data, mount its disk. "
+                "Otherwise list the cluster's nodes under [cluster] peers, or start it with --bootstrap to "
+                "make a new cluster"
             )
         delay = FIRST_RETRY
         give_up_at: float | None = None
@@ -191,7 +192,11 @@ class Joiner:
 def _state_of(response: JoinResponse) -> str:
     where = f"{response.name} at {response.address}"
     if response.standing is Standing.EMPTY:
-        return f"{where} belongs to no cluster either: start one node with --bootstrap"
+        # Members whose disks are missing look the same, and a bootstrap would make a second cluster.
+        return (
+            f"{where} has an empty data directory too: if the nodes had data, mount their disks, and "
+            "otherwise make the cluster as in docs/install.md"
+        )
     if response.standing is Standing.ALIVE:
         return response.reason
     return f"{where} knows no leader at the moment"
