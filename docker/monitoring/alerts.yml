@@ -7,6 +7,11 @@ groups:
         for: 1m
         annotations:
           summary: 'The node''s process or machine is down, or the network to it.'
+      - alert: WolfScaleNoTargets
+        expr: absent(up{job="wolfscale"})
+        for: 1m
+        annotations:
+          summary: 'Prometheus knows no node, so no other rule can fire: check the nodes and their service discovery.'
       - alert: WolfScaleNoWriter
         expr: max(wolfscale_mariadb_writable) == 0
         for: 1m
