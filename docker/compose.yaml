@@ -7,6 +7,9 @@
 #
 #   mariadb -h 127.0.0.1 -P 3307 -u app -psecret demo
 #
+# The dashboard needs the token `monitor` from:  docker compose exec node-1 cat api-tokens
+# The other tokens are accepted only over https, on the same ports.
+#
 # Between each other the nodes use port 7400, which is not published. Real clusters have a machine for each node:
 # docs/containers.md shows how, and docs/configuration.md says what each variable means.
 

@@ -20,11 +20,11 @@ account:
   user: app
   password: ""
 
-# A Secret of your own, instead of the immutable one that the chart generates. It has these keys:
+# A Secret of your own, instead of the two immutable ones that the chart generates. It has these keys:
 #   cluster-secret   16 characters or more, as from `openssl rand -hex 32`
 #   password         the first account's password
 #   api-tokens       a file of HTTP tokens, as in docs/http.md
-#   read-token       one `read` token of that file; only for the ServiceMonitor
+#   monitor-token    one `monitor` token of that file; only for the ServiceMonitor
 existingSecret: ""
 # A Secret whose keys appear as files in /etc/wolfscale/files, such as a certificate for clients
 # (WOLFSCALE_PROXY_TLS_CERT).

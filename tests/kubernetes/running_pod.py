@@ -2,6 +2,7 @@
 
 import http.client
 import threading
+import time
 from concurrent.futures import Future, ThreadPoolExecutor, wait
 from datetime import UTC, datetime
 from pathlib import Path
@@ -78,7 +79,10 @@ class RunningPod:
 
     def _probe_until(self, ended: Future[int]) -> None:
         probe, failures = self._container.get("readinessProbe", {}), 0
+        first = time.monotonic() + probe.get("initialDelaySeconds", 0)
         while not wait([ended], probe.get("periodSeconds", 1)).done and not self.deleted.is_set():
+            if time.monotonic() < first:
+                continue
             failures = 0 if not probe or self._passes(probe) else failures + 1
             if not failures or failures >= probe["failureThreshold"]:
                 self._report("Running", ready=not failures)

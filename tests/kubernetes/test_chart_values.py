@@ -2,17 +2,21 @@
 
 import json
 import subprocess
+from base64 import b64decode
 
 import pytest
 import yaml
 
 from tests.containers.container_engine import IMAGE
 from tests.kubernetes.control_plane import ControlPlane, Object
-from tests.kubernetes.pod_options import expanded
+from tests.kubernetes.pod_options import expanded, secret_data
 from tests.kubernetes.release import CHART
+from tests.support.paths import ROOT
 from wolfscale.container import liveness
 
 pytestmark = pytest.mark.image
+
+CHART_OF_0_7_0 = "6ccd41d6"
 
 
 def template(api: ControlPlane, **values: object) -> subprocess.CompletedProcess[str]:
@@ -121,4 +125,38 @@ def test_service_monitor_names_the_nodes_port_and_token(api: ControlPlane) -> No
     assert monitor["selector"]["matchLabels"] == service["metadata"]["labels"]
     assert service["metadata"]["labels"][monitor["jobLabel"]] == "wolfscale"
     assert endpoint["port"] in {port["name"] for port in service["spec"]["ports"]}
-    assert token["key"] in objects[f"Secret/{token['name']}"]["data"]
+    data = {key: b64decode(text).decode() for key, text in objects[f"Secret/{token['name']}"]["data"].items()}
+    tokens = dict(map(str.split, data["api-tokens"].splitlines()))
+    assert list(tokens) == ["monitor", "read", "write", "admin"]
+    assert [right for right, value in tokens.items() if value == data[token["key"]]] == ["monitor"]
+
+
+def test_pod_is_not_ready_while_dns_may_have_its_former_address(api: ControlPlane) -> None:
+    [container] = rendered(api)["StatefulSet/db"]["spec"]["template"]["spec"]["containers"]
+    assert container["readinessProbe"]["initialDelaySeconds"] > 30
+
+
+def test_upgrade_takes_the_rows_from_the_token_of_prometheus_and_keeps_the_rest(api: ControlPlane, tmp_path):
+    earlier = tmp_path / "docker/chart"
+    archive = subprocess.check_output(["git", "-C", ROOT, "archive", CHART_OF_0_7_0, "docker/chart"])
+    subprocess.run(["tar", "-C", tmp_path, "-x"], input=archive, check=True)
+    # No pod fits a machine, so that none is started.
+    options = (f"--set=image={IMAGE}", "--set=nodeSelector.none=here", "--no-hooks")
+    api.run("helm", "install", "earlier", str(earlier), *options)
+    try:
+        main = secret_data(api, "earlier")
+        before = dict(map(str.split, main["api-tokens"].splitlines()))
+        api.run("helm", "upgrade", "earlier", str(CHART), *options)
+        data = secret_data(api, "earlier-tokens")
+        after = dict(map(str.split, data["api-tokens"].splitlines()))
+        assert after == before | {"monitor": before["read"], "read": after["read"]}
+        assert after["read"] != after["monitor"] == data["monitor-token"]
+        api.run("helm", "upgrade", "earlier", str(CHART), *options)
+        assert (secret_data(api, "earlier"), secret_data(api, "earlier-tokens")) == (main, data)
+
+        own = ("--set=existingSecret=earlier", "--set=serviceMonitor.enabled=true")
+        refused = api.run("helm", "upgrade", "earlier", str(CHART), *options, *own, check=False)
+        assert "add a line `monitor TOKEN`" in refused.stderr
+    finally:
+        api.run("helm", "uninstall", "earlier", "--no-hooks")
+        api.run("kubectl", "delete", "pvc,secret", "--selector=app.kubernetes.io/instance=earlier")

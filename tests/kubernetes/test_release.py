@@ -75,7 +75,9 @@ def test_install_gives_three_restricted_nodes_on_three_machines(api: ControlPlan
 
 def test_metrics_need_the_token_of_the_service_monitor(api: ControlPlane, release: Release) -> None:
     pod = release.pod("db-1")
-    assert http_status(pod.address, 8080, "/metrics", token=secret_data(api, "db")["read-token"]) == 200
+    token = secret_data(api, "db-tokens")["monitor-token"]
+    assert http_status(pod.address, 8080, "/metrics", token=token) == 200
+    assert http_status(pod.address, 8080, "/ids", token=token) == 403
     assert http_status(pod.address, 8080, "/metrics") == 401
     assert pod.execute("wolfscale", "status", "--endpoint=127.0.0.1:8080", check=False).returncode == 4
 

@@ -21,6 +21,10 @@
 {{- .Values.existingSecret | default (include "wolfscale.name" .) -}}
 {{- end -}}
 
+{{- define "wolfscale.tokensName" -}}
+{{- .Values.existingSecret | default (printf "%s-tokens" (include "wolfscale.name" .)) -}}
+{{- end -}}
+
 {{- define "wolfscale.labels" -}}
 app.kubernetes.io/name: wolfscale
 app.kubernetes.io/instance: {{ include "wolfscale.name" . | quote }}

@@ -8,7 +8,7 @@
   "WOLFSCALE_DATABASE" .Values.account.database
   "WOLFSCALE_USER" .Values.account.user
   "WOLFSCALE_PASSWORD_FILE" "/etc/wolfscale/secret/password"
-  "WOLFSCALE_API_TOKENS_FILE" "/etc/wolfscale/secret/api-tokens"
+  "WOLFSCALE_API_TOKENS_FILE" "/etc/wolfscale/tokens/api-tokens"
 }}
 {{- $backup := .Values.backup }}
 {{- if and $backup.target $backup.sharedClaim }}
@@ -24,7 +24,7 @@
 {{- $_ := set $variables "WOLFSCALE_BACKUP_RCLONE_CONFIG" "/backup/rclone.conf" }}
 {{- end }}
 {{- /* The bootstrap, the volumes, the probe and the Jobs depend on these variables. */}}
-{{- $reserved := "^WOLFSCALE_(BOOTSTRAP|CONFIG|PEERS|CLUSTER_(DIR|PEERS|TLS_.*)|NODE_(ID|DATA_DIR|WITNESS)|API_(ENABLED|TLS.*)|.*_ADDRESS)$" }}
+{{- $reserved := "^WOLFSCALE_(BOOTSTRAP|CONFIG|PEERS|CLUSTER_(DIR|PEERS|TLS_.*)|NODE_(ID|DATA_DIR|WITNESS)|API_(ENABLED|TLS)|.*_ADDRESS)$" }}
 {{- range $variable, $value := .Values.settings }}
 {{- if or (hasKey $variables $variable) (regexMatch $reserved $variable) }}
 {{- fail (printf "the chart depends on %s: remove it from settings" $variable) }}
@@ -37,6 +37,10 @@
 {{- $defaults := dict "WOLFSCALE_API_REQUIRE_TOKEN_ON_LOOPBACK" "true" }}
 {{- if not (hasKey $variables "WOLFSCALE_PROXY_TLS_CERT" | or (eq (get $variables "WOLFSCALE_PROXY_TLS" | trim | lower) "false")) }}
 {{- $_ := set $defaults "WOLFSCALE_PROXY_TLS_NAMES" (printf "%s %s %s.svc %s.svc.%s" $name $service $service $service .Values.clusterDomain) }}
+{{- end }}
+{{- if not (hasKey $variables "WOLFSCALE_API_TLS_CERT") }}
+{{- $nodes := printf "%s-nodes.%s" $name .Release.Namespace }}
+{{- $_ := set $defaults "WOLFSCALE_API_TLS_NAMES" (printf "%s-nodes %s %s.svc %s" $name $nodes $nodes (include "wolfscale.domain" .)) }}
 {{- end }}
 {{- /* A pod without limits sees the whole machine, but only its requests are its own. */}}
 {{- range $variable, $request := dict "WOLFSCALE_NODE_CORES" (list "cpu" "1") "WOLFSCALE_NODE_MEMORY_MB" (list "memory" "1Mi") }}

@@ -13,10 +13,6 @@ data:
     [node]
     id = "{{ $pod }}"
     data_dir = "/var/lib/wolfscale"
-
-    [api]
-    bind_address = "{{ $pod }}.{{ include "wolfscale.domain" . }}:8080"
-    tokens_file = "/etc/wolfscale/secret/api-tokens"
 ---
 apiVersion: batch/v1
 kind: CronJob

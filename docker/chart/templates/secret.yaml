@@ -17,11 +17,8 @@ immutable: true
 {{- if $existing }}
 data: {{ toJson $existing.data }}
 {{- else }}
-{{- $read := randAlphaNum 40 }}
 data:
   cluster-secret: {{ randAlphaNum 64 | b64enc | quote }}
   password: {{ .Values.account.password | default (randAlphaNum 32) | b64enc | quote }}
-  api-tokens: {{ printf "read %s\nwrite %s\nadmin %s\n" $read (randAlphaNum 40) (randAlphaNum 40) | b64enc | quote }}
-  read-token: {{ $read | b64enc | quote }}
 {{- end }}
 {{- end }}

@@ -14,5 +14,5 @@ spec:
       path: /metrics
       interval: {{ quote .Values.serviceMonitor.interval }}
       authorization:
-        credentials: { name: {{ include "wolfscale.secretName" . | quote }}, key: read-token }
+        credentials: { name: {{ include "wolfscale.tokensName" . | quote }}, key: monitor-token }
 {{- end }}

@@ -9,8 +9,6 @@ spec:
   serviceName: {{ $name }}-nodes
   # No node is ready without a majority, so none may wait for another to be ready.
   podManagementPolicy: Parallel
-  # CoreDNS caches a pod's former address for up to 30 s. All nodes must reach it before the next one stops.
-  minReadySeconds: 30
   selector:
     matchLabels: {{- include "wolfscale.nodeLabels" . | nindent 6 }}
   template:
@@ -59,6 +57,9 @@ spec:
             failureThreshold: 3
           readinessProbe:
             httpGet: { path: /health, port: http }
+            # CoreDNS caches a pod's former address for up to 30 s. All nodes must reach it before the next
+            # one stops. minReadySeconds would delay no eviction, nor an update before Kubernetes 1.34.
+            initialDelaySeconds: 35
             periodSeconds: 2
             timeoutSeconds: 5
             failureThreshold: 3
@@ -68,12 +69,15 @@ spec:
           resources: {{ toJson .Values.resources }}
           volumeMounts:
             - { name: data, mountPath: /var/lib/wolfscale }
+            - { name: tokens, mountPath: /etc/wolfscale/tokens, readOnly: true }
             {{- include "wolfscale.mounts" . | nindent 12 }}
             {{- if or .Values.backup.target .Values.backup.sharedClaim }}
             - { name: backup, mountPath: /backup }
             {{- end }}
       volumes:
         {{- include "wolfscale.volumes" . | nindent 8 }}
+        - name: tokens
+          secret: { secretName: {{ include "wolfscale.tokensName" . | quote }}, defaultMode: 288 }
         {{- if .Values.backup.target }}
         - name: backup
           secret:
