@@ -198,7 +198,7 @@ def _write_health_address(config: Config, layout: Layout) -> None:
     """Write the node's address and pid for the probes, which run too often to read the configuration."""
     address = parse_address(config.api.bind_address)
     host = {"0.0.0.0": "127.0.0.1", "::": "::1"}.get(address.host, address.host)
-    known = {"enabled": config.api.enabled, "host": host, "port": address.port, "tls": config.api.tls}
+    known = {"enabled": config.api.enabled, "host": host, "port": address.port}
     known["pid"] = os.getpid()  # The node replaces this process.
     try:
         (layout.home / HEALTH_FILE).write_text(json.dumps(known), encoding="utf-8")

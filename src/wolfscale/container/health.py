@@ -7,7 +7,6 @@ and a replica that is killed in a long ALTER TABLE needs a clone.
 
 import http.client
 import json
-import ssl
 import sys
 from pathlib import Path
 
@@ -37,16 +36,7 @@ def check(address_file: Path = ADDRESS_FILE) -> tuple[bool, str]:
 
 def _request_health(known: dict[str, object]) -> tuple[int, dict[str, object]]:
     host, port = str(known["host"]), int(str(known["port"]))
-    if known.get("tls"):
-        # The certificate is for the name that others use; this connection does not leave the machine.
-        context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-        context.check_hostname = False
-        context.verify_mode = ssl.CERT_NONE
-        connection: http.client.HTTPConnection = http.client.HTTPSConnection(
-            host, port, timeout=TIMEOUT_SECONDS, context=context
-        )
-    else:
-        connection = http.client.HTTPConnection(host, port, timeout=TIMEOUT_SECONDS)
+    connection = http.client.HTTPConnection(host, port, timeout=TIMEOUT_SECONDS)
     try:
         connection.request("GET", "/health?role=member")
         response = connection.getresponse()
