@@ -1,11 +1,17 @@
 """A follower that lags is left out by a load balancer, and not read from beyond `max_staleness_seconds`."""
 
+import os
+import signal
+from contextlib import suppress
+
 import pytest
 import trio
 
 from tests.support.cluster.health import get, wait_health, wait_left_out
 from tests.support.cluster.proxy import rows, standalone_proxy
 from tests.support.cluster.under_test import ClusterUnderTest
+from tests.support.waiting import until
+from wolfscale.demo.cluster import Part
 
 pytestmark = pytest.mark.cluster
 
@@ -39,3 +45,19 @@ async def test_followers_that_lag_are_left_out_and_not_read_from(cluster: Cluste
             await wait_left_out(cluster, first, {first})
             assert (await get(cluster, first, "/health?role=replica"))[0] == 503
     await wait_health(cluster, first, 200)
+
+
+async def test_node_whose_workers_keep_ending_is_left_out_until_one_runs(cluster: ClusterUnderTest) -> None:
+    number, _ = cluster.followers(await cluster.wait_writable())
+
+    async def is_left_out_after_a_kill() -> bool:
+        for worker in cluster.process_ids(number, Part.NODE)[1:]:
+            with suppress(ProcessLookupError):
+                os.kill(worker, signal.SIGKILL)
+        status, body = await get(cluster, number, "/health")
+        return status == 503 and "no proxy worker runs" in body["reason"]
+
+    await until(is_left_out_after_a_kill, "the node to be left out", every=0.1)
+    await wait_health(cluster, number, 200)
+    with cluster.clients.connect(number) as client:
+        assert rows(client, "SELECT 1") == [(1,)]
