@@ -81,6 +81,13 @@ WARNING_ROWS: list[Row] = [
         "the network between node-2 and node-1",
     ),
     (
+        "a proxy cannot reach the leader",
+        with_member(2, host=HostStatus(proxy_problem="no response")),
+        WARNING,
+        "the proxy of node-2 cannot open sessions on the leader, so its clients cannot write: no response",
+        "new connections to the leader's peer port",
+    ),
+    (
         "two other members are cut apart",
         node(
             members=(

@@ -48,6 +48,7 @@ CHECKS: tuple[Callable[[Seen], Iterator[Finding]], ...] = (
     cluster.members_down,
     cluster.members_unreachable,
     cluster.members_without_leader,
+    cluster.proxies_without_leader,
     cluster.no_margin,
     failover.deadly_statement,
     failover.doubtful_events,

@@ -127,6 +127,13 @@ def members_without_leader(seen: Seen) -> Iterator[Finding]:
             yield Members.WITHOUT_LEADER.finding(node=member.name, leader=leader.name)
 
 
+def proxies_without_leader(seen: Seen) -> Iterator[Finding]:
+    """Report each running member whose proxy cannot open sessions on a leader that takes writes."""
+    for member in seen.alive if seen.cluster.writable else ():
+        if member.host.proxy_problem:
+            yield Members.NO_SESSIONS.finding(node=member.name, reason=member.host.proxy_problem)
+
+
 def no_margin(seen: Seen) -> Iterator[Finding]:
     """Report that the loss of one more voter would stop all writes."""
     cluster = seen.cluster

@@ -121,6 +121,19 @@ class LeaderLinks:
         except NodeError as error:
             raise OSError(str(error)) from error
 
+    async def prepare(self, view: View) -> None:
+        """Open a link to a leader that accepts writes, unless one has room for another session.
+
+        Raises:
+            NodeError: the leader cannot be reached.
+        """
+        leader = self._leader_of(view)
+        if leader is not None and leader.shares and self._available_link(leader) is None:
+            try:
+                await self._dial(leader)
+            except StreamRefused:
+                leader.shares = False
+
     def _leader_of(self, view: View) -> _Leader | None:
         """Return the state of the view's writable leader, if any, and retire the links of earlier terms.
 

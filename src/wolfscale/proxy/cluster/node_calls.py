@@ -324,6 +324,10 @@ class NodeCalls:
     async def report_peer_sessions(self, open: int) -> None:
         """Report how many sessions of other nodes one of the node's own workers serves."""
 
+    @call("leader_link")
+    async def report_leader_link(self, problem: str) -> None:
+        """Report why one of the node's own workers can open no session on the leader; empty if it can."""
+
     @call("drained")
     async def report_drained(self) -> None:
         """Report that one of the node's own workers has no clients left."""

@@ -135,6 +135,11 @@ class Members(Alert):
         "repair the network between {node} and {leader}. Each must reach the other's peer port",
         note="Send its clients to another member meanwhile.",
     )
+    NO_SESSIONS = warning(
+        "the proxy of {node} cannot open sessions on the leader, so its clients cannot write: {reason}",
+        "read the log of {node}, and check that it can make new connections to the leader's peer port",
+        note="A firewall or a certificate can prevent new connections while older ones continue.",
+    )
     ONE_VOTER = info(
         "the cluster has only one voter, so it cannot fail over, and depends on that machine's disk",
         "start two more nodes with this one in their [cluster] peers. They join and clone the data",
