@@ -287,6 +287,15 @@ def test_own_origin_of_an_https_node_is_https() -> None:
         assert isinstance(decide(request, POLICY), Granted) == allowed
 
 
+@pytest.mark.parametrize(
+    ("origin", "is_own"),
+    [("https://db.example", True), ("http://db.example", False), ("https://other", False)],
+)
+def test_own_origin_behind_a_proxy_that_takes_https_is_https(origin, is_own):
+    headers = {"host": "db.example", "x_forwarded_proto": "https", "authorization": bearer("monitor")}
+    assert isinstance(decide(asked(origin=origin, **headers), POLICY), Granted) == is_own
+
+
 def test_page_of_an_allowed_origin_may_ask_and_read() -> None:
     origin = "https://intranet.example"
     headers = dict(granted(asked(origin=origin), SHARING).headers)

@@ -153,7 +153,9 @@ def decide(asked: Asked, policy: AccessPolicy) -> Granted | Refused | Preflight:
     if policy.https_only and asked.scheme != "https" and asked.path != "/health":
         return _HTTPS_ONLY
     headers = asked.headers
-    foreign = foreign_origin(headers, asked.scheme, policy.allowed_origins)
+    # A page can send this header to another origin only after a preflight, which never has it.
+    scheme = "https" if forwarded_schemes(headers) == {"https"} else asked.scheme
+    foreign = foreign_origin(headers, scheme, policy.allowed_origins)
     if foreign is not None:
         return Refused(
             status=403,
