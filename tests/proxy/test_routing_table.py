@@ -4,8 +4,8 @@ import re
 
 import pytest
 
-from tests.support.paths import ROOT
 from tests.support.proxy.fast_path_session import route_on_follower
+from tests.support.proxy.routing_rows import REFUSED, ROUTED, ROWS
 from wolfscale.mysql.lexer import LexerMode
 from wolfscale.proxy.routing import Target
 from wolfscale.proxy.rules.classifier import Classifier
@@ -14,20 +14,6 @@ from wolfscale.proxy.state.facts import RoutingFacts
 from wolfscale.proxy.state.transaction.machine import Transaction
 from wolfscale.proxy.state.transaction.states import IDLE, Open
 
-ROUTING, REFUSALS, EXAMPLES = (
-    (ROOT / name).read_text(encoding="utf-8")
-    for name in ("docs/routing.md", "docs/refused.md", "tests/proxy/routing_examples.md")
-)
-_HEADING = "\n## Refused for every account\n"
-# The tables after the routes describe the results of the proxy's own statements.
-ROUTED = ROUTING.partition("\n## Statements for the proxy\n")[0] + EXAMPLES.partition(_HEADING)[0]
-REFUSED = REFUSALS.partition(_HEADING)[2].partition("\n## ")[0] + EXAMPLES.partition(_HEADING)[2]
-# A row may name similar statements after its example. EXAMPLES has them in full.
-_STATEMENT = r"^\| `([^`]+)`[^|]* \|"
-_ROUTED_ROW = re.compile(
-    rf"{_STATEMENT} (this node|leader|previous|both)(, marked)? \| (.+) \|$", re.MULTILINE
-)
-_REFUSED_ROW = re.compile(rf"{_STATEMENT} (.+) \|$", re.MULTILINE)
 _WORDS = {
     Target.LOCAL: "this node",
     Target.LEADER: "leader",
@@ -35,13 +21,6 @@ _WORDS = {
     Target.PREVIOUS: "previous",
     Target.EITHER: "both",
 }
-ROWS = [
-    *(
-        (sql.replace("\\|", "|"), where, bool(yes), why)
-        for sql, where, yes, why in _ROUTED_ROW.findall(ROUTED)
-    ),
-    *((sql.replace("\\|", "|"), "refused", False, why) for sql, why in _REFUSED_ROW.findall(REFUSED)),
-]
 READ_ONLY_QUERIES = [sql for sql, where, _, _ in ROWS if where == "this node"]
 
 

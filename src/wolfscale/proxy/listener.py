@@ -13,13 +13,14 @@ import msgspec
 import trio
 
 from wolfscale.common import logs
+from wolfscale.common.logs import audit
 from wolfscale.errors import WolfScaleError
 from wolfscale.host.net.hangups import Hangups
 from wolfscale.host.net.streams import NonblockingStream
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ConnectionLost, RemoteProtocolError, ServerError
 from wolfscale.mysql.results import build_error
-from wolfscale.mysql.transport import PacketStream
+from wolfscale.proxy import audit_trail
 from wolfscale.proxy.backend.connection import BackendConnection
 from wolfscale.proxy.backend.pool import ConnectionPool
 from wolfscale.proxy.cluster.acknowledged import Acknowledged
@@ -157,6 +158,8 @@ class Listener:
             gives_way = worker.acknowledged.has_more_than_its_share
             await accept_clients(sockets, worker.relay, self._welcome, gives_way, until=self._draining.wait)
             await self._end_sessions()
+            # A node kills a worker that has drained, so the counts of a flood cannot wait for its exit.
+            await trio.to_thread.run_sync(audit.flush, abandon_on_cancel=True)
             nursery.cancel_scope.cancel()
 
     async def _save_states(self) -> None:
@@ -276,7 +279,7 @@ class Listener:
         is_full = self._worker.acknowledged.clients >= self._max_sessions
         if not (self._reserve if is_full else self._admission).arrive(client.address):
             self.statistics.refused_connections += 1
-            self._start(_turn_away, client.packets)
+            self._start(_turn_away, client)
             return
         views, statistics = self._backends.views, self.statistics
         client.id = self._ids.take(first_id(views.current.number, views.place), self._taken_ids)
@@ -368,28 +371,26 @@ class Listener:
                         take_place=functools.partial(self._take_place, client, backends, access),
                     )
                     return msgspec.structs.replace(logged_in, is_unconfirmed=access.is_unconfirmed)
-        except LoginRefused:
-            pass
+        except LoginRefused as refused:
+            audit_trail.login_refused(client.origin.user, client.origin.proxy_header, refused.errno)
         except TooManyConnections:
             self.statistics.refused_connections += 1
-            await _turn_away(packets, sequence=None)
+            await _turn_away(client, sequence=None)
             return None
-        except ProxyError as error:
-            await _tell(packets, error.errno, error.sqlstate, str(error))
-        except RemoteProtocolError as error:
-            await _tell(packets, error.errno, error.sqlstate, str(error))
+        except (ProxyError, RemoteProtocolError) as error:
+            await _tell(client, error.errno, error.sqlstate, str(error))
         except ServerError as error:
-            await _tell(packets, error.errno, error.sqlstate, error.message)
+            await _tell(client, error.errno, error.sqlstate, error.message)
         except trio.TooSlowError:
             if client.id in self._reserve.candidates:
                 self.statistics.refused_connections += 1
-                await _turn_away(packets, sequence=None)
+                await _turn_away(client, sequence=None)
                 return None
             message = (
                 f"The login did not finish within {seconds:g} s: the client was slow, too many others were "
                 "logging in, or no MariaDB could be reached. See `wolfscale status`, then try again"
             )
-            await _tell(packets, Errno.HANDSHAKE_ERROR, "08S01", message)
+            await _tell(client, Errno.HANDSHAKE_ERROR, "08S01", message)
         except ConnectionLost:
             pass
         self.statistics.log_ins_failed += 1
@@ -405,19 +406,21 @@ class Listener:
             client.address = address
 
 
-async def _turn_away(client: PacketStream, sequence: int | None = 0) -> None:
+async def _turn_away(client: Client, sequence: int | None = 0) -> None:
     try:
         await _tell(client, Errno.CON_COUNT_ERROR, "08004", "Too many connections", sequence=sequence)
     finally:
-        await client.aclose_forcefully()
+        await client.packets.aclose_forcefully()
 
 
 async def _tell(
-    client: PacketStream, errno: int, sqlstate: str, message: str, *, sequence: int | None = None
+    client: Client, errno: int, sqlstate: str, message: str, *, sequence: int | None = None
 ) -> None:
-    """Send an error to a client that is not logged in, if it still listens, and shut down sending."""
+    """Record a refused login, send the client its error if it still listens, and shut down sending."""
+    audit_trail.login_refused(client.origin.user, client.origin.proxy_header, errno)
+    packets = client.packets
     with contextlib.suppress(ConnectionLost), trio.move_on_after(2):
-        await client.write(build_error(errno, sqlstate, message), sequence=sequence)
-        if isinstance(client.stream, NonblockingStream):
+        await packets.write(build_error(errno, sqlstate, message), sequence=sequence)
+        if isinstance(packets.stream, NonblockingStream):
             with contextlib.suppress(trio.BrokenResourceError, trio.ClosedResourceError):
-                await client.stream.send_eof()
+                await packets.stream.send_eof()

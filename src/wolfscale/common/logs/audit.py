@@ -19,7 +19,9 @@ LINES_FOR_ALL: Final = 1_000
 """In `FLOOD_SECONDS`, this many refusals get a line, and this many counts are kept apart."""
 FLOOD: Final = "further refusals were counted in place of a line for each"
 _VARIOUS: Final = "various"
-_SHOWN: Final = 200
+_SHOWN_OF_NAME: Final = 200
+_SHOWN: Final = 1_024
+"""The digest text of a statement fits into this many characters."""
 
 
 def action(event: str, /, *, who: str, origin: str, **what: object) -> None:
@@ -42,7 +44,7 @@ class Refusals:
 
     def record(self, event: str, /, *, who: str, origin: str, **what: object) -> None:
         """Log or count a refusal; `origin` is an address without its port, and long texts are cut."""
-        source = (event, who[:_SHOWN], origin)
+        source = (event, who[:_SHOWN_OF_NAME], origin)
         with self._lock:
             if self._lines >= LINES_FOR_ALL or self._logged[source] >= LINES_FOR_ONE:
                 is_apart = source in self._counted or len(self._counted) < LINES_FOR_ALL
@@ -67,7 +69,13 @@ class Refusals:
 
 
 _refusals = Refusals()
-atexit.register(_refusals.flush)
+
+
+@atexit.register
+def flush() -> None:
+    """Log the counts of refusals now, and block until all lines are written; an ordinary exit does this."""
+    _refusals.flush()
+    logs.flush()
 
 
 def refusal(event: str, /, *, who: str, origin: str, **what: object) -> None:

@@ -7,6 +7,7 @@ response also lets the proxy open the session's other connections.
 
 import re
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 
 import trio
@@ -16,7 +17,7 @@ from wolfscale.mysql.auth import certificate_proof, scramble
 from wolfscale.mysql.buffer import PacketBuffer
 from wolfscale.mysql.constants import NATIVE_PASSWORD, Command
 from wolfscale.mysql.error_numbers import Errno
-from wolfscale.mysql.errors import ServerError
+from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.mysql.handshake import build_auth_switch, parse_auth_switch
 from wolfscale.mysql.results import (
     EOF_HEADER,
@@ -119,7 +120,11 @@ class KeptChallenge:
 
 
 class LoginRefused(Exception):
-    """The login was refused, and the client has already been sent the error."""
+    """A server has refused the login, and the client has already been sent the error with this number."""
+
+    def __init__(self, errno: int) -> None:
+        super().__init__(errno)
+        self.errno = errno
 
 
 class LeaderWanted(Exception):
@@ -169,8 +174,9 @@ async def authenticate(
         if header == OK_HEADER:
             return payload
         if header == ERROR_HEADER:
-            await client.write(_explained(payload))
-            raise LoginRefused
+            with suppress(ConnectionLost):  # A client that leaves at once has been refused all the same.
+                await client.write(_explained(payload))
+            raise LoginRefused(parse_error(payload).errno)
         if header == EOF_HEADER:
             switch = parse_auth_switch(payload)
             plugin = _allowed(switch.plugin, secure=secure)

@@ -50,7 +50,6 @@ from wolfscale.proxy.login.authentication import (
     SERVER_SECONDS,
     KeptChallenge,
     LeaderWanted,
-    LoginRefused,
     authenticate,
     find_accounts,
     past_refused,
@@ -168,7 +167,7 @@ async def relay_login(
 
     Raises:
         LoginRefused: the client has been sent the error.
-        ProxyError: the caller must send this error to the client, which awaits a greeting or a result.
+        ProxyError, ServerError: the caller must send this error to the client, which awaits a response.
         ConnectionLost: the client or the server went away.
         RemoteProtocolError: the client broke the protocol; the caller must send it this error's number.
     """
@@ -176,7 +175,7 @@ async def relay_login(
     async with contextlib.AsyncExitStack() as on_failure:
 
         async def connect() -> LoginServer:
-            opened = await _connect(client, backends, proxy_header, is_local)
+            opened = await _connect(backends, proxy_header, is_local)
             on_failure.push_async_exit(opened.close)
             return opened
 
@@ -300,10 +299,8 @@ async def relay_login(
                 return logged_in
 
 
-async def _connect(
-    client: PacketStream, backends: Backends, proxy_header: bytes, is_local: IsLocal
-) -> LoginServer:
-    """Connect to a server and read its greeting. If it sends an error instead, forward that to the client."""
+async def _connect(backends: Backends, proxy_header: bytes, is_local: IsLocal) -> LoginServer:
+    """Connect to a server and read its greeting; raise `ServerError` if it sends an error instead."""
     deadline = trio.current_time() + SERVER_SECONDS
     while True:
         packets, leader, term = await open_server(backends, proxy_header, is_local)
@@ -311,9 +308,6 @@ async def _connect(
             return LoginServer(packets, leader, term, parse_greeting(await server_word(packets)))
         except BaseException as error:
             await abandon_login(packets)
-            if isinstance(error, ServerError):
-                await client.write(build_error(error.errno, error.sqlstate, error.message))
-                raise LoginRefused from error
             if not isinstance(error, ConnectionLost):
                 raise
         if trio.current_time() >= deadline:
@@ -340,7 +334,7 @@ async def _shake_hands(
     await client.write(build_greeting(greeting), sequence=0)
     await origin.read_after_greeting(client)
     payload, fingerprint = await client.read(), b""
-    if is_tls_request(payload):
+    if has_tls := is_tls_request(payload):
         if tls is None:
             raise ProxyError(
                 Errno.HANDSHAKE_ERROR,
@@ -353,10 +347,11 @@ async def _shake_hands(
         # The client reads a timeout's error only after it has sent its response.
         client.next_sequence = client.next_sequence + 1 & 0xFF
         payload = await client.read()
-    elif view.requires_tls or (tls is not None and tls.required):
-        raise InsecureTransport(offered=tls is not None)
     response = parse_handshake_response(payload)
     user, node = user_and_node(response.user)
+    origin.user = response.text(user)
+    if not has_tls and (view.requires_tls or (tls is not None and tls.required)):
+        raise InsecureTransport(offered=tls is not None)
     shared = int(response.capabilities & (offered | Capability.MYSQL | Capability.CONNECT_WITH_DB))
     return _Handshake(
         greeting=greeting,

@@ -9,21 +9,16 @@ from collections.abc import Iterable
 
 import trio
 
-from wolfscale.common import logs
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import RemoteProtocolError
 from wolfscale.mysql.proxy_protocol import HEADER_AS_LENGTHS, build_v1, parse_header
 from wolfscale.mysql.transport import PacketStream
-
-log = logs.logger("wolfscale.proxy.login.origin")
 
 HEADER_SECONDS = 0.02
 """The greeting waits this long for a header, so that the login counts for the client's own address."""
 _AFTER_RESPONSE = 2
 """A client that has responded to the greeting expects this sequence number."""
 _MAPPED = ipaddress.IPv6Network("::ffff:0:0/96")
-
-_refusals = logs.Repetition()
 
 
 class TrustedNetworks:
@@ -56,14 +51,16 @@ class Origin:
     Attributes:
         address: the client's IP address; "" for all clients that have none.
         proxy_header: the PROXY header that gives a server the client's address.
+        user: the name with which the client tries to log in; "" until it has sent one.
     """
 
-    __slots__ = ("_is_trusted", "_may_change", "_peer", "address", "proxy_header")
+    __slots__ = ("_is_trusted", "_may_change", "_peer", "address", "proxy_header", "user")
 
     def __init__(self, peer: str, proxy_header: bytes, trusted: TrustedNetworks) -> None:
         """Begin with the address of the socket's peer, and the header that names it."""
         self.address = self._peer = peer
         self.proxy_header = proxy_header
+        self.user = ""
         self._may_change = self._is_trusted = peer in trusted
 
     @property
@@ -104,8 +101,6 @@ class Origin:
                 if self._is_trusted
                 else "add its address to [proxy] proxy_protocol_networks if it is your load balancer"
             )
-            if times := _refusals.times("refused"):
-                log.warning("a PROXY header was refused", peer=self._peer, reason=reason, times=times)
             message = f"Proxy header is not accepted from {self._peer}: {reason}"
             raise RemoteProtocolError(message, errno=Errno.HOST_NOT_PRIVILEGED)
 

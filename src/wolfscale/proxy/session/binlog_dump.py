@@ -17,6 +17,7 @@ from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ConnectionLost
 from wolfscale.mysql.own_queries import select
 from wolfscale.mysql.transport import PacketStream
+from wolfscale.proxy import audit_trail
 from wolfscale.proxy.backend.response import ClientGone
 from wolfscale.proxy.cluster.backends import Backends
 from wolfscale.proxy.errors import ProxyError
@@ -89,10 +90,13 @@ class BinlogDump:
         except OSError as error:
             raise _refusal(f"the log cannot be reached now ({error}): connect again") from error
         async with stream:
+            connections = self._context.connections
+            header, position = connections.credentials.proxy_header, request.position
+            audit_trail.action(audit_trail.READS_LOG, connections.user_name, header, position=position)
             # The session will send the servers no further commands.
-            for connection in (self._context.connections.writer, self._context.connections.reader):
+            for connection in (connections.writer, connections.reader):
                 if connection is not None:
-                    await self._context.connections.drop(connection)
+                    await connections.drop(connection)
             self.has_begun, self.is_endless = True, not request.non_blocking
             await self._pass_on(stream)
         raise ClientGone

@@ -5,6 +5,7 @@ protocol, COM_REFRESH; the bits are mysql_com.h's REFRESH_*.
 """
 
 import re
+from contextlib import suppress
 from functools import partial
 
 from wolfscale.mysql.auth import AUTH_RESPONSE_BYTES
@@ -15,6 +16,7 @@ from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ConnectionLost, RemoteProtocolError, ServerError
 from wolfscale.mysql.results import Ok, build_ok
 from wolfscale.mysql.transport import PacketStream
+from wolfscale.proxy import audit_trail
 from wolfscale.proxy.backend.requests import TextRequest
 from wolfscale.proxy.backend.upload import Upload
 from wolfscale.proxy.cluster.backends import Backends
@@ -180,6 +182,14 @@ class Commands:
             await upload.drain()
             raise
 
+    def record_refused_change(self, payload: bytes, errno: int) -> None:
+        """Record a refused COM_CHANGE_USER as a login of the user that it names."""
+        credentials, user = self._connections.credentials, ""
+        with suppress(RemoteProtocolError):
+            if isinstance(command := parse_command(payload, self._capabilities), ChangeUser):
+                user = credentials.response.text(user_and_node(command.user)[0])
+        audit_trail.login_refused(user, credentials.proxy_header, errno, before=self._connections.user_name)
+
     async def _send_ok(self) -> None:
         await self._client.write(build_ok(Ok(status=self._context.settings.status), self._capabilities))
 
@@ -260,7 +270,8 @@ class Commands:
                 self._connections.credentials,
                 self._connections.leader,
             )
-        except LoginRefused:
+        except LoginRefused as refused:
+            self.record_refused_change(payload, refused.errno)
             # As in MariaDB, the session continues as the old user, keeping only its default schema and role.
             await self._reset()
             return

@@ -13,6 +13,7 @@ from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ConnectionLost, RemoteProtocolError, ServerError
 from wolfscale.mysql.proxy_protocol import client_address
 from wolfscale.mysql.results import build_error
+from wolfscale.proxy import audit_trail
 from wolfscale.proxy.backend.response import ClientGone, PartlySent
 from wolfscale.proxy.backend.upload import HEAD_BYTES, Upload
 from wolfscale.proxy.cluster.backends import Backends
@@ -53,6 +54,7 @@ from wolfscale.proxy.state.transaction.states import Split
 
 _EMPTY = bytes((Command.SLEEP,))
 """MariaDB treats an empty packet as this command: it reports an unknown command and continues."""
+_NAMES = {int(command): f"COM_{command.name}" for command in Command}
 
 
 class Session:
@@ -80,6 +82,7 @@ class Session:
         self._context = parts.context
         self._replay = parts.replay
         self._statistics = worker.statistics
+        self._classifier = worker.classifier
         self._journal = parts.context.journal
         self._facts = parts.context.facts
         self.connections = parts.context.connections
@@ -426,8 +429,24 @@ class Session:
             return False
 
     async def _send_error(self, errno: int, sqlstate: str, message: str) -> None:
+        """Send an error that no server's response holds. Each goes through here, and so is recorded."""
+        self._record_error(errno, sqlstate)
         self._context.meter.end(time.monotonic(), errno)
         await self._client.write(build_error(errno, sqlstate, message))
+
+    def _record_error(self, errno: int, sqlstate: str) -> None:
+        payload, digest, settings = self._activity.payload, self._context.meter.digest, self._context.settings
+        code = self._activity.current_command()[0]
+        if payload and code == Command.CHANGE_USER:
+            self._commands.record_refused_change(payload, errno)
+            return
+        if digest is None and payload and code in (Command.QUERY, Command.STMT_PREPARE):
+            digests = self._classifier.digests(settings.mode, prepared=code == Command.STMT_PREPARE)
+            digest = digests.describe(payload[1:], settings.character_set)
+        header = self.connections.credentials.proxy_header
+        audit_trail.command_failed(
+            self.user, header, errno, sqlstate, command=_NAMES.get(code, f"0x{code:02x}"), digest=digest
+        )
 
     async def _try_error(self, errno: int, sqlstate: str, message: str) -> None:
         with contextlib.suppress(ConnectionLost):

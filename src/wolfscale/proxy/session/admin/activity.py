@@ -52,6 +52,11 @@ class Activity:
         self._since = time.monotonic()
 
     @property
+    def payload(self) -> bytes:
+        """Return the command that the session's task runs, or its beginning; b"" if there is none."""
+        return self._payload
+
+    @property
     def is_busy(self) -> bool:
         """Return whether the session has a command in progress."""
         relayed = self._fast_path.connection is not None
@@ -81,7 +86,7 @@ class Activity:
         if not self.is_busy:
             command, state, info, where = "Sleep", "Idle", "", ""
         else:
-            code, sql = self._current_command()
+            code, sql = self.current_command()
             command, info = command_name(code), shown_text(sql)
             state, where = self._state(view, running, held=relayed), _place(view, running)
             if chosen is not None and running is chosen.connection:
@@ -94,7 +99,7 @@ class Activity:
             "Runs_on": where,
         }
 
-    def _current_command(self) -> tuple[int, bytes | bytearray]:
+    def current_command(self) -> tuple[int, bytes | bytearray]:
         """Return the current command's code and its SQL, which is empty for a command without a statement."""
         payload = self._payload or (self._relayed.kept_command if self._relayed else b"")
         if not payload:

@@ -4,6 +4,7 @@ from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ServerError
 from wolfscale.mysql.own_queries import select
 from wolfscale.mysql.privileges import ADMINISTRATOR_PRIVILEGES
+from wolfscale.proxy import audit_trail
 from wolfscale.proxy.errors import ControlLost, ProxyError
 from wolfscale.proxy.execution.context import SessionContext
 from wolfscale.proxy.rules.delegated_variables import DELEGATED, WITHOUT_SUPER, delegated_value
@@ -56,6 +57,8 @@ async def delegate_globals(context: SessionContext, statement: Statement) -> boo
             )
     connections = context.connections
     term, user = (await connections.leader()).term, connections.user_name
+    header = connections.credentials.proxy_header
+    audit_trail.action(audit_trail.SETS_GLOBALS, user, header, variables=" ".join(values))
     try:
         refusal = await connections.backends.node.change_settings(term=term, values=values, user=user)
     except ControlLost as error:

@@ -11,6 +11,7 @@ from wolfscale.mysql.constants import Command
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ConnectionLost, ServerError
 from wolfscale.mysql.own_queries import select
+from wolfscale.proxy import audit_trail
 from wolfscale.proxy.cluster.backends import Backends
 from wolfscale.proxy.cluster.kill_calls import KillCall, Killed
 from wolfscale.proxy.errors import ConnectionKilled, ControlLost, ProxyError, QueryInterrupted
@@ -141,6 +142,13 @@ class Killing:
         if killed.denied and await may_kill_others(self._context):
             killed += await self._backends_kill(msgspec.structs.replace(call, privileged=True))
             killed = msgspec.structs.replace(killed, denied=0)
+        if killed.done:
+            header = self._context.connections.credentials.proxy_header
+            kind, target = (
+                "CONNECTION" if call.connection else "QUERY",
+                call.user or call.id or call.leader_id,
+            )
+            audit_trail.action(audit_trail.KILLED, self._user, header, kind=kind, target=target)
         return killed
 
     async def _backends_kill(self, call: KillCall) -> Killed:
