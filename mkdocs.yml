@@ -53,3 +53,4 @@ nav:
       - metrics.md
       - import-check.md
       - outside-replicas.md
+      - audit.md

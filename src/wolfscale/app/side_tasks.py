@@ -9,6 +9,7 @@ from wolfscale.app.member_parts import MemberParts
 from wolfscale.app.node.database_access import keep_database_access
 from wolfscale.cluster.bootstrap import keep_note
 from wolfscale.cluster.cluster import NodeCluster
+from wolfscale.cluster.command_log import CommandLog
 from wolfscale.cluster.http_sql.api_account import keep_account
 from wolfscale.cluster.leadership.preferred_leader import keep_preferred_leader
 from wolfscale.cluster.leadership.slow_member import SlowMember
@@ -27,6 +28,7 @@ def start_side_tasks(nursery: trio.Nursery, member: MemberParts) -> None:
     """Start the side tasks that need no running MariaDB."""
     node, start = member.node, partial(member.side_tasks.start, nursery)
     start("log of long waits", member.waits.watch)
+    start("log of commands", CommandLog(node, member.config.data_dir).run)
     start("history of leaders", node.leader_history.run)
     start("lease on ids", member.ids.run)
     start("search for partitions", member.partitions.run, after_failure=member.partitions.forget)

@@ -9,6 +9,7 @@ import keyword
 import sys
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
+from functools import partial
 from typing import Any, Final
 
 import typer
@@ -16,6 +17,7 @@ import typer.core
 import typer.main
 
 from wolfscale import __version__
+from wolfscale.cli.common.audited import AUDITED, Audited
 from wolfscale.cli.common.exits import Exit, expected_errors, is_interrupt, leave
 from wolfscale.common import logs
 from wolfscale.errors import WolfScaleError
@@ -139,10 +141,28 @@ def build_command(name: str) -> Any:
     if isinstance(command, typer.Typer):
         built = typer.main.get_command(command)
         built.name = name
-        return built
-    app = _typer()
-    app.command(name, epilog=EPILOG)(command)
-    return typer.main.get_command(app)
+    else:
+        app = _typer()
+        app.command(name, epilog=EPILOG)(command)
+        built = typer.main.get_command(app)
+    for whole_name, each in runnable_commands(name, built):
+        way = AUDITED.get(whole_name, Audited.TELLS_NODE)
+        if way not in (Audited.READ_ONLY, Audited.BY_PROCESS):
+            each.callback = partial(_run_recorded, whole_name, way, each.params, each.callback)
+    return built
+
+
+def runnable_commands(name: str, command: Any) -> Iterator[tuple[str, Any]]:
+    """Yield a command with its whole name, or each command of a group, such as "import start"."""
+    if isinstance(command, typer.core.TyperGroup):
+        for word, inner in command.commands.items():
+            yield from runnable_commands(f"{name} {word}", inner)
+    else:
+        yield name, command
+
+
+def _run_recorded(*arguments: Any, **values: Any) -> None:
+    importlib.import_module("wolfscale.cli.common.recording").run_recorded(*arguments, **values)
 
 
 def build() -> Any:

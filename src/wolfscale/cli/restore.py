@@ -29,6 +29,7 @@ from wolfscale.cli.common.configuration import ConfigOption, locate, read
 from wolfscale.cli.common.exits import CommandError, Exit
 from wolfscale.cli.common.store import BackupNameOption, is_store, only_cluster, open_store, read_time
 from wolfscale.cli.common.transfer import Steps, headed, printable, shown_size
+from wolfscale.cluster.command_log import FILE_PREFIX
 from wolfscale.cluster.identity import lock_data_directory, node_account
 from wolfscale.common import logs
 from wolfscale.config import Config, DatabaseMode, secret_path
@@ -157,7 +158,8 @@ def become_owner(directory: Path) -> None:
 
 def _check_empty(settings: Config, config: Path) -> None:
     harmless = _HARMLESS | {secret_path(settings).name, config.name}
-    found = sorted(path.name for path in settings.data_dir.iterdir() if path.name not in harmless)
+    names = {path.name for path in settings.data_dir.iterdir()}
+    found = sorted(name for name in names - harmless if not name.startswith(FILE_PREFIX))
     if found:
         some = ", ".join([*found[:5], *(["..."] if len(found) > 5 else [])])
         raise CommandError(
