@@ -71,5 +71,6 @@ def test_completing_a_command_imports_none() -> None:
     assert set(done.stderr.split()) == {
         "wolfscale.cli.commands",
         "wolfscale.cli.common",
+        "wolfscale.cli.common.audited",
         "wolfscale.cli.common.exits",
     }
