@@ -285,6 +285,7 @@ def test_restore_says_what_is_wrong_with_its_options(
 
 def test_archive_that_is_stopped_before_a_node_responded_says_that_it_is_empty(tmp_path: Path) -> None:
     (tmp_path / "cluster-secret").write_text("a secret of the cluster")
+    (tmp_path / "lock").touch()
     config = tmp_path / "wolfscale.toml"
     address = f"127.0.0.1:{free_ports(1)[0]}"
     config.write_text(f'[node]\nid = "a"\ndata_dir = "{tmp_path}"\nbind_address = "{address}"\n')
@@ -352,7 +353,7 @@ def test_changed_secret_is_read_again(tmp_path: Path, monkeypatch: pytest.Monkey
     secret, config, seen = tmp_path / "secret", tmp_path / "wolfscale.toml", []
     secret.write_text("the old secret of the cluster")
     config.write_text(
-        f'[node]\nid = "a"\ndata_dir = "{tmp_path}"\nbind_address = "127.0.0.1:7400"\n'
+        f'[node]\nid = "a"\ndata_dir = "{tmp_path}"\nbind_address = "127.0.0.1:{free_ports(1)[0]}"\n'
         f'[cluster]\nsecret_file = "{secret}"\n'
     )
 

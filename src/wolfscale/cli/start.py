@@ -16,6 +16,7 @@ from wolfscale.cluster.bootstrap import note_path
 from wolfscale.cluster.leadership.removal import RemovedFromCluster
 from wolfscale.cluster.sites.calls import RestartNeeded
 from wolfscale.common import logs
+from wolfscale.common.logs import audit
 from wolfscale.config import ConfigError, misleading_address
 
 _OF_THE_DISK: Final = frozenset({errno.ENOSPC, errno.EDQUOT, errno.EIO, errno.EROFS})
@@ -51,7 +52,7 @@ def command(
         # The process keeps its id, so no service manager is needed, and none notices.
         options = ["--config", str(locate(config)), "--log-format", log_format.value]
         options += ["--log-level", log_level.value]
-        logs.flush()
+        audit.flush()
         os.execv(sys.executable, [sys.executable, "-m", "wolfscale", "start", *options])
     except RemovedFromCluster as error:
         raise CommandError(

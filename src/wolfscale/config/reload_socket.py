@@ -12,12 +12,14 @@ import socket
 import struct
 from collections.abc import Iterator
 from pathlib import Path
+from typing import Any
 
 import msgspec
 import trio
 
 from wolfscale.errors import WolfScaleError
 from wolfscale.host.system_calls import SO_PEERCRED
+from wolfscale.host.users import login_user, user_name
 
 SLOTS = 64
 """This many processes may run with one file, as standalone proxies on several ports do."""
@@ -71,6 +73,15 @@ def listen(path: Path) -> socket.socket:
 def may_reload(connection: trio.socket.SocketType) -> bool:
     """Return whether a connection comes from root or this process's user, who could also send SIGHUP."""
     return _peer(connection)[1] in (0, os.geteuid())
+
+
+def requester(connection: trio.socket.SocketType) -> dict[str, Any]:
+    """Return who has asked for a reload, as fields of the audit trail; this may block."""
+    pid, uid, _ = _peer(connection)
+    login = login_user(pid)
+    return {"who": user_name(uid), "origin": "localhost", "pid": pid} | (
+        {"login_user": login} if login else {}
+    )
 
 
 def request_reloads(path: Path, timeout_seconds: float) -> Iterator[Outcome]:

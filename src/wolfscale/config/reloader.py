@@ -9,15 +9,18 @@ import msgspec
 import trio
 
 from wolfscale.common import logs
+from wolfscale.common.logs import audit
 from wolfscale.config.errors import ConfigError
 from wolfscale.config.models import Config
 from wolfscale.config.reading import load
-from wolfscale.config.reload_socket import NoSlot, Outcome, listen, may_reload
+from wolfscale.config.reload_socket import NoSlot, Outcome, listen, may_reload, requester
 from wolfscale.config.reloading import reloaded
 from wolfscale.errors import WolfScaleError
 
 log = logs.logger("wolfscale.config.reload")
 
+ASKED = "a reload was requested"
+REFUSED = "a reload was refused"
 READ_SECONDS = 10.0
 """A file that cannot be read in this time, as on a hung disk, changes nothing."""
 RETRY_SECONDS = 1.0
@@ -59,6 +62,7 @@ class Reloader:
                 if self._source is not None:
                     nursery.start_soon(self._serve, self._source, apply)
                 async for _ in signals:
+                    audit.action(ASKED, who="", origin="SIGHUP")
                     await self.reload(apply)
 
     async def reload(self, apply: Apply) -> Outcome:
@@ -124,9 +128,12 @@ class Reloader:
                     await self._respond(stream, apply)
 
     async def _respond(self, stream: trio.SocketStream, apply: Apply) -> None:
+        asker = await trio.to_thread.run_sync(requester, stream.socket, abandon_on_cancel=True)
         if may_reload(stream.socket):
+            audit.action(ASKED, **asker)
             outcome = await self.reload(apply)
         else:
+            audit.refusal(REFUSED, **asker)
             outcome = Outcome(process=self._process, failure="only root and its own user may reload it")
         with suppress(trio.BrokenResourceError), trio.move_on_after(RETRY_SECONDS):
             await stream.send_all(msgspec.json.encode(outcome))
