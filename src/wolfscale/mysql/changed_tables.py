@@ -139,7 +139,5 @@ def _names(tokens: Sequence[Token]) -> Iterator[TableName]:
             match tokens[start : start + 3]:
                 case [first, Token(word="."), second] if first.kind in _NAMES:
                     yield TableName(first.value, second.value)
-                case [first, Token(kind=TokenKind.NUMBER, value=digits), *_] if digits.startswith("."):
-                    yield TableName(first.value, digits[1:])  # as in logs.2024
                 case [Token(word="."), name, *_] | [name, *_] if name.kind in _NAMES:
                     yield TableName("", name.value)

@@ -1,5 +1,7 @@
 """This module maps MariaDB's character sets and collation ids to Python's codecs."""
 
+import codecs
+
 from wolfscale.mysql.constants import UTF8MB3_GENERAL_CI
 
 # MariaDB's latin1 is Windows-1252. Clients cannot use UCS-2, UTF-16 or UTF-32.
@@ -80,6 +82,35 @@ def codec_of_collation(collation: int) -> str:
     character sets, and Python lacks the few sets that remain (dec8, swe7, armscii8, geostd8, keybcs2).
     """
     return _CODECS.get(collation - _NO_PAD if collation // _NO_PAD == 1 else collation, "utf-8")
+
+
+def _letters(codec: str, runs: dict[int, str]) -> str:
+    """Return the characters of all 256 bytes: those of a codec, except for runs that begin at some bytes."""
+    table = list(bytes(range(256)).decode(codec, "replace"))
+    for first, run in runs.items():
+        table[first : first + len(run)] = run
+    return "".join(table)
+
+
+_ARMENIAN = "".join(chr(capital) + chr(capital).lower() for capital in range(0x531, 0x557))
+_TABLES = {
+    "armscii8": _letters("latin-1", {0xB2: _ARMENIAN}),
+    "cp866": _letters("cp866", {0xFC: "ⁿ²"}),
+    "dec8": _letters("latin-1", {0xD7: "Œ", 0xDD: "Ÿ", 0xF7: "œ", 0xFD: "ÿ"}),
+    "geostd8": _letters("cp1252", {0xC0: "აბგდევზჱთიკლმნჲოპჟრსტჳუფქღყშჩცძწჭხჴჯჰჵ"}),
+    "greek": _letters("iso8859-7", {0xA1: "\u02bd\u02bc"}),
+    "keybcs2": _letters("cp437", {0x80: "ČüéďäĎŤčěĚĹÍľĺÄÁÉžŽôöÓůÚýÖÜŠĽÝŘťáíóúňŇŮÔšřŕŔ"}),
+}
+"""Python lacks these character sets or has other letters in them. The tables may differ in mere signs."""
+
+
+def decode_names(names: bytes, character_set: str) -> str:
+    """Decode a client's names for display; a byte that is no character becomes an escape."""
+    if table := _TABLES.get(character_set):
+        return codecs.charmap_decode(names, "strict", table)[0]
+    # MariaDB's euckr includes the further syllables of code page 949.
+    codec = "cp949" if character_set == "euckr" else codec_of_collation(default_collation(character_set))
+    return names.decode(codec, "backslashreplace")
 
 
 def is_utf8_collation(collation: int) -> bool:

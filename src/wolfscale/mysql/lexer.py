@@ -7,6 +7,7 @@ strings end. SQL arrives as bytes and is read as Latin-1, so every byte is one c
 Character sets whose second bytes may be ASCII (gbk, big5, sjis, cp932) are decoded first, see `decode_sql`.
 """
 
+import codecs
 import functools
 import itertools
 import re
@@ -85,6 +86,25 @@ class Tokens:
 
 
 _MULTIBYTE_CODECS = {"gbk": "gbk", "big5": "big5", "sjis": "shift_jis", "cp932": "cp932"}
+_SJIS_PAIR = rb"[\x81-\x9f\xe0-\xfc][\x40-\x7e\x80-\xfc]"
+_PAIRS = {
+    "gbk": re.compile(rb"[\x81-\xfe][\x40-\x7e\x80-\xfe]"),
+    "big5": re.compile(rb"[\xa1-\xf9][\x40-\x7e\xa1-\xfe]"),
+    "shift_jis": re.compile(_SJIS_PAIR),
+    "cp932": re.compile(_SJIS_PAIR),
+}
+"""MariaDB reads these two bytes as one character, whether or not the character set assigns one to them."""
+REPLACE_CHARACTER = "wolfscale.replace_character"
+"""Unlike `replace`, this error handler leaves no second byte behind to become a backslash or a backtick."""
+
+
+def _replace_character(error: UnicodeError) -> tuple[str, int]:
+    assert isinstance(error, UnicodeDecodeError)
+    pair = _PAIRS[error.encoding].match(error.object, error.start)
+    return "\ufffd", pair.end() if pair else error.start + 1
+
+
+codecs.register_error(REPLACE_CHARACTER, _replace_character)
 
 
 def codec_of(character_set: str) -> str:
@@ -94,7 +114,7 @@ def codec_of(character_set: str) -> str:
 
 def decode_sql(sql: bytes, character_set: str = "") -> str:
     """Decode SQL for the lexer: as Latin-1, unless a character's second byte may look like a quote."""
-    return sql.decode(codec_of(character_set), "replace")
+    return sql.decode(codec_of(character_set), REPLACE_CHARACTER)
 
 
 def encode_sql(text: str, character_set: str = "") -> bytes:
@@ -109,11 +129,13 @@ def is_multibyte_unsafe(character_set: str) -> bool:
 
 # This matches A-Z, a-z, 0-9, _, $ and all non-ASCII characters. A negated class compiles ten times as fast.
 WORD_CHARACTER = r"[^\x00-#%-/:-@\[-^`{-\x7f]"
-# A word may follow a number with a point or an exponent at once: `1.5FROM t`. But `db.1e1x` is a name.
-_FRACTION = (
-    rf'(?=[0-9.])(?<!{WORD_CHARACTER})(?<![.@`"])'
-    r"(?:(?:[0-9]++\.[0-9]*+|\.[0-9]++)(?:[eE][+-]?[0-9]++)?|[0-9]++[eE][+-]?[0-9]++)"
+# A word may follow a number with a point or an exponent at once: `1.5FROM t`. After other digits it makes
+# them part of a name: `2fa`, `0xZ`. The points of `1..10` belong to no number.
+_NUMBER = (
+    r"(?:[0-9]++\.(?!\.)[0-9]*+|(?<!\.)\.[0-9]++)(?:[eE][+-]?[0-9]++)?|[0-9]++[eE][+-]?[0-9]++"
+    rf"|(?:0x[0-9A-Fa-f]++|0b[01]++|[0-9]++)(?!{WORD_CHARACTER})"
 )
+_match_word = re.compile(rf"{WORD_CHARACTER}++").match
 # Double quotes enclose a string, or under ANSI_QUOTES an identifier, in which a backslash escapes nothing.
 _TOKEN = {
     (backslash, ansi): re.compile(
@@ -128,10 +150,8 @@ _TOKEN = {
         + (r'(?:[^"\\]++|\\.|"")*+' if backslash and not ansi else r'(?:[^"]++|"")*+')
         + r"""\")
         |(?P<number>"""
-        + _FRACTION
-        + r"""|(?:0x[0-9A-Fa-f]+|(?<![.@])0b[01]+|(?:[0-9]+(?:\.[0-9]*)?|\.[0-9]+)(?:[eE][+-]?[0-9]+)?)(?!"""
-        + WORD_CHARACTER
-        + r"""))
+        + _NUMBER
+        + r""")
         |(?P<word>"""
         + WORD_CHARACTER
         + r"""+)
@@ -232,7 +252,12 @@ def _scan(text: str, mode: LexerMode) -> Tokens:
             break
         group = found.lastgroup
         start, position = position, found.end()
-        if group in _KINDS:
+        if group == "number" and (name := _name_instead(text, start, tokens)):
+            if name.start() > start:
+                tokens.append(_token(_SYMBOL, ".", start, start + 1, mode))
+            position = name.end()
+            tokens.append(_token(_WORD, name[0], name.start(), position, mode))
+        elif group in _KINDS:
             tokens.append(_token(_KINDS[group], found[0], start, position, mode))
         elif group == "block":
             position = text.find("*/", position)
@@ -267,6 +292,15 @@ def _scan(text: str, mode: LexerMode) -> Tokens:
 
 # The second cache entry holds the statement that a PREPARE quotes, or the statement before a rewrite.
 _shared_scan = functools.lru_cache(maxsize=2)(_scan)
+
+
+def _name_instead(text: str, start: int, before: Sequence[Token]) -> re.Match[str] | None:
+    """Return the name that only looks like a number, as in `t.1e5`, `logs.2024`, `@1` or `ann@10.0.0.1`."""
+    if not before or before[-1].end != start:
+        return None
+    if text[start] == ".":
+        return _match_word(text, start + 1) if before[-1].kind is _WORD else None
+    return _match_word(text, start) if before[-1].word in ("@", "@@") else None
 
 
 def _is_run(version: int, server_version: int, *, maria: bool) -> bool:

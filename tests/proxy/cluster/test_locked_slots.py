@@ -61,7 +61,7 @@ def test_standalone_proxy_takes_the_newer_list_or_all_tables(term, of_leader, of
         ("lock table e.a as x read local, b y write wait 1", ((("e", "a"), False), (("d", "b"), True))),
         ("LOCK TABLES a WRITE; LOCK TABLES b WRITE", None),
         ("LOCK TABLES a WRITE /*!50000 , b WRITE */", None),
-        ("LOCK TABLES logs.2024 WRITE", None),
+        ("LOCK TABLES logs.2024 WRITE", ((("logs", "2024"), True),)),
         ("LOCK TABLES [a] WRITE", None),
         ("EXECUTE IMMEDIATE 'LOCK TABLES a WRITE'", None),
         ("", None),

@@ -115,7 +115,7 @@ def test_each_characteristic_has_its_own_scope(sql: str, scopes: list[Scope]) ->
     assert [item.scope for item in classified(sql).assignments] == scopes
 
 
-@pytest.mark.parametrize("sql", ["db . 1e1x", "`db` . 5th", "@ 1e1x", "5th . a", "1.5 FOR", "1e+1 FOR"])
+@pytest.mark.parametrize("sql", ["db . 1e1x", "`db` .5 th", "@ 1e1x", "5th . a", "1.5 FOR", "1e+1 FOR"])
 def test_digits_without_spaces_are_split_as_by_mariadb(sql: str) -> None:
     text = sql.replace(" ", "")
     assert [text[token.start : token.end] for token in tokenize(text, MODE).tokens] == sql.split()

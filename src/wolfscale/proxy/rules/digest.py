@@ -27,8 +27,11 @@ _HASH, _SLASH, _DASH, _QUOTE, _DOUBLE_QUOTE, _BACKTICK, _BACKSLASH = b"#/-'\"`\\
 
 # Each pattern starts with a character or a character class, because the regex engine would otherwise try it
 # at every byte. The lookbehinds then check which character matched.
+# Digits that may be part of a name stay, as in `logs.2024` and `@a..1`. A number that stays merely costs an
+# entry, since the lexer then makes the digest text; but it must stay whole, with its exponent.
 _NUMBER_REST = (
-    rb"(?<![\w$@\x80-\xff][0-9])[0-9]*+(?:\.[0-9]*+)?+"
+    rb"(?<![\w$@\x80-\xff][0-9])(?<![\w$@.\x80-\xff]\.[0-9])"
+    rb"(?<![0-9][eE][+-][0-9])(?<![0-9]\.[eE][+-][0-9])[0-9]*+(?:\.(?!\.)[0-9]*+)?+"
     rb"(?:[eE][+-]?[0-9]++|x(?<=0x)(?<![0-9.]0x)[0-9A-Fa-f]++|b(?<=0b)(?<![0-9.]0b)[01]++)?"
     rb"(?![\w$\x80-\xff])"
 )
@@ -47,6 +50,8 @@ _COMMENTS = (
     rb"(?<=/)\*(?:(M?!)|(?:[^*]++|\*(?!/))*+(?:\*/|(\Z)))",
 )
 _UNREADABLE = b"\0"
+_escapes_first_byte = re.compile(r"\\[^\x00-\x7f]").search
+"""A backslash escapes one byte, so after this MariaDB may divide a string into other characters."""
 
 
 def _string(quote: bytes, *, escapes: bool) -> bytes:
@@ -282,8 +287,10 @@ class Digests:
                 known = self.get(sql, digest)
                 text = None if known is None else known.digest
                 return text or self._text(digest, self._structure(sql, digest))
-        lexed = tokenize(decode_sql(sql[:MAX_WHOLE_BYTES], character_set), self._mode)
-        return digest_text(lexed, is_whole=is_short, is_decoded=is_decoded)
+        head = decode_sql(sql[:MAX_WHOLE_BYTES], character_set)
+        if is_decoded and self._mode.backslash_escapes and (split := _escapes_first_byte(head)):
+            head, is_short = head[: split.start()], False
+        return digest_text(tokenize(head, self._mode), is_whole=is_short, is_decoded=is_decoded)
 
     def _text(self, digest: bytes, structure: Structure | None = None) -> DigestText:
         if structure is not None and len(digest) <= MAX_DESCRIBED_BYTES:
