@@ -8,7 +8,9 @@ import trio
 
 from tests.support.cluster.commands import config_of, run, wolfscale
 from tests.support.cluster.proxy import rows, standalone_proxy
+from tests.support.waiting import until
 from wolfscale.demo import Part
+from wolfscale.demo.writers import connect
 
 pytestmark = pytest.mark.cluster
 
@@ -37,10 +39,23 @@ async def test_statements_of_all_proxies_are_counted_once(cluster):
         _, printed, _ = await wolfscale("top", "--json", "--sort", "rows", *config_of(cluster, other))
         report = json.loads(printed)
         assert (report["statements"][0]["calls"], report["missing"]) == (61, [])
+        assert report["running_missing"] == []
+
+    async def is_found():
+        _, printed, _ = await wolfscale(
+            "top", "--sort", "running_seconds", "--limit", "1", *config_of(cluster, other)
+        )
+        return b"DO GET_LOCK(?, ?)" in printed and b"1 running, for up to" in printed
+
+    async with trio.open_nursery() as nursery:
+        with connect(cluster.node(leader).mysql_port) as holder:
+            await trio.to_thread.run_sync(rows, holder, "SELECT GET_LOCK('hidden', 0)")
+            nursery.start_soon(run, cluster, lost, ["DO GET_LOCK('hidden', 600)"])
+            await until(is_found)
 
     hint = f"/* wolfscale_node = node-{lost} */ "
     _, listed = await run(cluster, other, [hint + "SHOW GLOBAL STATUS", "SHOW WOLFSCALE STATEMENTS"])
-    places = {row[2]: row[-2:] for row in listed}
+    places = {row[2]: row[12:14] for row in listed}
     assert places["SHOW GLOBAL STATUS"] == (f"node-{lost}", "wolfscale_node selects that node")
     with pytest.raises(pymysql.NotSupportedError, match="wolfscale_node is set"):
         await run(cluster, other, [hint + "SET GLOBAL long_query_time = 1"])

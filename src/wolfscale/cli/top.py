@@ -80,7 +80,7 @@ async def _watch(console: Console, fetch: Callable[[], Awaitable[StatementReport
 
 def _shown(report: StatementReport, *, brief: bool) -> Group:
     table = Table(box=box.SIMPLE_HEAD, pad_edge=False, collapse_padding=True)
-    for heading in ("load", "calls/s", "calls", "total s", "p95 ms", "rows", "errors"):
+    for heading in ("load", "calls/s", "calls", "total s", "p95 ms", "max s", "rows", "errors"):
         table.add_column(heading, justify="right", no_wrap=True)
     table.add_column("statement", overflow="fold")
     for row in report.statements:
@@ -89,22 +89,25 @@ def _shown(report: StatementReport, *, brief: bool) -> Group:
             f"{row.calls_per_second:.1f}",
             str(row.calls),
             f"{row.total_seconds:.2f}",
-            f"{1000 * row.p95_seconds:.1f}",
+            f"{1000 * row.p95_seconds:.1f}" if row.calls else "-",
+            f"{row.max_seconds:.3f}",
             str(row.rows),
             str(row.errors),
             _statement(row, brief=brief),
         )
     body = table if report.statements else Text("No client has sent a statement yet.")
-    return Group(Text(report.warning, style="yellow"), body) if report.missing else Group(body)
+    return Group(Text(report.warning, style="yellow"), body) if report.warning else Group(body)
 
 
 def _statement(row: StatementRow, *, brief: bool) -> Text:
-    """Return a statement, and below it its schema, its servers and, unless `brief`, the reasons for them."""
+    """Return a statement, and below it its running calls, schema, servers and, unless `brief`, reasons."""
     text, half = row.text, _LIVE_CHARACTERS // 2
     if brief and len(text) > _LIVE_CHARACTERS:
         text = f"{text[:half]} ... {text[-half:]}"
     details = [row.schema, row.listed(row.ran_on), "" if brief else row.listed(row.because)]
-    return Text.assemble(_printable(text), "\n", (_printable(" | ".join(filter(None, details))), "dim"))
+    running = f"{row.running} running, for up to {row.running_seconds:.1f} s\n" if row.running else ""
+    below = _printable(" | ".join(filter(None, details)))
+    return Text.assemble(_printable(text), "\n", (running, "yellow"), (below, "dim"))
 
 
 def _printable(text: str) -> str:

@@ -12,9 +12,12 @@ from wolfscale.proxy.cluster.statement_rows import statement_rows
 from wolfscale.proxy.cluster.statement_totals import (
     MAX_ENTRIES,
     MAX_HEAVY_COMMITS,
+    MAX_RUNNING,
     Entry,
+    Running,
     StatementTable,
     Totals,
+    longest_running,
 )
 from wolfscale.proxy.execution.statement_meter import MAX_REASON_CHARACTERS
 from wolfscale.proxy.sql.digest_text import DigestText
@@ -61,6 +64,26 @@ def test_flood_of_digests_evicts_neither_the_heavy_nor_the_busy_and_loses_no_cal
     assert calls.keys() - own == {"(other statements)"}
 
 
+def running(digest, seconds, user="app"):
+    return Running(digest=digest, text=digest, user=user, schema="", seconds=seconds, load=0.5)
+
+
+def test_longest_call_is_found_whether_it_has_ended_or_still_runs():
+    ended = [Entry(digest=name, text=name, user="app", totals=totals_of([0.1] * 40 + [8])) for name in "ab"]
+    calls = longest_running([running("b", 9), running("b", 2), running("c", 3), running("c", 30, "other")])
+    rows = {row.text: row for row in statement_rows([*ended, *calls], "app", 0)}
+    figures = {
+        text: (row.calls, row.max_seconds, row.running, row.running_seconds) for text, row in rows.items()
+    }
+    assert figures == {"a": (41, 8, 0, 0), "b": (41, 9, 2, 9), "c": (0, 3, 1, 3)}
+    assert rows["b"].load == pytest.approx(rows["a"].load + 1)
+
+
+def test_of_too_many_running_digests_the_longest_are_reported():
+    calls = longest_running(running(str(number), number) for number in range(3 * MAX_RUNNING))
+    assert {call.seconds for call in calls} == set(range(2 * MAX_RUNNING, 3 * MAX_RUNNING))
+
+
 def test_full_table_fits_into_one_response():
     digest = DigestText.of("表" * 5000)
     entry = Entry(
@@ -72,4 +95,4 @@ def test_full_table_fits_into_one_response():
         reason="r" * MAX_REASON_CHARACTERS,
         totals=Totals(histogram=dict.fromkeys(range(121), 1 << 30), commits=(1 << 40,) * MAX_HEAVY_COMMITS),
     )
-    assert len(msgspec.msgpack.encode(entry)) * MAX_ENTRIES < MAX_FRAME_BYTES
+    assert len(msgspec.msgpack.encode(entry)) * (MAX_ENTRIES + MAX_RUNNING) < MAX_FRAME_BYTES

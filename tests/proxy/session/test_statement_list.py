@@ -1,16 +1,21 @@
 """SHOW WOLFSCALE STATEMENTS counts each statement once, whichever way it took through the proxy."""
 
 import contextlib
+from functools import partial
 
 import msgspec
 import pymysql
 import pytest
+import trio
+from pymysql.constants import CLIENT
 
 from tests.support.proxy.pair import PASSWORD, cluster, rows
 from tests.support.proxy.raw_client import raw_client
+from tests.support.waiting import until, until_equal
 from wolfscale.proxy.cluster.consistency import sequence_of
 from wolfscale.proxy.cluster.statement_rows import author_of
 from wolfscale.proxy.cluster.statement_totals import Entry
+from wolfscale.proxy.execution.statement_meter import UNSENT
 
 pytestmark = pytest.mark.mariadb
 
@@ -65,6 +70,77 @@ async def test_row_says_how_long_where_and_why(servers):
         "a replica-safe read outside a transaction 75%; the session has, or may have, a temporary table 25%"
     )
     assert found["DO SLEEP(?)"]["P95_seconds"] == found["DO SLEEP(?)"]["Total_seconds"] >= 0.049
+
+
+@pytest.mark.parametrize("earlier_calls", [0, 3])
+async def test_call_that_still_runs_is_listed_without_values(servers, earlier_calls):
+    servers.create_account("ann")
+    sql, text = (
+        "UPDATE t SET v = 'hidden' WHERE id = 1 AND v = 'x'",
+        "UPDATE t SET v = ? WHERE id = ? AND v = ?",
+    )
+    # The server finds the stray quotes only when the first statement has ended.
+    several = f"{sql}; SELECT 'a'hidden(1)'b' FROM"
+    found = {}
+
+    async def are_running():
+        found.update(await proxy.run(after, proxy, []))
+        return sum(row["Running"] for row in found.values()) == 3
+
+    async with cluster(servers) as proxy:
+        await proxy.run(after, proxy, [sql] * earlier_calls)
+        async with trio.open_nursery() as nursery:
+            with servers.primary.pymysql(database="demo", autocommit=False) as holder:
+                rows(holder, "SELECT * FROM t FOR UPDATE")
+                for waiting in (sql, sql, several):
+                    nursery.start_soon(proxy.run, lambda waiting=waiting: send(proxy, waiting))
+                await until(are_running)
+                assert text not in await proxy.run(lambda: after(proxy, [], user="ann"))
+        ended = await proxy.run(after, proxy, [])
+    assert "hidden" not in repr(found)
+    row = found[text]
+    assert (row["Calls"], row["Running"], found[f"{text}; ..."]["Running"]) == (earlier_calls, 2, 1)
+    assert row["Max_seconds"] >= row["Running_seconds"] >= 1
+    assert (row["P95_seconds"] is None, row["Last_seen"] is None) == (not earlier_calls,) * 2
+    assert (ended[text]["Calls"], ended[text]["Running"]) == (earlier_calls + 2, 0)
+    assert ended[text]["Max_seconds"] >= row["Running_seconds"]
+
+
+async def test_call_that_no_server_has_is_shown_only_if_its_digest_has_succeeded(servers):
+    known, invalid = "DELETE FROM t WHERE id = 0", "DELETE FROM t WHERE v = 'a' hidden 'b'"
+
+    async def running():
+        report = await proxy.statements(None, None, None)
+        return {row.text for row in report.statements if row.running}
+
+    async with cluster(servers) as proxy, raw_client(proxy) as first, raw_client(proxy) as second:
+        await first.query(known)
+        proxy.change(writable=False)
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(first.query, known)
+            nursery.start_soon(second.query, invalid)
+            await until_equal(running, {"DELETE FROM t WHERE id = ?", UNSENT.text})
+            nursery.cancel_scope.cancel()
+
+
+def send(proxy, sql):
+    with (
+        proxy.connect(client_flag=CLIENT.MULTI_STATEMENTS) as client,
+        contextlib.suppress(pymysql.ProgrammingError),
+    ):
+        rows(client, sql)
+
+
+async def test_names_are_listed_alike_from_every_character_set(servers):
+    servers.change(
+        *(f"CREATE OR REPLACE TABLE demo.{name} (größe INT)" for name in ("2fa_codes", "3d_models"))
+    )
+    statements = ["SELECT größe FROM 2fa_codes", "SELECT größe FROM 3d_models"]
+    async with cluster(servers) as proxy:
+        for character_set in ("latin1", "cp1250", "utf8mb4"):
+            found = await proxy.run(partial(after, proxy, statements * 3, charset=character_set))
+        assert proxy.listener.statistics.relayed_statements
+    assert [counts(found[sql]) for sql in statements] == [(9, 0, 0)] * 2
 
 
 async def test_executions_of_a_prepared_statement_count_like_its_text(servers):

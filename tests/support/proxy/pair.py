@@ -52,7 +52,7 @@ from wolfscale.proxy.cluster.processes import NodeProcesses, Processes, merged
 from wolfscale.proxy.cluster.read_lease import Confirmation
 from wolfscale.proxy.cluster.settings import ProxySettings
 from wolfscale.proxy.cluster.statement_rows import statement_rows
-from wolfscale.proxy.cluster.statement_totals import Entry
+from wolfscale.proxy.cluster.statement_totals import WorkerStatements
 from wolfscale.proxy.cluster.stored_programs import StoredPrograms
 from wolfscale.proxy.cluster.table_changes import TableChanges
 from wolfscale.proxy.cluster.view import View, Views
@@ -514,8 +514,10 @@ class Cluster:
         return rows
 
     async def statements(self, _order, _limit, user):
-        entries = msgspec.msgpack.decode(await self.listener.respond("statements", {}), type=list[Entry])
-        return StatementReport(statements=list(statement_rows(entries, user, time.time())), missing=[])
+        encoded = await self.listener.respond("statements", {"running": True})
+        report = msgspec.msgpack.decode(encoded, type=WorkerStatements)
+        records = [*report.entries, *report.running]
+        return StatementReport(statements=list(statement_rows(records, user, time.time())), missing=[])
 
     async def processes(self, *, described: bool = False) -> Processes:
         """As two nodes tell it: n, beside the local server, and m, whose server is the primary."""

@@ -6,13 +6,16 @@ import { milliseconds, whole } from "./format.js";
 const INTERVAL_MS = 2000;
 const FEW_ROWS = 5;
 const MANY_ROWS = 100;
+const NONE = "–";
 const seconds = (value) => milliseconds(1000 * value);
 const COLUMNS = [
   ["load", "Load", (value) => value.toFixed(2)],
   ["calls_per_second", "Calls/s", (value) => (value < 100 ? value.toFixed(1) : whole(value))],
   ["calls", "Calls", whole],
   ["total_seconds", "Total time", seconds],
-  ["p95_seconds", "95th percentile", seconds],
+  ["p95_seconds", "95th percentile", (value, row) => (row.calls ? seconds(value) : NONE)],
+  ["max_seconds", "Longest", seconds],
+  ["running_seconds", "Running for", (value, row) => (row.running ? seconds(value) : NONE)],
   ["rows", "Rows", whole],
   ["errors", "Errors", whole],
 ];
@@ -63,7 +66,7 @@ export class Digests {
     else this.#show(result);
   }
 
-  #show({ statements, missing }) {
+  #show({ statements, missing, running_missing: unlisted = [] }) {
     for (const heading of this.#table.tHead.rows[0].cells) {
       setAttribute(heading, "aria-sort", heading.dataset.field === this.#sort ? "descending" : null);
     }
@@ -74,6 +77,7 @@ export class Digests {
     const notes = [
       statements.length ? "Load is how many calls ran at a time in about the last minute." : "No statement yet.",
       missing.length ? `Statements sent through ${missing.join(", ")} are missing.` : "",
+      unlisted.length ? `Calls that still run through ${unlisted.join(", ")} are missing, and may be longer.` : "",
     ];
     setText(this.#note, notes.join(" "));
   }
@@ -91,7 +95,9 @@ function updateRow(line, row) {
       .map(({ name, calls }) => (shares.length > 1 ? `${name} ${whole((100 * calls) / row.calls)}%` : name))
       .join("; ");
   const [, where, why] = line.cells[0].children;
-  setText(where, [row.schema && `in ${row.schema}`, row.ran_on.length ? `on ${listed(row.ran_on)}` : ""].join(" "));
+  const places = [row.schema && `in ${row.schema}`, row.ran_on.length ? `on ${listed(row.ran_on)}` : ""];
+  const running = row.running === 1 ? "1 call still runs" : `${whole(row.running ?? 0)} calls still run`;
+  setText(where, [places.join(" ").trim(), row.running ? running : ""].filter(Boolean).join("; "));
   setText(why, listed(row.because));
-  COLUMNS.forEach(([field, , format], index) => setText(line.cells[index + 1], format(row[field])));
+  COLUMNS.forEach(([field, , format], index) => setText(line.cells[index + 1], format(row[field], row)));
 }

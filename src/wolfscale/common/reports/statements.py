@@ -1,6 +1,6 @@
 """The statistics by digest reach SQL, HTTP, the command line and the dashboard as this report."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Protocol
 
@@ -16,6 +16,8 @@ class StatementOrder(StrEnum):
     CALLS = "calls"
     TOTAL_SECONDS = "total_seconds"
     P95_SECONDS = "p95_seconds"
+    MAX_SECONDS = "max_seconds"
+    RUNNING_SECONDS = "running_seconds"
     ROWS = "rows"
     ERRORS = "errors"
 
@@ -35,12 +37,16 @@ class StatementRow:
     Attributes:
         digest: a hash of the statement's whole text.
         text: the statement without literals.
+        calls: the calls that have ended, of which the total, the percentile and the shares tell.
+        max_seconds: the time of the longest call, which may still run.
         rows: the rows that were returned or affected.
         load: how many calls ran at a time, on average over about the last minute.
         calls_per_second: the rate of calls in that time.
-        last_seen: when the newest call ended, in seconds since the epoch.
+        last_seen: when the newest call ended, in seconds since the epoch; 0 if none has.
         ran_on: the most frequent servers.
         because: the most frequent reasons for the choice of the server.
+        running: the calls that still run, and have for a second or more; None from a node of release 0.7.0.
+        running_seconds: for how long the oldest of them has run.
     """
 
     digest: str
@@ -57,6 +63,8 @@ class StatementRow:
     last_seen: float
     ran_on: list[Share]
     because: list[Share]
+    running: int | None = None
+    running_seconds: float | None = None
 
     def listed(self, shares: list[Share]) -> str:
         """Return shares of this row as one line, with percentages if there are several."""
@@ -71,16 +79,25 @@ class StatementReport:
 
     Attributes:
         missing: the members that did not report the statements of their clients.
+        running_missing: the other members that did not report all calls that still run.
     """
 
     statements: list[StatementRow]
     missing: list[str]
+    running_missing: list[str] = field(default_factory=list)
 
     @property
     def warning(self) -> str:
         """Return why the report is incomplete, or "" if it is complete."""
-        names = ", ".join(self.missing)
-        return names and f"Statements sent through {names} are missing: no response, or an older release"
+        subjects = {
+            "Statements sent": self.missing,
+            "Calls that still run": self.running_missing,
+        }
+        return ". ".join(
+            f"{subject} through {', '.join(names)} are missing: no response, or an older release"
+            for subject, names in subjects.items()
+            if names
+        )
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -1,13 +1,16 @@
 """Each worker adds up its statements by digest, and nodes merge those totals on request (pure)."""
 
+import heapq
 import math
 from bisect import bisect_left
 from collections.abc import Iterable
 
 import msgspec
 
-MAX_ENTRIES = 3000
-"""A table holds this many entries, which fit into one RPC response whatever their texts."""
+MAX_ENTRIES = 2800
+"""A table holds this many entries. With the running calls they fit one RPC response, whatever their texts."""
+MAX_RUNNING = 200
+"""A report has the running calls of this many digests: those that have run longest."""
 MAX_HEAVY_COMMITS = 4
 RECENT_SECONDS = 60.0
 """A call counts less by the factor e in the recent rates after this time, as in a load average."""
@@ -115,6 +118,45 @@ class Entry(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     def key(self) -> tuple[object, ...]:
         """Return what distinguishes this entry from others."""
         return self.digest, self.user, self.schema, self.server, self.reason
+
+
+class Running(msgspec.Struct, frozen=True, kw_only=True, gc=False):
+    """This record adds up the calls of one digest that still run for one user and default schema.
+
+    Attributes:
+        seconds: for how long the oldest call has run.
+        load: what the calls add to the recent average of `Totals.load`.
+    """
+
+    digest: str
+    text: str
+    user: str
+    schema: str
+    calls: int = 1
+    seconds: float
+    load: float
+
+
+def longest_running(calls: Iterable[Running]) -> list[Running]:
+    """Merge running calls by digest, user and schema, and return the `MAX_RUNNING` longest."""
+    merged: dict[tuple[str, str, str], Running] = {}
+    for call in calls:
+        key = call.digest, call.user, call.schema
+        if (known := merged.setdefault(key, call)) is not call:
+            merged[key] = msgspec.structs.replace(
+                known,
+                calls=known.calls + call.calls,
+                seconds=max(known.seconds, call.seconds),
+                load=known.load + call.load,
+            )
+    return heapq.nlargest(MAX_RUNNING, merged.values(), key=lambda call: call.seconds)
+
+
+class WorkerStatements(msgspec.Struct, frozen=True, kw_only=True):
+    """A worker reports its entries and its running calls at one moment, so that no call is in both."""
+
+    entries: list[Entry]
+    running: list[Running]
 
 
 class StatementTable:

@@ -1,11 +1,20 @@
 """A meter times a session's statements, in the relay and in the task alike, for the statistics by digest."""
 
-from time import time
+import math
+from collections.abc import Iterable
+from time import monotonic, time
 
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.proxy.backend.connection import BackendConnection
 from wolfscale.proxy.cluster.node_names import node_name
-from wolfscale.proxy.cluster.statement_totals import Entry, StatementTable
+from wolfscale.proxy.cluster.statement_totals import (
+    RECENT_SECONDS,
+    Entry,
+    Running,
+    StatementTable,
+    WorkerStatements,
+    longest_running,
+)
 from wolfscale.proxy.cluster.view import View
 from wolfscale.proxy.execution.authorship import Authorship
 from wolfscale.proxy.execution.connections import Connections
@@ -15,6 +24,10 @@ from wolfscale.proxy.sql.digest_text import INVALID, DigestText
 from wolfscale.proxy.state.facts import RoutingFacts
 
 MAX_REASON_CHARACTERS = 150
+MIN_RUNNING_SECONDS = 1.0
+"""A call is listed as running after this time, by which its server has reported any syntax error."""
+UNSENT = DigestText.of("(new statements that wait in the proxy)")
+"""No text is shown of SQL that no server has parsed yet, for the reason that `INVALID` has none."""
 _UNROUTED = Route(LOCAL, "a read-only transaction is open on this node")
 """Only the statements that control such a transaction reach a server without a route."""
 _TEMPORARY_TABLES = int(Effect.TEMPORARY_TABLES)
@@ -115,6 +128,8 @@ class StatementMeter:
         errno = errno or self._errno
         if errno and errno in _SYNTAX_ERRORS:
             digest, self._statement = INVALID, UNKNOWN
+        elif digest.undecoded:
+            digest = digest.shown(self._facts.character_set_client)
         # The key consists of objects that exist already, since this runs for every statement.
         user = self._connections.user_name
         key = digest.id, user, self._schema, self._node, self._leader, chosen.reason, chosen.remark
@@ -145,6 +160,28 @@ class StatementMeter:
             is_logged = not int(self._facts.effects) & _TEMPORARY_TABLES
             self._authorship.note_statement(self._statement, entry, self._rows, is_logged=is_logged)
 
+    def running(self, now: float, valid: set[str]) -> Running | None:
+        """Return the current statement if it has run for long; `valid` has the digests that succeeded."""
+        seconds = now - self._began
+        if self._digest is None or seconds < MIN_RUNNING_SECONDS:
+            return None
+        digest = self._digest.shown(self._facts.character_set_client)
+        if digest.id not in valid:
+            # A server parses each statement of a query only when the one before it has ended.
+            first, semicolon, _ = digest.text.partition(";")
+            if self._node is None:
+                digest = UNSENT
+            elif semicolon:
+                digest = DigestText.of(f"{first}; ...")
+        return Running(
+            digest=digest.id,
+            text=digest.text,
+            user=self._connections.user_name,
+            schema=self._schema.decode(errors="replace"),
+            seconds=seconds,
+            load=-math.expm1(-seconds / RECENT_SECONDS),
+        )
+
     def _server(self) -> str:
         if self._node is None:
             return "proxy"
@@ -160,3 +197,11 @@ class StatementMeter:
         if chosen.target is LEADER and chosen.reason == NOT_READ_ONLY:
             return self._statement.reason
         return chosen.reason
+
+
+def worker_statements(table: StatementTable, meters: Iterable[StatementMeter]) -> WorkerStatements:
+    """Return a worker's entries, and the running calls of the sessions that have these meters."""
+    entries, now = list(table.entries.values()), monotonic()
+    valid = {entry.digest for entry in entries if entry.totals.calls > entry.totals.errors}
+    running = longest_running(filter(None, (meter.running(now, valid) for meter in meters)))
+    return WorkerStatements(entries=entries, running=running)

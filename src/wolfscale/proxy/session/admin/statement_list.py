@@ -26,6 +26,8 @@ STATEMENT_COLUMNS = (
     Column(name=b"Last_seen", length=60),
     Column(name=b"Ran_on", length=65535),
     Column(name=b"Because", length=65535),
+    number_column("Running", ColumnType.LONGLONG, 20),
+    number_column("Running_seconds", ColumnType.DOUBLE, 20, 6),
 )
 
 
@@ -48,9 +50,13 @@ def statement_values(row: StatementRow) -> list[bytes | None]:
     """Return a row's values for `STATEMENT_COLUMNS`."""
     values = (
         *(row.digest, row.schema or None, row.text, row.calls),
-        *(f"{seconds:.6f}" for seconds in (row.total_seconds, row.p95_seconds, row.max_seconds)),
+        *map(_seconds, (row.total_seconds, row.p95_seconds if row.calls else None, row.max_seconds)),
         *(row.rows, row.errors, f"{row.load:.3f}", f"{row.calls_per_second:.3f}"),
-        time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(row.last_seen)),
-        *(row.listed(row.ran_on), row.listed(row.because)),
+        time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(row.last_seen)) if row.calls else None,
+        *(row.listed(row.ran_on), row.listed(row.because), row.running, _seconds(row.running_seconds)),
     )
     return [None if value is None else str(value).encode() for value in values]
+
+
+def _seconds(seconds: float | None) -> str | None:
+    return None if seconds is None else f"{seconds:.6f}"
