@@ -33,6 +33,7 @@ from wolfscale.proxy.cluster.statement_totals import StatementTable
 from wolfscale.proxy.entrance import accept_clients
 from wolfscale.proxy.errors import ProxyError
 from wolfscale.proxy.execution.access import LoginAccess
+from wolfscale.proxy.execution.statement_meter import worker_statements
 from wolfscale.proxy.failover.replay_starter import replay_all
 from wolfscale.proxy.login.admission import Admission
 from wolfscale.proxy.login.authentication import LoginRefused
@@ -232,7 +233,9 @@ class Listener:
                 rows = [session.described() for session in self._all_sessions()]
                 return rows + self._worker.pool.described()
             case "statements":
-                return msgspec.msgpack.encode(list(self._worker.statements.entries.values()))
+                meters = (session.meter for session in self._sessions.values())
+                report = worker_statements(self._worker.statements, meters)
+                return msgspec.msgpack.encode(report if arguments.get("running") else report.entries)
             case "take_locks":
                 self._worker.lock_demand.note(float(arguments["seconds"]))
                 if arguments["seconds"]:

@@ -19,7 +19,13 @@ from wolfscale.node.node import Node
 from wolfscale.proxy.cluster.control_stream import Caller
 from wolfscale.proxy.cluster.node_names import node_name
 from wolfscale.proxy.cluster.statement_rows import author_of, statement_rows
-from wolfscale.proxy.cluster.statement_totals import Entry, StatementTable
+from wolfscale.proxy.cluster.statement_totals import (
+    Entry,
+    Running,
+    StatementTable,
+    WorkerStatements,
+    longest_running,
+)
 from wolfscale.proxy.errors import ControlLost
 
 STATEMENTS = "sessions.statements"
@@ -34,10 +40,16 @@ _STEP = 100
 
 
 class NodeStatements(msgspec.Struct, frozen=True, kw_only=True):
-    """A node reports the merged entries of the proxies that follow it."""
+    """A node reports the merged entries of the proxies that follow it.
+
+    Attributes:
+        has_all_running: whether each of the proxies has reported its running calls.
+    """
 
     node: str
     entries: list[Entry]
+    running: list[Running] = []
+    has_all_running: bool = False
 
 
 @dataclass(slots=True)
@@ -45,7 +57,9 @@ class _Collection:
     """A collection holds the entries of all nodes, and the rows that were made of them, by user."""
 
     entries: list[Entry]
+    running: list[Running]
     missing: list[str]
+    running_missing: list[str]
     valid_until: float
     rows: dict[str | None, list[StatementRow]] = field(default_factory=dict)
 
@@ -63,7 +77,7 @@ class StatementCalls:
     def __init__(self, node: Node, workers: Collection[Caller]) -> None:
         self._node = node
         self._workers = workers
-        self._collection = _Collection([], [], 0.0)
+        self._collection = _Collection([], [], [], [], 0.0)
         self._collecting = trio.Lock()
         self._author: Author | None = None
         self._author_of, self._author_until = 0, 0.0
@@ -75,9 +89,11 @@ class StatementCalls:
         async with self._collecting:
             collection = await self._valid_at(asked)
             if user not in collection.rows:
-                collection.rows[user] = await _rows(collection.entries, user)
+                collection.rows[user] = await _rows([*collection.entries, *collection.running], user)
         first = heapq.nlargest(limit, collection.rows[user], key=attrgetter(order.value, "total_seconds"))
-        return StatementReport(statements=first, missing=collection.missing)
+        return StatementReport(
+            statements=first, missing=collection.missing, running_missing=collection.running_missing
+        )
 
     async def author(self, sequence: int) -> Author | None:
         """Return the author of the heavy commit with this GTID sequence number, or None if it is unknown."""
@@ -100,34 +116,48 @@ class StatementCalls:
         known = {report.node for report in reports}
         missing = [node_name(member.id) for member in self._node.membership.members if member.id not in known]
         entries = [entry for report in reports for entry in report.entries]
-        return _Collection(entries, missing, began + len(entries) // ENTRIES_PER_SECOND)
+        running = [calls for report in reports for calls in report.running]
+        running_missing = sorted(node_name(report.node) for report in reports if not report.has_all_running)
+        valid_until = began + len(entries) // ENTRIES_PER_SECOND
+        return _Collection(entries, running, missing, running_missing, valid_until)
 
     async def _here(self) -> NodeStatements:
         responses: list[object] = []
 
         async def ask(worker: Caller) -> None:
             with trio.move_on_after(WORKER_SECONDS), contextlib.suppress(ControlLost):
-                responses.append(await worker.request("statements"))
+                responses.append(await worker.request("statements", running=True))
 
+        workers = list(self._workers)
         async with trio.open_nursery() as nursery:
-            for worker in self._workers:
+            for worker in workers:
                 nursery.start_soon(ask, worker)
-        table = StatementTable()
+        table, running, has_all_running = StatementTable(), list[Running](), len(responses) == len(workers)
         # A standalone proxy reports to one node only, and responds to the others with an empty result.
         for encoded in (response for response in responses if isinstance(response, bytes)):
-            entries = msgspec.msgpack.decode(encoded, type=list[Entry])
+            reported = msgspec.msgpack.decode(encoded, type=WorkerStatements | list[Entry])
+            if isinstance(reported, WorkerStatements):
+                entries = reported.entries
+                running += reported.running
+            else:
+                entries, has_all_running = reported, False  # a proxy of release 0.7.0
             for start in range(0, len(entries), _STEP):
                 table.merge(entries[start : start + _STEP])
                 await trio.lowlevel.checkpoint()
-        return NodeStatements(node=self._node.id, entries=list(table.entries.values()))
+        return NodeStatements(
+            node=self._node.id,
+            entries=list(table.entries.values()),
+            running=longest_running(running),
+            has_all_running=has_all_running,
+        )
 
     async def _on_statements(self, _payload: bytes) -> bytes:
         return msgspec.msgpack.encode(await self._here())
 
 
-async def _rows(entries: list[Entry], user: str | None) -> list[StatementRow]:
+async def _rows(records: list[Entry | Running], user: str | None) -> list[StatementRow]:
     rows = []
-    for row in statement_rows(entries, user, time.time()):
+    for row in statement_rows(records, user, time.time()):
         rows.append(row)
         if len(rows) % _STEP == 0:
             await trio.lowlevel.checkpoint()

@@ -180,7 +180,8 @@ class SessionContext:
         self.diagnostics.substituted = None
         if isinstance(error, OutcomeUnknown | ResponseLost | CutInTwo):
             self.journal.hidden.insert_id = None
-        await self.exchange.lost_servers.on_error(error, self.meter.digest)
+        digest = self.meter.digest and self.meter.digest.shown(self.facts.character_set_client)
+        await self.exchange.lost_servers.on_error(error, digest)
         is_lost = isinstance(self.facts.transaction.state, Lost)
         # Drivers send no ROLLBACK after a deadlock, and the BEGIN of their retry would commit.
         if error.errno == Errno.LOCK_DEADLOCK or (is_lost and isinstance(error, OutcomeUnknown)):

@@ -94,7 +94,7 @@ class Programs:
         if statement.is_opaque and own.names and not definitions.has_any(own.names):
             # The leader is of release 0.7.0, or the statement runs nothing that is stored.
             use |= StateUse(sets=frozenset({Piece(State.VARIABLE)}))
-        if is_short and statement.cacheable and statement.digest is not None:
+        if is_short and statement.cacheable and statement.digest is not None and statement.digest.is_whole:
             definitions.statements[schema, statement.digest, statement.kind] = use
         return use
 

@@ -243,7 +243,9 @@ class ReplayedSteps:
             step.lost_servers += await lost_servers.has_lost_server(self._writer, timeout=timeout)
             if step.lost_servers < MAX_LOST_SERVERS:
                 raise
-            await lost_servers.report(step.statement.digest)
+            digest = step.statement.digest
+            character_set = self._writer.variables.get(b"character_set_client", b"")
+            await lost_servers.report(digest and digest.shown(character_set))
             raise ReplayFailed(DEADLY) from error
 
     async def _send_step(self, step: Step) -> Summary:

@@ -14,7 +14,7 @@ from dataclasses import replace
 import trio
 
 from wolfscale.mysql.error_numbers import Errno
-from wolfscale.mysql.lexer import LexerMode, codec_of, decode_sql, encode_sql, tokenize
+from wolfscale.mysql.lexer import REPLACE_CHARACTER, LexerMode, codec_of, decode_sql, encode_sql, tokenize
 from wolfscale.proxy.errors import ProxyError
 from wolfscale.proxy.rules.assignments import assigns_mode
 from wolfscale.proxy.rules.classification import other_mode_refusal
@@ -68,7 +68,7 @@ async def shortened(sql: bytes, mode: LexerMode, character_set: str) -> bytes:
     if len(sql) <= MAX_WHOLE_BYTES:
         return sql
     scanner = LongStatementScanner(mode)
-    decoder = codecs.getincrementaldecoder(codec_of(character_set))("replace")
+    decoder = codecs.getincrementaldecoder(codec_of(character_set))(REPLACE_CHARACTER)
     for piece in text_pieces(sql):
         scanner.feed(decoder.decode(piece))
         await trio.lowlevel.checkpoint()

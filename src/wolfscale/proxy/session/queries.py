@@ -355,7 +355,7 @@ class QueryHandler:
                 report = await visible_statements(context, order, limit)
                 self._process_lists.missing = report.warning
                 rows = [statement_values(row) for row in report.statements]
-                await self._send_rows(STATEMENT_COLUMNS, rows, warnings=bool(report.missing))
+                await self._send_rows(STATEMENT_COLUMNS, rows, warnings=bool(report.warning))
             case query:
                 await self._send_strings(*await self._proxy_responses.respond(query))
         return True

@@ -86,6 +86,7 @@ class Session:
         self._journal = parts.context.journal
         self._facts = parts.context.facts
         self.connections = parts.context.connections
+        self.meter = parts.context.meter
         self._fast_path = parts.fast_path
         self._process_lists = parts.process_lists
         self._commands = parts.commands

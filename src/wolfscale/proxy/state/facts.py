@@ -23,6 +23,7 @@ class RoutingFacts:
         locked_snapshot: a GTID sequence that the snapshot of the local read-only transaction includes, if it
             may have been taken amid work under a write lock; otherwise None.
         isolation: the session's isolation level, as MariaDB spells it.
+        character_set_client: the session's value of that variable.
         system_schema: whether the default schema is a system schema, so that unqualified names may refer to
             system tables.
         profiles: whether the session has turned on profiling, which is done by the server that runs the
@@ -43,6 +44,7 @@ class RoutingFacts:
     met_write_locks: bool = False
     locked_snapshot: int | None = None
     isolation: bytes = REPEATABLE_READ
+    character_set_client: bytes = b""
     system_schema: bool = False
     profiles: bool = False
     log_in: str = ""

@@ -348,9 +348,10 @@ class SettingsTracker:
     def on_variables(self, connection: BackendConnection) -> None:
         """Update the dialect, isolation level and default engine from a connection's tracked variables."""
         variables, facts = connection.variables, self.facts
+        facts.character_set_client = variables.get(b"character_set_client", b"")
         self.mode, self.character_set, self.loses_table_options, facts.foreign_syntax = dialect(
             variables.get(b"sql_mode", b""),
-            variables.get(b"character_set_client", b""),
+            facts.character_set_client,
             auto_is_null=variables.get(b"sql_auto_is_null") == b"ON",
             escapes=not connection.tracker.status & _NO_BACKSLASH_ESCAPES,
             server_version=self.mode.server_version,
