@@ -444,6 +444,7 @@ class Session:
         if digest is None and payload and code in (Command.QUERY, Command.STMT_PREPARE):
             digests = self._classifier.digests(settings.mode, prepared=code == Command.STMT_PREPARE)
             digest = digests.describe(payload[1:], settings.character_set)
+        digest = digest and digest.shown(self._facts.character_set_client)
         header = self.connections.credentials.proxy_header
         audit_trail.command_failed(
             self.user, header, errno, sqlstate, command=_NAMES.get(code, f"0x{code:02x}"), digest=digest
