@@ -50,6 +50,68 @@ def test_no_remedy_of_any_variable_is_refused_or_overruled(facts):
     assert [setting.name for _, setting in overruled(options)] == ["secure_timestamp"]
 
 
+LAX_AND_STRICT = {
+    **dict.fromkeys(
+        (
+            *("server_audit_logging", "strict_password_validation", "disconnect_on_expired_password"),
+            *("require_secure_transport", "secure_auth", "skip_show_database", "innodb_encrypt_log"),
+            *("encrypt_tmp_files", "encrypt_tmp_disk_tables", "innodb_encrypt_temporary_tables"),
+        ),
+        ("OFF", "ON"),
+    ),
+    **dict.fromkeys(("local_infile", "old_passwords", "automatic_sp_privileges"), ("ON", "OFF")),
+    **dict.fromkeys(("default_password_lifetime", "max_user_connections"), ("0", "90")),
+    "innodb_encrypt_tables": ("ON", "FORCE"),
+    "secure_timestamp": ("NO", "REPLICATION"),
+    "max_password_errors": ("4294967295", "5"),
+    "password_reuse_check_interval": ("30", "0"),
+    "simple_password_check_minimal_length": ("8", "12"),
+    "simple_password_check_digits": ("0", "2"),
+    "server_audit_query_log_limit": ("1024", "0"),
+    "init_connect": ("", "SET ROLE reader"),
+    "block_encryption_mode": ("aes-128-ecb", "aes-256-cbc"),
+}
+
+
+@pytest.mark.parametrize("name", LAX_AND_STRICT)
+def test_guarding_variable_is_advised_only_in_the_stricter_direction(facts, name):
+    def advice(theirs, ours):
+        return said(replace(facts, variables={**facts.variables, name: ours}), **{name: theirs})
+
+    lax, strict = LAX_AND_STRICT[name]
+    assert re.fullmatch(f"{name} is .*: keep the cluster's value, [^=]*", advice(lax, strict))
+    assert re.search(f"SET GLOBAL {name} =|--{name.replace('_', '-')}=", advice(strict, lax))
+
+
+def test_remedy_for_sql_mode_does_not_let_grant_create_accounts(facts):
+    assert said(facts, sql_mode="ANSI_QUOTES").endswith("sql_mode = 'ANSI_QUOTES,NO_AUTO_CREATE_USER'")
+    assert said(facts, sql_mode=facts.variables["sql_mode"].replace("NO_AUTO_CREATE_USER", "")) == ""
+
+
+async def test_hardened_cluster_is_advised_no_value_of_a_plain_source():
+    plugins = "--plugin-load-add=server_audit;sql_errlog;simple_password_check;password_reuse_check;auth_pam"
+    hardened = [
+        *("--server-audit-logging", "--server-audit-events=CONNECT", "--server-audit-incl-users=app"),
+        *("--sql-error-log-rotations=99", "--simple-password-check-minimal-length=12", "--local-infile=0"),
+        *("--secure-file-priv=/usr", "--tls-version=TLSv1.3", "--skip-name-resolve"),
+        *("--max-user-connections=60", "--max-password-errors=5", "--skip-show-database"),
+    ]
+    async with (
+        ScratchMariaDB(arguments=[plugins, *hardened]) as cluster,
+        ScratchMariaDB(arguments=[plugins]) as source,
+        await cluster.connect() as ours,
+        await source.connect() as theirs,
+    ):
+        facts, plain = await read_server(ours), await read_server(theirs)
+    # A source without the plugins lacks their variables.
+    of_plugins = ("server_audit", "sql_error_log", "simple_password", "password_reuse", "pam_")
+    bare = {name: value for name, value in plain.variables.items() if not name.startswith(of_plugins)}
+    for variables in (plain.variables, bare):
+        found = list(setting_differences(replace(plain, variables=variables), facts))
+        assert len(found) >= 9
+        assert [each for each in found if not each.remedy.startswith("keep the cluster's value")] == []
+
+
 def test_unknown_variable_is_named_and_no_secret_is_shown(facts):
     facts = replace(facts, variables={**facts.variables, "vault_token": "", "novelty": "1"})
     secrets = dict.fromkeys(("wsrep_sst_auth", "report_password", "vault_token", "other_pwd"), "4711")

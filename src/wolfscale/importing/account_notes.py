@@ -34,7 +34,7 @@ _NO_PASSWORD = (
 )
 _CERTIFICATE = (
     "these accounts cannot log in, since the proxy cannot pass on a client's certificate or cipher",
-    "give them a password and REQUIRE SSL, on the source or after the import",
+    "a password with REQUIRE SSL works, but proves less than a certificate; see if your rules allow that",
 )
 _CLOSED = (
     "these accounts are locked or have an expired password, and will stay so",

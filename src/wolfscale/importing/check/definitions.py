@@ -40,8 +40,7 @@ _INVALID_VIEW = Finding(
 )
 _NEEDS_KEYS = Finding(
     "the cluster has no plugin for key management, and these tables have ENCRYPTED=YES",
-    "give every node the plugin and the keys in [database] options, or on the source, for each: "
-    "ALTER TABLE ... ENCRYPTED=DEFAULT",
+    "give every node the plugin and the keys in [database] options",
 )
 _CASTS = Finding(
     "in a view, MariaDB gives CAST and CONVERT its own default collation, and may refuse to compare the "

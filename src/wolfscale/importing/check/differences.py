@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from importlib.resources import files
 
 from wolfscale.importing.check.finding import Finding
+from wolfscale.importing.check.protection import NEEDED_MODE, may_weaken
 from wolfscale.importing.check.servers import Server
 from wolfscale.importing.from_mysql import COLLATIONS, sql_mode_of
 from wolfscale.mysql.literals import literal
@@ -30,6 +31,10 @@ _AS_SUPERUSER = "on the cluster, as a superuser: "
 _LOAD_ZONES = "run `wolfscale time-zones`; then "
 DECIDING = frozenset({"sql_mode", "time_zone"})
 """With another value of these, the same statements of an application store other data without an error."""
+_KEEP_IT = (
+    "keep the cluster's value, since the source's could weaken its security; see that the applications work "
+    "with it"
+)
 _REBUILD = (
     "Do so before `import start`, since it shapes tables and indexes. Otherwise rebuild them after "
     "`import finish`, each by ALTER TABLE ... FORCE, ALGORITHM=COPY"
@@ -119,6 +124,9 @@ def variable_differences(source: Server, cluster: Server) -> Iterator[Finding]:
     if source.is_mysql and "character_set_collations" in ours:
         collation = theirs.get("default_collation_for_utf8mb4", COLLATIONS["utf8mb4_0900_ai_ci"])
         theirs["character_set_collations"] = f"utf8mb4={collation}"
+    shown = dict(theirs)
+    if NEEDED_MODE in ours["sql_mode"].split(","):
+        theirs["sql_mode"] = ",".join(sorted({*theirs["sql_mode"].split(","), NEEDED_MODE} - {""}))
     absent, lacking = {**source.defaults, **cluster.defaults, **_RULES["absent"]}, []
     for name in sorted(theirs | ours):
         wanted, current = (values.get(name, absent.get(name, "")) for values in (theirs, ours))
@@ -127,7 +135,8 @@ def variable_differences(source: Server, cluster: Server) -> Iterator[Finding]:
         if name in ours:
             is_translated = source.is_mysql and (name == "sql_mode" or "collation" in name)
             yield Finding(
-                f"{name} is {_shown(name, wanted)} on the source and {_shown(name, current)} on the cluster"
+                f"{name} is {_shown(name, shown.get(name, wanted))} on the source and "
+                f"{_shown(name, current)} on the cluster"
                 + (" (MySQL's value is translated)" if is_translated else ""),
                 _remedy(name, wanted, cluster),
                 blocks=name in DECIDING,
@@ -185,6 +194,8 @@ def _shown(name: str, value: str) -> str:
 def _remedy(name: str, value: str, cluster: Server) -> str:
     if reason := _RULES["impossible"].get(name):
         return f"the cluster cannot have that value: {reason}"
+    if may_weaken(name, value, cluster.variables.get(name, "")):
+        return _KEEP_IT
     option = f"--{name.replace('_', '-')}"
     hidden = "<the source's value>" if _is_secret(name, value) else ""
     if f"{name}={value}" in _RULES["unset"].split():

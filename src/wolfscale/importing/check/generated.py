@@ -4,6 +4,7 @@ from collections.abc import Sequence
 
 from wolfscale.cluster.client.target import Target, on_leader
 from wolfscale.importing.check.finding import Finding
+from wolfscale.importing.check.protection import may_weaken
 from wolfscale.importing.generated import settings_used
 from wolfscale.mysql.catalog import Catalog
 from wolfscale.mysql.changed_tables import TableName
@@ -38,7 +39,7 @@ async def _variables(catalog: Catalog, table: TableName) -> list[str]:
 async def _difference(source: Connection, target: Target, variable: str, tables: list[str]) -> Finding | None:
     query = UTC_OFFSETS if variable == "time_zone" else f"SHOW GLOBAL VARIABLES LIKE '{variable}'"
     theirs = (await source.query(query)).rows
-    if not theirs or theirs == (await on_leader(target, lambda leader: leader.query(query))).rows:
+    if not theirs or theirs == (ours := (await on_leader(target, lambda leader: leader.query(query))).rows):
         return None
     remedy = (
         "on the cluster, run `wolfscale time-zones` and SET GLOBAL time_zone to the source's zone, "
@@ -47,8 +48,11 @@ async def _difference(source: Connection, target: Target, variable: str, tables:
         else f'add "--{variable.replace("_", "-")}={theirs[0][1]}" to options in [database] of every node, '
         "then restart the nodes one by one"
     )
+    remedy = f"{remedy}; or drop these columns on the source"
+    if variable != "time_zone" and ours and may_weaken(variable, theirs[0][1] or "", ours[0][1] or ""):
+        remedy = "drop these columns on the source, since its value could weaken the cluster's security"
     return Finding(
         f"{variable} differs between the source and the cluster, which could compute other generated "
         "columns in",
-        f"{remedy}; or drop these columns on the source",
+        remedy,
     ).about(tables)
