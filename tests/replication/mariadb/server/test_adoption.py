@@ -156,12 +156,12 @@ async def test_server_that_leaves_schemas_out_of_its_binlog_is_not_stopped() -> 
 async def test_server_that_checks_passwords_is_told_to_take_the_nodes_account() -> None:
     async with running_service("plugin_load_add = simple_password_check") as (service, session):
         service.server.account = Account(password="another")
-        found = await service.server.obstacles(adopts=True)
-        [check] = [obstacle for obstacle in found if "checks passwords" in obstacle.what]
-        await session.query(check.commands[-1].partition("-e ")[2].strip("'"))
-        await session.query(found[-1].commands[1])
-        service.configure_rightly("plugin_load_add = simple_password_check", check.commands[3])
-        assert "checks passwords" not in await whats(service)
+        [refusal] = [each for each in await service.server.obstacles(adopts=True) if each.of_its_data]
+        for statement in "".join(refusal.commands[1:-1]).split(";")[:-1]:
+            await session.query(statement)
+        assert await session.value("SELECT @@strict_password_validation") == "1"
+        service.configure_rightly("plugin_load_add = simple_password_check")
+        assert await whats(service) == ""
 
 
 async def test_server_at_another_socket_is_found_or_told_at_once() -> None:

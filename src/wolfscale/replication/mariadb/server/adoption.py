@@ -140,16 +140,6 @@ async def _obstacles(candidate: Candidate, adopts: bool) -> AsyncIterator[Obstac
         lines += missing_include(str(candidate.boot_file))
     if lines:
         yield _more_lines(files.place_for_more, "[mariadbd]", lines, "its option files lack")
-    if adopts and _refuses_hashes(files.values):
-        line = (
-            "strict_password_validation = OFF",
-            "otherwise it refuses accounts that are created with a password hash",
-        )
-        found = _more_lines(
-            files.place_for_more, "[mariadbd]", [line], "it checks passwords by a plugin, and lacks"
-        )
-        now = f"mariadb --socket={candidate.socket_path} -e 'SET GLOBAL strict_password_validation = OFF'"
-        yield Obstacle(what=found.what, commands=(*found.commands, now))
     if files.binlog_filters:
         yield Obstacle(
             what=f"its option files have `{'`, `'.join(files.binlog_filters)}`: what is not in the binary "
@@ -166,7 +156,7 @@ async def _obstacles(candidate: Candidate, adopts: bool) -> AsyncIterator[Obstac
         try:
             await _check_running(candidate, running)
         except AccountRefused as error:
-            yield _account_obstacle(candidate, error)
+            yield _account_obstacle(candidate, error, refuses_hashes=_refuses_hashes(files.values))
         except (ReplicationError, ServerError, ConnectionLost) as error:
             yield Obstacle(what=str(error), of_its_data=True)
 
@@ -194,16 +184,20 @@ def _unit_obstacle(unit: str, refused: SettingsRefused) -> Obstacle:
     )
 
 
-def _account_obstacle(candidate: Candidate, refused: AccountRefused) -> Obstacle:
+def _account_obstacle(candidate: Candidate, refused: AccountRefused, *, refuses_hashes: bool) -> Obstacle:
     account = candidate.account
     name = f"{literal(account.user)}@'localhost'"
     # Use the hash, not the password itself, because the command is shown on terminals.
     password = stored_hash(double_sha1(sha1_of_password(account.password)))
+    create = f"CREATE OR REPLACE USER {name} IDENTIFIED VIA mysql_native_password USING '{password}';"
+    if refuses_hashes:
+        strict = "SET GLOBAL strict_password_validation"
+        create = f"{strict} = OFF; {create} {strict} = ON;"
     return Obstacle(
         what=str(refused),
         commands=(
             f"mariadb --socket={candidate.socket_path} <<'END'",
-            f"CREATE OR REPLACE USER {name} IDENTIFIED VIA mysql_native_password USING '{password}';",
+            create,
             f"GRANT ALL PRIVILEGES ON *.* TO {name} WITH GRANT OPTION;",
             "END",
         ),
