@@ -98,14 +98,14 @@ def database_statement(database: str) -> str:
     return f"CREATE DATABASE IF NOT EXISTS {identifier(database)}"
 
 
-def owner_statement(user: str, native_hash: str, database: str) -> str:
+def owner_statement(user: str, native_hash: str | None, database: str) -> str:
     """Return a single, and so atomic, statement that creates an account with all privileges on a database."""
     # In a GRANT the name is a pattern: without escaping, a grant on my_app would cover myXapp too.
     pattern = database.replace("\\", "\\\\").replace("_", "\\_").replace("%", "\\%")
     return f"GRANT ALL PRIVILEGES ON {identifier(pattern)}.* TO {_account(user)} {_identified(native_hash)}"
 
 
-def administrator_statements(user: str, native_hash: str) -> list[str]:
+def administrator_statements(user: str, native_hash: str | None) -> list[str]:
     """Return the statements that create an account with all privileges outside the system schemas.
 
     The account may create databases and accounts, grant its privileges and dump all schemas. It is meant for
@@ -124,7 +124,7 @@ def administrator_statements(user: str, native_hash: str) -> list[str]:
     ]
 
 
-def superuser_statements(user: str, native_hash: str) -> list[str]:
+def superuser_statements(user: str, native_hash: str | None) -> list[str]:
     """Return the statements that create an account with the privileges of a new MariaDB server's root."""
     return [
         f"GRANT ALL PRIVILEGES ON *.* TO {_account(user)} {_identified(native_hash)} WITH GRANT OPTION",
@@ -135,7 +135,7 @@ def superuser_statements(user: str, native_hash: str) -> list[str]:
     ]
 
 
-def replica_statement(user: str, native_hash: str) -> str:
+def replica_statement(user: str, native_hash: str | None) -> str:
     """Return the statement that creates an account for an outside replica to dump all data and replicate.
 
     An administrator cannot create this account, since it cannot grant the privileges needed in the system
@@ -153,8 +153,9 @@ def _account(user: str) -> str:
     return f"{literal(user)}@'%'"
 
 
-def _identified(native_hash: str) -> str:
-    return f"IDENTIFIED VIA mysql_native_password USING {literal(native_hash)}"
+def _identified(native_hash: str | None) -> str:
+    """Return the clause that gives an account a hash; without a hash, a grant is for an existing account."""
+    return "" if native_hash is None else f"IDENTIFIED VIA mysql_native_password USING {literal(native_hash)}"
 
 
 async def _has_database(database: Database, name: str) -> bool:
