@@ -16,6 +16,7 @@ from wolfscale.cli.common.transfer import Steps
 from wolfscale.host.children import servers_on
 from wolfscale.replication.mariadb.server.process import Account, open_connection
 from wolfscale.replication.mariadb.server.server_files import read_server_files
+from wolfscale.replication.recovery.clone_files import ASIDE
 from wolfscale.replication.recovery.node_record import DataState, RecordStore
 from wolfscale.replication.server_errors import AccountRefused
 
@@ -53,6 +54,22 @@ async def test_server_runs_on_with_its_data_when_a_restore_fails(tmp_path: Path)
             await restore_cut_backup(service, records)
         assert servers_on(service.data) == [after]
     assert records.current.data is DataState.ABSENT
+
+
+async def test_restore_that_fails_removes_no_log_and_no_data_that_it_could_not_move(tmp_path: Path) -> None:
+    records = RecordStore.open(tmp_path / "record")
+    async with external_service(used=False) as service:
+        (service.data / "logs").mkdir()
+        for name in ("server_audit.log", "logs/slow.log"):
+            (service.data / name).write_text("a login")
+        before = sorted(service.data.rglob("*"))
+        with pytest.raises(BackupUnreadable):
+            await restore_cut_backup(service, records)
+        assert sorted(service.data.rglob("*")) == before
+        (service.directory / f"data{ASIDE}" / "taken").mkdir(parents=True)
+        with pytest.raises(RestoreRefused, match="cannot be moved"):
+            await restore_cut_backup(service, records)
+        assert sorted(service.data.rglob("*")) == before
 
 
 async def test_restored_tables_that_are_encrypted_can_be_opened() -> None:

@@ -186,8 +186,8 @@ async def restore(
         plan: what is restored.
         server: the server whose program and options are used on the data; it has no data and is not running.
         observer: follows the steps.
-        into: the empty data directory of another server, whose data also gets the account of `server`; None
-            to restore the data for `server` itself.
+        into: another server's data directory without data, where the data also gets the account of `server`;
+            None to restore the data for `server` itself.
 
     Raises:
         WolfScaleError, OSError: as for `restored_copy`.

@@ -13,18 +13,22 @@ from wolfscale.backup.errors import RestoreRefused
 from wolfscale.backup.restore import Observer, Plan, Restored, restore
 from wolfscale.host.children import server_owner, servers_on
 from wolfscale.replication.errors import ReplicationError
-from wolfscale.replication.mariadb.filesystem import remove_entry
+from wolfscale.replication.mariadb.data_files import is_data, move_entries, remove_data
 from wolfscale.replication.mariadb.server.external import ExternalServer
 from wolfscale.replication.mariadb.server.managed import ManagedServer
 from wolfscale.replication.mariadb.server.server_files import read_server_files
 from wolfscale.replication.mariadb.server.service import run_command
 from wolfscale.replication.mariadb.settings import ServerOptions
-from wolfscale.replication.recovery.clone_files import ASIDE, CLONE_DIRECTORY, databases_in, move_aside
+from wolfscale.replication.recovery.clone_files import (
+    ASIDE,
+    CLONE_DIRECTORY,
+    databases_in,
+    discard,
+    move_aside,
+)
 from wolfscale.replication.recovery.node_record import DataState, RecordStore
 from wolfscale.replication.server_errors import AccountRefused
 
-_NO_DATA = frozenset({"lost+found", CLONE_DIRECTORY})
-"""A directory with only these entries (lost+found, and the leftovers of a restore) holds no data."""
 _FILES_OF_DATA = ("innodb_page_size", "innodb_data_file_path", "innodb_undo_tablespaces")
 _PLACES_OF_DATA = ("innodb_data_home_dir", "innodb_log_group_home_dir", "innodb_undo_directory")
 
@@ -61,8 +65,10 @@ async def restore_into_service(
         observer.step(f"stopping the MariaDB server on {directory}")
         await _stop(server)
     aside: Path | None = None
+    is_cleared = False
     try:
         aside = await trio.to_thread.run_sync(_clear_data_directory, directory)
+        is_cleared = True
         with tempfile.TemporaryDirectory(prefix="wolfscale-restore-") as scratch:
             offline = offline_server(server, Path(scratch), files.values)
             restored = await restore(plan, offline, observer, into=directory)
@@ -73,7 +79,8 @@ async def restore_into_service(
         await records.update(data=DataState.RESTORED)
     except BaseException:
         with trio.CancelScope(shield=True):
-            await _put_back(server, aside)
+            if is_cleared:
+                await _put_back(server, aside)
             if runs:
                 observer.step("starting the MariaDB server as it was")
                 await _start_as_it_was(server, observer)
@@ -117,14 +124,14 @@ async def _stop(server: ExternalServer) -> None:
 
 
 def _clear_data_directory(directory: Path) -> Path | None:
-    """Leave an empty data directory, and return the path to which any old data was moved. The call blocks."""
+    """Leave a data directory without data, and return where any old data was moved. The call blocks."""
     if not directory.exists():
         directory.mkdir()
         directory.chmod(0o755)
         if owner := server_owner():
             os.chown(directory, owner.uid, owner.gid)
         return None
-    if all(path.name in _NO_DATA for path in directory.iterdir()):
+    if not any(is_data(path) for path in directory.iterdir() if path.name != CLONE_DIRECTORY):
         return None
     try:
         return move_aside(directory)
@@ -173,10 +180,7 @@ async def _start_as_it_was(server: ExternalServer, observer: Observer) -> None:
 
 
 def _move_back(directory: Path, aside: Path | None) -> None:
+    discard(directory / CLONE_DIRECTORY)
+    remove_data(directory)
     if aside is not None:
-        remove_entry(directory)
-        aside.rename(directory)
-        return
-    for path in directory.iterdir():
-        if path.name not in _NO_DATA:
-            remove_entry(path)
+        move_entries(aside, directory)

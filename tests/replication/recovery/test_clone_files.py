@@ -44,6 +44,15 @@ def test_databases_of_before_the_cluster_are_moved_whole(tmp_path: Path) -> None
     assert directory.stat().st_mode & 0o777 == 0o750
 
 
+def test_directory_of_logs_is_no_database_and_stays_where_the_server_expects_it(tmp_path: Path) -> None:
+    directory = data_directory(tmp_path / "data", "mysql", "logs")
+    (directory / "logs" / "audit.log").write_text("a login")
+    assert set_aside(directory) is None
+    (directory / "shop").mkdir()
+    assert set_aside(directory) is not None
+    assert [path.name for path in directory.rglob("*")] == ["logs", "audit.log"]
+
+
 def test_database_test_is_somebodys_once_it_has_a_table(tmp_path: Path) -> None:
     directory = data_directory(tmp_path / "data", "mysql", "test")
     for name in ("db.opt", "kept.frm", "kept.ibd"):

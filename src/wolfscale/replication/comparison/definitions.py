@@ -117,9 +117,13 @@ async def list_objects(reader: Reader, only: TableName | None = None) -> set[Tab
     )
     schemas = {row[0] or "" for row in listed}
     where = "TRUE" if only is None else f"table_schema = {literal(only.schema)}"
-    found = {TableName(schema, "") for schema in schemas} | {
+    tables = {
         each for each in await catalog_of(reader).names(where) if each.schema in schemas and is_shared(each)
     }
+    if only is None and schemas - {each.schema for each in tables}:
+        # No repair or clone removes an operator's directory of logs, so it must not count as a difference.
+        schemas -= set(await reader.other_directories())
+    found = {TableName(schema, "") for schema in schemas} | tables
     return {name for name in found if only in (None, name, TableName(name.schema, ""))}
 
 

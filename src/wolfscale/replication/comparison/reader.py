@@ -23,6 +23,7 @@ from wolfscale.replication.binlog_server.holds import Hold
 from wolfscale.replication.errors import ReplicationError
 from wolfscale.replication.log.interface import ReplicatedLog
 from wolfscale.replication.log.positions import newest_group
+from wolfscale.replication.mariadb.data_files import other_directories
 from wolfscale.replication.mariadb.database import Database
 from wolfscale.replication.mariadb.definition_files import read_file
 from wolfscale.replication.mariadb.primary_position import PrimaryPosition
@@ -76,6 +77,9 @@ class Reader(Scanner, Protocol):
 
     async def files(self, paths: Sequence[str]) -> list[bytes] | None:
         """Return files of definitions in the data directory, or None if the member's WolfScale is too old."""
+
+    async def other_directories(self) -> list[str]:
+        """Return the directories that MariaDB lists as databases though they hold only other files."""
 
     async def newest(self) -> int:
         """Return a GTID sequence number that covers all DDL whose effect a statement has seen so far."""
@@ -283,6 +287,14 @@ class LocalReader:
             return await trio.to_thread.run_sync(lambda: [read_file(directory, path) for path in paths])
         except OSError as error:
             raise ReaderLost(f"a definition cannot be read: {error}") from error
+
+    async def other_directories(self) -> list[str]:
+        """Return the directories without data; see `Reader.other_directories`."""
+        try:
+            names = await trio.to_thread.run_sync(other_directories, self._database.data_directory)
+        except OSError:  # DDL has removed one meanwhile, or one is closed to the node
+            return []
+        return [name for name in names if name.isascii()]  # MariaDB marks others with #mysql50#
 
     async def newest(self) -> int:
         """Return the newest committed sequence number; DDL keeps its locks until the log has committed it."""

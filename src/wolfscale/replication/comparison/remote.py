@@ -72,6 +72,7 @@ class _Response(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     rows: list[list[bytes | None]] = []
     sequence: int = 0
     files: list[bytes] = []
+    directories: list[str] = []
     errno: int = 0
     error: str = ""
 
@@ -144,6 +145,15 @@ class RemoteReader:
             if str(error) != _UNKNOWN_REQUEST.format("files"):
                 raise
             return None
+
+    async def other_directories(self) -> list[str]:
+        """Return the peer's directories without data; see `Reader.other_directories`."""
+        try:
+            return (await self._call(_Request(method="directories"))).directories
+        except ReaderLost as error:
+            if str(error) != _UNKNOWN_REQUEST.format("directories"):
+                raise
+            return []
 
     async def newest(self) -> int:
         """Return the peer's newest committed sequence number; see `Reader.newest`."""
@@ -259,6 +269,8 @@ async def _respond(
                 await reader.release()
             case "files":
                 return _Response(files=await reader.files(request.paths))
+            case "directories":
+                return _Response(directories=await reader.other_directories())
             case "scan":
                 sql = request.sql.decode(errors="surrogateescape")
                 if opening.primary and not opening.copies_files:

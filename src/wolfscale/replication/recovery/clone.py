@@ -27,6 +27,7 @@ from wolfscale.replication.recovery.clone_files import (
     begin,
     discard,
     finish,
+    forget_donors_logs,
     position_in_backup,
     set_aside,
 )
@@ -112,7 +113,9 @@ async def receive_clone(
                 gtid = await trio.to_thread.run_sync(position_in_backup, target)
                 checkpointed = CheckpointedPosition(gtid=gtid)
             await trio.to_thread.run_sync(mark_tables, target, header.server_version)
-            await trio.to_thread.run_sync(lambda: finish(target, database.server.owner))
+            owner = await trio.to_thread.run_sync(lambda: database.server.owner)
+            await trio.to_thread.run_sync(finish, target, owner)
+            await forget_donors_logs(directory, target, server, owner)
             state.phase = Phase.SWAPPING
             await store.update(
                 data=DataState.UNFINISHED, swap=Swap(settled=checkpointed or CheckpointedPosition())

@@ -4,23 +4,34 @@ import os
 import shutil
 import tempfile
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
+import trio
+
 from wolfscale.host.children import Owner
-from wolfscale.host.durability import sync_directory
 from wolfscale.replication.log.gtid_position import parse_position
+from wolfscale.replication.mariadb.data_files import (
+    LOG_TABLES,
+    has_log_table,
+    has_logged_rows,
+    is_data,
+    log_table_files,
+    move_entries,
+    other_directories,
+    remove_data,
+)
 from wolfscale.replication.mariadb.directory_sync import SCHEMA_OPTIONS, make_asynchronous
 from wolfscale.replication.mariadb.filesystem import give_tree, remove_entry, sync_file_system_now
 from wolfscale.replication.mariadb.schema import INSTALLED_SCHEMAS, SCHEMA
-from wolfscale.replication.server_errors import CloneFailed
+from wolfscale.replication.mariadb.server.data_directory import run_statements
+from wolfscale.replication.server_errors import CloneFailed, DataDirectoryUnusable
 
 CLONE_DIRECTORY = "#wolfscale-clone"
 """A clone is built inside the data directory, which may be a mount point, to stay on its file system."""
 
 ASIDE = ".before-wolfscale"
 """The data that a server had before it joined is moved to a directory with this suffix."""
-_SYSTEM_SCHEMAS = INSTALLED_SCHEMAS | {"lost+found"}
 _EMPTY_SCHEMA = "test"
 """An installation may create this database; it is ignored while it holds only its options file."""
 BACKUP_OPTIONS = "backup-my.cnf"
@@ -101,6 +112,47 @@ def position_in_backup(target: Path) -> str:
     )
 
 
+async def forget_donors_logs(directory: Path, target: Path, program: Path, owner: Owner | None) -> None:
+    """Empty each log table of a finished clone for which the data directory has none of its own.
+
+    A server truncates the table, since its engine may have been changed. That server gets only the table's
+    files: the first boot on the clone's InnoDB data is the recovery's.
+
+    Raises:
+        CloneFailed: the table cannot be truncated.
+        OSError: a file cannot be moved.
+    """
+    scratch = target / "#log-table"
+
+    def take_out(table: str) -> bool:
+        if has_log_table(directory, table) or not has_logged_rows(target, table):
+            return False
+        (scratch / "mysql").mkdir(parents=True)
+        for path in log_table_files(target, table):
+            path.rename(scratch / "mysql" / path.name)
+        if owner is not None:
+            os.chown(directory, owner.uid, owner.gid)  # `begin` may have created it
+            give_tree(scratch, owner.uid, owner.gid)
+        return True
+
+    def put_back() -> None:
+        move_entries(scratch / "mysql", target / "mysql")
+        discard(scratch)
+        sync_file_system_now(target)
+
+    options = ("--skip-innodb", "--default-storage-engine=MyISAM", f"--tmpdir={scratch}")
+    for table in LOG_TABLES:
+        if await trio.to_thread.run_sync(take_out, table):
+            try:
+                statements = [f"TRUNCATE mysql.{table};"]
+                await run_statements(scratch, statements, program=program, options=options, owner=owner)
+            except DataDirectoryUnusable as error:
+                raise CloneFailed(
+                    f"the copy of the donor's mysql.{table} cannot be emptied: {error}"
+                ) from error
+            await trio.to_thread.run_sync(put_back)
+
+
 def finish(target: Path, owner: Owner | None) -> None:
     """Turn an unpacked and prepared clone into a data directory, and sync it to disk."""
     for pattern in _BACKUP_ONLY:
@@ -117,14 +169,17 @@ def databases_in(directory: Path) -> list[str]:
     Raises:
         OSError: the directory cannot be read.
     """
-    names = {path.name for path in directory.iterdir() if path.is_dir() and path.name[0] not in "#."}
+    found = (path for path in directory.iterdir() if path.is_dir() and path.name[0] not in "#.")
+    names = {path.name for path in found if is_data(path)}
     if _EMPTY_SCHEMA in names and not set(os.listdir(directory / _EMPTY_SCHEMA)) - {SCHEMA_OPTIONS}:
         names.remove(_EMPTY_SCHEMA)
-    return sorted(names - _SYSTEM_SCHEMAS)
+    return sorted(names - INSTALLED_SCHEMAS)
 
 
 def move_aside(directory: Path) -> Path:
-    """Rename a data directory, and create an empty one with the same owner and mode. This call blocks.
+    """Rename a data directory, and create one without data with the same owner and mode. This call blocks.
+
+    The directories that hold no data are moved to the new one, since the server's options may name them.
 
     Returns:
         The new path of the data.
@@ -138,6 +193,9 @@ def move_aside(directory: Path) -> Path:
     directory.mkdir()
     os.chown(directory, status.st_uid, status.st_gid)
     directory.chmod(status.st_mode & 0o7777)
+    for name in other_directories(aside):
+        with suppress(OSError):  # a mount point stays with the old data
+            (aside / name).rename(directory / name)
     return aside
 
 
@@ -166,24 +224,19 @@ def set_aside(directory: Path) -> Path | None:
 
 
 def empty(directory: Path, target: Path) -> None:
-    """Remove everything in the data directory except the clone. This call blocks.
+    """Remove the data that a complete clone replaces, and leave the operator's logs. This call blocks.
 
     The directory itself stays, since it may be a mount point.
     """
     make_asynchronous(directory)
-    for path in directory.iterdir():
-        if path != target:
-            remove_entry(path)
+    remove_data(directory, target)
     sync_file_system_now(directory)
 
 
 def move_in(directory: Path, target: Path, owner: Owner | None) -> None:
     """Move the clone's remaining files into the data directory. This call blocks."""
     if target.exists():
-        for path in list(target.iterdir()):
-            path.rename(directory / path.name)
-        target.rmdir()
+        move_entries(target, directory)
     if owner is not None:
         os.chown(directory, owner.uid, owner.gid)
-    sync_directory(directory)
     sync_file_system_now(directory)

@@ -1,7 +1,6 @@
 """The node creates a managed server's data directory, with the system tables, its account and its schema."""
 
 import os
-import shutil
 import subprocess
 from collections.abc import Mapping, Sequence
 from pathlib import Path
@@ -13,6 +12,8 @@ from wolfscale.host.children import Owner, kill_servers_on, run_to_end
 from wolfscale.host.durability import sync_directory
 from wolfscale.host.system_calls import memfd_create
 from wolfscale.mysql.auth import double_sha1, sha1_of_password, stored_hash
+from wolfscale.replication.mariadb.data_files import move_entries, remove_data
+from wolfscale.replication.mariadb.filesystem import remove_entry
 from wolfscale.replication.mariadb.schema import account_statements, schema_statements
 from wolfscale.replication.mariadb.server.process import Account, excerpt
 from wolfscale.replication.server_errors import DataDirectoryUnusable
@@ -28,7 +29,7 @@ async def create_data_directory(
     owner: Owner | None,
     account: Account,
 ) -> None:
-    """Create a data directory beside the target and rename it when complete, removing the old one first.
+    """Create a data directory beside the target and move it there when complete, in place of any old data.
 
     The installation's default accounts are dropped, except `mariadb.sys`, which owns views. This takes a
     second `--bootstrap` run after the installer's, since mariadb-install-db accepts no statements before
@@ -51,7 +52,7 @@ async def create_data_directory(
     try:
         # The installer's own server outlives an installer that was killed.
         await trio.to_thread.run_sync(kill_servers_on, unfinished)
-        await trio.to_thread.run_sync(_clear, target, unfinished)
+        await trio.to_thread.run_sync(remove_entry, unfinished)
         await _run(
             target,
             [
@@ -129,13 +130,11 @@ async def _run(
         )
 
 
-def _clear(*paths: Path) -> None:
-    for path in paths:
-        if path.exists():
-            shutil.rmtree(path)
-
-
 def _finish(unfinished: Path, target: Path) -> None:
     subprocess.run(["sync", "--file-system", str(unfinished)], check=True)
-    unfinished.rename(target)
+    if target.exists():
+        remove_data(target, unfinished)
+        move_entries(unfinished, target)
+    else:
+        unfinished.rename(target)
     sync_directory(target.parent)

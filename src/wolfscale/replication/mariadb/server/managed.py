@@ -266,8 +266,7 @@ class ManagedServer:
     async def create_data(self, *, restored: bool = False) -> None:
         """Create a data directory with the node's account and schema; see `Server.create_data`.
 
-        A new directory is created completely or not at all. The next call removes the leftovers of a
-        cancelled one.
+        Any old data is replaced, but no log. The next call removes the leftovers of a cancelled one.
 
         Raises:
             DataDirectoryUnusable: the directory cannot be created.
