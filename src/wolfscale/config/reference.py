@@ -215,13 +215,13 @@ them too.
 | `ssl_cert`, `ssl_key`, `ssl_ca` | They apply to MariaDB's own port and socket. Clients see [the proxy's certificate](security.md#tls), and accounts with `REQUIRE X509` cannot log in. |
 | `bind_address`, `skip_networking` | They apply to MariaDB's own port. `[proxy]` and `[api]` have a `bind_address` each. |
 | `default_password_lifetime`, `disconnect_on_expired_password` | Both work. The accounts of the node and of the HTTP API never expire. `SET GLOBAL` of the lifetime is refused. |
-| `simple_password_check`, `cracklib_password_check`, `strict_password_validation` | They work, except for `wolfscale account`, which gives MariaDB only a hash. Followers check each password again. |
+| `simple_password_check`, `cracklib_password_check`, `strict_password_validation` | They work, also for `wolfscale account`, which then takes no name with a quote or a backslash. |
 | `password_reuse_check` | Each server has its own history, and `SET PASSWORD` reaches only the leader's. A new leader may accept an old password; a member that remembers it is then repaired. |
 | `max_password_errors` | Each server counts by itself. `FLUSH PRIVILEGES` unblocks the accounts on all servers. |
 | `max_connect_errors` | Each server counts by the client's address. `FLUSH HOSTS`, sent from another address, unblocks the hosts on all servers. |
 | `max_user_connections` | Each server counts its own connections. All HTTP requests count for one account. |
 | `init_connect` | It runs on each server that a session uses. If it writes, logins on followers fail. `SET GLOBAL` of it is refused. |
-| `server_audit` | Each server records what runs on it, including the statements of node and proxy. Collect the files of all servers. |
+| `server_audit` | Each server records what runs on it, including the statements of node and proxy. Collect the files of all servers. A clone [keeps them](backup.md#logs-in-the-data-directory). |
 | `secure_timestamp` | `SUPER` and `REPLICATION` work. `YES` makes the servers' data differ, so a managed server gets `REPLICATION` instead. |
 | `local_infile`, `secure_file_priv`, `skip_name_resolve`, `skip_show_database`, `skip_symbolic_links`, `safe_user_create`, `sql_mode` | They work as on one server. HTTP requests have a strict `sql_mode` of their own. |
 """  # noqa: E501

@@ -16,7 +16,6 @@ from wolfscale.cluster.identity import node_account, peer_dialer
 from wolfscale.config import Config, find_secret, parse_address
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.errors import ConnectionLost, ServerError
-from wolfscale.replication.mariadb.server.password_rules import query_unchecked
 
 WAIT_SECONDS = 30.0
 """An operator's command waits at most this long for a leader to be elected."""
@@ -51,7 +50,7 @@ async def run_on_leader(config: Config, work: Callable[[Connection], Awaitable[S
                         statements = await work(connection)
                     async with sessions.marked(connection):
                         for statement in statements:
-                            await query_unchecked(connection, statement)
+                            await connection.query(statement)
                 break
             except (ConnectionLost, ServerError) as error:
                 give_up = min(give_up, trio.current_time() + WAIT_SECONDS)
