@@ -29,7 +29,8 @@ from wolfscale.demo.processes import send_signal
 WORKERS = int(os.environ.get("WOLFSCALE_TEST_WORKERS", "2"))
 """A node has this many proxy workers where a history is checked, so that sessions meet across processes."""
 
-_PLANTED = "planted-by-a-test"
+_PLANTED = "xtrabackup_planted_by_a_test"
+"""A clone removes only the files that it knows, and no donor sends one of this name."""
 
 
 class ClusterUnderTest(ForkedCluster):
@@ -182,7 +183,7 @@ class ClusterUnderTest(ForkedCluster):
     # The data directories
 
     def plant(self, number: int) -> None:
-        """Leave a file in MariaDB's data directory, where it stays until a clone replaces everything."""
+        """Leave a file in MariaDB's data directory, where it stays until a clone replaces the data."""
         (self.node(number).data_dir / "mysql" / _PLANTED).touch()
         self._earlier_doubts[number] = len(logged(self, number, *DOUBTS))
 
