@@ -114,6 +114,11 @@ PROMISES = {
         "proxy/session/test_session_isolation.py",
         "proxy/session/test_statement_list.py",
     ],
+    "HTTP gives each caller only its right": ["network/test_http_rights.py"],
+    "The audit trail has each refusal, and survives a clone": [
+        "proxy/test_audit_trail.py::test_each_refusal_of_the_manual",
+        "replication/recovery/test_clone_logs_mariadb.py::test_clone_keeps_the_recipients_logs",
+    ],
     "A superuser cannot change a follower": ["proxy/session/test_superuser.py::test_reads_that_write"],
     "A clone under writers continues where it was copied": [
         "replication/recovery/test_clone_mariadb.py::test_fact_15"
