@@ -107,7 +107,7 @@ async def test_page_has_landmarks_headings_and_a_table_that_can_be_read_out(
         assert {"main", "banner", "navigation", "contentinfo", "status"} <= set(roles)
         # The phone's cards are a table to whoever listens.
         assert roles.count("table") == 2
-        assert roles.count("columnheader") == 11 + 8
+        assert roles.count("columnheader") == 11 + 10
         assert roles.count("rowheader") == 3
         assert roles.count("cell") == 30
         levels = await page.evaluate(
@@ -152,7 +152,7 @@ async def test_keyboard_reaches_everything_in_order(chromium: Chromium, node: Fa
         await page.goto(node.url)
         await page.wait_until(LIVE)
         reached = []
-        for _ in range(20):
+        for _ in range(22):
             await page.press("Tab")
             reached.append(
                 await page.evaluate(
@@ -162,8 +162,8 @@ async def test_keyboard_reaches_everything_in_order(chromium: Chromium, node: Fa
             )
         assert reached[:3] == ["node-2", "node-3", "10"]
         assert reached[3] == "Commits of the cluster, a second"
-        assert (reached[9], reached[15]) == ("Load", "Errors")
-        assert reached[16:] == ["/docs", "/status", "/cluster", "/metrics"]
+        assert (reached[9], reached[17]) == ("Load", "Errors")
+        assert reached[18:] == ["/docs", "/status", "/cluster", "/metrics"]
         outlines = "getComputedStyle(document.activeElement).outlineStyle"
         assert await page.evaluate(outlines) != "none"
 

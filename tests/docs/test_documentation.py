@@ -323,6 +323,7 @@ def test_sql_of_examples_runs() -> None:
     assert len(statements) > 5
     with ScratchMariaDB() as server:
         server.execute(
+            "INSTALL SONAME 'metadata_lock_info'",
             "CREATE DATABASE shop",
             "CREATE FUNCTION shop.wolfscale_id() RETURNS BIGINT RETURN UUID_SHORT()",
             "CREATE TABLE shop.orders (id BIGINT PRIMARY KEY, item TEXT)",

@@ -90,6 +90,7 @@ async def test_worker_serves_what_its_control_stream_tells_and_ends_with_it(
         node_tasks.cancel_scope.cancel()
         passing.close()
     seen.remove("plain_names")
+    seen.remove("leader_link")
     # The mark of the first statement may have served the second too, or end while that one's begins.
     assert seen[:2] == ["accounts", "intent_begin"]
     assert sorted(seen[2:]) in (["intent_end"], ["intent_begin", "intent_end", "intent_end"])
