@@ -9,6 +9,7 @@ from typing import Any
 
 import pytest
 import trio
+from wolfscale.cluster.http_sql.ddl_checks import checked_ddl
 
 from tests.support.mariadb import ScratchMariaDB
 from wolfscale.api.data import idempotency
@@ -18,7 +19,6 @@ from wolfscale.api.data.idempotency import RetryKey, retry_key
 from wolfscale.api.data.write_models import DdlRequest, Delete, Insert, Update
 from wolfscale.api.data.writing import Placed, Writer, Written
 from wolfscale.api.problems import Problem
-from wolfscale.cluster.http_sql.ddl_checks import checked_ddl
 from wolfscale.mysql.client import Connection, Result
 from wolfscale.mysql.errors import ConnectionLost
 from wolfscale.proxy.rules.summary import StatementSummary, summarize

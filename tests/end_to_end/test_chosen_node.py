@@ -4,6 +4,7 @@ import pytest
 import trio
 
 from tests.support.cluster.proxy import standalone_proxy
+from tests.support.prepared import execute
 from tests.support.proxy.raw_client import RawClient
 from tests.support.waiting import TIMEOUT
 from wolfscale.demo.accounts import ACCOUNT, DATABASE, PASSWORD
@@ -12,7 +13,6 @@ from wolfscale.mysql.client import Connection
 from wolfscale.mysql.commands import ChangeUser
 from wolfscale.mysql.constants import NATIVE_PASSWORD, Command
 from wolfscale.mysql.errors import ServerError
-from wolfscale.mysql.prepared_client import execute
 from wolfscale.mysql.results import EOF_HEADER
 
 pytestmark = pytest.mark.cluster

@@ -12,6 +12,7 @@ import trio.testing
 
 from tests.support.cluster.proxy import rows, standalone_proxy, status
 from tests.support.cluster.under_test import ClusterUnderTest
+from tests.support.prepared import execute
 from tests.support.waiting import until
 from wolfscale.cluster.links.leader_links import LeaderLinks
 from wolfscale.demo.accounts import ACCOUNT, DATABASE, PASSWORD
@@ -19,7 +20,6 @@ from wolfscale.demo.cluster import Part
 from wolfscale.demo.plan import LOOPBACK
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.errors import ConnectionLost
-from wolfscale.mysql.prepared_client import execute
 from wolfscale.mysql.proxy_protocol import build_v1
 from wolfscale.node import Credentials
 from wolfscale.node.peers.dialer import Dialer

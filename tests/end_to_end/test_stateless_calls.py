@@ -6,12 +6,12 @@ import pytest
 import trio
 
 from tests.support.cluster.comparing import assert_identical
+from tests.support.prepared import execute
 from tests.support.process_list import AS_SENT
 from tests.support.waiting import TIMEOUT
 from wolfscale.demo.accounts import ACCOUNT, DATABASE, PASSWORD
 from wolfscale.demo.plan import LOOPBACK
 from wolfscale.mysql.client import Connection
-from wolfscale.mysql.prepared_client import execute
 
 pytestmark = pytest.mark.cluster
 

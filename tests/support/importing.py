@@ -7,7 +7,7 @@ from pathlib import Path
 
 from tests.support.mariadb import ScratchMariaDB
 from wolfscale.cluster.client.target import SESSION
-from wolfscale.importing.node.target import checked_for_import
+from wolfscale.importing.node.ddl_checks import checked_ddl
 from wolfscale.importing.records import CREATE_TABLE
 from wolfscale.importing.source import Source
 from wolfscale.mysql.prepared_client import BULK_CAPABILITIES
@@ -94,7 +94,7 @@ class PlainTarget:
         yield
 
     async def checked(self, connection, ddl):
-        return await checked_for_import(connection, ddl, "wolfscale")
+        return await checked_ddl(connection, ddl, "wolfscale")
 
     async def has_defined(self, *, term, connection_id, after):
         return None

@@ -1,25 +1,25 @@
 """The HTTP application combines all routers with the node's services, and knows nothing of sockets."""
 
-from fastapi import Depends, FastAPI
+from fastapi import FastAPI
 
 from wolfscale import __version__
-from wolfscale.api.problems import Problem, ProblemBody, respond_with_problems
+from wolfscale.api.problems import ProblemBody
 from wolfscale.api.routes import (
     dashboard,
     dashboard_data,
+    data,
     docs,
     ids,
     leader,
     members,
     metrics,
-    query,
     statements,
     status,
     verification,
-    writes,
 )
 from wolfscale.api.services import Services
 from wolfscale.api.serving.openapi import describe_api
+from wolfscale.api.serving.problem_responses import respond_with_problems
 
 ROUTERS = (
     status.router,
@@ -27,15 +27,13 @@ ROUTERS = (
     members.router,
     verification.router,
     statements.router,
-    writes.router,
-    query.router,
+    data.router,
     ids.router,
     dashboard.router,
     dashboard_data.router,
     metrics.router,
     docs.router,
 )
-_DATA_ROUTERS = (writes.router, query.router, ids.router)
 
 
 def build_app(services: Services) -> FastAPI:
@@ -49,13 +47,7 @@ def build_app(services: Services) -> FastAPI:
         responses={422: {"model": ProblemBody}},
     )
     respond_with_problems(app)
-
-    async def check_serving() -> None:
-        if services.refusal is not None and (reason := await services.refusal()):
-            raise Problem(503, "replaced", reason)
-
     for router in ROUTERS:
-        checks = [Depends(check_serving)] if router in _DATA_ROUTERS else []
-        app.include_router(router(services), dependencies=checks)
+        app.include_router(router(services))
     describe_api(app)
     return app

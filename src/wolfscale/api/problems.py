@@ -3,11 +3,7 @@
 from collections.abc import Mapping
 from typing import Any, Final
 
-from fastapi import FastAPI, Request
-from fastapi.exceptions import RequestValidationError
-from fastapi.responses import JSONResponse
 from pydantic import BaseModel
-from starlette.exceptions import HTTPException
 
 from wolfscale.api.errors import ApiError
 from wolfscale.api.switching import ClusterChangeFailed
@@ -77,47 +73,15 @@ def change_problem(error: ClusterChangeFailed, field: str) -> Problem:
     return Problem(error.status, error.word, str(error), field=field if error.status == 404 else None)
 
 
-def respond_with_problems(app: FastAPI) -> None:
-    """Install the exception handlers that turn every failure of a request into a `ProblemBody`."""
-    app.add_exception_handler(Problem, _on_problem)
-    app.add_exception_handler(RequestValidationError, _on_invalid)
-    app.add_exception_handler(HTTPException, _on_http_error)
-    app.add_exception_handler(Exception, _on_failure)
+def internal_error() -> Problem:
+    """Return the problem for a bug, which says nothing of it."""
+    return Problem(500, "internal_error", "the node failed to handle this request: see its log")
 
 
-def problem_response(problem: Problem) -> JSONResponse:
-    """Return the JSON error response for a problem."""
-    return JSONResponse(problem.body.model_dump(), status_code=problem.status, headers=problem.headers)
-
-
-def _on_problem(_request: Request, error: Exception) -> JSONResponse:
-    assert isinstance(error, Problem)
-    return problem_response(error)
-
-
-def _on_invalid(_request: Request, error: Exception) -> JSONResponse:
-    assert isinstance(error, RequestValidationError)
-    where, message = describe(error.errors()[0])
-    return problem_response(Problem(422, "invalid_request", message, field=where or None))
-
-
-def _on_failure(_request: Request, _error: Exception) -> JSONResponse:
-    """Respond with a generic 500 to a bug; only the log gets the exception, which may hold private data."""
-    return problem_response(
-        Problem(500, "internal_error", "the node failed to handle this request: see its log")
-    )
-
-
-def _on_http_error(request: Request, error: Exception) -> JSONResponse:
-    assert isinstance(error, HTTPException)
-    word = str(error.detail).lower().replace(" ", "_")
-    headers = dict(error.headers or {})
-    message = str(error.detail)
-    if error.status_code == 404:
-        message = f"there is no {request.url.path} here: /docs lists all requests"
-    elif error.status_code == 405:
-        message = f"{request.url.path} takes {headers.get('Allow', 'another method')}, not {request.method}"
-    return problem_response(Problem(error.status_code, word, message, headers=headers))
+def invalid_request(detail: Mapping[str, Any]) -> Problem:
+    """Return the problem for a pydantic error."""
+    where, message = describe(detail)
+    return Problem(422, "invalid_request", message, field=where or None)
 
 
 def describe(detail: Mapping[str, Any]) -> tuple[str, str]:

@@ -8,9 +8,10 @@ from prometheus_client import CollectorRegistry
 
 from wolfscale.api.balancers import Balancers
 from wolfscale.api.dashboard_models import Event, History
-from wolfscale.api.data.gateway import SqlGateway
+from wolfscale.api.data.messages import DataService
 from wolfscale.api.health_watch import HealthWatch
 from wolfscale.api.models import NodeStatus
+from wolfscale.api.problems import Problem
 from wolfscale.api.removal import MemberRemover
 from wolfscale.api.serving.data_requests import DataRequests
 from wolfscale.api.serving.requests import RequestCounts
@@ -76,7 +77,7 @@ class Services:
         history: the last minutes, for the dashboard.
         metrics: the Prometheus registry.
         requests: the counters of HTTP requests.
-        sql: the gateway to this node's and the leader's MariaDB; None if there is no database.
+        data: runs the requests of the data API outside this process; None if nothing does.
         leader: performs switchovers; None if there is no cluster.
         leader_changes: returns objects with the fields of `LeaderChange`; None if there is no cluster.
         members: removes members; None if there is no cluster.
@@ -94,13 +95,18 @@ class Services:
     history: HistorySource = field(default_factory=NoHistory)
     metrics: CollectorRegistry = field(default_factory=CollectorRegistry)
     requests: RequestCounts = field(default_factory=RequestCounts)
-    sql: SqlGateway | None = None
+    data: DataService | None = None
     leader: LeaderSwitch | None = None
     members: MemberRemover | None = None
     verifier: DataVerifier | None = None
     statements: StatementSource | None = None
     leader_changes: Callable[[], Awaitable[Sequence[object]]] | None = None
     refusal: Callable[[], Awaitable[str | None]] | None = None
+
+    async def check_serving(self) -> None:
+        """Refuse a request for data or ids if a takeover has replaced this node."""
+        if self.refusal is not None and (reason := await self.refusal()):
+            raise Problem(503, "replaced", reason)
 
     def count_clients(self, status: NodeStatus) -> None:
         """Tell the record of load balancers how many clients the node has over MySQL and HTTP."""

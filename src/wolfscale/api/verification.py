@@ -2,8 +2,9 @@
 
 from typing import Annotated, Protocol
 
-from pydantic import BaseModel, BeforeValidator, ConfigDict, Field
+from pydantic import BeforeValidator, Field
 
+from wolfscale.api.bodies import Body
 from wolfscale.api.models import Shown
 from wolfscale.api.switching import ClusterChangeFailed
 
@@ -23,10 +24,8 @@ class VerifyFailed(ClusterChangeFailed):
     """A comparison or a repair could not begin, or did not end."""
 
 
-class Named(BaseModel):
+class Named(Body):
     """This request names a table, or a database if `table` is empty."""
-
-    model_config = ConfigDict(frozen=True, extra="forbid")
 
     database: _Name = ""
     table: _Name = ""
@@ -42,7 +41,7 @@ class VerifyRequest(Named):
     percent: Annotated[int, Field(ge=1, le=100), BeforeValidator(_number)] = 50
 
 
-class RepairRequest(BaseModel):
+class RepairRequest(Body):
     """This request names the objects that a follower is to make equal to the leader's.
 
     Attributes:
@@ -51,19 +50,15 @@ class RepairRequest(BaseModel):
         tables: the objects.
     """
 
-    model_config = ConfigDict(extra="forbid")
-
     member: Annotated[str, Field(min_length=1, max_length=255)]
     source: Annotated[str, Field(min_length=1, max_length=255)]
-    tables: Annotated[list[Named], Field(min_length=1, max_length=MAX_TABLES)]
+    tables: Annotated[list[Named], Field(min_length=1, max_length=MAX_TABLES, fail_fast=True)]
 
 
-class AcceptRequest(BaseModel):
+class AcceptRequest(Body):
     """This request names the entries of `verification.skipped` in the status that are to be cleared."""
 
-    model_config = ConfigDict(extra="forbid")
-
-    ids: Annotated[list[_Name], Field(max_length=MAX_TABLES)]
+    ids: Annotated[list[_Name], Field(max_length=MAX_TABLES, fail_fast=True)]
 
 
 class AcceptReport(Shown):

@@ -184,7 +184,6 @@ class _Run:
         services = None
         if http is not None:
             services = member.http_services()
-            nursery.start_soon(member.gateway.run)
             await nursery.start(self._serve_http, services, http)
         else:
             self._http_ended.set()
@@ -212,7 +211,7 @@ class _Run:
             version=__version__,
             database=member.config.database_mode.value,
             data_dir=member.config.data_dir,
-            clients=member.config.proxy.bind_address if member.workers is not None else None,
+            clients=member.config.proxy.bind_address if member.has_port else None,
             http=member.config.api.bind_address if http is not None else None,
             cores=round(member.sizes.resources.cores, 2),
             memory_mb=member.sizes.resources.memory_mb,

@@ -13,13 +13,15 @@ from wolfscale.app.database_parts import DatabaseParts, tuning_of
 from wolfscale.app.drain import Drain
 from wolfscale.app.http_access import http_options
 from wolfscale.app.proxies.call_handlers import call_handlers
+from wolfscale.app.proxies.witness import WitnessOptions
 from wolfscale.app.proxies.workers import Workers, bind_clients
 from wolfscale.backup.node.uploads import BackupDuty
 from wolfscale.cluster.announcement import Announcement
 from wolfscale.cluster.cluster import NodeCluster
 from wolfscale.cluster.http_sql.api_account import api_account
-from wolfscale.cluster.http_sql.gateway import Gateway
-from wolfscale.cluster.identity import given_to_clients
+from wolfscale.cluster.http_sql.calls import DataOptions
+from wolfscale.cluster.http_sql.dispatch import Dispatcher
+from wolfscale.cluster.identity import certificate_files, given_to_clients
 from wolfscale.cluster.ids import NodeIds, NodePlace
 from wolfscale.cluster.key_watch import KeyWatch
 from wolfscale.cluster.leadership.removal import Removals
@@ -31,6 +33,7 @@ from wolfscale.cluster.metrics.registry import build_registry
 from wolfscale.cluster.partitions import Partitions
 from wolfscale.cluster.peer_streams import PeerStreams
 from wolfscale.cluster.proxy_calls.account_lookup import AccountLookup
+from wolfscale.cluster.proxy_calls.confirmed_position import ConfirmedPosition
 from wolfscale.cluster.proxy_calls.ddl_marker_calls import DdlMarkerCalls
 from wolfscale.cluster.proxy_calls.error_calls import ErrorCalls
 from wolfscale.cluster.proxy_calls.global_settings import GlobalSettingCalls
@@ -55,6 +58,7 @@ from wolfscale.cluster.status.node_status import NodeStatusSource
 from wolfscale.cluster.status.recorder import Recorder
 from wolfscale.cluster.verification import Verifications
 from wolfscale.common import logs
+from wolfscale.common.tasks.changes import Changes
 from wolfscale.config import Config
 from wolfscale.config.reloader import Reloader
 from wolfscale.config.sizes import Sizes
@@ -63,10 +67,9 @@ from wolfscale.importing.node.status import announced_import
 from wolfscale.node.membership.identity import ClusterSecret
 from wolfscale.node.node import Node
 from wolfscale.node.storage.raft_storage import RaftStorage
-from wolfscale.proxy.cluster.acknowledged import Acknowledged
 from wolfscale.proxy.cluster.control_stream import Caller
+from wolfscale.proxy.cluster.settings import ProxySettings
 from wolfscale.proxy.cluster.shared_numbers import SharedNumbers, shared_memory
-from wolfscale.proxy.cluster.staleness import Staleness
 from wolfscale.replication.mariadb.waits import Waits
 from wolfscale.replication.members.notice import MemberNotice, encode_notice
 from wolfscale.replication.members.past_writes import PastWrites
@@ -90,6 +93,8 @@ class MemberParts:
         config, secret = reloader.current, secrets.value
         self.reloader = reloader
         self.sizes = sizes
+        self._secrets = secrets
+        self.has_port = config.proxy.enabled and not config.node.witness
         self.announcement = announcement
         self.side_tasks = announcement.side_tasks
         self.note = note
@@ -99,7 +104,7 @@ class MemberParts:
         self.waits = parts.database.waits if parts is not None else Waits()
         self.http_options = http_options(config, secret) if config.api.enabled else ServerOptions()
         # The workers check the same files as often, and so hold the same certificate for clients.
-        given = [*(given_to_clients(config.proxy) if sizes.workers else ()), self.http_options.given]
+        given = [*(given_to_clients(config.proxy) if self.has_port else ()), self.http_options.given]
         http_clients = self.http_options.policy.previous_tokens.clients
         self.keys = KeyWatch(node, secrets, announcement, list(filter(None, given)), http_clients)
         self.ids = NodeIds(NodePlace(node), config.data_dir)
@@ -144,7 +149,7 @@ class MemberParts:
             callers,
             lambda: parts.lifecycle.marked_sessions.count if parts else 0,
         )
-        ddl_markers = DdlMarkerCalls(node, parts.lifecycle if parts else None, self.locks)
+        self.ddl_markers = ddl_markers = DdlMarkerCalls(node, parts.lifecycle if parts else None, self.locks)
         errors = ErrorCalls(node, parts.lifecycle if parts else None)
         self.switch_overs = SwitchOvers(
             node, parts.lifecycle if parts else None, publisher.views, long_snapshots, sessions_with_state
@@ -169,23 +174,8 @@ class MemberParts:
         self._statements = StatementCalls(node, callers)
         self.api_account = api_account(secret, secrets.previous)
         logs.hide(*self.api_account.passwords)
-        self.staleness = Staleness(config.proxy.max_staleness_seconds if parts is not None else 0)
-        self.gateway = Gateway(
-            node=node,
-            views=publisher.views,
-            acknowledged=Acknowledged(numbers),
-            ddl_markers=ddl_markers,
-            errors=errors,
-            deadly=announcement.deadly_statements,
-            zones=self.zones,
-            account=self.api_account,
-            default_database=config.database.database,
-            node_account=config.database.user,
-            write_wait_seconds=config.proxy.write_wait_ms / 1000,
-            read_wait_seconds=config.proxy.read_wait_ms / 1000,
-            staleness=self.staleness,
-            has_lease=publisher.leases.holds,
-        )
+        self.data = Dispatcher(self._write_wait_seconds) if config.api.runs_sql else None
+        self.reloads = Changes()
         if parts is not None:
             self.imports = ImportDuty(config, secret, node, announcement, parts.database, parts.lifecycle)
             parts.lifecycle.before_writable = self.imports.read
@@ -203,6 +193,7 @@ class MemberParts:
                     publisher.views,
                     numbers,
                 )
+                confirmed = ConfirmedPosition(node, publisher.views, self._write_wait_seconds)
                 handlers = call_handlers(
                     views=publisher.views,
                     accounts=accounts,
@@ -221,18 +212,20 @@ class MemberParts:
                     write_locks=self.write_locks,
                     replays=replays,
                     ids=self.ids,
-                    queries=NodeQueries(self._status.status, self.gateway.confirmed_sequence),
+                    queries=NodeQueries(self._status.status, confirmed.sequence),
                     past_writes=PastWrites(
                         NodeCluster(node),
                         lambda: node.leader.id if node.leader else None,
-                        lambda: reloader.current.proxy.write_wait_ms / 1000,
+                        self._write_wait_seconds,
                     ),
                 )
                 self.workers = Workers(
                     config=config,
                     count=sizes.workers,
                     secret=secret,
-                    listener=bind_clients(config.proxy.bind_address),
+                    listener=bind_clients(config.proxy.bind_address) if self.has_port else None,
+                    data=self.data,
+                    data_options=self._data_options,
                     publisher=publisher,
                     numbers_descriptor=memory,
                     handlers=handlers,
@@ -261,12 +254,35 @@ class MemberParts:
         """Give a reloaded configuration to the parts that keep its values."""
         self.announcement.configure(config)
         self.backups.configure(config)
-        self.gateway.write_wait_seconds = self.publisher.isolation.seconds = config.proxy.write_wait_ms / 1000
-        self.gateway.read_wait_seconds = config.proxy.read_wait_ms / 1000
-        if self.database_parts is not None:
-            self.staleness.set_limit(config.proxy.max_staleness_seconds)
+        self.publisher.isolation.seconds = config.proxy.write_wait_ms / 1000
+        self.reloads.notify()
         if self.workers is not None:
             await self.workers.configure(config)
+
+    def _write_wait_seconds(self) -> float:
+        return self.config.proxy.write_wait_ms / 1000
+
+    def _data_options(self, descriptor: int) -> DataOptions:
+        return DataOptions(
+            descriptor=descriptor,
+            user=self.api_account.user,
+            passwords=self.api_account.passwords,
+            default_database=self.config.database.database,
+            has_server=self.database_parts is not None,
+        )
+
+    def witness_options(self, descriptor: int) -> WitnessOptions:
+        """Return the options of the process that serves a witness's data API over a socket."""
+        config = self.config
+        return WitnessOptions(
+            name=config.node.id,
+            secret=self._secrets.value,
+            previous_secret=self._secrets.previous,
+            certificates=certificate_files(config),
+            peers=(*config.cluster.peers, *self.publisher.views.current.peers),
+            settings=ProxySettings.of(config.proxy.model_dump(mode="json")),
+            data=self._data_options(descriptor),
+        )
 
     def http_services(self) -> Services:
         """Build what the routes of the HTTP API call."""
@@ -277,7 +293,7 @@ class MemberParts:
             history=self.recorder,
             metrics=self._metrics(requests),
             requests=requests,
-            sql=self.gateway,
+            data=self.data,
             leader=self.switch_overs,
             leader_changes=self.node.leader_history.changes,
             members=self._removals,
@@ -316,4 +332,4 @@ class MemberParts:
         )
 
     def _proxy_status(self) -> ProxyStatus | None:
-        return self.workers.status() if self.workers is not None else None
+        return self.workers.status() if self.workers is not None and self.has_port else None

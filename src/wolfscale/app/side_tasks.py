@@ -7,6 +7,7 @@ import trio
 from wolfscale.app.database_parts import DatabaseParts
 from wolfscale.app.member_parts import MemberParts
 from wolfscale.app.node.database_access import keep_database_access
+from wolfscale.app.proxies.witness import keep_witness_worker
 from wolfscale.cluster.bootstrap import keep_note
 from wolfscale.cluster.cluster import NodeCluster
 from wolfscale.cluster.command_log import CommandLog
@@ -52,9 +53,8 @@ def start_side_tasks(nursery: trio.Nursery, member: MemberParts) -> None:
         node, member.storage, lambda: member.config.wal, member.announcement, member.notice, need
     )
     start("purge of the log", retention.run)
-    if member.config.api.enabled:
-        # Without recent polls, all data counts as stale.
-        start("staleness of HTTP reads", partial(member.staleness.run, member.gateway.confirmed_sequence))
+    if member.database_parts is None and member.data is not None:
+        start("data API", partial(keep_witness_worker, member.data, member.witness_options, member.reloads))
     if member.database_parts is None:
         start(
             "witness's status", partial(run_witness, NodeCluster(node), member.waits, member.publish_notice)
@@ -85,7 +85,10 @@ def start_database_side_tasks(nursery: trio.Nursery, member: MemberParts, parts:
         "use of the processors",
         partial(watch_fullness, sample, member.numbers, member.announcement, member.publish_notice),
     )
-    start("removal of helper columns", HelperColumns(database, lifecycle, member.gateway).run)
+    start(
+        "removal of helper columns",
+        HelperColumns(database, lifecycle, member.ddl_markers, member.api_account).run,
+    )
     start(
         "scan for programs that set the time zone",
         partial(

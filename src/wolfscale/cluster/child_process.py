@@ -5,7 +5,7 @@ Such a process gets its options as the first line, and ends with its input.
 
 import os
 import subprocess
-from collections.abc import AsyncGenerator, AsyncIterator
+from collections.abc import AsyncGenerator, AsyncIterator, Sequence
 from contextlib import asynccontextmanager
 
 import msgspec
@@ -45,14 +45,16 @@ class ChildOptions(msgspec.Struct, frozen=True, kw_only=True):
 
 @asynccontextmanager
 async def child_process(
-    module: str,
+    module: str, descriptors: Sequence[int] = ()
 ) -> AsyncIterator[tuple[Child, trio.abc.SendStream, trio.abc.ReceiveStream]]:
     """Run a module as a process, and yield it with its standard input and output.
 
     Raises:
         OSError: the process cannot be started.
     """
-    async with watched_child(module, limit_seconds=HANG_SECONDS, stdout=subprocess.PIPE) as child:
+    async with watched_child(
+        module, limit_seconds=HANG_SECONDS, stdout=subprocess.PIPE, descriptors=descriptors
+    ) as child:
         assert child.stdin is not None
         assert child.stdout is not None
         try:

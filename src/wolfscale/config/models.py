@@ -638,6 +638,11 @@ class ApiConfig(Section):
         description="Connections at once; a further one replaces the one that was idle for longest.",
     )
 
+    @property
+    def runs_sql(self) -> bool:
+        """Return whether the node serves the data API."""
+        return self.enabled and self.serve_data
+
     def admin_user_ids(self) -> tuple[int, ...]:
         """Return the ids of `admin_users`, which may ask a directory service.
 

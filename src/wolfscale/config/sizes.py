@@ -25,7 +25,7 @@ class Sizes:
 
     Attributes:
         resources: the cores and memory that the node counts on.
-        workers: the number of proxy workers; 0 without a proxy.
+        workers: the number of proxy workers; 0 on a witness, or if neither MySQL clients nor HTTP need any.
         buffer_pool_mb: the buffer pool of a managed MariaDB in MiB; 0 without one.
     """
 
@@ -46,8 +46,7 @@ def sizes_of(config: Config, available: Resources | None = None) -> Sizes:
         cores=min(available.cores, config.node.cores or available.cores),
         memory_mb=min(available.memory_mb, config.node.memory_mb or available.memory_mb),
     )
-    has_proxy = config.proxy.enabled and not config.node.witness
-    if not has_proxy:
+    if config.node.witness or not (config.proxy.enabled or config.api.runs_sql):
         workers = 0
     elif config.proxy.workers != "auto":
         workers = config.proxy.workers

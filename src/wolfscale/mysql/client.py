@@ -120,8 +120,6 @@ class Connection:
         self.packets = packets
         self.greeting = greeting
         self.capabilities = capabilities
-        self.had_login_dialogue = False
-        """The login took further exchanges, as it does with an account's second password."""
         self._lock = trio.Lock()
         self._closed = False
 
@@ -207,13 +205,11 @@ class Connection:
                     )
                 )
             )
-            was_asked = await finish_login(packets, user, sha1_password, None if tls is None else password)
+            await finish_login(packets, user, sha1_password, None if tls is None else password)
         except BaseException:
             await packets.aclose_forcefully()
             raise
-        connection = cls(packets, greeting, shared)
-        connection.had_login_dialogue = was_asked
-        return connection
+        return cls(packets, greeting, shared)
 
     async def query(self, sql: str | bytes) -> Result:
         """Run one statement and read its whole response.

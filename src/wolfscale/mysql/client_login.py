@@ -13,14 +13,12 @@ _CACHED, _SEND_PASSWORD = b"\x01\x03", b"\x01\x04"
 
 async def finish_login(
     packets: PacketStream, user: str, sha1_password: bytes | None, password: str | None
-) -> bool:
-    """Respond until the server accepts the login, and return whether it asked more than its greeting did.
+) -> None:
+    """Respond until the server accepts the login.
 
     `password` may be sent, so it must be None without TLS.
     """
-    was_asked = False
     while (payload := await packets.read())[:1] != bytes((OK_HEADER,)):
-        was_asked = True
         if payload[:1] == bytes((ERROR_HEADER,)):
             raise parse_error(payload)
         if payload[:1] == bytes((EOF_HEADER,)):
@@ -37,4 +35,3 @@ async def finish_login(
             await packets.write(password.encode() + b"\0")
         elif payload != _CACHED or password is None:
             raise LocalProtocolError(f"the account {user!r} requires a login dialogue that is not supported")
-    return was_asked

@@ -1,15 +1,20 @@
-"""This module runs a statement with bound values on a `Connection`: it prepares, executes and closes it.
+"""This module runs statements with bound values on a `Connection`, and prepares each only once.
 
 Values never become part of the SQL, so no value can be read as SQL, whatever the session's sql_mode and
 character set are. The server also accepts only a single statement.
 """
 
-from collections.abc import Sequence
+import contextlib
+import itertools
+import sys
+from collections.abc import AsyncIterator, Sequence
 from dataclasses import dataclass
+from typing import NamedTuple
 
 import trio
 
 from wolfscale.common.reports.wording import counted
+from wolfscale.errors import first_leaf
 from wolfscale.mysql.binary import (
     Parameter,
     Prepared,
@@ -21,7 +26,7 @@ from wolfscale.mysql.binary import (
 from wolfscale.mysql.buffer import PacketBuffer
 from wolfscale.mysql.client import DEFAULT_CAPABILITIES, Connection, Exchange, read_past_progress
 from wolfscale.mysql.constants import Capability, ColumnType, Status
-from wolfscale.mysql.errors import LocalProtocolError, RemoteProtocolError
+from wolfscale.mysql.errors import ConnectionLost, LocalProtocolError, RemoteProtocolError, ServerError
 from wolfscale.mysql.prepared_commands import (
     BULK_SEND_TYPES,
     StatementBulkExecute,
@@ -40,10 +45,14 @@ from wolfscale.mysql.results import (
     parse_ok,
     parse_result_end,
 )
+from wolfscale.mysql.transport import PacketStream
 
 BULK_CAPABILITIES = int(DEFAULT_CAPABILITIES | Capability.MARIADB_STMT_BULK_OPERATIONS) & ~int(
     Capability.MYSQL
 )
+
+MAX_KEPT = 16
+"""A connection keeps this many statements prepared; the server has one limit for all its connections."""
 
 _MAX_EOF = 8
 _VALUES_PER_BATCH = 2000
@@ -92,51 +101,118 @@ class TypedResult:
     warnings: int = 0
 
 
-async def execute(
-    connection: Connection,
-    sql: str,
-    parameters: Sequence[Parameter] = (),
-    *,
-    max_rows: int | None = None,
-    max_bytes: int | None = None,
-    max_values: int | None = None,
-) -> TypedResult:
-    """Run one statement with a value for each `?` in it.
+class Bound(NamedTuple):
+    """A statement has a value for each `?` in it."""
 
-    Args:
-        connection: the connection; the statement waits until it is free.
-        sql: the statement.
-        parameters: the values, in order.
-        max_rows: the maximum number of rows to read; see `TypedResult.truncated`.
-        max_bytes: the maximum size of the rows on the wire, though it never excludes the first row.
-        max_values: the maximum number of values (rows times columns) to read.
+    sql: str
+    parameters: Sequence[Parameter] = ()
 
-    Raises:
-        ServerError: the server returned an error; the connection stays usable.
-        ParameterCountError: the number of values is wrong; the connection stays usable.
-        LocalProtocolError: a value cannot be bound; nothing was sent.
-        ConnectionLost: the outcome is unknown; the connection is closed.
+
+class ResultLimits(NamedTuple):
+    """A result is truncated at so many rows, bytes on the wire or values, but never before its first row."""
+
+    rows: int = sys.maxsize
+    bytes: int = sys.maxsize
+    values: int = sys.maxsize
+
+
+NO_LIMITS = ResultLimits()
+
+
+class KeptStatements:
+    """This object runs statements on a connection, on which the most recent ones stay prepared.
+
+    Its methods raise these errors:
+
+    * ServerError: the server returned an error; the connection stays usable.
+    * ParameterCountError: the number of values is wrong; the connection stays usable.
+    * LocalProtocolError: a value cannot be bound; the statement was not executed.
+    * ConnectionLost: the outcome is unknown; the connection is closed.
     """
-    bound = build_parameters(parameters)
-    packets = connection.packets
-    async with connection.exchange() as exchange:
-        prepared = await _prepare(connection, exchange, sql)
-        # COM_STMT_CLOSE has no response, so it is sent together with the next command.
-        close = StatementClose(prepared.statement_id).build()
-        if prepared.parameters != len(parameters):
-            packets.queue(close, sequence=0)
-            exchange.over = True
-            raise ParameterCountError(prepared.parameters, len(parameters))
-        await packets.command(StatementExecute(prepared.statement_id, parameters=bound).build())
-        outcome = await _read_result(connection, max_rows, max_bytes, max_values)
-        if isinstance(outcome, bytes):
-            packets.queue(close, sequence=0)
-            exchange.over = True
-            raise parse_error(outcome)
-        if not outcome.truncated and not outcome.status & Status.MORE_RESULTS_EXISTS:
-            packets.queue(close, sequence=0)
-            exchange.over = True
+
+    def __init__(self, connection: Connection) -> None:
+        self._connection = connection
+        self._kept: dict[str, Prepared] = {}
+        """The statement that was used last comes last."""
+
+    async def prepare(self, sql: str) -> Prepared:
+        """Prepare a statement, unless it still is."""
+        if (prepared := self._kept.pop(sql, None)) is None:
+            async with self._connection.exchange() as exchange:
+                prepared = await _prepare(self._connection, exchange, sql)
+                exchange.over = True
+        self._kept[sql] = prepared
+        return prepared
+
+    async def execute(self, statement: Bound, limits: ResultLimits = NO_LIMITS) -> TypedResult:
+        """Run one statement. A result that is truncated closes the connection."""
+        [outcome] = await self.execute_each([statement], limits)
+        if isinstance(outcome, ServerError):
+            raise outcome
         return outcome
+
+    async def execute_each(
+        self, statements: Sequence[Bound], limits: ResultLimits = NO_LIMITS
+    ) -> list[TypedResult | ServerError]:
+        """Send statements without waiting for each other, and return their outcomes up to the first error.
+
+        The server goes on after an error. If statements follow one, the connection is closed.
+        """
+        commands, outcomes = [], list[TypedResult | ServerError]()
+        for sql, parameters in statements:
+            try:
+                prepared = await self.prepare(sql)
+            except ServerError as error:
+                outcomes.append(error)
+                break
+            if prepared.parameters != len(parameters):
+                raise ParameterCountError(prepared.parameters, len(parameters))
+            execution = StatementExecute(prepared.statement_id, parameters=build_parameters(parameters))
+            commands.append(execution.build())
+        results = await self._exchange(commands, limits)
+        return results if results and isinstance(results[-1], ServerError) else results + outcomes
+
+    async def _exchange(self, commands: list[bytes], limits: ResultLimits) -> list[TypedResult | ServerError]:
+        connection, packets = self._connection, self._connection.packets
+        outcomes: list[TypedResult | ServerError] = []
+        async with connection.exchange() as exchange:
+            for command in commands:
+                packets.queue(command, sequence=0)
+            async with _flushing(packets, at_once=len(commands) < 2):
+                for _ in commands:
+                    outcome = await _read_result(connection, limits)
+                    outcomes.append(parse_error(outcome) if isinstance(outcome, bytes) else outcome)
+                    if isinstance(outcome, bytes):
+                        break
+                    if outcome.truncated or outcome.status & Status.MORE_RESULTS_EXISTS:
+                        return outcomes
+            exchange.over = len(outcomes) == len(commands)
+            # COM_STMT_CLOSE has no response, so it is sent together with the next command.
+            for sql in list(itertools.islice(self._kept, max(0, len(self._kept) - MAX_KEPT))):
+                packets.queue(StatementClose(self._kept.pop(sql).statement_id).build(), sequence=0)
+        return outcomes
+
+
+@contextlib.asynccontextmanager
+async def _flushing(packets: PacketStream, *, at_once: bool) -> AsyncIterator[None]:
+    """Send the queued commands before or during a block; a server stops reading while it cannot write."""
+    if at_once:
+        await packets.flush()
+        yield
+        return
+
+    async def flush() -> None:
+        # The reader meets the same loss.
+        with contextlib.suppress(ConnectionLost):
+            await packets.flush()
+
+    try:
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(flush)
+            yield
+            nursery.cancel_scope.cancel()
+    except* (ConnectionLost, RemoteProtocolError) as group:
+        raise ConnectionLost(str(first_leaf(group))) from group
 
 
 async def execute_bulk(connection: Connection, sql: str, rows: bytes) -> None:
@@ -183,9 +259,7 @@ async def _skip_definitions(connection: Connection, count: int) -> None:
         await connection.packets.read()
 
 
-async def _read_result(
-    connection: Connection, max_rows: int | None, max_bytes: int | None, max_values: int | None
-) -> TypedResult | bytes:
+async def _read_result(connection: Connection, limits: ResultLimits) -> TypedResult | bytes:
     """Read one binary result, or the payload of the ERR packet that came instead."""
     packets, capabilities = connection.packets, connection.capabilities
     first = await read_past_progress(connection.packets)
@@ -201,10 +275,7 @@ async def _read_result(
     if not deprecates_eof:
         await packets.read()
     rows: list[tuple[Value, ...]] = []
-    size = 0
-    if max_values is not None:
-        row_limit = max(1, max_values // max(1, count))
-        max_rows = row_limit if max_rows is None else min(max_rows, row_limit)
+    size, max_rows = 0, min(limits.rows, max(1, limits.values // max(1, count)))
     while True:
         payload = await read_past_progress(connection.packets)
         header = payload[0] if payload else -1
@@ -215,8 +286,7 @@ async def _read_result(
         ):
             return _result(columns, rows, parse_result_end(payload, capabilities))
         size += len(payload)
-        too_long = max_bytes is not None and size > max_bytes and rows
-        if too_long or (max_rows is not None and len(rows) >= max_rows):
+        if (size > limits.bytes and rows) or len(rows) >= max_rows:
             return TypedResult(columns=columns, rows=rows, truncated=True)
         rows.append(parse_binary_row(payload, columns))
         if len(rows) * count % _VALUES_PER_BATCH < count:

@@ -1,4 +1,4 @@
-"""The pools of the proxy and of the HTTP API take these steps between two sessions on one connection.
+"""The proxy's pool takes these steps between two sessions on one connection.
 
 COM_RESET_CONNECTION and COM_CHANGE_USER run `THD::change_user` (MariaDB sql/sql_class.cc). It ends the
 transaction, drops locks, handlers, temporary tables, prepared statements, user variables and the last values
@@ -17,13 +17,12 @@ Only COM_CHANGE_USER reloads the account's privileges, so every session begins w
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from wolfscale.mysql.auth import scramble, sha1_of_password
-from wolfscale.mysql.client import ATTRIBUTES, Connection, Result
+from wolfscale.mysql.auth import scramble
 from wolfscale.mysql.commands import ChangeUser
-from wolfscale.mysql.constants import NATIVE_PASSWORD, UTF8MB4_GENERAL_CI, Command
+from wolfscale.mysql.constants import NATIVE_PASSWORD, Command
 from wolfscale.mysql.errors import RemoteProtocolError
 from wolfscale.mysql.handshake import parse_auth_switch
-from wolfscale.mysql.own_queries import NO_ROWS, in_utf8, select
+from wolfscale.mysql.own_queries import in_utf8, select
 from wolfscale.mysql.results import EOF_HEADER, ERROR_HEADER, OK_HEADER, parse_error
 from wolfscale.mysql.transport import PacketStream
 
@@ -103,89 +102,3 @@ def expect_ok(payload: bytes) -> bytes:
     if payload[:1] != bytes((OK_HEADER,)):
         raise RemoteProtocolError("the server's login ended in no OK packet")
     return payload
-
-
-async def begin_first_session(connection: Connection, setup: str, database: str | None) -> None:
-    """Prepare a new connection for its first session, and discard the state that `init_connect` has set.
-
-    Args:
-        connection: a connection that has just logged in.
-        setup: a statement that sets up the session, such as SET.
-        database: the default database, or None for no default database.
-
-    Raises:
-        ServerError: the server refused the statement or the database.
-        ConnectionLost: the server is gone. After either error the connection is closed.
-    """
-    async with connection.exchange() as exchange:
-        await _run(connection, [_RESET, _QUERY + NO_ROWS, *_beginning(setup, database)])
-        exchange.over = True
-
-
-async def end_session(connection: Connection) -> None:
-    """Make the server release a session's resources, without waiting; `begin_next_session` must follow.
-
-    Raises:
-        ConnectionLost: the connection broke, and is now closed.
-    """
-    async with connection.exchange() as exchange:
-        await _send(connection, END_SESSION)
-        exchange.over = True
-
-
-async def begin_next_session(
-    connection: Connection, setup: str, database: str | None, *, user: str, password: str
-) -> bool:
-    """Log in again after `end_session`, in one round trip; return False if the connection was closed.
-
-    Args:
-        connection: a connection that logged in with mysql_native_password.
-        setup: a statement that sets up the session, such as SET.
-        database: the default database, or None for no default database.
-        user: the user name of the previous login.
-        password: the password of that user.
-
-    Raises: the errors of `begin_first_session`; the server may also refuse the login.
-    """
-    packets, challenge = connection.packets, connection.greeting.salt
-    login = ChangeUser(
-        user=user.encode(),
-        collation=UTF8MB4_GENERAL_CI,
-        plugin=NATIVE_PASSWORD.encode(),
-        attributes=ATTRIBUTES,
-    )
-    async with connection.exchange() as exchange:
-        ended = parse_ended([await _read_rows(connection) for _ in END_SESSION])
-        if ended is not None:
-            commands = [identity_check(ended.identity), *_beginning(setup, database)]
-            queue_change_user(packets, login, sha1_of_password(password), challenge)
-            await _send(connection, commands)
-            await read_change_user(packets, challenge)
-            exchange.over = not any([await _read_rows(connection) for _ in commands])
-    return exchange.over
-
-
-def _beginning(setup: str, database: str | None) -> list[bytes]:
-    commands = [_QUERY + setup.encode()]
-    if database is not None:
-        commands.append(bytes((Command.INIT_DB,)) + database.encode(errors="surrogateescape"))
-    return commands
-
-
-async def _run(connection: Connection, commands: Sequence[bytes]) -> None:
-    await _send(connection, commands)
-    for _ in commands:
-        await _read_rows(connection)
-
-
-async def _send(connection: Connection, commands: Sequence[bytes]) -> None:
-    for command in commands:
-        connection.packets.queue(command, sequence=0)
-    await connection.packets.flush()
-
-
-async def _read_rows(connection: Connection) -> list[list[bytes]]:
-    result = await connection.read_result()
-    if not isinstance(result, Result):
-        raise parse_error(result)
-    return [[(value or "").encode(errors="surrogateescape") for value in row] for row in result.rows]

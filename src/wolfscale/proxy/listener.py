@@ -4,7 +4,7 @@ import contextlib
 import functools
 import math
 import socket
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import AbstractContextManager
 from dataclasses import replace
 from typing import Any
@@ -25,6 +25,7 @@ from wolfscale.proxy.backend.connection import BackendConnection
 from wolfscale.proxy.backend.pool import ConnectionPool
 from wolfscale.proxy.cluster.acknowledged import Acknowledged
 from wolfscale.proxy.cluster.backends import Backends
+from wolfscale.proxy.cluster.consistency import Level
 from wolfscale.proxy.cluster.kill_calls import KillCall, Killed
 from wolfscale.proxy.cluster.limits import DRAIN_SECONDS, SessionLimits
 from wolfscale.proxy.cluster.lock_demand import LockDemand
@@ -133,12 +134,14 @@ class Listener:
         self,
         sockets: Sequence[socket.socket],
         *,
+        drained: Callable[[], Awaitable[None]] = trio.lowlevel.checkpoint,
         task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED,
     ) -> None:
         """Accept clients until cancelled, which closes all sessions, or until `drain` has ended them.
 
         Args:
             sockets: the listening sockets, blocking or not.
+            drained: called when the clients are gone. The data API's sessions go on until it returns.
             task_status: reports the start once clients may connect.
         """
         worker = self._worker
@@ -161,6 +164,7 @@ class Listener:
             await self._end_sessions()
             # A node kills a worker that has drained, so the counts of a flood cannot wait for its exit.
             await trio.to_thread.run_sync(audit.flush, abandon_on_cancel=True)
+            await drained()
             nursery.cancel_scope.cancel()
 
     async def _save_states(self) -> None:
@@ -176,13 +180,13 @@ class Listener:
         """Let the sessions finish until the drain is over, and then stop those that are left."""
         seconds = request_seconds(self.drain_seconds)
         while self.statistics.sessions and not self._is_drain_over:
-            for session in self._all_sessions():
+            for session in self._clients_sessions():
                 session.leave(seconds)
             await trio.sleep(POLL_SECONDS)
         # Logins have no statement, and are not waited for. But one may become a session meanwhile.
         stopped: set[Session] = set()
-        while self._sessions:
-            for session in set(self._sessions.values()) - stopped:
+        while sessions := self._clients_sessions():
+            for session in sessions - stopped:
                 stopped.add(session)
                 self._start(session.stop)
             await trio.sleep(POLL_SECONDS)
@@ -218,6 +222,13 @@ class Listener:
 
     def _all_sessions(self) -> list[Session]:
         return list(self._sessions.values())
+
+    def _clients_sessions(self) -> set[Session]:
+        return {session for session in self._sessions.values() if not session.context.facts.is_own}
+
+    def session_of(self, id: int) -> Session | None:
+        """Return the session of a client that has logged in, unless it has ended."""
+        return self._sessions.get(id)
 
     async def respond(self, name: str, arguments: dict[str, Any]) -> Any:
         """Respond to the node's request about this worker's sessions.
@@ -284,15 +295,25 @@ class Listener:
             self.statistics.refused_connections += 1
             self._start(_turn_away, client)
             return
-        views, statistics = self._backends.views, self.statistics
-        client.id = self._ids.take(first_id(views.current.number, views.place), self._taken_ids)
-        self._start(self._serve_client, client)
-        self._taken_ids.add(client.id)
+        self._begin(client, self._reserve.admission if is_full else self._admission)
         if is_full:
             self._reserve.candidates.add(client.id)
-        statistics.sessions += 1
-        statistics.sessions_total += 1
+        self.statistics.sessions += 1
+        self.statistics.sessions_total += 1
         self._count_clients()
+
+    def welcome_own(self, stream: NonblockingStream) -> None:
+        """Start a session for the node's data API, which limits its number of sessions itself."""
+        client, admission = Client(stream, self._trusted), Admission(max_sessions=1, max_logins=1)
+        client.is_own = True
+        admission.arrive(client.address)
+        self._begin(client, admission)
+
+    def _begin(self, client: Client, admission: Admission) -> None:
+        views = self._backends.views
+        client.id = self._ids.take(first_id(views.current.number, views.place), self._taken_ids)
+        self._start(self._serve_client, client, admission)
+        self._taken_ids.add(client.id)
         self._worker.classifier.node_account = views.current.node_account
 
     def _count_clients(self) -> None:
@@ -322,8 +343,7 @@ class Listener:
         self._reserve.candidates.remove(client.id)
         self._count_clients()
 
-    async def _serve_client(self, client: Client) -> None:
-        admission = self._reserve.admission if client.id in self._reserve.candidates else self._admission
+    async def _serve_client(self, client: Client, admission: Admission) -> None:
         try:
             with self._of_session() as backends:
                 try:
@@ -344,7 +364,7 @@ class Listener:
 
     def _count_out(self, client: Client) -> None:
         statistics, worker = self.statistics, self._worker
-        statistics.sessions -= 1
+        statistics.sessions -= not client.is_own
         self._reserve.candidates.discard(client.id)
         self._count_clients()
         self._taken_ids.discard(client.id)
@@ -354,14 +374,18 @@ class Listener:
 
     async def _log_in(self, client: Client, backends: Backends, admission: Admission) -> LoggedIn | None:
         """Log a client in, or report the failure to the client and return None."""
-        packets, seconds = client.packets, self._worker.limits.login_seconds
+        packets, limits = client.packets, self._worker.limits
+        if client.is_own:
+            # Nobody can drop that account, and its queries choose whether they need a leader.
+            limits = replace(limits, consistency=Level.SESSION)
+        seconds = limits.login_seconds
         if admission is self._reserve.admission:
             seconds = min(seconds, LOGIN_SECONDS)
         try:
             with trio.fail_after(seconds):
                 await self._count_by_origin(client, admission)
                 async with admission.turn(client.address):
-                    access = LoginAccess(backends, self._worker.limits)
+                    access = LoginAccess(backends, limits)
                     logged_in = await relay_login(
                         packets,
                         backends,

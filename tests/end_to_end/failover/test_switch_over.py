@@ -14,6 +14,7 @@ from tests.support.cluster.comparing import assert_identical
 from tests.support.cluster.http import Http, Reply
 from tests.support.cluster.logs import logged
 from tests.support.cluster.under_test import ClusterUnderTest
+from tests.support.prepared import execute
 from tests.support.process_list import AS_SENT
 from tests.support.waiting import until
 from wolfscale.cluster.client.as_owner import run_on_leader
@@ -22,7 +23,6 @@ from wolfscale.demo.accounts import ACCOUNT, DATABASE, PASSWORD
 from wolfscale.demo.plan import LOOPBACK
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.errors import ConnectionLost, ServerError
-from wolfscale.mysql.prepared_client import execute
 
 pytestmark = pytest.mark.cluster
 

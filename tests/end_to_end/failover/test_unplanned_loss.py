@@ -7,11 +7,11 @@ import trio
 
 from tests.support.cluster.clients import Client
 from tests.support.cluster.under_test import ClusterUnderTest
+from tests.support.prepared import execute
 from wolfscale.demo.accounts import ACCOUNT, DATABASE, PASSWORD
 from wolfscale.demo.cluster import Part
 from wolfscale.demo.plan import LOOPBACK
 from wolfscale.mysql.client import Connection
-from wolfscale.mysql.prepared_client import execute
 
 pytestmark = pytest.mark.cluster
 

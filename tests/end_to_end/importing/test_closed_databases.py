@@ -17,6 +17,7 @@ from tests.support.cluster.clients import Client, Clients
 from tests.support.cluster.http import Http
 from tests.support.cluster.proxy import rows, standalone_proxy
 from tests.support.cluster.under_test import ClusterUnderTest
+from tests.support.prepared import execute
 from tests.support.waiting import TIMEOUT, until
 from wolfscale.cluster.identity import find_secret, peer_dialer
 from wolfscale.config import load
@@ -26,7 +27,6 @@ from wolfscale.importing.node.target import ClusterTarget, open_target
 from wolfscale.importing.records import CREATE_TABLE, TABLE, Copying, Phase, Plan, storing
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.errors import ServerError
-from wolfscale.mysql.prepared_client import execute
 
 pytestmark = pytest.mark.cluster
 

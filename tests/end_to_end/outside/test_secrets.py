@@ -5,9 +5,9 @@ import pytest
 from pymysql.constants import CLIENT
 
 from tests.support.cluster.under_test import ClusterUnderTest
+from tests.support.prepared import execute
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.errors import ServerError
-from wolfscale.mysql.prepared_client import execute
 from wolfscale.wal.inspect import iterate_entries
 from wolfscale.wal.layout import BASE_NAME
 

@@ -1,32 +1,29 @@
-"""This module executes `/write/ddl`: it runs one DDL statement on the leader, under the DDL marker."""
+"""This module executes `/write/ddl`: it checks one DDL statement, and runs it at most once."""
 
 import contextlib
-
-import msgspec
+from collections.abc import Awaitable
 
 from wolfscale.api.data import idempotency
-from wolfscale.api.data.gateway import LeaderSession, OutcomeUnknown, SqlGateway
+from wolfscale.api.data.attempts import keep_apart, run_attempts
+from wolfscale.api.data.gateway import (
+    OutcomeUnknown,
+    Purpose,
+    SqlGateway,
+    SqlSession,
+    TransactionLost,
+)
 from wolfscale.api.data.idempotency import RetryKey
-from wolfscale.api.data.sql_problems import SERVER_GOES, problem_of
 from wolfscale.api.data.write_models import DdlRequest, RowResult
 from wolfscale.api.data.write_statements import SYSTEM_SCHEMAS, refuse_system_schema
-from wolfscale.api.data.writing import (
-    Written,
-    commit,
-    is_retryable,
-    present_gtid,
-    roll_back,
-    run_on_leader,
-)
+from wolfscale.api.data.writing import Written, encoded, replay, run_committing
 from wolfscale.api.problems import Problem
 from wolfscale.errors import WolfScaleError
-from wolfscale.mysql.client import Result
-from wolfscale.mysql.errors import ConnectionLost, RemoteProtocolError, ServerError
+from wolfscale.mysql.errors import ServerError
 
 _READABLE = frozenset({"information_schema"})
 
 
-def check_ddl(gateway: SqlGateway, request: DdlRequest) -> None:
+async def check_ddl(gateway: SqlGateway, request: DdlRequest) -> None:
     """Check that a request holds exactly one DDL statement on an application's database.
 
     The account that runs the statement has no privileges on the system databases. This check reports that
@@ -35,7 +32,7 @@ def check_ddl(gateway: SqlGateway, request: DdlRequest) -> None:
     Raises:
         Problem: 4xx, the statement is not acceptable.
     """
-    seen = gateway.summarize(request.ddl)
+    seen = await gateway.summarize(request.ddl)
     if not seen.complete:
         raise Problem(400, "syntax", "a quote or a comment is not closed", field="ddl")
     if seen.statements != 1:
@@ -45,8 +42,6 @@ def check_ddl(gateway: SqlGateway, request: DdlRequest) -> None:
             f"`ddl` takes one statement, not {seen.statements}: send one request for each",
             field="ddl",
         )
-    if seen.refusal is not None:
-        raise Problem(403, "refused", f"the cluster does not allow this: {seen.refusal}", field="ddl")
     if not seen.is_schema_ddl:
         raise Problem(
             422,
@@ -75,81 +70,39 @@ async def define(gateway: SqlGateway, request: DdlRequest, key: RetryKey | None)
     Raises:
         Problem: the error response for the client.
     """
-    check_ddl(gateway, request)
-    database = request.database or gateway.default_database
+    await check_ddl(gateway, request)
 
-    async def attempt(session: LeaderSession) -> Written:
-        session.check_open(database, request.ddl)
-        await session.check_zone(request.ddl, database)
-        return await _attempt(session, await gateway.checked_ddl(session.connection, request.ddl), key)
-
-    return await run_on_leader(gateway, attempt, sql=request.ddl, retries_unknown=False, database=database)
-
-
-async def _attempt(session: LeaderSession, ddl: str, key: RetryKey | None) -> Written:
-    if key is not None:
-        stored = await _claim(session, key)
-        if stored is not None:
-            results = [RowResult.model_validate(item) for item in msgspec.json.decode(stored)]
-            return Written(results=results, gtid=await present_gtid(session), replayed=True)
-    try:
-        result = await _run(session, ddl)
-    except ServerError as error:
+    async def attempt(session: SqlSession) -> Written:
+        keep_apart(session)
         if key is not None:
-            await _forget(session, key)
-        if is_retryable(error):
-            raise
-        raise problem_of(error, field="ddl") from error
-    results = [RowResult(affected_rows=result.affected_rows)]
-    if key is not None:
-        await _remember(session, key, results)
-    return Written(results=results, gtid=result.gtid)
-
-
-async def _run(session: LeaderSession, ddl: str) -> Result:
-    async with session.marked_ddl():
-        try:
-            result = await session.connection.query(ddl)
-        except (ConnectionLost, RemoteProtocolError) as error:
-            raise OutcomeUnknown("the connection to the leader broke before it responded") from error
-        except ServerError as error:
-            if error.errno in SERVER_GOES:
-                raise OutcomeUnknown("the leader ended the session before it responded") from error
-            raise
-    if result.gtid is not None and not await session.wait_committed(result.gtid):
-        raise OutcomeUnknown("the leader changed before a majority had confirmed the change")
-    return result
-
-
-async def _claim(session: LeaderSession, key: RetryKey) -> bytes | None:
-    """Commit the idempotency key's row on a majority before the DDL runs, or return a stored response."""
-    connection = session.connection
-    await connection.query("START TRANSACTION")
-    try:
-        stored = await idempotency.claim(connection, key)
-        if stored is None:
+            if (stored := await idempotency.claim(session, key)) is not None:
+                return await replay(session, stored)
             await _commit_claim(session)
-        return stored
-    except Problem, ServerError:
-        await roll_back(connection)
-        raise
+        try:
+            result = await run_committing(session, request.ddl)
+        except ServerError:
+            if key is not None:
+                await _try_to_commit(session, idempotency.forget(session, key))
+            raise
+        results = [RowResult(affected_rows=result.affected_rows)]
+        if key is not None:
+            await _try_to_commit(session, idempotency.remember(session, key, encoded(results)))
+        return Written(results=results, gtid=result.gtid)
+
+    purpose = Purpose(request.database or gateway.default_database)
+    return await run_attempts(gateway, purpose, attempt, field="ddl")
 
 
-async def _commit_claim(session: LeaderSession) -> None:
+async def _commit_claim(session: SqlSession) -> None:
     try:
-        await commit(session)
+        await run_committing(session, "COMMIT")
     except OutcomeUnknown as error:
         # The DDL has not been sent, and a retry recognises this request's own row if it was committed.
-        raise ConnectionLost(str(error)) from error
+        raise TransactionLost(str(error)) from error
 
 
-async def _forget(session: LeaderSession, key: RetryKey) -> None:
+async def _try_to_commit(session: SqlSession, change: Awaitable[None]) -> None:
+    """Change the key's row, ignoring errors: a key left pending only makes a retry's outcome unknown."""
     with contextlib.suppress(WolfScaleError):
-        await idempotency.forget(session.connection, key)
-
-
-async def _remember(session: LeaderSession, key: RetryKey, results: list[RowResult]) -> None:
-    """Store the DDL's response, ignoring errors: a key left pending only makes a retry's outcome unknown."""
-    response = msgspec.json.encode([result.model_dump() for result in results])
-    with contextlib.suppress(WolfScaleError):
-        await idempotency.remember(session.connection, key, response)
+        await change
+        await session.query("COMMIT")

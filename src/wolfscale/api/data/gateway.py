@@ -1,69 +1,106 @@
-"""The HTTP API reaches the MariaDB servers through these interfaces, which its node implements."""
+"""The data API runs its SQL as a client of the proxy, through these interfaces.
 
-from collections.abc import Sequence
+The proxy routes the statements, waits for a leader, checks and rewrites DDL, and survives a failover.
+"""
+
+from collections.abc import Hashable, Sequence
 from contextlib import AbstractAsyncContextManager
-from typing import Protocol
+from typing import NamedTuple, Protocol
 
 from wolfscale.api.errors import ApiError
-from wolfscale.common.reports.deadly_statements import DeadlyStatement
-from wolfscale.mysql.client import Connection
+from wolfscale.mysql.client import Result
+from wolfscale.mysql.errors import ConnectionLost, ServerError
+from wolfscale.mysql.prepared_client import NO_LIMITS, Bound, ResultLimits, TypedResult
+
+UNORDERED_ROWS = "unordered_rows"
 
 
 class NoLeaderError(ApiError):
-    """No node takes writes now, or none could be reached in time; nothing was done."""
-
-
-class NoReplicaError(ApiError):
-    """This node's MariaDB cannot take queries now; the leader's MariaDB can."""
+    """No node could take the statement in time; it was not executed."""
 
 
 class OutcomeUnknown(ApiError):
     """A commit may or may not have been executed; the message gives the reason."""
 
 
-class LeaderSession(Protocol):
-    """A leader session is one logged-in connection to the leader's MariaDB, used for one request."""
+class TransactionLost(ConnectionLost):
+    """The transaction was rolled back with its leader, and could not be replayed."""
+
+
+class ServersLost(ApiError):
+    """The statement was in flight on two servers that were lost, and must not be sent again."""
+
+    def __init__(self, message: str, *, may_be_committed: bool) -> None:
+        super().__init__(message)
+        self.may_be_committed = may_be_committed
+
+
+class Refused(ServerError):
+    """The cluster does not allow the statement.
+
+    Attributes:
+        code: the `error` of the response.
+    """
+
+    code = "refused"
+
+
+class Purpose(NamedTuple):
+    """A session is set up for requests that agree in these fields.
+
+    Attributes:
+        database: the default database.
+        consistency: the level of a session that only reads. Without one it writes, and has autocommit off.
+        timeout_ms: the limit on the time of a query.
+    """
+
+    database: str | None = None
+    consistency: str | None = None
+    timeout_ms: int = 0
+
+
+class SqlSession(Protocol):
+    """A session of the proxy serves one request at a time.
+
+    Its statements raise `ServerError`, `ConnectionLost` if the session or its transaction is lost, and this
+    module's errors.
+
+    Attributes:
+        is_new: whether no other request has used the session.
+        is_spent: whether it may hold state of this request, so that no other may use it.
+    """
+
+    is_new: bool
+    is_spent: bool
 
     @property
-    def connection(self) -> Connection:
-        """Return the connection to the leader's MariaDB, which breaks as soon as another term begins."""
+    def source(self) -> str:
+        """Return `replica` if this node's own MariaDB has run the last statement, and else `leader`."""
         ...
 
     @property
-    def term(self) -> int:
-        """Return the leader's term."""
+    def definitions(self) -> Hashable | None:
+        """Return a value that changes with any definition on the leader, as of its last response, or None."""
         ...
 
-    async def wait_committed(self, gtid: str) -> bool:
-        """Wait until the log has committed this session's write, and return False on a timeout.
-
-        The result is also False if the leader changed first; the write's outcome is then unknown.
-        """
+    def require(self, sequence: int) -> None:
+        """Let the session's queries see the write with this GTID sequence."""
         ...
 
-    def check_open(self, database: str | None, ddl: str = "") -> None:
-        """Check that no import closes a database to writes, nor any that DDL names.
-
-        Raises:
-            Problem: 403, one of them is closed.
-        """
+    async def is_stateless(self, sql: str) -> bool:
+        """Return whether a query is known to neither read nor leave any state of its session."""
         ...
 
-    async def check_zone(self, sql: str, database: str | None) -> None:
-        """Check that replicas compute the same generated columns for a statement, which runs in UTC.
-
-        Raises:
-            Problem: 403, they would not.
-            ConnectionLost: the leader cannot tell now; the session is closed.
-        """
+    async def query(self, sql: str) -> Result:
+        """Run a statement without parameters. A result has a GTID only when a majority holds the write."""
         ...
 
-    def marked_ddl(self) -> AbstractAsyncContextManager[None]:
-        """Return a context for running DDL, during which the DDL marker is on the leader's disk.
+    async def execute(self, statement: Bound, limits: ResultLimits = NO_LIMITS) -> TypedResult:
+        """Run a statement with bound values."""
+        ...
 
-        Raises:
-            NoLeaderError: the mark cannot be set; the statement must not be sent.
-        """
+    async def execute_each(self, statements: Sequence[Bound]) -> list[TypedResult | ServerError]:
+        """Send statements together, and return their outcomes up to the first error."""
         ...
 
 
@@ -100,11 +137,6 @@ class StatementSummary(Protocol):
         ...
 
     @property
-    def verb(self) -> str:
-        """Return the statement's first word, in upper case."""
-        ...
-
-    @property
     def is_query(self) -> bool:
         """Return whether the statement is a query that returns rows."""
         ...
@@ -125,18 +157,13 @@ class StatementSummary(Protocol):
         ...
 
     @property
-    def refusal(self) -> str | None:
-        """Return the reason why the cluster refuses the statement, or None if it is allowed."""
-        ...
-
-    @property
     def parameters(self) -> Sequence[NamedPlace]:
         """Return the statement's named parameters, in order."""
         ...
 
 
 class SqlGateway(Protocol):
-    """An SQL gateway runs statements on the leader's MariaDB from any node, and on this node's MariaDB."""
+    """An SQL gateway lends out sessions of the proxy."""
 
     @property
     def default_database(self) -> str | None:
@@ -145,81 +172,34 @@ class SqlGateway(Protocol):
 
     @property
     def write_wait_seconds(self) -> float:
-        """Return how long a request waits for a leader."""
-        ...
-
-    @property
-    def read_wait_seconds(self) -> float:
-        """Return how long a read waits for this node's MariaDB before it goes to the leader."""
+        """Return how long a statement waits for a leader."""
         ...
 
     def without_values(self, sql: str) -> str:
         """Return a statement's digest text, which has neither literals nor comments."""
         ...
 
-    def summarize(self, sql: str) -> StatementSummary:
+    async def summarize(self, sql: str) -> StatementSummary:
         """Analyse SQL without running it, and return its summary."""
         ...
 
-    def report_deadly(self, sql: str) -> DeadlyStatement:
-        """Name a statement that has lost too many servers in the log and in status, and return its record."""
-        ...
-
-    async def checked_ddl(self, connection: Connection, ddl: str) -> str:
-        """Check DDL against the leader's tables as the MySQL port does, and return the SQL to send.
+    async def take_ids(self, count: int) -> list[int]:
+        """Return new snowflake ids in ascending order.
 
         Raises:
-            Problem: the servers would get different results from the statement.
+            WolfScaleError: the node cannot issue ids now; the message says why and what to do.
         """
         ...
 
-    def leader(
-        self,
-        *,
-        until: float,
-        database: str | None = None,
-        read_only_seconds: float | None = None,
-        sql: str = "",
-    ) -> AbstractAsyncContextManager[LeaderSession]:
-        """Open a clean session on the leader's MariaDB.
+    def session(self, purpose: Purpose, *, new: bool) -> AbstractAsyncContextManager[SqlSession]:
+        """Lend out a session, which ends with an exception, or if it is spent.
 
         Args:
-            until: the deadline for waiting for a leader, on trio's clock.
-            database: the default database.
-            read_only_seconds: if given, the session is read-only and has this statement timeout.
-            sql: the statement whose tables are compared if its failure may have changed only the leader.
+            purpose: the session's settings.
+            new: no other request may have used the session.
 
         Raises:
-            NoLeaderError: no leader was available in time.
+            NoLeaderError: no session could be opened in time.
             ServerError: the server does not know the database.
-        """
-        ...
-
-    def replica(
-        self, *, until: float, database: str | None = None, read_only_seconds: float, heeds_locks: bool = True
-    ) -> AbstractAsyncContextManager[Connection]:
-        """Open a clean, read-only session on this node's MariaDB.
-
-        Args:
-            until: the deadline for waiting for a free connection, on trio's clock.
-            database: the default database.
-            read_only_seconds: the session's statement timeout.
-            heeds_locks: the session must show no half-done work of `LOCK TABLES ... WRITE`.
-
-        Raises:
-            NoReplicaError: the server accepts no sessions now, or the block may have read such work.
-            ServerError: the server does not know the database.
-        """
-        ...
-
-    async def wait_applied(self, sequence: int, seconds: float) -> bool:
-        """Wait until this node's MariaDB has applied a GTID sequence, and return False on a timeout."""
-        ...
-
-    async def confirmed_sequence(self) -> int:
-        """Return the GTID sequence of the newest write that may have been acknowledged before this call.
-
-        Raises:
-            NoLeaderError: no leader could confirm its leadership with a majority.
         """
         ...

@@ -10,12 +10,13 @@ import hashlib
 import secrets
 from dataclasses import dataclass
 
-from wolfscale.api.data.sql_problems import DUPLICATE, LOCK_WAIT
+from wolfscale.api.data.gateway import SqlSession
+from wolfscale.api.data.sql_problems import DUPLICATE, LOCK_WAIT, RETRY_AFTER
 from wolfscale.api.problems import Problem
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.errors import ServerError
 from wolfscale.mysql.literals import identifier
-from wolfscale.mysql.prepared_client import execute
+from wolfscale.mysql.prepared_client import Bound
 
 TABLE = "wolfscale.api_idempotency"
 KEPT_HOURS = 24
@@ -61,10 +62,11 @@ def retry_key(key: str | None, path: str, body: bytes) -> RetryKey | None:
     return RetryKey(key=key, request_hash=digest, pending=pending)
 
 
-async def claim(connection: Connection, key: RetryKey) -> bytes | None:
+async def claim(session: SqlSession, key: RetryKey) -> bytes | None:
     """Insert the key's row in the open transaction, or return the response already stored for the key.
 
-    If the row already existed, the transaction has been rolled back.
+    A stored response may be used once the caller has committed. That changes the row, and so gives a GTID
+    which covers the earlier request.
 
     Raises:
         Problem: 422 if the key belongs to a different request; 409 if the earlier request is still running,
@@ -72,10 +74,11 @@ async def claim(connection: Connection, key: RetryKey) -> bytes | None:
         ServerError, ConnectionLost: a statement failed, or the connection broke.
     """
     try:
-        await execute(
-            connection,
-            f"INSERT INTO {TABLE} (idempotency_key, request_hash, response) VALUES (?, ?, ?)",
-            [key.key.encode(), key.request_hash, key.pending],
+        await session.execute(
+            Bound(
+                f"INSERT INTO {TABLE} (idempotency_key, request_hash, response) VALUES (?, ?, ?)",
+                [key.key.encode(), key.request_hash, key.pending],
+            )
         )
         return None
     except ServerError as error:
@@ -85,19 +88,17 @@ async def claim(connection: Connection, key: RetryKey) -> bytes | None:
                 "in_progress",
                 f"another request with this {HEADER} is still running: try again to get its response",
                 field=HEADER,
-                headers={"Retry-After": "1"},
+                headers=RETRY_AFTER,
             ) from error
         if error.errno != DUPLICATE:
             raise
-    await connection.query("ROLLBACK")
-    found = await execute(
-        connection,
-        f"SELECT request_hash, response FROM {TABLE} WHERE idempotency_key = ?",
-        [key.key.encode()],
+    await session.query("ROLLBACK")
+    found = await session.execute(
+        Bound(f"SELECT request_hash, response FROM {TABLE} WHERE idempotency_key = ?", [key.key.encode()])
     )
     if not found.rows:
         # The row expired and was purged between the two statements.
-        raise Problem(409, "in_progress", "the key has just expired: try again", headers={"Retry-After": "1"})
+        raise Problem(409, "in_progress", "the key has just expired: try again", headers=RETRY_AFTER)
     request_hash, stored = found.rows[0]
     if request_hash != key.request_hash:
         raise Problem(
@@ -117,24 +118,24 @@ async def claim(connection: Connection, key: RetryKey) -> bytes | None:
             "outcome: check the schema, and send the statement with a new key if its change is missing",
             field=HEADER,
         )
+    touch = f"UPDATE {TABLE} SET created_at = created_at + INTERVAL 1 MICROSECOND WHERE idempotency_key = ?"
+    await session.execute(Bound(touch, [key.key.encode()]))
     return stored
 
 
-async def remember(connection: Connection, key: RetryKey, response: bytes) -> None:
+async def remember(session: SqlSession, key: RetryKey, response: bytes) -> None:
     """Store the response with the key, in the open transaction."""
-    await execute(
-        connection,
-        f"UPDATE {TABLE} SET response = ? WHERE idempotency_key = ?",
-        [response, key.key.encode()],
+    await session.execute(
+        Bound(f"UPDATE {TABLE} SET response = ? WHERE idempotency_key = ?", [response, key.key.encode()])
     )
 
 
-async def forget(connection: Connection, key: RetryKey) -> None:
+async def forget(session: SqlSession, key: RetryKey) -> None:
     """Delete the pending key of a failed request, so that a retry may execute the request again."""
-    await execute(
-        connection,
-        f"DELETE FROM {TABLE} WHERE idempotency_key = ? AND response = ?",
-        [key.key.encode(), key.pending],
+    await session.execute(
+        Bound(
+            f"DELETE FROM {TABLE} WHERE idempotency_key = ? AND response = ?", [key.key.encode(), key.pending]
+        )
     )
 
 

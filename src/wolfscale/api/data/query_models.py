@@ -5,6 +5,7 @@ from typing import Annotated, Any
 
 from pydantic import BaseModel, ConfigDict, Field, WithJsonSchema
 
+from wolfscale.api.bodies import Body
 from wolfscale.api.data.write_models import Integers, Name, Text
 
 DEFAULT_ROWS = 1000
@@ -12,7 +13,7 @@ MAX_ROWS = 10_000
 DEFAULT_TIMEOUT_MS = 10_000
 MAX_TIMEOUT_MS = 60_000
 MAX_SQL_CHARACTERS = 1 << 16
-"""The length of a query is limited because the node spends its own CPU time on analysing the SQL."""
+"""The length of a query is limited since a session keeps its recent queries prepared."""
 MAX_PARAMETERS = 10_000
 MAX_RESULT_BYTES = 4 << 20
 MAX_RESULT_VALUES = 200_000
@@ -26,8 +27,12 @@ class ReadConsistency(StrEnum):
     """The query runs at once and sees whatever this node's MariaDB has applied."""
     SESSION = "session"
     """The query sees at least the write whose GTID is given as `after`."""
+    NODE = "node"
+    """The query sees every write that was acknowledged through the same node."""
+    CLUSTER = "cluster"
+    """The query sees every write that was acknowledged to any client, through any node."""
     STRONG = "strong"
-    """The query sees every write that was acknowledged to any client before the query was sent."""
+    """The query sees everything that was committed when it began, which a majority confirms first."""
     LEADER = "leader"
     """The query runs on the leader's MariaDB."""
 
@@ -58,12 +63,10 @@ Parameter = Annotated[
 ]
 
 
-class QueryRequest(BaseModel):
+class QueryRequest(Body):
     """A request to `/query` holds one read-only statement, its parameters and its limits."""
 
     model_config = ConfigDict(
-        extra="forbid",
-        frozen=True,
         json_schema_extra={
             "examples": [
                 {

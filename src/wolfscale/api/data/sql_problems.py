@@ -4,16 +4,16 @@ import re
 from collections.abc import Mapping
 from dataclasses import dataclass
 
+from wolfscale.api.data.gateway import UNORDERED_ROWS, Refused
 from wolfscale.api.data.tables import Table
 from wolfscale.api.problems import Problem
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ServerError
 from wolfscale.mysql.names import folded
 
-RETRY_SECONDS = 1
-"""`Retry-After` has this value for errors after which the same request may well succeed."""
+RETRY_AFTER = {"Retry-After": "1"}
+"""An error has this header if the same request may well succeed later."""
 
-READ_ONLY_SERVER = frozenset({Errno.OPTION_PREVENTS_STATEMENT, Errno.READ_ONLY_MODE})
 CONFLICTS = frozenset({Errno.LOCK_DEADLOCK, Errno.TABLE_DEF_CHANGED, Errno.NEED_REPREPARE})
 """After a deadlock or a concurrent change of a table's definition, the transaction is retried."""
 LOCK_WAIT = Errno.LOCK_WAIT_TIMEOUT
@@ -211,8 +211,10 @@ def problem_of(error: ServerError, *, field: str | None = None) -> Problem:
         error: the server's error, whose number, SQLSTATE and message are passed on unchanged.
         field: the part of the request that the error concerns, if that is known.
     """
+    if isinstance(error, Refused):
+        return Problem(422 if error.code == UNORDERED_ROWS else 403, error.code, error.message, field=field)
     kind = _KINDS.get(error.errno) or _kind_by_state(error.sqlstate)
-    headers = {"Retry-After": str(RETRY_SECONDS)} if error.errno in _WITH_RETRY else None
+    headers = RETRY_AFTER if error.errno in _WITH_RETRY else None
     return Problem(
         kind.status,
         kind.error,

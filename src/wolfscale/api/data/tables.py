@@ -1,18 +1,21 @@
 """This module reads a table's columns, their types and its unique keys from the server."""
 
-from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from collections.abc import Hashable, Mapping, Sequence
+from dataclasses import dataclass, replace
 from enum import Enum, auto
 
+from wolfscale.api.data.gateway import SqlSession
 from wolfscale.mysql import catalog
 from wolfscale.mysql.changed_tables import TableName
-from wolfscale.mysql.client import Connection
-from wolfscale.mysql.literals import identifier
+from wolfscale.mysql.literals import identifier, literal
 from wolfscale.mysql.names import find_name
-from wolfscale.mysql.prepared_client import execute
+from wolfscale.mysql.prepared_client import Bound
 from wolfscale.mysql.results import Column
 
 PRIMARY = "PRIMARY"
+MAX_CACHED = 1024
+_OF_SESSION = "@|(nextval|lastval|setval|last_insert_id|row_count|found_rows|_lock)[(]"
+"""An expression with one of these may read or leave state of its session."""
 _JSON_FORMAT = b"\x01\x04json"
 """MariaDB's extended metadata marks a JSON column with these bytes: format (1), length and name."""
 
@@ -106,12 +109,18 @@ class UniqueKey:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Table:
-    """A table or view has its columns by name, and its unique keys with the primary key first."""
+    """A table or view has its columns by name, and its unique keys with the primary key first.
+
+    Attributes:
+        is_plain: a rollback undoes all that a write does, and a write neither reads nor leaves other state of
+            its session. That needs an InnoDB table without triggers.
+    """
 
     database: str
     name: str
     columns: Mapping[str, TableColumn]
     keys: tuple[UniqueKey, ...] = ()
+    is_plain: bool = False
 
     @property
     def quoted(self) -> str:
@@ -133,21 +142,45 @@ class Table:
         return next((key for key in self.keys if key.name == PRIMARY), None)
 
 
-async def read_table(connection: Connection, database: str, name: str) -> Table:
-    """Read a table's definition from the server, inside the transaction that goes on to use the table.
+class Tables:
+    """This cache has the tables that were read since a definition last changed."""
 
-    The first statement takes a metadata lock until the transaction ends, so the following statements meet the
-    same definition.
+    def __init__(self) -> None:
+        self._definitions: Hashable | None = None
+        self._tables: dict[TableName, Table] = {}
 
-    Raises:
-        ServerError: there is no such table (1146), or the account may not read it.
-        ConnectionLost: the connection broke.
-    """
-    quoted = f"{identifier(database)}.{identifier(name)}"
-    probe = await execute(connection, f"SELECT * FROM {quoted} LIMIT 0")
-    table, server = TableName(database, name), catalog.Catalog(connection.query)
-    columns, indexes = await server.columns([table]), await server.indexes([table])
-    return build_table(database, name, probe.columns, columns[table], indexes[table])
+    async def read(self, session: SqlSession, name: TableName) -> Table:
+        """Return a table's definition, inside the transaction that goes on to use the table.
+
+        The first statement takes a metadata lock until the transaction ends, so the following statements meet
+        the same definition.
+
+        Raises:
+            ServerError: there is no such table (1146), or the account may not read it.
+        """
+        probe = await session.execute(Bound(f"SELECT * FROM {'.'.join(map(identifier, name))} LIMIT 0"))
+        definitions = session.definitions
+        if definitions is None or definitions != self._definitions or len(self._tables) > MAX_CACHED:
+            self._definitions, self._tables = definitions, {}
+        # Another request may replace the cache while this one reads.
+        tables = self._tables
+        if name not in tables:
+            server = catalog.Catalog(session.query)
+            columns, indexes = await server.columns([name]), await server.indexes([name])
+            table = build_table(*name, probe.columns, columns[name], indexes[name])
+            tables[name] = replace(table, is_plain=await _is_plain(session, name))
+        return tables[name]
+
+
+async def _is_plain(session: SqlSession, name: TableName) -> bool:
+    found = await session.query(
+        f"SELECT 1 FROM information_schema.tables WHERE {catalog.is_table(name)} AND engine = 'InnoDB' "
+        "AND table_type <> 'SEQUENCE' AND NOT EXISTS (SELECT 1 FROM information_schema.triggers "
+        f"WHERE event_object_schema = {literal(name.schema)} AND event_object_table = {literal(name.name)}) "
+        f"AND NOT EXISTS (SELECT 1 FROM information_schema.columns WHERE {catalog.is_table(name)} "
+        f"AND CONCAT_WS(' ', column_default, generation_expression) REGEXP {literal(_OF_SESSION)})"
+    )
+    return bool(found.rows)
 
 
 def build_table(

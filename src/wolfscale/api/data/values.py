@@ -2,7 +2,7 @@
 
 A value for which JSON has no type is sent as a string in one fixed form: decimals as they are, dates and
 times in ISO 8601, bytes in base64. The numbers in a request are parsed as `int` or `Decimal`, never as a
-float, so that no digit is lost; see `wolfscale.api.serving.json_body`.
+float, so that no digit is lost; see `wolfscale.api.bodies`.
 """
 
 import base64
@@ -332,14 +332,13 @@ def _extended_name(column: Column) -> str:
     return ""
 
 
-def from_value(column: Column, value: Value, *, integers_as_text: bool = False) -> Json:
-    """Convert a value of a result row into its JSON form, ready for msgspec's encoder."""
+def from_value(how: str, value: Value) -> Json:
+    """Convert a value of a column with this `encoding` into its JSON form, ready for msgspec's encoder."""
     if value is None:
         return None
-    how = encoding(column)
-    if how == "integer":
+    if how in ("integer", "integer in a string"):
         number = value if isinstance(value, int) else int.from_bytes(_bytes(value), "big")
-        return str(number) if integers_as_text else number
+        return number if how == "integer" else str(number)
     if isinstance(value, int | float):
         return value
     if isinstance(value, str):

@@ -5,6 +5,8 @@ from typing import Annotated, Any, Literal
 
 from pydantic import AfterValidator, BaseModel, ConfigDict, Field
 
+from wolfscale.api.bodies import Body
+
 
 def _text(text: str) -> str:
     """Reject a string with half a surrogate pair, which JSON allows but a server cannot be sent."""
@@ -17,6 +19,8 @@ def _text(text: str) -> str:
 
 Text = Annotated[str, AfterValidator(_text)]
 Name = Annotated[Text, Field(min_length=1, max_length=64, pattern=r"^[^\x00]+$")]
+Key = Annotated[str, Field(min_length=1, max_length=255, pattern=r"^[\x21-\x7e]+$")]
+"""An `Idempotency-Key` consists of visible ASCII characters."""
 MAX_WRITES = 1000
 MAX_DDL_CHARACTERS = 1 << 16
 
@@ -28,11 +32,7 @@ class Integers(StrEnum):
     STRING = "string"
 
 
-class _Request(BaseModel):
-    model_config = ConfigDict(extra="forbid", frozen=True)
-
-
-class Insert(_Request):
+class Insert(Body):
     """An insert adds one row to a table."""
 
     table: Name = Field(description="The table's name, without its database.")
@@ -45,7 +45,7 @@ class Insert(_Request):
     )
 
 
-class Update(_Request):
+class Update(Body):
     """An update sets new values in one row."""
 
     table: Name = Field(description="The table's name, without its database.")
@@ -56,7 +56,7 @@ class Update(_Request):
     )
 
 
-class Delete(_Request):
+class Delete(Body):
     """A delete removes one row from a table."""
 
     table: Name = Field(description="The table's name, without its database.")
@@ -66,7 +66,7 @@ class Delete(_Request):
     )
 
 
-class _WithAnswer(_Request):
+class _WithAnswer(Body):
     integers: Integers = Field(
         default=Integers.NUMBER, description="How a new row's id is written in the response."
     )
@@ -123,11 +123,14 @@ class BatchRequest(_WithAnswer):
     """A request to `/write/batch` holds several writes, of which all are executed or none."""
 
     writes: list[BatchWrite] = Field(
-        min_length=1, max_length=MAX_WRITES, description="Carried out in this order, in one transaction."
+        min_length=1,
+        max_length=MAX_WRITES,
+        fail_fast=True,
+        description="Carried out in this order, in one transaction.",
     )
 
 
-class DdlRequest(_Request):
+class DdlRequest(Body):
     """A request to `/write/ddl` holds one DDL statement."""
 
     ddl: Text = Field(

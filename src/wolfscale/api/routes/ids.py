@@ -35,6 +35,7 @@ def router(services: Services) -> APIRouter:
     )
     async def ids(count: Count = 1) -> Ids:
         """Return `count` ids that no node of the cluster has issued before or will issue again."""
+        await services.check_serving()
         taken = await take_ids(services, count)
         return Ids(ids=taken, strings=[str(id) for id in taken])
 

@@ -3,8 +3,9 @@
 from typing import Annotated
 
 from fastapi import APIRouter, Request
-from pydantic import BaseModel, ConfigDict, Field
+from pydantic import Field
 
+from wolfscale.api.bodies import Body
 from wolfscale.api.leader_changes import LeaderChanges
 from wolfscale.api.problems import Problem, ProblemBody, change_problem
 from wolfscale.api.services import Services
@@ -27,7 +28,7 @@ _RESPONSES: dict[int | str, dict[str, object]] = {
 }
 
 
-class LeaderRequest(BaseModel):
+class LeaderRequest(Body):
     """This request names the member that is to become the leader.
 
     Attributes:
@@ -37,8 +38,6 @@ class LeaderRequest(BaseModel):
             `busy`, and for sessions with temporary tables or named locks, before it fails with
             `busy_sessions`; by default such work is interrupted.
     """
-
-    model_config = ConfigDict(extra="forbid")
 
     to: Annotated[str | None, Field(min_length=1, max_length=255)] = None
     accept_damage: bool = False

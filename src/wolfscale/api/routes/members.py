@@ -3,8 +3,9 @@
 from typing import Annotated
 
 from fastapi import APIRouter, Request
-from pydantic import BaseModel, ConfigDict, Field
+from pydantic import Field
 
+from wolfscale.api.bodies import Body
 from wolfscale.api.problems import Problem, ProblemBody, change_problem
 from wolfscale.api.removal import MemberRemoved, RemovalFailed
 from wolfscale.api.services import Services
@@ -23,14 +24,12 @@ _RESPONSES: dict[int | str, dict[str, object]] = {
 }
 
 
-class RemovalRequest(BaseModel):
+class RemovalRequest(Body):
     """This request names the member to remove.
 
     Attributes:
         member: the member's name or id.
     """
-
-    model_config = ConfigDict(extra="forbid")
 
     member: Annotated[str, Field(min_length=1, max_length=255)]
 

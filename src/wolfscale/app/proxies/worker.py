@@ -12,6 +12,7 @@ from functools import partial
 import trio
 
 from wolfscale.app.proxies.worker_options import WorkerOptions
+from wolfscale.cluster.http_sql.serving import serve_data
 from wolfscale.cluster.links.leader_links import LeaderLinks
 from wolfscale.cluster.links.leader_session import open_log, open_read_session
 from wolfscale.cluster.links.peer_sessions import PeerSessions, serve_passed_on
@@ -70,7 +71,7 @@ async def _run(options: WorkerOptions) -> None:
     tls = client_tls(options.tls, options.secret, options.previous_secret)
     dialer = Dialer(credentials, HostNames(lambda: control.views.current.hosts))
     leader_links = LeaderLinks(dialer)
-    clients = socket.socket(fileno=options.listen_descriptor)
+    clients = [] if options.listen_descriptor is None else [socket.socket(fileno=options.listen_descriptor)]
     peers = socket.socket(fileno=options.peers_descriptor)
     control_socket = socket.socket(fileno=options.control_descriptor)
     stream = trio.SocketStream(trio.socket.from_stdlib_socket(control_socket))
@@ -102,6 +103,11 @@ async def _run(options: WorkerOptions) -> None:
     async def open_own_log(view: View, request: bytes) -> trio.abc.Stream:
         return await open_log(dialer, view.address, request)
 
+    async def drained() -> None:
+        await control.report_drained()
+        # The node ends this process, and with it other nodes' sessions, once it no longer leads.
+        await trio.sleep_forever()
+
     try:
         async with stream, trio.open_nursery() as nursery:
             await nursery.start(control.run)
@@ -110,19 +116,15 @@ async def _run(options: WorkerOptions) -> None:
             nursery.start_soon(lease.run)
             nursery.start_soon(bell.run, control.views.moves.notify)
             nursery.start_soon(unchecked_reads.run)
-            listener = Listener(
-                ControlledBackends(
-                    control,
-                    open_leader,
-                    open_own_log,
-                    leader_links.request_login,
-                    partial(open_read_session, dialer),
-                    open_local,
-                ),
-                options.settings,
-                tls=tls,
-                acknowledged=acknowledged,
+            backends = ControlledBackends(
+                control,
+                open_leader,
+                open_own_log,
+                leader_links.request_login,
+                partial(open_read_session, dialer),
+                open_local,
             )
+            listener = Listener(backends, options.settings, tls=tls, acknowledged=acknowledged)
             control.handler = listener.respond
             nursery.start_soon(
                 _serve_peers, peers, credentials, control, lease, connections, options.place - 1
@@ -131,9 +133,9 @@ async def _run(options: WorkerOptions) -> None:
             nursery.start_soon(_report, control, listener.statistics)
             nursery.start_soon(_follow_server, control.views, listener)
             nursery.start_soon(_drain_on_sigterm, listener)
-            await listener.serve([clients])
-            # The node ends this process, and with it other nodes' sessions, once it no longer leads.
-            await control.report_drained()
+            await nursery.start(partial(listener.serve, clients, drained=drained))
+            if options.data is not None:
+                await serve_data(listener, backends, options.data)
     except* ControlLost:
         log.debug("the node is gone")
 

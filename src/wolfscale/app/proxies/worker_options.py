@@ -2,6 +2,7 @@
 
 import msgspec
 
+from wolfscale.cluster.http_sql.calls import DataOptions
 from wolfscale.common.logs import LogFormat
 from wolfscale.node.peers.tls import CertificateFiles
 from wolfscale.proxy.cluster.settings import ProxySettings
@@ -16,7 +17,7 @@ class WorkerOptions(msgspec.Struct, frozen=True, kw_only=True):
         secret: the cluster secret.
         previous_secret: the secret that is being replaced, if any.
         certificates: the operator's certificate, key and CA files, if configured.
-        listen_descriptor: the listening socket for clients.
+        listen_descriptor: the listening socket for clients; None if the MySQL port is switched off.
         control_descriptor: the socket of the control stream.
         reads_descriptor: the socket for the requests of `ReadLease`.
         bell_descriptor: the socket by which the worker and the node wake each other for a read that waits.
@@ -28,13 +29,14 @@ class WorkerOptions(msgspec.Struct, frozen=True, kw_only=True):
         log_format: the format of log lines.
         log_level: the lowest level that is logged.
         connections_descriptor: the worker's `ConnectionFile`; a node of 0.7.0 gives none.
+        data: the options of the data API, if the worker serves it.
     """
 
     name: str
     secret: bytes
     previous_secret: bytes | None = None
     certificates: CertificateFiles | None
-    listen_descriptor: int
+    listen_descriptor: int | None
     control_descriptor: int
     reads_descriptor: int
     bell_descriptor: int
@@ -46,3 +48,4 @@ class WorkerOptions(msgspec.Struct, frozen=True, kw_only=True):
     log_format: LogFormat
     log_level: int
     connections_descriptor: int | None = None
+    data: DataOptions | None = None

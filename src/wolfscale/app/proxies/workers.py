@@ -17,6 +17,8 @@ import trio
 from wolfscale.api.models import ProxyStatus
 from wolfscale.app.proxies.tls_settings import tls_options
 from wolfscale.app.proxies.worker_options import WorkerOptions
+from wolfscale.cluster.http_sql.calls import DataOptions
+from wolfscale.cluster.http_sql.dispatch import Dispatcher
 from wolfscale.cluster.identity import certificate_files
 from wolfscale.cluster.links.descriptor_passing import DescriptorPassing
 from wolfscale.cluster.proxy_calls.lost_statements import LostStatements
@@ -82,7 +84,9 @@ class Workers:
         config: the node's configuration.
         count: the number of workers.
         secret: the cluster secret.
-        listener: the listening socket for clients, shared by all workers.
+        listener: the listening socket for clients, shared by all workers; None if only HTTP needs them.
+        data: the sender of the requests of the data API; None if that is switched off.
+        data_options: returns the options of the data API, given the descriptor of a worker's stream.
         publisher: the source of the views that the workers are sent; the caller runs it.
         numbers_descriptor: the memory that the workers share with this process, which has slot 0; `run`
             closes the descriptor.
@@ -103,7 +107,9 @@ class Workers:
         config: Config,
         count: int,
         secret: bytes,
-        listener: socket.socket,
+        listener: socket.socket | None,
+        data: Dispatcher | None,
+        data_options: Callable[[int], DataOptions],
         publisher: ViewPublisher,
         numbers_descriptor: int,
         handlers: Handlers,
@@ -117,7 +123,9 @@ class Workers:
         self._count = count
         self._settings = WorkerSettings(ProxySettings.of(config.proxy.model_dump(mode="json")))
         self._secret = secret
-        self._listener = listener
+        self._listeners = [] if listener is None else [listener]
+        self._data = data
+        self._data_options = data_options
         self._publisher = publisher
         self._numbers_descriptor = numbers_descriptor
         self._handlers = handlers
@@ -136,7 +144,8 @@ class Workers:
         self._drained: set[int] = set()
         self._ends = Changes()
         """This notifier fires when a worker has drained its client sessions or has exited."""
-        self._tls = tls_options(config, node=config.node.id, listen=config.proxy.bind_address)
+        address = config.proxy.bind_address
+        self._tls = None if listener is None else tls_options(config, node=config.node.id, listen=address)
         if self._tls is not None:
             prepare(self._tls, secret, config.data_dir, previous_secret(config, secret))
 
@@ -150,6 +159,8 @@ class Workers:
         finally:
             os.close(self._numbers_descriptor)
             self._descriptor_passing.close()
+            if self._data is not None:
+                self._data.close()
 
     async def configure(self, config: Config) -> None:
         """Send the workers the settings of a new configuration, and wait until they have taken them.
@@ -161,8 +172,12 @@ class Workers:
 
     def close(self) -> None:
         """Close the sockets on which clients would wait for a worker, when none will run any more."""
-        self._listener.close()
+        self._close_port()
         self._descriptor_passing.close()
+
+    def _close_port(self) -> None:
+        for listener in self._listeners:
+            listener.close()
 
     async def drain(self) -> None:
         """Stop accepting clients, and wait for the sessions to finish their current work.
@@ -170,7 +185,7 @@ class Workers:
         Sessions from other nodes continue until this node no longer leads, or until `run` is cancelled.
         """
         self._draining = True
-        self._listener.close()
+        self._close_port()
         for child in self._children.values():
             child.send_signal(signal.SIGTERM)
         await self._ends.wait_until(lambda: self._children.keys() <= self._drained)
@@ -213,33 +228,40 @@ class Workers:
         self._show_problem(max(problems, default="" if self._draining else "no proxy worker runs"))
 
     async def _run_one(self, number: int, reads: socket.socket, bell: socket.socket, connections: int) -> int:
-        ours, theirs = socket.socketpair()
+        (ours, theirs), (requests, their_requests) = socket.socketpair(), socket.socketpair()
         descriptors = (
-            self._listener.fileno(),
             theirs.fileno(),
             reads.fileno(),
             bell.fileno(),
             self._descriptor_passing.descriptor,
             self._numbers_descriptor,
             connections,
+            their_requests.fileno(),
         )
-        with theirs:
+        ports = [listener.fileno() for listener in self._listeners]
+        with theirs, requests, their_requests:
             async with watched_child(
-                "wolfscale.app.proxies.worker", limit_seconds=HANG_SECONDS, descriptors=descriptors
+                "wolfscale.app.proxies.worker", limit_seconds=HANG_SECONDS, descriptors=(*descriptors, *ports)
             ) as child:
                 theirs.close()
+                their_requests.close()
                 assert child.stdin is not None
+                options = self._options(*descriptors, port=next(iter(ports), None), place=number + 1)
                 # The encoded options fit into the pipe's buffer, so this write does not block.
                 with child.stdin as pipe:
-                    pipe.write(encoded(self._options(*descriptors, place=number + 1)))
-                return await self._serve_until_exit(number, child, ours)
+                    pipe.write(encoded(options))
+                return await self._serve_until_exit(number, child, ours, requests)
 
-    async def _serve_until_exit(self, number: int, child: Child, control: socket.socket) -> int:
+    async def _serve_until_exit(
+        self, number: int, child: Child, control: socket.socket, requests: socket.socket
+    ) -> int:
         self._children[number] = child
         try:
             stream = trio.SocketStream(trio.socket.from_stdlib_socket(control))
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(self._serve, number, stream)
+                if self._data is not None:
+                    nursery.start_soon(self._data.serve, requests)
                 code = await child.wait()
                 nursery.cancel_scope.cancel()
             return code
@@ -251,13 +273,14 @@ class Workers:
 
     def _options(
         self,
-        listen_descriptor: int,
         control_descriptor: int,
         reads_descriptor: int,
         bell_descriptor: int,
         peers_descriptor: int,
         numbers_descriptor: int,
         connections_descriptor: int,
+        requests_descriptor: int,
+        port: int | None,
         place: int,
     ) -> WorkerOptions:
         return WorkerOptions(
@@ -265,13 +288,14 @@ class Workers:
             secret=self._secret,
             previous_secret=previous_secret(self._config, self._secret),
             certificates=certificate_files(self._config),
-            listen_descriptor=listen_descriptor,
+            listen_descriptor=port,
             control_descriptor=control_descriptor,
             reads_descriptor=reads_descriptor,
             bell_descriptor=bell_descriptor,
             peers_descriptor=peers_descriptor,
             numbers_descriptor=numbers_descriptor,
             connections_descriptor=connections_descriptor,
+            data=None if self._data is None else self._data_options(requests_descriptor),
             place=place,
             settings=self._settings.for_new_worker(place - 1),
             tls=self._tls,

@@ -1,13 +1,12 @@
 """The leader drops the helper columns that an interrupted ALTER TABLE has left (`execution.leader_rows`).
 
 A session locks its table for as long as it needs such columns, so none that is in use can be dropped. The
-statement runs in a session of the gateway, because a demoted server does not stop the node's own account.
+statement runs with the HTTP API's account, because a demoted server does not stop the node's own account.
 """
 
 import trio
 
-from wolfscale.api.data.writing import is_retryable
-from wolfscale.cluster.http_sql.gateway import Gateway
+from wolfscale.cluster.proxy_calls.ddl_marker_calls import DdlMarkerCalls
 from wolfscale.common import logs
 from wolfscale.errors import WolfScaleError
 from wolfscale.mysql.catalog import is_table
@@ -18,6 +17,7 @@ from wolfscale.mysql.errors import ServerError
 from wolfscale.mysql.literals import identifier
 from wolfscale.replication.lifecycle.lifecycle import Lifecycle
 from wolfscale.replication.mariadb.database import Database
+from wolfscale.replication.mariadb.server.process import Account, open_connection
 
 log = logs.logger("wolfscale.app.helper_columns")
 
@@ -25,18 +25,27 @@ POLL_SECONDS = 1.0
 RETRY_SECONDS = 10.0
 """Each attempt on a table that is in use delays the table's other statements for up to a second."""
 
+_TRANSIENT = frozenset(
+    {
+        *(Errno.LOCK_WAIT_TIMEOUT, Errno.OPTION_PREVENTS_STATEMENT, Errno.READ_ONLY_MODE),
+        *(Errno.SERVER_SHUTDOWN, Errno.QUERY_INTERRUPTED, Errno.CONNECTION_KILLED),
+    }
+)
 _NO_SESSION = 0
-_SESSION = "SET SESSION sql_mode='', check_constraint_checks=0, lock_wait_timeout=1, time_zone=DEFAULT"
+_SESSION = "SET SESSION sql_mode='', check_constraint_checks=0, lock_wait_timeout=1, max_statement_time=0"
 _USERS_TABLES = "table_schema NOT IN ('information_schema', 'performance_schema', 'mysql', 'sys')"
 
 
 class HelperColumns:
     """This class looks at all tables once in a term as primary, and then at those that DDL has named."""
 
-    def __init__(self, database: Database, lifecycle: Lifecycle, gateway: Gateway) -> None:
+    def __init__(
+        self, database: Database, lifecycle: Lifecycle, markers: DdlMarkerCalls, account: Account
+    ) -> None:
         self._database = database
         self._lifecycle = lifecycle
-        self._gateway = gateway
+        self._markers = markers
+        self._account = account
 
     async def run(self) -> None:
         """Drop abandoned helper columns whenever this node is primary, until cancelled."""
@@ -77,13 +86,16 @@ class HelperColumns:
 
     async def _drop(self, table: TableName, columns: list[str]) -> None:
         clauses = ", ".join(f"DROP IF EXISTS {identifier(column)}" for column in columns)
-        async with self._gateway.leader(until=trio.current_time() + RETRY_SECONDS) as leader:
-            await leader.connection.query(_SESSION)
+        async with await open_connection(self._database.socket_path, self._account) as connection:
+            await connection.query(_SESSION)
+            number, finished = connection.connection_id, False
+            await self._markers.begin(number, term=self._lifecycle.primary_term or -1, tables=[table])
             try:
-                async with leader.marked_ddl([table]):
-                    await leader.connection.query(f"ALTER TABLE {'.'.join(map(identifier, table))} {clauses}")
+                await connection.query(f"ALTER TABLE {'.'.join(map(identifier, table))} {clauses}")
+                finished = True
             except ServerError as error:
-                if error.errno == Errno.LOCK_WAIT_TIMEOUT or is_retryable(error):
+                finished = True
+                if error.errno in _TRANSIENT:
                     raise
                 log.warning(
                     "the wolfscale_helper_* columns of an interrupted ALTER TABLE could not be dropped: "
@@ -93,6 +105,8 @@ class HelperColumns:
                 )
             else:
                 log.info("dropped the helper columns of an interrupted ALTER TABLE", table=str(table))
+            finally:
+                self._lifecycle.marked_sessions.end(number, finished=finished)
 
     async def _helpers(self, condition: str) -> dict[TableName, list[str]]:
         result = await self._database.query(

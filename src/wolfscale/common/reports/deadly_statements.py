@@ -38,7 +38,7 @@ class DeadlyStatement(msgspec.Struct, frozen=True, kw_only=True):
     Attributes:
         digest: the id of its digest, as in the statistics.
         text: the text of its digest.
-        user: the user who sent it; empty for an HTTP request.
+        user: the user who sent it.
     """
 
     digest: str

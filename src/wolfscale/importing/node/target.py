@@ -6,7 +6,6 @@ from contextlib import asynccontextmanager
 
 import trio
 
-from wolfscale.api.problems import Problem
 from wolfscale.cluster.client.as_owner import WAIT_SECONDS
 from wolfscale.cluster.client.leader_sessions import (
     LeaderSessions,
@@ -14,9 +13,9 @@ from wolfscale.cluster.client.leader_sessions import (
     leader_address,
     open_leader_sessions,
 )
-from wolfscale.cluster.http_sql.ddl_checks import checked_ddl
 from wolfscale.errors import WolfScaleError
 from wolfscale.importing.errors import ImportFailed
+from wolfscale.importing.node.ddl_checks import checked_ddl
 from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.client import Connection
 from wolfscale.node.peers.dialer import Dialer
@@ -70,7 +69,7 @@ class ClusterTarget:
 
     async def checked(self, connection: Connection, ddl: str) -> str:
         """Apply the proxy's refusals and rewrites; see `Target.checked`."""
-        return await checked_for_import(connection, ddl, self._cluster.views.current.node_account)
+        return await checked_ddl(connection, ddl, self._cluster.views.current.node_account)
 
     async def has_defined(self, *, term: int, connection_id: int, after: int) -> bool | None:
         """Ask the log about a session's DDL; see `Target.has_defined`."""
@@ -136,15 +135,3 @@ async def open_target(
     """Yield the target for the cluster that has nodes at these peer addresses."""
     async with open_leader_sessions(dialer, addresses) as sessions:
         yield ClusterTarget(sessions, account)
-
-
-async def checked_for_import(connection: Connection, ddl: str, node_account: str) -> str:
-    """Check DDL as if it came over HTTP, and return the SQL to send.
-
-    Raises:
-        ImportFailed: the cluster refuses the statement.
-    """
-    try:
-        return await checked_ddl(connection, ddl, node_account)
-    except Problem as problem:
-        raise ImportFailed(problem.body.message) from problem

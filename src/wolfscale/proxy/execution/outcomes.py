@@ -51,6 +51,8 @@ class Outcomes:
         statistics: Statistics,
         hidden_locks: HiddenLocks,
     ) -> None:
+        self.found_gtid: str | None = None
+        """This names the last write that was found in the log; the proxy's OK for it has no GTID."""
         self._hidden_locks = hidden_locks
         self._connections = connections
         self._backends = connections.backends
@@ -143,6 +145,7 @@ class Outcomes:
         """Record that a broken connection's write was found in the log."""
         self._statistics.outcomes_found += 1
         self._consistency.on_written(sequence)
+        self.found_gtid = f"0-{writer.term}-{sequence}"  # a primary's server id is its term
 
     async def _begin_anew(self, writer: BackendConnection) -> None:
         """Reset the session's state after SET SESSION AUTHORIZATION, as the server has done.

@@ -57,7 +57,7 @@ class StatelessCalls:
         is_named = command == _QUERY or (prepared is not None and prepared.schema == self._journal.schema)
         self._version, self._give_back = self._stateless_in(procedure, writer) if is_named else 0, None
         # The version may have changed since `may_relay`, and then the mark is needed all the more.
-        if self._version_of(writer):
+        if self.version_of(writer):
             with suppress(ControlLost):
                 self._give_back = self._backends.node.marks.lend(writer.connection_id, writer.term)
 
@@ -68,12 +68,12 @@ class StatelessCalls:
         if give_back is not None:
             give_back()
         # A denied CALL must not show whether the procedure exists.
-        if not version or writer.tracker.error is not None or version != self._version_of(writer):
+        if not version or writer.tracker.error is not None or version != self.version_of(writer):
             return statement
         return replace(statement, needs_marker=False, effects=statement.effects & _NOT_OPAQUE)
 
     def _stateless_in(self, procedure: TableName, writer: BackendConnection) -> int:
-        version = self._version_of(writer)
+        version = self.version_of(writer)
         if not version or self._settings.character_set:
             return 0
         if not procedure.schema:
@@ -83,7 +83,7 @@ class StatelessCalls:
         except ControlLost:
             return 0
 
-    def _version_of(self, writer: BackendConnection) -> int:
+    def version_of(self, writer: BackendConnection) -> int:
         """Return the version of the definitions at the connection's last response or later; 0 if unknown."""
         views = self._backends.views
         if views.current.is_leader and views.current.term == writer.term:

@@ -366,13 +366,16 @@ _NOT_ALONE = (
 _USES_NAMED = Effect.NAMED_STATEMENTS | Effect.PERHAPS_TEMPORARY_TABLES
 
 
+UNORDERED = "the table has no primary key, so each server would number or choose rows in its own order"
+
+
 def not_exact(reason: str, *, fills: bool) -> RefusedStatement:
     """Return the error for an ALTER TABLE whose result the leader cannot log as rows, for this reason."""
     if fills:
         danger = "each server would fill the new column with values of its own"
         instead = "add the column without this DEFAULT, UPDATE the rows, then ALTER COLUMN ... SET DEFAULT"
     else:
-        danger = "the table has no primary key, so each server would number or choose rows in its own order"
+        danger = UNORDERED
         instead = "make a new table with the key, INSERT INTO new SELECT ... FROM old, and RENAME TABLE"
     return (NotAlone if reason == _NOT_ALONE else RefusedStatement)(
         Errno.NOT_SUPPORTED_YET,

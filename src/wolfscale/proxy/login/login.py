@@ -350,7 +350,8 @@ async def _shake_hands(
     response = parse_handshake_response(payload)
     user, node = user_and_node(response.user)
     origin.user = response.text(user)
-    if not has_tls and (view.requires_tls or (tls is not None and tls.required)):
+    # As in MariaDB, a unix socket counts as secure.
+    if not has_tls and origin.address and (view.requires_tls or (tls is not None and tls.required)):
         raise InsecureTransport(offered=tls is not None)
     shared = int(response.capabilities & (offered | Capability.MYSQL | Capability.CONNECT_WITH_DB))
     return _Handshake(

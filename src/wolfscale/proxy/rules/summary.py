@@ -1,7 +1,4 @@
-"""A summary describes a statement by its first words, without a parser, for code outside the proxy (pure).
-
-The classifier knows more, but its parser adds about 40 MiB to a process, which the node's process avoids.
-"""
+"""A summary describes a statement by its first words, without a parser, for HTTP's checks (pure)."""
 
 import itertools
 from collections.abc import Sequence
@@ -9,7 +6,6 @@ from dataclasses import dataclass
 
 from wolfscale.mysql.lexer import LexerMode, Token, TokenKind, decode_sql, tokenize
 from wolfscale.mysql.names import as_utf8, folded
-from wolfscale.proxy.rules.refusals import compound_refusal
 from wolfscale.proxy.sql.splitting import split_statements
 
 _QUERY_VERBS = frozenset({"SELECT", "WITH", "VALUES", "SHOW", "DESCRIBE", "DESC", "EXPLAIN"})
@@ -32,38 +28,29 @@ class NamedParameter:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class StatementSummary:
-    """A summary says what kind of statement some SQL contains, and whether clients may run it.
+    """A summary says what kind of statement some SQL contains.
 
     Attributes:
         statements: the number of statements in the SQL.
         complete: false if a quote or comment is not closed.
-        verb: the first word, in upper case.
         is_query: whether the first word is that of a query; a function in the query may still do anything.
         is_schema_ddl: whether the statement is DDL on something other than accounts.
         is_temporary: whether the DDL is on a temporary table.
         schemas: the names, in lower case, that appear where a database name may appear.
-        refusal: the reason why no client may run the statement, or None.
         parameters: the named parameters, in order.
     """
 
     statements: int
     complete: bool
-    verb: str = ""
     is_query: bool = False
     is_schema_ddl: bool = False
     is_temporary: bool = False
     schemas: frozenset[str] = frozenset()
-    refusal: str | None = None
     parameters: tuple[NamedParameter, ...] = ()
 
 
-def summarize(sql: str, *, node_account: str = "") -> StatementSummary:
-    """Summarize SQL as a server reads it without ANSI_QUOTES and NO_BACKSLASH_ESCAPES.
-
-    Args:
-        sql: one or more statements.
-        node_account: the name of the node's own account, which no client may touch.
-    """
+def summarize(sql: str) -> StatementSummary:
+    """Summarize SQL as a server reads it without ANSI_QUOTES and NO_BACKSLASH_ESCAPES."""
     lexed = tokenize(decode_sql(sql.encode(errors="surrogateescape")), LexerMode())
     parts = split_statements(lexed.tokens)
     if len(parts) != 1:
@@ -73,16 +60,13 @@ def summarize(sql: str, *, node_account: str = "") -> StatementSummary:
     verb = tokens[opened].word if tokens[opened].kind is TokenKind.WORD else ""
     head = [token.word for token in tokens[:_HEAD] if token.kind is TokenKind.WORD]
     is_ddl = verb in _DDL_VERBS and not opened and not _is_about_accounts(tokens)
-    refusal = compound_refusal(tokens, node_account)
     return StatementSummary(
         statements=1,
         complete=lexed.complete,
-        verb=verb,
         is_query=verb in _QUERY_VERBS,
         is_schema_ddl=is_ddl,
         is_temporary=is_ddl and "TEMPORARY" in head,
         schemas=frozenset(_schemas(tokens)),
-        refusal=refusal.reason if refusal is not None else None,
         parameters=tuple(_named_parameters(tokens)),
     )
 

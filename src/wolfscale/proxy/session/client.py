@@ -19,9 +19,10 @@ class Client:
         address: the IP address for which the login counts; "" for all clients that have none.
         origin: the address that servers are given, which a load balancer's PROXY header may replace.
         id: the session id; 0 until the client is admitted.
+        is_own: whether the client is the node's data API, which does not count among the proxy's clients.
     """
 
-    __slots__ = ("address", "id", "origin", "packets", "stream")
+    __slots__ = ("address", "id", "is_own", "origin", "packets", "stream")
 
     def __init__(self, stream: NonblockingStream, trusted: TrustedNetworks) -> None:
         """Read the peer address of an accepted socket, and set its TCP options.
@@ -32,6 +33,7 @@ class Client:
         self.stream = stream
         self.packets = PacketStream(stream, receive_bytes=RECEIVE_BYTES)
         self.id = 0
+        self.is_own = False
         sock = stream.plain_socket
         peer = sock.getpeername()
         if isinstance(peer, tuple):

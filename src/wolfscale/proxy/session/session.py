@@ -58,7 +58,11 @@ _NAMES = {int(command): f"COM_{command.name}" for command in Command}
 
 
 class Session:
-    """A session serves one logged-in client."""
+    """A session serves one logged-in client.
+
+    Attributes:
+        own_errors: the last error of each number that the proxy itself has sent to the node's data API.
+    """
 
     def __init__(self, client: Client, logged_in: LoggedIn, backends: Backends, worker: Worker) -> None:
         """Begin a session.
@@ -79,7 +83,10 @@ class Session:
         self._client = client.packets
         self._backends = backends
         parts = assemble(client.packets, client.id, logged_in, backends, worker)
-        self._context = parts.context
+        self.context = parts.context
+        self.context.facts.is_own = client.is_own
+        self.own_errors: dict[int, ProxyError] = {}
+        self.prepared = parts.prepared
         self._replay = parts.replay
         self._statistics = worker.statistics
         self._classifier = worker.classifier
@@ -102,7 +109,7 @@ class Session:
         self._stalls = Stalls(self._departure.stream, parts.relayed, parts.context)
         # No part may refer to the session, or only the garbage collector could free them all.
         self._lifetime = Lifetime(
-            context=self._context,
+            context=self.context,
             activity=self._activity,
             idle_sessions=worker.idle_sessions,
             is_sending=lambda: parts.relayed is not None and parts.relayed.is_sending,
@@ -130,7 +137,7 @@ class Session:
         except ConnectionLost, ClientGone, PartlySent:
             pass
         finally:
-            self._context.meter.end(time.monotonic(), Errno.QUERY_INTERRUPTED)
+            self.context.meter.end(time.monotonic(), Errno.QUERY_INTERRUPTED)
             self._lifetime.close()
             self._held_connections.forget(self)
             self.interruption.ended.set()
@@ -143,15 +150,15 @@ class Session:
                 command = await self._next_command()
                 # Another level could send the rest of a transaction to a server that lacks its snapshot.
                 if self.connections.phase is Phase.OUTDATED and not self._lifetime.in_transaction:
-                    self._context.take_user_rules()
+                    self.context.take_user_rules()
                     self.connections.phase = Phase.OPEN
                 if isinstance(command, Upload):
                     self._activity.begin(command.head)
                     try:
                         await self._commands.run_long(command)
-                        self._context.meter.end(time.monotonic())
+                        self.context.meter.end(time.monotonic())
                         # A leader that steps down lets the whole upload finish, including this query.
-                        await self._context.user_variable_reads.after_command()
+                        await self.context.user_variable_reads.after_command()
                     finally:
                         self.connections.passing_on = False
                 elif command[:1] == b"\x01":
@@ -165,10 +172,10 @@ class Session:
                         raise ProxyStopping
                     self._activity.begin(command)
                     await self._commands.run(command)
-                    self._context.meter.end(time.monotonic())
+                    self.context.meter.end(time.monotonic())
                     if self.connections.phase is Phase.RELEASED:
                         return False
-                await self._context.user_variable_reads.after_command()
+                await self.context.user_variable_reads.after_command()
             except ProxyError as error:
                 if isinstance(error, ConnectionKilled) and self.connections.phase is Phase.KILLED:
                     return False  # killed by another session, which MariaDB does without an error packet
@@ -177,12 +184,14 @@ class Session:
                 is_interrupted = isinstance(error, QueryInterrupted | CutInTwo)
                 is_stopped = is_interrupted and self.connections.phase is Phase.STOPPED
                 told = InterruptedByStop() if is_stopped else error
-                await self._context.on_error(told)
+                await self.context.on_error(told)
+                if self._facts.is_own:
+                    self.own_errors[told.errno] = told
                 await self._send_error(told.errno, told.sqlstate, str(told))
                 if error.fatal:
                     return False
             except ServerError as error:
-                await self._context.on_error(error)
+                await self.context.on_error(error)
                 await self._send_error(error.errno, error.sqlstate, error.message)
             self._activity.end()
             self._lifetime.after_command()
@@ -272,7 +281,7 @@ class Session:
     @property
     def locks_tables(self) -> bool:
         """Return whether the session holds table locks on the leader, or runs a statement that takes some."""
-        running = self._context.exchange.statement.effects if self._activity.is_busy else Effect.NONE
+        running = self.context.exchange.statement.effects if self._activity.is_busy else Effect.NONE
         return bool((self._facts.effects | running) & Effect.TABLE_LOCKS) and self._leader_id is not None
 
     @property
@@ -290,7 +299,7 @@ class Session:
 
     async def take_deferred_locks(self) -> bool:
         """Take those locks from outside the session's task; return False if its connection is in use."""
-        state, keepalive = self._facts.transaction.state, self._context.keepalive
+        state, keepalive = self._facts.transaction.state, self.context.keepalive
         assert isinstance(state, Split)
         writer = state.local.writer
         if not keepalive.can_lend(writer) or (self._relayed and not self._relayed.give_up(writer)):
@@ -318,7 +327,7 @@ class Session:
 
     def save_state(self) -> bool:
         """Have the session ask a leader that steps down for its state; return whether it has yet to."""
-        checks = self._context.state_checks
+        checks = self.context.state_checks
         if self._activity.is_busy or not checks.may_save:
             return checks.is_saving or checks.may_save_soon
         self.wake_if_idle()
@@ -348,9 +357,9 @@ class Session:
             **activity,
             "Connected_seconds": str(int(time.monotonic() - self._began)),
             "Leader_id": "" if leader_id is None else str(leader_id),
-            "Pinned_because": why_reads_stay(self._facts, self._context.consistency),
+            "Pinned_because": why_reads_stay(self._facts, self.context.consistency),
             "Held_on_leader": self._journal.lost_with_leader(),
-            REPLAYABLE: "yes" if self._activity.is_replayable(self._context) else "",
+            REPLAYABLE: "yes" if self._activity.is_replayable(self.context) else "",
         }
         if view.elsewhere:
             row["Node"] = STANDALONE
@@ -368,7 +377,7 @@ class Session:
             PartlySent: a response could not be completed.
             ProxyError, ServerError: a command that the relay had begun has failed with this error.
         """
-        client, relayed, while_away = self._client, self._relayed, self._context.keepalive.while_away
+        client, relayed, while_away = self._client, self._relayed, self.context.keepalive.while_away
         waits, is_new = self.connections.waits, True
         while relayed is not None and not client.inside_payload:
             if waits.is_interrupted:
@@ -381,9 +390,9 @@ class Session:
                 command = relayed.take_resumed() if arrival is Arrival.RESPONSE else await client.read()
                 if not await self._finish_relayed(arrival):
                     return command
-                self._context.meter.end(time.monotonic())
+                self.context.meter.end(time.monotonic())
                 del command  # an idle session must not hold it
-                await self._context.user_variable_reads.after_command()
+                await self.context.user_variable_reads.after_command()
             elif arrival is Arrival.IDLE and self._replay.is_due:
                 await self.interruption.forget()
                 await self._replay.catch_up()
@@ -415,7 +424,7 @@ class Session:
     async def _on_idle(self) -> None:
         """Do what the task of an idle session was woken for."""
         releases, self._is_to_release = self._is_to_release, False
-        await self._context.state_checks.save_if_ending()
+        await self.context.state_checks.save_if_ending()
         if releases:
             await self._release.release()
 
@@ -432,11 +441,11 @@ class Session:
     async def _send_error(self, errno: int, sqlstate: str, message: str) -> None:
         """Send an error that no server's response holds. Each goes through here, and so is recorded."""
         self._record_error(errno, sqlstate)
-        self._context.meter.end(time.monotonic(), errno)
+        self.context.meter.end(time.monotonic(), errno)
         await self._client.write(build_error(errno, sqlstate, message))
 
     def _record_error(self, errno: int, sqlstate: str) -> None:
-        payload, digest, settings = self._activity.payload, self._context.meter.digest, self._context.settings
+        payload, digest, settings = self._activity.payload, self.context.meter.digest, self.context.settings
         code = self._activity.current_command()[0]
         if payload and code == Command.CHANGE_USER:
             self._commands.record_refused_change(payload, errno)

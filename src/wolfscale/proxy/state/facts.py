@@ -11,6 +11,7 @@ class RoutingFacts:
     """These facts about a session may keep its reads on the leader.
 
     Attributes:
+        is_own: whether the client is the node's data API, whose account may write only its own table.
         autocommit: whether each statement is its own transaction.
         transaction: the state machine of the session's transactions.
         splits: the value of `wolfscale_local_transaction_reads`; None until the session sets it.
@@ -33,6 +34,7 @@ class RoutingFacts:
             character set, sql_auto_is_null), or "".
     """
 
+    is_own: bool = False
     autocommit: bool = True
     transaction: Transaction = field(default_factory=Transaction)
     splits: bool | None = None

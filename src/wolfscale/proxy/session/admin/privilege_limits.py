@@ -45,7 +45,7 @@ async def check_limits(context: SessionContext, statement: Statement, sql: bytes
     if statement.kind is not Kind.OTHER and not (in_system_schema and statement.kind is Kind.WRITE):
         return
     settings, refusal = context.settings, None
-    if in_system_schema or mentions_own_tables(short):
+    if not context.facts.is_own and (in_system_schema or mentions_own_tables(short)):
         schema, node_account = (
             context.journal.schema.decode(errors="replace"),
             context.views.current.node_account,

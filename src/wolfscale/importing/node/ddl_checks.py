@@ -1,6 +1,6 @@
-"""DDL that comes over HTTP passes the same checks and rewrites as DDL on the MySQL port."""
+"""An import's DDL passes the same checks and rewrites as DDL on the MySQL port."""
 
-from wolfscale.api.problems import Problem
+from wolfscale.importing.errors import ImportFailed
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.ddl.alterations import parse_alteration
 from wolfscale.mysql.ddl.table_definitions import logged_tables
@@ -19,7 +19,7 @@ async def checked_ddl(connection: Connection, ddl: str, node_account: str = "") 
     """Check one DDL statement in the leader's session that will run it, and return the SQL to send.
 
     Raises:
-        Problem: the servers would get different results from the statement.
+        ImportFailed: the servers would get different results from the statement.
         ServerError, ConnectionLost: the server refused a query, or is gone.
     """
 
@@ -34,7 +34,7 @@ async def checked_ddl(connection: Connection, ddl: str, node_account: str = "") 
     try:
         sql = encode_sql(await _checked(queries, decode_sql(_bytes(ddl)), engine or "", node_account))
     except RefusedStatement as error:
-        raise Problem(403, "refused", str(error), field="ddl") from error
+        raise ImportFailed(str(error)) from error
     sql = loggable(with_fixed_variables(sql, sql, mode, ""), mode)
     return with_closed_schemas(sql, mode, "").decode(errors="surrogateescape")
 
@@ -52,12 +52,9 @@ async def _checked(queries: TableQueries, text: str, engine: str, node_account: 
     if not change.ordered or not await queries.order_matters(change.schema, change.name, change.numbered):
         return await queries.without_helpers(change) or text
     if (ordered := await queries.in_key_order(change)) is None:
-        raise Problem(
-            422,
-            "unordered_rows",
+        raise ImportFailed(
             "the table has no primary key, so its rows may be in another order on each server, which "
-            "would number them or choose among them differently: send the statement to the MySQL port",
-            field="ddl",
+            "would number them or choose among them differently: send the statement to the MySQL port"
         )
     return ordered
 
