@@ -131,6 +131,7 @@ PROMISES = {
         "api/test_writing_mariadb.py",
         "end_to_end/test_http_writes.py::test_every_type",
         "end_to_end/test_http_writes.py::test_same_key_is",
+        "end_to_end/test_http_sessions.py::test_query_writes_on_no_node",
     ],
     "Outside replicas follow the log": ["end_to_end/outside/test_outside_replicas.py::test_program_reads"],
 }

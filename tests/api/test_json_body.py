@@ -4,8 +4,8 @@ from decimal import Decimal
 
 import pytest
 
+from wolfscale.api.bodies import parse_json
 from wolfscale.api.problems import Problem
-from wolfscale.api.serving.json_body import parse_json
 
 
 @pytest.mark.parametrize(

@@ -2,8 +2,10 @@
 
 import pytest
 
+from tests.api.one_server import Session
 from tests.support.mariadb import ScratchMariaDB
-from wolfscale.api.data.tables import Holds, UniqueKey, read_table
+from wolfscale.api.data.tables import Holds, Tables, UniqueKey
+from wolfscale.mysql.changed_tables import TableName
 from wolfscale.mysql.client import Connection
 
 pytestmark = pytest.mark.mariadb
@@ -22,7 +24,7 @@ async def test_table_with_an_odd_name_is_read_with_its_defaults_and_whole_unique
         )
         connection = await Connection.connect(user="api", password="secret", socket_path=server.socket_path)
         async with connection:
-            table = await read_table(connection, "app", NAME)
+            table = await Tables().read(Session(connection), TableName("app", NAME))
     columns = table.columns.values()
     assert [each.name for each in columns if not each.optional] == ["needed"]
     assert [each.name for each in columns if each.automatic] == ["id"]

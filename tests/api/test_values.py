@@ -12,6 +12,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from wolfscale.api.bodies import parse_json
 from wolfscale.api.data.tables import Holds, TableColumn
 from wolfscale.api.data.values import (
     ValueRefused,
@@ -21,7 +22,6 @@ from wolfscale.api.data.values import (
     to_parameter,
     type_name,
 )
-from wolfscale.api.serving.json_body import parse_json
 from wolfscale.mysql.binary import UNSIGNED_FLAG, build_parameters
 from wolfscale.mysql.constants import BINARY_COLLATION, UTF8MB4_GENERAL_CI, ColumnType
 from wolfscale.mysql.results import Column
@@ -49,7 +49,7 @@ def column(kind: int, *, text: bool = False, **more: Any) -> Column:
 
 def in_response(result_column: Column, value: Any, **options: bool) -> Any:
     """What a client reads."""
-    return json.loads(msgspec.json.encode([from_value(result_column, value, **options)]))[0]
+    return json.loads(msgspec.json.encode([from_value(encoding(result_column, **options), value)]))[0]
 
 
 @given(st.sampled_from(Holds), JSON)
@@ -126,9 +126,7 @@ def test_document_survives_both_ways(value: Any) -> None:
 def test_number_in_a_document_keeps_every_digit(text: str) -> None:
     bound = to_parameter(table_column(Holds.JSON), parse_json(f"[{text}]".encode()))
     assert bound == f"[{text}]"
-    raw = msgspec.json.encode(
-        from_value(column(ColumnType.BLOB, text=True, extended=b"\1\4json"), f"[{text}]".encode())
-    )
+    raw = msgspec.json.encode(from_value("json", f"[{text}]".encode()))
     assert raw == f"[{text}]".encode()
 
 

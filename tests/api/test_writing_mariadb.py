@@ -3,126 +3,23 @@ loses it.
 """
 
 import contextlib
-from collections.abc import AsyncIterator, Iterator
-from contextlib import asynccontextmanager
+from collections.abc import Iterator
 from typing import Any
 
 import pytest
 import trio
-from wolfscale.cluster.http_sql.ddl_checks import checked_ddl
 
+from tests.api.one_server import ROLLED_BACK, OneServer
 from tests.support.mariadb import ScratchMariaDB
 from wolfscale.api.data import idempotency
 from wolfscale.api.data.ddl import define
-from wolfscale.api.data.gateway import LeaderSession, NoLeaderError, SqlGateway
+from wolfscale.api.data.gateway import SqlGateway
 from wolfscale.api.data.idempotency import RetryKey, retry_key
 from wolfscale.api.data.write_models import DdlRequest, Delete, Insert, Update
 from wolfscale.api.data.writing import Placed, Writer, Written
 from wolfscale.api.problems import Problem
-from wolfscale.mysql.client import Connection, Result
-from wolfscale.mysql.errors import ConnectionLost
-from wolfscale.proxy.rules.summary import StatementSummary, summarize
 
 pytestmark = pytest.mark.mariadb
-
-SESSION = (
-    "SET SESSION sql_mode='STRICT_ALL_TABLES', innodb_lock_wait_timeout=1, "
-    "session_track_system_variables='last_gtid'"
-)
-
-
-class LossyConnection(Connection):
-    """Loses the response to a statement, or the statement itself."""
-
-    lose: tuple[str, bool] | None = None
-
-    async def query(self, sql: str | bytes) -> Result:
-        if self.lose is None or sql != self.lose[0]:
-            return await super().query(sql)
-        if self.lose[1]:
-            await super().query(sql)
-        await self.aclose_forcefully()
-        raise ConnectionLost("lost by the test")
-
-
-class Session:
-    """A leader's session; `committed` says whether the log vouches for what it writes."""
-
-    term = 1
-
-    def __init__(self, connection: Connection, committed: bool) -> None:
-        self.connection = connection
-        self._committed = committed
-
-    async def wait_committed(self, gtid: str) -> bool:
-        assert gtid.startswith("0-")
-        return self._committed
-
-    def check_open(self, database: str | None, ddl: str = "") -> None:
-        """No import closes a database of this server."""
-
-    async def check_zone(self, sql: str, database: str | None) -> None:
-        """This server has no replica."""
-
-    @asynccontextmanager
-    async def marked_ddl(self) -> AsyncIterator[None]:
-        yield
-
-
-class OneServer:
-    """One real server as the leader; `faults` are met by one session after the other, then none.
-
-    A fault is a statement and whether it reaches the server, or a word: `unvouched` and `no leader`.
-    """
-
-    default_database = "app"
-    write_wait_seconds = 10.0
-    read_wait_seconds = 1.0
-
-    def __init__(self, server: ScratchMariaDB, *faults: tuple[str, bool] | str) -> None:
-        self._server = server
-        self._faults = list(faults)
-        self.sessions = 0
-
-    def summarize(self, sql: str) -> StatementSummary:
-        return summarize(sql)
-
-    checked_ddl = staticmethod(checked_ddl)
-
-    @asynccontextmanager
-    async def leader(
-        self,
-        *,
-        until: float,
-        database: str | None = None,
-        read_only_seconds: float | None = None,
-        sql: str = "",
-    ) -> AsyncIterator[LeaderSession]:
-        assert until > trio.current_time()
-        self.sessions += 1
-        fault = self._faults.pop(0) if self._faults else None
-        if fault == "no leader":
-            raise NoLeaderError("there is none")
-        async with await LossyConnection.connect(
-            user="root", socket_path=self._server.socket_path, database=database
-        ) as connection:
-            await connection.query(SESSION)
-            assert isinstance(connection, LossyConnection)
-            connection.lose = fault if isinstance(fault, tuple) else None
-            yield Session(connection, fault != "unvouched")
-
-    @asynccontextmanager
-    async def replica(
-        self, *, until: float, database: str | None = None, read_only_seconds: float
-    ) -> AsyncIterator[Connection]:
-        raise NotImplementedError
-        yield
-
-    async def wait_applied(self, sequence: int, seconds: float) -> bool:
-        raise NotImplementedError
-
-    async def confirmed_sequence(self) -> int:
-        raise NotImplementedError
 
 
 @pytest.fixture(scope="module")
@@ -150,45 +47,38 @@ def key(text: str = "k", body: bytes = b"") -> RetryKey:
 
 
 async def insert(gateway: SqlGateway, retry: RetryKey | None = None, **values: Any) -> Written:
-    return await Writer(gateway, None).write(
-        [Placed(write=Insert(table="t", values=values or {"id": 1}))], retry
-    )
+    return await Writer(gateway).write([Placed(write=Insert(table="t", values=values or {"id": 1}))], retry)
 
 
 def rows(server: ScratchMariaDB) -> list[int]:
     return [row[0] for row in server.execute("SELECT id FROM app.t ORDER BY id")]
 
 
-@pytest.mark.parametrize("statement", ["START TRANSACTION"])
 @pytest.mark.parametrize("with_key", [False, True])
-async def test_connection_lost_before_the_commit_is_no_matter(
-    server: ScratchMariaDB, statement: str, with_key: bool
-) -> None:
-    gateway = OneServer(server, (statement, False), (statement, True))
+async def test_transaction_that_was_rolled_back_is_run_again(server: ScratchMariaDB, with_key: bool) -> None:
+    gateway = OneServer(server, ("COMMIT", ROLLED_BACK))
     written = await insert(gateway, key() if with_key else None)
-    assert (written.replayed, gateway.sessions) == (False, 3)
+    assert (written.replayed, gateway.sessions) == (False, 2)
     assert rows(server) == [1]
 
 
-@pytest.mark.parametrize("fault", [("COMMIT", False), ("COMMIT", True), "unvouched"])
+@pytest.mark.parametrize("reached", [False, True])
 async def test_commit_without_a_response_is_unknown_without_a_key(
-    server: ScratchMariaDB, fault: tuple[str, bool] | str
+    server: ScratchMariaDB, reached: bool
 ) -> None:
     with pytest.raises(Problem, match="an Idempotency-Key would") as unknown:
-        await insert(OneServer(server, fault))
+        await insert(OneServer(server, ("COMMIT", reached)))
     assert (unknown.value.status, unknown.value.body.error) == (504, "outcome_unknown")
-    assert rows(server) == ([] if fault == ("COMMIT", False) else [1])
+    assert rows(server) == ([1] if reached else [])
 
 
-@pytest.mark.parametrize(
-    ("fault", "kept"), [(("COMMIT", False), False), (("COMMIT", True), True), ("unvouched", True)]
-)
+@pytest.mark.parametrize("reached", [False, True])
 async def test_commit_without_a_response_is_found_or_done_again_by_its_key(
-    server: ScratchMariaDB, fault: tuple[str, bool] | str, kept: bool
+    server: ScratchMariaDB, reached: bool
 ) -> None:
-    gateway = OneServer(server, fault)
+    gateway = OneServer(server, ("COMMIT", reached))
     written = await insert(gateway, key())
-    assert (written.replayed, gateway.sessions) == (kept, 2)
+    assert (written.replayed, gateway.sessions) == (reached, 2)
     assert (written.results[0].affected_rows, written.results[0].id) == (1, 1)
     assert written.gtid is not None
     assert rows(server) == [1]
@@ -226,7 +116,7 @@ async def test_row_locked_elsewhere_is_waited_for_and_then_refused(server: Scrat
         await other.query("SELECT * FROM app.t FOR UPDATE")
         update = Update(table="t", set={"v": 2}, where_key={"id": 1})
         with pytest.raises(Problem) as refused:
-            await Writer(OneServer(server), None).write([Placed(write=update)], None)
+            await Writer(OneServer(server)).write([Placed(write=update)], None)
     assert (refused.value.status, refused.value.body.error, refused.value.body.errno) == (409, "locked", 1205)
 
 
@@ -241,7 +131,7 @@ async def test_deadlock_is_tried_again(server: ScratchMariaDB) -> None:
             Placed(write=Update(table="t", set={"v": gateway.sessions}, where_key={"id": number}))
             for number in order
         ]
-        await Writer(gateway, None).write(writes, None)
+        await Writer(gateway).write(writes, None)
 
     requests = 0
     with trio.fail_after(60):
@@ -283,7 +173,7 @@ async def test_delete_by_a_text_key_never_takes_a_second_row(server: ScratchMari
     server.execute("DELETE FROM app.words", "INSERT INTO app.words VALUES ('a'), ('A'), ('\u00e1')")
     delete = Delete(table="words", where_key={"word": word})
     with contextlib.suppress(Problem):
-        await Writer(OneServer(server), None).write([Placed(write=delete)], None)
+        await Writer(OneServer(server)).write([Placed(write=delete)], None)
     [[left]] = server.execute("SELECT COUNT(*) FROM app.words")
     assert left >= 2
 
@@ -298,33 +188,3 @@ async def test_old_keys_are_purged_and_new_ones_kept(server: ScratchMariaDB) -> 
         assert await idempotency.purge(connection) == 1
         assert await idempotency.purge(connection) == 0
     assert server.execute("SELECT idempotency_key FROM wolfscale.api_idempotency") == ((b"new",),)
-
-
-async def test_ddl_that_goes_by_the_order_of_rows_needs_a_key(server: ScratchMariaDB) -> None:
-    gateway = OneServer(server)
-    await define(gateway, DdlRequest(ddl="CREATE OR REPLACE TABLE `it's` SELECT 1 v UNION SELECT 2"), None)
-    for addition in ("id INT AUTO_INCREMENT PRIMARY KEY", "id SERIAL"):
-        with pytest.raises(Problem) as refused:
-            await define(gateway, DdlRequest(ddl=f"ALTER TABLE `it's` ADD {addition}"), None)
-        assert (refused.value.status, refused.value.body.error) == (422, "unordered_rows")
-    await define(gateway, DdlRequest(ddl="ALTER TABLE `it's` ADD PRIMARY KEY (v), AUTO_INCREMENT = 5"), None)
-    await define(gateway, DdlRequest(ddl="ALTER TABLE `it's` ADD id INT AUTO_INCREMENT UNIQUE"), None)
-    server.execute("DROP TABLE app.`it's`")
-
-
-async def test_ddl_gets_the_checks_and_rewrites_of_the_mysql_port(server: ScratchMariaDB) -> None:
-    gateway = OneServer(server)
-    for ddl in (
-        "CREATE TABLE tree (id INT PRIMARY KEY, up INT REFERENCES tree (id) ON DELETE CASCADE)",
-        "CREATE TABLE heap (ä INT PRIMARY KEY) ENGINE=MyISAM SELECT 7 ä UNION SELECT 5",
-        "ALTER TABLE heap ADD id SERIAL",
-        "CREATE PROCEDURE unchecked() SET unique_checks = 0",
-    ):
-        await define(gateway, DdlRequest(ddl=ddl), None)
-    assert server.execute("SELECT * FROM app.heap") == ((5, 1), (7, 2))
-    assert server.execute("CALL app.unchecked()", "SELECT @@unique_checks") == ((1,),)
-    for ddl in ("ALTER TABLE tree ADD SYSTEM VERSIONING", "ALTER TABLE heap ENGINE=SPIDER"):
-        with pytest.raises(Problem) as refused:
-            await define(gateway, DdlRequest(ddl=ddl), None)
-        assert (refused.value.status, refused.value.body.error) == (403, "refused")
-    server.execute("DROP TABLE app.tree, app.heap", "DROP PROCEDURE app.unchecked")

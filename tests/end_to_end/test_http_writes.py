@@ -2,6 +2,7 @@
 
 import http.client
 import json
+from contextlib import closing
 from typing import Any
 
 import pymysql
@@ -9,8 +10,8 @@ import pytest
 import trio
 
 from tests.support.cluster.comparing import assert_identical
-from tests.support.cluster.held_write import held_write
 from tests.support.cluster.http import Http, Reply
+from tests.support.cluster.proxy import rows
 from tests.support.cluster.under_test import ClusterUnderTest
 from tests.support.waiting import POLL_SECONDS, until
 from wolfscale.cluster.http_sql.api_account import USER
@@ -593,8 +594,8 @@ async def test_writes_with_keys_across_killed_leaders_are_there_exactly_once(
                 cluster.launch(leader)
             await cluster.wait_serving()
         stop.set()
-    rows = await http_client.rows(1, "SELECT number, id FROM exactly_once", max_rows=10000)
-    assert sorted(rows) == sorted([number, row_id] for number, row_id in responded.items())
+    found = await http_client.rows(1, "SELECT number, id FROM exactly_once", max_rows=10000)
+    assert sorted(found) == sorted([number, row_id] for number, row_id in responded.items())
     await assert_identical(cluster)
 
 
@@ -671,7 +672,13 @@ async def test_commit_that_never_had_a_majority_is_done_anew_by_its_key(
 
     try:
         async with trio.open_nursery() as nursery:
-            async with held_write(cluster, leader, "demo.users", nursery, send):
+            # A leader without a lease begins no statement, so the COMMIT must begin before.
+            with closing(await cluster.admin(leader)) as admin:
+                rows(admin, "BACKUP STAGE START")
+                rows(admin, "BACKUP STAGE BLOCK_COMMIT")
+                nursery.start_soon(send)
+                committing = f"SELECT id FROM information_schema.processlist WHERE user = '{USER}' AND info"
+                await cluster.wait_row_count(leader, f"{committing} = 'COMMIT'", 1)
                 for follower in followers:
                     cluster.pause(follower, Part.NODE)
             await cluster.wait_row_count(

@@ -9,12 +9,12 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from tests.support.mariadb import ScratchMariaDB
+from tests.support.prepared import execute
 from wolfscale.mysql.binary import Parameter
-from wolfscale.mysql.client import DEFAULT_CAPABILITIES, Connection
+from wolfscale.mysql.client import DEFAULT_CAPABILITIES
 from wolfscale.mysql.constants import Capability
 from wolfscale.mysql.errors import ConnectionLost, ServerError
-from wolfscale.mysql.prepared_client import ParameterCountError, execute
-from wolfscale.mysql.session_reset import begin_first_session, begin_next_session, end_session
+from wolfscale.mysql.prepared_client import MAX_KEPT, Bound, KeptStatements, ParameterCountError, ResultLimits
 
 pytestmark = pytest.mark.mariadb
 
@@ -89,48 +89,36 @@ async def test_execute_takes_one_statement_only(server: ScratchMariaDB) -> None:
             await execute(connection, "SELECT 1; SELECT 2")
 
 
-@pytest.mark.parametrize(("max_rows", "max_bytes"), [(3, None), (None, 20)])
+@pytest.mark.parametrize("limits", [ResultLimits(rows=3), ResultLimits(bytes=20), ResultLimits(values=3)])
 async def test_execute_stops_at_its_limits_and_gives_the_connection_up(
-    server: ScratchMariaDB, max_rows: int | None, max_bytes: int | None
+    server: ScratchMariaDB, limits: ResultLimits
 ) -> None:
     async with await server.connect() as connection:
         sql = (
             "WITH RECURSIVE n AS (SELECT 1 AS a UNION ALL SELECT a + 1 FROM n WHERE a < 900) SELECT a FROM n"
         )
-        result = await execute(connection, sql, max_rows=max_rows, max_bytes=max_bytes)
+        result = await KeptStatements(connection).execute(Bound(sql), limits)
         assert result.truncated
         assert result.rows == [(1,), (2,), (3,)]
         with pytest.raises(ConnectionLost):
             await connection.ping()
 
 
-async def test_next_session_has_nothing_of_the_last_and_its_own_settings(server: ScratchMariaDB) -> None:
-    server.execute("CREATE OR REPLACE USER pooled IDENTIFIED BY 'secret'", "GRANT ALL ON *.* TO pooled")
-    account = {"user": "pooled", "password": "secret"}
-    async with await Connection.connect(socket_path=server.socket_path, **account) as connection:
-        await begin_first_session(connection, "SET @a = 1, sql_mode = ''", "app")
-        await connection.query("DELETE FROM t")
-        await connection.query("BEGIN")
-        await connection.query("INSERT INTO t VALUES (1, '')")
-        await end_session(connection)
-        assert await begin_next_session(connection, "SET SESSION time_zone = '+02:00'", "mysql", **account)
-        result = await execute(connection, "SELECT @a, @@time_zone, DATABASE(), COUNT(*) FROM app.t")
-        assert result.rows == [(None, b"+02:00", b"mysql", 0)]
-        await end_session(connection)
-        with pytest.raises(ServerError, match="Unknown database"):
-            await begin_next_session(connection, "DO 0", "nope", **account)
-        assert connection.closed
+async def test_statements_stay_prepared_up_to_a_limit(server: ScratchMariaDB) -> None:
+    async with await server.connect() as connection:
+        statements = KeptStatements(connection)
+        many = [Bound(f"SELECT {number} + ?", [1]) for number in range(3 * MAX_KEPT)]
+        outcomes = await statements.execute_each(many * 100)
+        assert [each.rows for each in outcomes] == [[(number + 1,)] for number in range(len(many))] * 100
+        await statements.execute(many[-1])
+        counts = dict((await connection.query("SHOW SESSION STATUS LIKE 'Com_stmt_%'")).rows)
+        assert (counts["Com_stmt_prepare"], counts["Com_stmt_close"]) == (f"{len(many)}", f"{2 * MAX_KEPT}")
 
 
-async def test_reset_of_a_killed_connection_says_that_it_is_gone(server: ScratchMariaDB) -> None:
-    async with await server.connect() as other, await server.connect() as connection:
-        await _kill(other, connection.connection_id)
-        with pytest.raises(ConnectionLost):
-            await begin_first_session(connection, "DO 0", None)
-        assert connection.closed
-
-
-async def _kill(other: Connection, victim: int) -> None:
-    await other.query(f"KILL {victim}")
-    while victim in {int(row[0] or 0) for row in (await other.query("SHOW PROCESSLIST")).rows}:
-        await trio.sleep(0.01)
+@pytest.mark.parametrize("wrong", ["SELECT nope", "SELECT (SELECT 1 UNION SELECT 2)"])
+async def test_outcomes_end_with_the_first_error(server: ScratchMariaDB, wrong: str) -> None:
+    async with await server.connect() as connection:
+        sent = [Bound("SELECT 1"), Bound(wrong), Bound("SELECT 2")]
+        first, error = await KeptStatements(connection).execute_each(sent)
+        assert first.rows == [(1,)]
+        assert isinstance(error, ServerError)

@@ -32,6 +32,7 @@ from tests.soak.workloads.bystanders import Bystanders
 from tests.soak.workloads.events import Events
 from tests.soak.workloads.fresh_reads import FreshReads
 from tests.soak.workloads.histories import Orm, Transfers, Writers
+from tests.soak.workloads.http_writes import HttpWrites
 from tests.soak.workloads.multi_statements import MultiStatements
 from tests.soak.workloads.odd_writes import OddWrites
 from tests.soak.workloads.overload import Overload
@@ -78,6 +79,7 @@ WORKLOADS = (
     Tenants,
     Probes,
     OwnWrites,
+    HttpWrites,
     Requests,
     Settings,
     Events,

@@ -51,7 +51,7 @@ class Announcement:
             `LockCalls`.
         wants_vote: whether the member asks for a vote if it has none; updated by `SiteCalls`.
         side_tasks: the node's side tasks, whose failures are announced.
-        deadly_statements: the statements that the node's proxies and its HTTP API have given up.
+        deadly_statements: the statements that the node's proxies have given up.
     """
 
     def __init__(self, config: Config, *, leader: Callable[[], str], address: Callable[[], str]) -> None:

@@ -464,7 +464,10 @@ class WalConfig(Section):
 class ProxyConfig(Section):
     """These keys configure the proxy that applications connect to."""
 
-    enabled: bool = Field(default=True, description="Whether this node takes MySQL clients.")
+    enabled: bool = Field(
+        default=True,
+        description="Whether this node takes MySQL clients. The data API needs its workers all the same.",
+    )
     bind_address: AddressText = Field(default="0.0.0.0:3307", description="Where it takes them.")
     workers: Annotated[int | Literal["auto"], _auto_or_between(1, 256)] = Field(
         default=1,

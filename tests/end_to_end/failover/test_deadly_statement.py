@@ -34,7 +34,7 @@ async def by_http(cluster, node):
     return reply.body["message"]
 
 
-@pytest.mark.parametrize(("send", "user"), [(by_sql, "app"), (by_http, "")])
+@pytest.mark.parametrize(("send", "user"), [(by_sql, "app"), (by_http, "wolfscale_api")])
 async def test_query_kills_two_servers_and_is_named(cluster, send, user):
     await cluster.on_writable(["CREATE OR REPLACE TABLE demo.deadly (id INT PRIMARY KEY) SELECT 1 AS id"])
     await cluster.wait_level()

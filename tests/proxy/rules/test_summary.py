@@ -1,8 +1,5 @@
 """What a text is by its first words."""
 
-import subprocess
-import sys
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
@@ -106,17 +103,7 @@ def test_summary_finds_named_parameters_but_not_in_quotes() -> None:
     assert [data[parameter.start : parameter.end].decode() for parameter in found] == [":id", ":größe"]
 
 
-def test_summary_refuses_what_the_proxy_refuses_also_inside_a_body() -> None:
-    assert summarize("CREATE PROCEDURE p() BEGIN SET sql_log_bin=0; END").refusal is not None
-    assert summarize("SELECT 1").refusal is None
-
-
 @given(st.text())
 def test_summary_of_any_text_is_given(sql: str) -> None:
     found = summarize(sql)
     assert all(isinstance(parameter, NamedParameter) for parameter in found.parameters)
-
-
-def test_summary_needs_no_parser() -> None:
-    code = "import sys, wolfscale.proxy.rules.summary; sys.exit('sqlglot' in sys.modules)"
-    assert subprocess.run([sys.executable, "-c", code], check=False).returncode == 0

@@ -52,7 +52,7 @@ class Http:
         data = body if isinstance(body, bytes) else json.dumps(body).encode()
         named = {name.replace("_", "-"): value for name, value in headers.items()}
         return await trio.to_thread.run_sync(
-            self._post,
+            self.post_blocking,
             self._cluster.node(number).http_port,
             path,
             data,
@@ -74,7 +74,8 @@ class Http:
         return rows
 
     @staticmethod
-    def _post(port: int, path: str, data: bytes, headers: dict[str, str]) -> Reply:
+    def post_blocking(port: int, path: str, data: bytes, headers: dict[str, str]) -> Reply:
+        """POST bytes to a port, in the calling thread."""
         connection = http.client.HTTPConnection(LOOPBACK, port, timeout=RESPONSE_SECONDS)
         try:
             connection.request("POST", path, data, headers)

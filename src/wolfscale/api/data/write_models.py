@@ -125,7 +125,6 @@ class BatchRequest(_WithAnswer):
     writes: list[BatchWrite] = Field(
         min_length=1,
         max_length=MAX_WRITES,
-        fail_fast=True,
         description="Carried out in this order, in one transaction.",
     )
 

@@ -127,7 +127,7 @@ reasons. You can still run `wolfscale switch-over`.
 ### Which statement causes the lag
 If large transactions or DDL would take most of a failover's time, the alert names the account and
 the [digest](monitoring.md#statements-by-digest) of the longest one. For a transaction, it names the
-statement that changed more than half of its rows. It cannot name HTTP requests, scheduled events,
+statement that changed more than half of its rows. It cannot name scheduled events,
 or transactions with `CALL`, `ROLLBACK TO` or temporary tables. It knows only the last four large or
 slow commits of each digest in each running proxy.
 

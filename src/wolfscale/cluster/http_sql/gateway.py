@@ -182,7 +182,7 @@ class Gateway:
             session = ProxySession(connection, served, purpose)
             served.context.consistency.choose(Level(level))
             await session.query(f"{_SESSION}, {limits}")
-            await session.query(f"SET SESSION TRANSACTION READ {'ONLY' if is_read else 'WRITE'}")
+            served.context.journal.add_access_mode(read_only=is_read)
             if purpose.database is not None:
                 await session.query(f"USE {identifier(purpose.database)}")
         except BaseException:

@@ -1,4 +1,4 @@
-"""Proxies and the HTTP API ask the leader's node whether writes in another time zone would diverge."""
+"""Proxies ask the leader's node whether writes in another time zone would diverge."""
 
 from collections.abc import AsyncIterator, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager

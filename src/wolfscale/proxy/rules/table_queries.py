@@ -1,4 +1,4 @@
-"""These checks of table DDL query the leader. The MySQL port and the HTTP API both run them.
+"""These checks of table DDL query the leader. The proxy and an import both run them.
 
 The checks of a session's own state, such as its temporary tables, are in `execution.table_checks`.
 """

@@ -244,6 +244,11 @@ class SettingsJournal:
         if names:
             self._add(names, bytes((Command.QUERY,)) + sql, leader_only=is_leader_only(assignments))
 
+    def add_access_mode(self, *, read_only: bool) -> None:
+        """Have each leader connection get an access mode before its next statement; this needs no leader."""
+        sql = b"SET SESSION TRANSACTION READ " + (b"ONLY" if read_only else b"WRITE")
+        self._add(frozenset({"TX_READ_ONLY"}), bytes((Command.QUERY,)) + sql, leader_only=True)
+
     def note_applied(self, connection: BackendConnection) -> None:
         """Record that a connection has all entries so far, so that none of them is restored there."""
         connection.applied_settings = self.last_number
