@@ -61,11 +61,11 @@ def workers(cluster, number):
 
 
 @pytest.fixture
-async def nodes(cluster):
+def nodes(cluster):
     """Return the leader and a follower, which has the schema."""
-    await cluster.on_writable(SCHEMA)
-    await cluster.wait_level()
-    leader = await cluster.wait_writable()
+    trio.run(cluster.on_writable, SCHEMA)
+    trio.run(cluster.wait_level)
+    leader = trio.run(cluster.wait_writable)
     return leader, cluster.followers(leader)[0]
 
 
