@@ -1,0 +1,60 @@
+"""These helpers count the bytecodes and the memory of some work, which unlike its time do not vary.
+
+Both cover all threads of this process. Work inside one call of C, such as a regular expression or a copy,
+takes no bytecodes, so a test that suspects it must also count memory.
+"""
+
+import contextlib
+import gc
+import sys
+import tracemalloc
+from collections.abc import Iterator
+from dataclasses import dataclass
+
+FACTOR = 10
+"""The larger input is this many times the smaller."""
+_SLACK = 1.3
+"""Longer numbers in the input, and a list's spare room, may add this much."""
+_TOOL = sys.monitoring.PROFILER_ID
+
+
+@dataclass(kw_only=True)
+class Cost:
+    """Some work has run so many bytecodes, and has held so many more bytes at its peak than at its start."""
+
+    bytecodes: int = 0
+    peak_bytes: int = 0
+
+
+@contextlib.contextmanager
+def counted(*, bytecodes: bool = True) -> Iterator[Cost]:
+    """Count the cost of a block, which may await. Run the work once before, to fill the caches of patterns.
+
+    Args:
+        bytecodes: whether to count bytecodes too, which makes the work some ten times as slow.
+    """
+    cost, monitoring = Cost(), sys.monitoring
+
+    def step(_code: object, _offset: int) -> None:
+        cost.bytecodes += 1
+
+    gc.collect(1)
+    monitoring.use_tool_id(_TOOL, "growth")
+    monitoring.register_callback(_TOOL, monitoring.events.INSTRUCTION, step)
+    tracemalloc.start()
+    try:
+        monitoring.set_events(_TOOL, monitoring.events.INSTRUCTION if bytecodes else 0)
+        yield cost
+    finally:
+        monitoring.set_events(_TOOL, 0)
+        cost.peak_bytes = tracemalloc.get_traced_memory()[1]
+        tracemalloc.stop()
+        monitoring.free_tool_id(_TOOL)
+
+
+def assert_linear(small: Cost, large: Cost, *, spare_bytes: int = 1 << 16) -> None:
+    """Fail if `FACTOR` times the input has taken more than about `FACTOR` times the bytecodes or memory."""
+    assert large.bytecodes <= small.bytecodes * FACTOR * _SLACK, f"the bytecodes grow from {small} to {large}"
+    assert large.peak_bytes <= small.peak_bytes * FACTOR * _SLACK + spare_bytes, (
+        f"the memory grows from {small} to {large}"
+    )
