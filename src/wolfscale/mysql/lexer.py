@@ -19,6 +19,7 @@ import msgspec
 
 from wolfscale.mysql.mariadb_versions import REVERSED_COMMENTS, parse_version
 from wolfscale.mysql.names import ascii_upper
+from wolfscale.mysql.packed_tokens import Packer
 
 
 class TokenKind(Enum):
@@ -73,14 +74,14 @@ class Tokens:
 
     Attributes:
         text: the SQL that was tokenized, as `decode_sql` returns it.
-        tokens: the tokens in order.
+        tokens: the tokens in order. Those of long SQL are packed, so slice them and do not copy them.
         executable_comment: whether the SQL contains an executable comment, even one that the server skips.
         complete: false if a quote or comment is not closed, so that the server reads the SQL differently or
             rejects it.
     """
 
     text: str
-    tokens: tuple[Token, ...]
+    tokens: Sequence[Token]
     executable_comment: bool
     complete: bool
 
@@ -163,7 +164,9 @@ _TOKEN = {
     for ansi in (True, False)
 }
 MAX_SHARED_CHARACTERS = 1 << 16
-"""The tokens of longer SQL are not cached, since they take about fifty times the memory of the SQL."""
+"""The tokens of longer SQL are not cached, since they would keep it in memory."""
+MAX_UNPACKED_TOKENS = 1 << 13
+"""More tokens than these, which take a megabyte, are packed."""
 _VERSION = re.compile(r"[0-9]{5,6}")
 _KINDS = {
     "quoted": TokenKind.QUOTED,
@@ -235,6 +238,7 @@ def tokenize(text: str, mode: LexerMode) -> Tokens:
 def _scan(text: str, mode: LexerMode) -> Tokens:
     match = _TOKEN[mode.backslash_escapes, mode.ansi_quotes].match
     tokens: list[Token] = []
+    packer: Packer[Token] | None = None
     position, end = 0, len(text)
     executable = inside_executable = False
     complete = True
@@ -259,6 +263,9 @@ def _scan(text: str, mode: LexerMode) -> Tokens:
             tokens.append(_token(_WORD, name[0], name.start(), position, mode))
         elif group in _KINDS:
             tokens.append(_token(_KINDS[group], found[0], start, position, mode))
+            if len(tokens) > MAX_UNPACKED_TOKENS:
+                packer = _packed(tokens[:-1], packer or _packer(text, mode))
+                del tokens[:-1]
         elif group == "block":
             position = text.find("*/", position)
             if position < 0:
@@ -284,7 +291,7 @@ def _scan(text: str, mode: LexerMode) -> Tokens:
                     break
     return Tokens(
         text=text,
-        tokens=tuple(tokens),
+        tokens=_packed(tokens, packer).tokens() if packer else tuple(tokens),
         executable_comment=executable,
         complete=complete and not inside_executable,
     )
@@ -292,6 +299,27 @@ def _scan(text: str, mode: LexerMode) -> Tokens:
 
 # The second cache entry holds the statement that a PREPARE quotes, or the statement before a rewrite.
 _shared_scan = functools.lru_cache(maxsize=2)(_scan)
+
+
+_BY_NUMBER = tuple(TokenKind)
+_shared_upper = functools.lru_cache(maxsize=1024)(ascii_upper)
+"""A reader's list of words then has one string for each keyword or symbol, and not one for each token."""
+
+
+def _packer(text: str, mode: LexerMode) -> Packer[Token]:
+    def make(number: int, start: int, end: int) -> Token:
+        kind, raw = _BY_NUMBER[number], text[start:end]
+        if kind is _WORD or kind is _SYMBOL:
+            return Token(kind, _shared_upper(raw), raw, start, end)
+        return _token(_STRING if raw[0] == '"' else kind, raw, start, end, mode)
+
+    return Packer(make)
+
+
+def _packed(tokens: Sequence[Token], packer: Packer[Token]) -> Packer[Token]:
+    for token in tokens:
+        packer.add(_BY_NUMBER.index(token.kind), token.start, token.end, token)
+    return packer
 
 
 def _name_instead(text: str, start: int, before: Sequence[Token]) -> re.Match[str] | None:
@@ -366,7 +394,7 @@ def words_of(tokens: Sequence[Token]) -> set[str]:
     return {token.word for token in tokens if token.kind is TokenKind.WORD}
 
 
-def split_list(tokens: Sequence[Token]) -> Iterator[tuple[Token, ...]]:
+def split_list(tokens: Sequence[Token]) -> Iterator[Sequence[Token]]:
     """Split tokens at the commas that are outside parentheses."""
     depth, first = 0, 0
     for number, token in enumerate(tokens):
@@ -377,9 +405,9 @@ def split_list(tokens: Sequence[Token]) -> Iterator[tuple[Token, ...]]:
         elif token.word == ")":
             depth -= 1
         elif token.word == "," and depth <= 0:
-            yield tuple(tokens[first:number])
+            yield tokens[first:number]
             first = number + 1
-    yield tuple(tokens[first:])
+    yield tokens[first:]
 
 
 def sql_of(text: str, tokens: Sequence[Token]) -> str:

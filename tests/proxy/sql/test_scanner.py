@@ -8,7 +8,7 @@ from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 from wolfscale.mysql.lexer import LexerMode, Tokens, tokenize
-from wolfscale.proxy.rules import query_tokens, traits
+from wolfscale.proxy.rules import classification, query_tokens, traits
 from wolfscale.proxy.rules.classification import classify_tokens
 from wolfscale.proxy.rules.statement import Effect, Kind, Statement
 from wolfscale.proxy.sql import scanner as module
@@ -37,6 +37,14 @@ STATEMENTS = [
         "DELETE FROM t WHERE a = ",
         "call p(",
         "REPLACE t ",
+    ),
+    *(
+        "SET STATEMENT max_statement_time=1.5, sql_mode='a,b' FOR ",
+        "SET STATEMENT a=1 FOR /* b */ DELETE FROM t ",
+        "INSERT /*! IGNORE */ t ",
+        "SELECT /*!40001 SQL_NO_CACHE */ a ",
+        "/*!40000 ALTER TABLE t DISABLE KEYS */;",
+        " a OR b AND c+1 WHEN d UNION SELECT e OR f OR g " * 2,
     ),
     *(
         "SELECT a FROM t WHERE b IN (1, 2, 3, 4, 5, 6, ",
@@ -68,6 +76,8 @@ def short_texts() -> Iterator[None]:
         patch.setattr(module, "_POLL_CHARACTERS", 16)
         patch.setattr(module, "MAX_QUERY_TOKENS", 12)
         patch.setattr(query_tokens, "MAX_QUERY_TOKENS", 12)
+        patch.setattr(module, "_STEPS_A_TURN", 2)
+        patch.setattr(classification, "MAX_QUERY_TOKENS", 12)
         patch.setattr(traits, "MAX_QUERY_TOKENS", 12)
         yield
 
@@ -98,6 +108,7 @@ def classified(tokens: Tokens, mode: LexerMode) -> Statement:
 @example("EXECUTE IMMEDIATE 'PREPARE s FROM ''SET sql_log_bin=0'''", MODES[0], 3)
 @example("EXECUTE IMMEDIATE 'SELECT 1;\\\\'' SET sql_log_bin=0'", MODES[0], 3)
 @example("/*!100000 SET @a=1 */*/ SET sql_log_bin=0", MODES[0], 5)
+@example("/*!999999 '*/; SET @a = 1 /*' */; INSERT t */; SET sql_log_bin=0", MODES[0], 100)
 @example("UPDATE t SET row_count = 1, a = ROW_COUNT (), b = 2", MODES[0], 1)
 @example("INSERT INTO t (row_count) VALUES (1), (FOUND_ROWS/**/()), (row_count())", MODES[0], 50)
 @settings(deadline=None, max_examples=2000)
@@ -144,8 +155,11 @@ ROW = """(1, -1.5, NULL, NOW(), _binary 'it\\'s; # -- /*', "a", 0xAB, 'mysql' /*
         "INSERT INTO t VALUES " + ROW * 2000 + "(1);",
         "/* a */ UPDATE `t` SET a = CASE " + "WHEN `t`.`id` = 5 THEN 'a' " * 2000 + "END",
         "UPDATE t SET a = 'b' WHERE id = 5; " * 2000,
+        "SET STATEMENT sql_mode='' FOR INSERT INTO t VALUES " + ROW * 2000 + "(1)",
+        "/*!40000 ALTER TABLE t DISABLE KEYS */; INSERT /*! IGNORE */ INTO t VALUES " + ROW * 2000 + "(1)",
+        "SELECT /*!40001 SQL_NO_CACHE */ 1 FROM t WHERE " + "(a = 1 AND b = 2) OR " * 40_000 + "0",
     ],
-    ids=["rows", "cases", "statements"],
+    ids=["rows", "cases", "statements", "settings", "options", "conditions"],
 )
 def test_data_of_row_changes_is_left_out(text: str, step: int) -> None:
     assert len(shortened(text, step=step)) < max(50, len(text) // 10)

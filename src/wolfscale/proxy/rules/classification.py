@@ -9,6 +9,7 @@ import operator
 from collections.abc import Sequence
 from dataclasses import replace
 
+from wolfscale.mysql.changed_tables import without_settings
 from wolfscale.mysql.ddl.table_definitions import LoggedTables, logged_tables, what_changes
 from wolfscale.mysql.lexer import LexerMode, Token, TokenKind, Tokens, starts_with, tokenize, words_of
 from wolfscale.proxy.rules.assignments import assigns_mode, classify_assignments, reported_names
@@ -33,11 +34,13 @@ from wolfscale.proxy.rules.statement import (
     other_statement,
 )
 from wolfscale.proxy.rules.traits import with_traits
-from wolfscale.proxy.sql.scanner import QUERY_WORDS
+from wolfscale.proxy.sql.scanner import MAX_QUERY_TOKENS, QUERY_WORDS
 from wolfscale.proxy.sql.set_statement import Assignment, parse_assignments
 from wolfscale.proxy.sql.splitting import is_compound, split_statements
 
 _ACCOUNT_WORDS = frozenset({"GRANT", "REVOKE"})
+_SHARED = 8
+"""A statement shares its classification with an equal one among this many before it."""
 
 SOURCE_AMONG_OTHERS = Refusal(
     "a statement that is prepared from an expression must be sent by itself, so that the proxy can check it"
@@ -56,7 +59,11 @@ def classify_tokens(tokens: Tokens, mode: LexerMode, node_account: str, *, parse
         return other_statement("empty", cacheable=False)
     is_uncertain = tokens.executable_comment or not tokens.complete
     parses = parses and len(parts) == 1 and not is_uncertain  # all other SQL stays on the leader anyway
-    classified = [_classify_one(part, mode, node_account, parses=parses) for part in parts]
+    classified: list[Statement] = []
+    for part in parts:
+        statement = _classify_one(part, mode, node_account, parses=parses)
+        # A classification takes far more memory than a short statement, and most in a long text are equal.
+        classified.append(next((each for each in classified[-_SHARED:] if each == statement), statement))
     statement = classified[0] if len(classified) == 1 else _combine(classified, tokens, mode, node_account)
     if _writes_after_execute(parts, classified):
         statement = replace(statement, traits=statement.traits | {Trait.LOCKS_FOR_WRITING})
@@ -76,8 +83,17 @@ def classify_tokens(tokens: Tokens, mode: LexerMode, node_account: str, *, parse
         cacheable=statement.cacheable and tables is None,
         asks=functools.reduce(operator.or_, map(asked_by, parts), Asked.NOTHING),
         keeps_found_rows=all(map(keeps_found_rows, parts)),
-        keeps_warnings=all(map(keeps_warnings, parts)),
+        keeps_warnings=all(map(_keeps_warnings, parts)),
     )
+
+
+def _keeps_warnings(tokens: Sequence[Token]) -> bool:
+    """Return what `keeps_warnings` does, but without the FROM that the scanner may have dropped."""
+    inner = without_settings(tokens)
+    verb = inner[0].word if inner else ""
+    if verb in WRITE_WORDS or verb in ("LOAD", "CALL"):
+        return False
+    return not (verb in QUERY_WORDS and len(inner) > MAX_QUERY_TOKENS) and keeps_warnings(tokens)
 
 
 def _writes_after_execute(parts: list[Sequence[Token]], classified: list[Statement]) -> bool:

@@ -6,9 +6,8 @@ import time
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 
-import trio
-
 from wolfscale.mysql.lexer import LexerMode, decode_sql, is_multibyte_unsafe, tokenize
+from wolfscale.proxy.rules.apart import apart
 from wolfscale.proxy.rules.classification import classify_tokens
 from wolfscale.proxy.rules.digest import CACHE_ENTRIES, MAX_DIGESTED_BYTES, MAX_WHOLE_BYTES, Digests
 from wolfscale.proxy.rules.parse_budget import ParseBudget
@@ -40,8 +39,6 @@ class Classifier:
         self._node_account = node_account
         self._entries = entries
         self._digests: dict[tuple[LexerMode, bool], Digests] = {}
-        # The sessions' thread shares the interpreter lock with at most one classifying thread.
-        self._apart = trio.CapacityLimiter(1)
 
     @property
     def node_account(self) -> str:
@@ -95,25 +92,18 @@ class Classifier:
         character_set: str = "",
         parses: bool = True,
     ) -> Statement:
-        """Classify long SQL in another thread, so that other sessions keep running.
-
-        One such thread runs at a time. It shares the interpreter lock, so other sessions wait a few
-        milliseconds at each switch instead of for the whole classification. The arguments are those of
-        `classify`.
-        """
+        """Classify long SQL in another thread, so that other sessions keep running; see `classify`."""
         text = self._text(sql, mode, prepared, character_set)
         if (statement := self._look_up(text)) is not None:
             return statement
         rules = functools.partial(text.rules, parses=parses)
-        return text.finish(await trio.to_thread.run_sync(rules, abandon_on_cancel=True, limiter=self._apart))
+        return text.finish(await apart(sql, rules))
 
     def _text(self, sql: bytes, mode: LexerMode, prepared: bool, character_set: str) -> _Text:
         is_remembered = len(sql) <= MAX_DIGESTED_BYTES and not is_multibyte_unsafe(character_set)
         digests = self.digests(mode, prepared=prepared)
         rules = functools.partial(self.classify_uncached, sql, mode, character_set=character_set)
-        return _Text(
-            sql, digests.digest(sql) if is_remembered else b"", digests, rules, self.budget, self._apart
-        )
+        return _Text(sql, digests.digest(sql) if is_remembered else b"", digests, rules, self.budget)
 
     def _look_up(self, text: _Text) -> Statement | None:
         statement = text.cached()
@@ -156,7 +146,6 @@ class _Text:
     digests: Digests
     rules: Callable[..., Statement]
     budget: ParseBudget
-    apart: trio.CapacityLimiter
 
     def cached(self) -> Statement | None:
         return self.digests.get_for_task(self.sql, self.digest) if self.digest else None
@@ -182,11 +171,8 @@ class _Text:
             return await self._parse(user)
 
     async def _parse(self, user: bytes) -> Statement:
-        if len(self.sql) <= MAX_WHOLE_BYTES:
-            statement, seconds = _timed(self.rules)
-        else:
-            # The thread is not abandoned at a KILL, since nobody would pay for it.
-            statement, seconds = await trio.to_thread.run_sync(_timed, self.rules, limiter=self.apart)
+        # The thread is not abandoned at a KILL, since nobody would pay for it.
+        statement, seconds = await apart(self.sql, functools.partial(_timed, self.rules), abandons=False)
         statement, more_seconds = _timed(functools.partial(self.finish, statement))
         self.budget.charge(user, seconds + more_seconds)
         return statement

@@ -16,6 +16,7 @@ import trio
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.lexer import REPLACE_CHARACTER, LexerMode, codec_of, decode_sql, encode_sql, tokenize
 from wolfscale.proxy.errors import ProxyError
+from wolfscale.proxy.rules.apart import apart
 from wolfscale.proxy.rules.assignments import assigns_mode
 from wolfscale.proxy.rules.classification import other_mode_refusal
 from wolfscale.proxy.rules.classifier import Classifier
@@ -57,6 +58,13 @@ def text_pieces(sql: bytes) -> Iterator[bytes]:
         yield sql[start : start + PIECE_BYTES]
 
 
+async def feed_in_turns(scanner: LongStatementScanner, text: str) -> None:
+    """Scan a chunk of SQL, and let other sessions run meanwhile and afterwards."""
+    for _ in scanner.feeding(text):
+        await trio.lowlevel.checkpoint()
+    await trio.lowlevel.checkpoint()
+
+
 async def shortened(sql: bytes, mode: LexerMode, character_set: str) -> bytes:
     """Return the SQL shortened by the `LongStatementScanner`, or unchanged if it is already short.
 
@@ -70,8 +78,7 @@ async def shortened(sql: bytes, mode: LexerMode, character_set: str) -> bytes:
     scanner = LongStatementScanner(mode)
     decoder = codecs.getincrementaldecoder(codec_of(character_set))(REPLACE_CHARACTER)
     for piece in text_pieces(sql):
-        scanner.feed(decoder.decode(piece))
-        await trio.lowlevel.checkpoint()
+        await feed_in_turns(scanner, decoder.decode(piece))
     scanner.feed(decoder.decode(b"", final=True))
     return encode_sql(scanner.finish(), character_set)
 
@@ -128,11 +135,14 @@ async def classify(
         statement = replace(statement, tables=replace(tables, engine_at=None))
     if statement.refusal is None and assigns_mode(statement.assignments):
         # The SQL was shortened in the current mode, so it is shortened again in the other mode.
-        tokens = tokenize(decode_sql(short, character_set), mode).tokens
-        if len(split_statements(tokens)) > 1:
+        parts = await apart(
+            short, lambda: len(split_statements(tokenize(decode_sql(short, character_set), mode).tokens))
+        )
+        if parts > 1:
             other = await shortened(sql, mode.with_other_escapes(), character_set)
             text = decode_sql(other, character_set)
-            statement = replace(statement, refusal=other_mode_refusal(text, mode, classifier.node_account))
+            refusal = await apart(other, lambda: other_mode_refusal(text, mode, classifier.node_account))
+            statement = replace(statement, refusal=refusal)
     return statement
 
 

@@ -99,10 +99,15 @@ def past_values(text: str, position: int, mode: LexerMode) -> int:
 
 
 @functools.lru_cache(maxsize=32)
-def more_commas(mode: LexerMode, number: int) -> re.Pattern[str]:
-    """Return a pattern that matches SQL up to and including comma `number + 1`, ignoring quoted commas."""
+def more_terms(mode: LexerMode, number: int) -> re.Pattern[str]:
+    """Return a pattern that matches SQL to the end of its separator `number + 1`, ignoring quoted ones.
+
+    A separator is a token between the terms of a list, a sum, a condition, a CASE or a UNION.
+    """
     strings = "|".join(_string(quote, mode) for quote in ("'", '"', "`"))
-    return re.compile(rf"(?:(?:[^,'\"`]++|{strings})*+,){{{number + 1}}}", re.DOTALL)
+    word = r"\s(?i:OR|AND|WHEN|UNION)(?=\s)"
+    term = rf"(?:[^,+'\"`\s]++|{strings}|(?!{word})\s)*+"
+    return re.compile(rf"(?:{term}(?:[,+]|{word})){{{number + 1}}}+", re.DOTALL | re.ASCII)
 
 
 def name_quotes(mode: LexerMode) -> str:

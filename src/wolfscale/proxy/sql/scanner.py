@@ -1,7 +1,7 @@
 """The long-statement scanner strips the data from long SQL, chunk by chunk, before classification (pure).
 
 The classification of a statement does not depend on the content of its long literals. In DML or a CALL, only
-a few words and symbols matter after the first word (`runs.MEANING`), and a query with very many tokens is
+a few words and symbols matter after the verb (`runs.MEANING`), and a query with very many tokens is
 classified by their number alone. So 60 MiB of SQL shrink to a few KiB, which the lexer and the rules classify
 as they would the original. Comments are emptied. The literal of a PREPARE or EXECUTE IMMEDIATE is a
 statement, and is shortened recursively. The scan takes linear time on any input.
@@ -13,6 +13,7 @@ executable comment, since `rules.refusals` reads such a literal in several modes
 
 import math
 import re
+from collections.abc import Iterator
 
 from wolfscale.mysql.lexer import WORD_CHARACTER, LexerMode, string_value
 from wolfscale.proxy.sql.runs import (
@@ -22,7 +23,7 @@ from wolfscale.proxy.sql.runs import (
     kept_whole,
     literal_content,
     meaningless,
-    more_commas,
+    more_terms,
     name_quotes,
     past_values,
 )
@@ -34,9 +35,11 @@ PIECE_BYTES = 1 << 16
 MAX_QUERY_TOKENS = 4000
 """A query with more tokens is not parsed, so the scanner drops the rest of it."""
 _POLL_CHARACTERS = 16 * 1024
-"""The scanner starts counting a query's commas at this length, since it may have too many tokens."""
+"""The scanner starts counting a query's terms at this length, since it may have too many tokens."""
 _FAR_CHARACTERS = 64 * 1024
 """The scanner searches this far for the end of an executable comment."""
+_STEPS_A_TURN = 128
+"""`feeding` yields after this many steps, which take about as long as a chunk of plain values."""
 _DEEPEST = 8
 _PLACEHOLDER = "long"
 _ROW_WORDS = frozenset({"INSERT", "REPLACE", "UPDATE", "DELETE", "LOAD", "CALL"})
@@ -66,9 +69,20 @@ _CUT_SEQUEL = re.compile(r"[\x00-\x20(]*+[A-Za-z]{0,6}\Z")
 _BEFORE_STATEMENT = re.compile(r"(?i)(?<![\w$])(?:FROM|IMMEDIATE(?: ?\(| \w+)?) ?\Z")
 """This pattern matches the SQL before a literal that is a statement, with whitespace collapsed."""
 _SIMPLE_EXECUTABLE = re.compile(
-    r"/\*M?!(?:[^'\"`#/*\\-]++|'[^'\\]*+'|`[^`]*+`)*+\*/",
+    r"/\*M?!(?:[^'\"`#/*\\-]++|'[^'*\\]*+'|`[^`*]*+`)*+\*/",
 )
-"""This pattern matches an executable comment that ends at the same place in every lexer mode."""
+"""This pattern matches an executable comment that ends at the same place, whether it is run or skipped."""
+_OPTIONS = re.compile(
+    r"/\*M?![0-9]*+(?:\s|(?:IGNORE|(?:LOW|HIGH)_PRIORITY|DELAYED|QUICK|STRAIGHT_JOIN|SQL_\w++)\b)*+\*/",
+    re.IGNORECASE | re.ASCII,
+)
+"""This pattern matches an executable comment that has only options of a verb, and so hides nothing."""
+_SETTINGS = re.compile(
+    r"\s++STATEMENT\s(?:\s*+(?!FOR\b)[a-z_]\w*+\s*+=\s*+(?:[0-9.]++|(?!FOR\b)[a-z_]\w*+|'[\w ,:=+/-]*+')"
+    r"\s*+,?)++(?<=\s)FOR\s(?:\s|/\*(?!M?!)[^*]*+\*/)*+(?=([a-z]++)[\s(])",
+    re.IGNORECASE | re.ASCII,
+)
+"""This pattern matches SET STATEMENT from its second word to its verb, if its values are constants."""
 
 
 class LongStatementScanner:
@@ -97,10 +111,12 @@ class LongStatementScanner:
         """This flag is set until the first token of the next statement arrives."""
         self._first = 0
         """The current statement starts at this index of `_out`."""
+        self._joined = 0
+        """The pieces of `_out` before this index are from earlier chunks."""
         self._size = 0
         """The current statement has this many characters in `_out`."""
         self._look: float = math.inf
-        """The scanner counts the current statement's commas when it reaches this size."""
+        """The scanner counts the current statement's terms when it reaches this size."""
         self._dropping = False
         """While this flag is set, SQL that does not affect classification is dropped."""
         self._names: set[str] = set()
@@ -131,12 +147,18 @@ class LongStatementScanner:
         """Return the output so far, and from now on track only what `several` needs."""
         kept = "".join(self._out)
         self._out.clear()
+        self._first = self._joined = 0
         self._forgets = True
         self._look = math.inf
         return kept
 
     def feed(self, text: str) -> None:
         """Scan the next chunk of SQL."""
+        for _ in self.feeding(text):
+            pass
+
+    def feeding(self, text: str) -> Iterator[None]:
+        """Scan the next chunk of SQL, and yield whenever other work should get a turn."""
         text, self._rest = self._rest + text, ""
         while self._size >= self._look and not self._inside:
             text = self._without_rest() + text
@@ -145,7 +167,8 @@ class LongStatementScanner:
             # Up to the first backslash, the SQL reads the same with and without backslash escapes.
             backslash = text.find("\\")
             end = end if backslash < 0 else backslash
-        self._read(text[:end] if end < len(text) else text)
+        yield from self._read(text[:end] if end < len(text) else text)
+        self._join_pieces()
         if end < len(text):
             self._keep_all()
             self._emit(self._rest + text[end:])
@@ -169,9 +192,21 @@ class LongStatementScanner:
             self._emit(self._rest)
         return "".join(self._out)
 
-    def _read(self, text: str) -> None:
-        position, is_tried = 0, False
+    def _join_pieces(self) -> None:
+        """Join the output of a chunk, since each piece takes fifty bytes besides its characters."""
+        out, joined = self._out, self._joined
+        if len(out) - joined > _STEPS_A_TURN:
+            first = max(joined, self._first)
+            out[joined:] = "".join(out[joined:first]), "".join(out[first:])
+            self._first = min(self._first, joined + 1)
+        self._joined = len(out)
+
+    def _read(self, text: str) -> Iterator[None]:
+        position, is_tried, steps = 0, False, 0
         while position < len(text):
+            steps += 1
+            if not steps % _STEPS_A_TURN:
+                yield
             if self._verbatim:
                 self._emit(text[position:])
                 return
@@ -194,7 +229,7 @@ class LongStatementScanner:
                 return position
             if word:
                 self._begin(word)
-                return position
+                return self._past_settings(text, position) if word.upper() == "SET" else position
         if self._dropping:
             verbs = self._verbs if self._statements > 1 else frozenset()
             found = meaningless(self._mode, verbs, self._seen).match(text, position)
@@ -232,12 +267,25 @@ class LongStatementScanner:
         word = word.upper()
         if self._statements == 1:
             self.first_word = word
-        # Nothing is dropped after an executable comment, since it may be open and its end must be seen.
-        if not self._executable:
-            self._dropping = word in _ROW_WORDS
-            if self._dropping and word not in ("LOAD", "CALL"):
-                self._verbs |= {word}
-            self._look = _POLL_CHARACTERS if word in QUERY_WORDS and not self._forgets else math.inf
+        self._follow(word)
+        if self._dropping and word not in ("LOAD", "CALL"):
+            self._verbs |= {word}
+
+    def _follow(self, verb: str) -> None:
+        """Choose how much of the SQL after a verb is kept."""
+        self._dropping = verb in _ROW_WORDS
+        self._look = _POLL_CHARACTERS if verb in QUERY_WORDS and not self._forgets else math.inf
+
+    def _past_settings(self, text: str, position: int) -> int:
+        """Keep the settings and the verb of a SET STATEMENT, if one is here, and return the next position."""
+        found = _SETTINGS.match(text, position)
+        if found is None or (verb := found[1].upper()) not in _ROW_WORDS | QUERY_WORDS:
+            return position
+        self._emit(found.group())
+        self._first, self._size = len(self._out), 0
+        self._emit(found[1])
+        self._follow(verb)
+        return found.end(1)
 
     def _name(self, text: str, position: int) -> int:
         """Handle a significant or truncated token in dropped SQL, and return the next position."""
@@ -281,11 +329,12 @@ class LongStatementScanner:
     def _without_rest(self) -> str:
         """Remove the output beyond a query's token limit, and return it to be scanned again and dropped."""
         kept = "".join(self._out[self._first :])
-        found = more_commas(self._mode, MAX_QUERY_TOKENS).match(kept)
+        found = more_terms(self._mode, MAX_QUERY_TOKENS).match(kept)
         if found is None:
             self._look *= 2
             return ""
         self._out[self._first :] = [found.group()]
+        self._joined = len(self._out)
         self._dropping, self._look = True, math.inf
         return kept[found.end() :]
 
@@ -313,10 +362,13 @@ class LongStatementScanner:
             self._comment("*/")
             return position + 2
         self._executable = True
-        self._look = math.inf
-        self._resume()
         simple = None if self._depth else _SIMPLE_EXECUTABLE.match(text, position)
         if simple is not None:
+            if not _OPTIONS.fullmatch(simple.group()):
+                self._look = math.inf
+                self._resume()
+            elif self._dropping:
+                self._keep(_LEFT_OUT + simple.group() + _LEFT_OUT)
             self._emit(simple.group())
             return simple.end()
         if not self._depth and left < _FAR_CHARACTERS and "*/" not in text[position:]:
