@@ -10,7 +10,7 @@ import sys
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
-from wolfscale.mysql.lexer import LexerMode, Token, TokenKind, tokenize
+from wolfscale.mysql.lexer import LexerMode, Token, TokenKind, starts_with, tokenize
 
 MAX_CHARACTERS = 16 * 1024
 """The tables of a longer statement are unknown, unless its first words show that it changes none."""
@@ -112,9 +112,9 @@ def tables_in_definition(tokens: Sequence[Token]) -> list[TableName]:
 
 def without_settings(tokens: Sequence[Token]) -> Sequence[Token]:
     """Return a statement's tokens without a leading SET STATEMENT ... FOR."""
-    words = [token.word for token in tokens]
-    has_settings = words[:2] == ["SET", "STATEMENT"] and "FOR" in words
-    return tokens[words.index("FOR") + 1 :] if has_settings else tokens
+    if not starts_with(tokens, ("SET", "STATEMENT")):
+        return tokens
+    return tokens[next((place + 1 for place, token in enumerate(tokens) if token.word == "FOR"), 0) :]
 
 
 def _changes_rows(head: Sequence[str]) -> bool | None:

@@ -10,6 +10,8 @@ see `WATCHED_VARIABLES`.
 
 import itertools
 import sys
+from bisect import bisect_left
+from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
@@ -256,28 +258,43 @@ _STARTERS = frozenset(
         "THEN",
     }
 )
+_CLAUSES = frozenset({"COMMENT", "SQL", "ROW", "HANDLER"})
 _ROW_CHANGES = frozenset({"UPDATE", "INSERT", "REPLACE", "LOAD"})
+_READ_TO_THE_END = _ROW_CHANGES | {
+    *("SET", "DELETE", "CREATE", "ALTER", "DROP", "RENAME", "TRUNCATE", "GRANT", "REVOKE")
+}
+_HEAD_TOKENS = 4
+"""No rule needs more of a statement inside another, unless its first word is in `_READ_TO_THE_END`."""
+MAX_DEPTH = 8
+"""Statements may be nested this deeply without a semicolon between them, since each is read to its end."""
+TOO_DEEP = Refusal(
+    f"more than {MAX_DEPTH} statements are nested in one, so the proxy cannot check them; list all settings "
+    "in one SET STATEMENT, and send dynamic SQL directly",
+    Errno.NOT_SUPPORTED_YET,
+)
 
 
-def refusal_of(tokens: Sequence[Token], node_account: str = "", *, nested: bool = False) -> Refusal | None:
+def refusal_of(tokens: Sequence[Token], node_account: str = "", *, depth: int = 0) -> Refusal | None:
     """Return the refusal for a single statement, or None if the statement is allowed.
 
     Args:
         tokens: the statement's tokens, without the semicolon.
         node_account: the name of the node's own account on its MariaDB, or "" if there is none.
-        nested: whether the statement is inside another one, so that the proxy does not see when it runs.
+        depth: the number of statements around this one; the proxy does not see when a nested one runs.
     """
+    if depth > MAX_DEPTH:
+        return TOO_DEEP
     if len(tokens) > 1 and tokens[1].word == ":=":
         # In Oracle mode this sets a program variable or, if there is none of that name, a session variable.
         return _refused_variable(caseless(tokens[0].value))
     for words, refusal in REFUSED_STATEMENTS:
         if starts_with(tokens, words) and not _is_harmless(tokens, words):
             return refusal
-    if nested and starts_with(tokens, ("KILL",)):
+    if depth and starts_with(tokens, ("KILL",)):
         return NESTED_KILL
     if starts_with(tokens, ("SET",)):
-        return _set_refusal(tokens[1:], node_account, nested=nested)
-    if has_nondeterministic_default(tokens) and (nested or reads_sequence(tokens)):
+        return _set_refusal(tokens[1:], node_account, depth)
+    if has_nondeterministic_default(tokens) and (depth or reads_sequence(tokens)):
         return _FROM_SEQUENCE if reads_sequence(tokens) else _FILLED
     if counts_transactions(tokens):
         return _TRANSACTION_NUMBERS
@@ -288,7 +305,7 @@ def refusal_of(tokens: Sequence[Token], node_account: str = "", *, nested: bool 
     if keeps_rows_elsewhere(tokens):
         return ROWS_ELSEWHERE
     for inner in _literal_sql(tokens):
-        if (refusal_within := compound_refusal(inner, node_account)) is not None:
+        if (refusal_within := compound_refusal(inner, node_account, depth=depth)) is not None:
             return refusal_within
     if (reason := why_not_granted(tokens)) is not None:
         return Refusal(reason)
@@ -302,7 +319,7 @@ def _literal_sql(tokens: Sequence[Token]) -> Iterator[Sequence[Token]]:
     if starts_with(tokens, ("PREPARE",)) or starts_with(tokens, ("EXECUTE", "IMMEDIATE")):
         for token in tokens[2:4]:
             if token.kind is TokenKind.STRING:
-                for backslash_escapes in (True, False):
+                for backslash_escapes in (True, False) if "\\" in token.value else (True,):
                     yield tokenize(token.value, LexerMode(backslash_escapes, False, sys.maxsize)).tokens
 
 
@@ -311,12 +328,14 @@ def _is_harmless(tokens: Sequence[Token], words: tuple[str, ...]) -> bool:
     return words[-1] == "ALL" and (len(tokens) < 3 or tokens[2].word not in ("SLAVES", "REPLICAS"))
 
 
-def compound_refusal(tokens: Sequence[Token], node_account: str = "") -> Refusal | None:
+def compound_refusal(tokens: Sequence[Token], node_account: str = "", *, depth: int = 0) -> Refusal | None:
     """Return the first refusal for a statement inside a compound statement or stored program, if any."""
     is_function = "FUNCTION" in itertools.takewhile(lambda word: word != "(", (each.word for each in tokens))
     is_program = bool(tokens) and is_compound(tokens)
     for statement in _statements(tokens):
-        refusal = refusal_of(statement, node_account, nested=True)
+        if statement is None:
+            return TOO_DEEP
+        refusal = refusal_of(statement, node_account, depth=depth + 1)
         if refusal is not None:
             return refusal
         if is_function and _lets_next_transaction_write(statement):
@@ -340,25 +359,58 @@ def _lets_next_transaction_write(tokens: Sequence[Token]) -> bool:
     )
 
 
-def statements_in(tokens: Sequence[Token]) -> Iterator[Sequence[Token]]:
-    """Yield whatever may be a statement in SQL, also in its stored programs and its dynamic SQL."""
-    for statement in filter(None, map(without_settings, _statements(tokens))):
-        yield statement
-        for inner in _literal_sql(statement):
-            yield from statements_in(inner)
+def statements_in(tokens: Sequence[Token], depth: int = 0) -> Iterator[Sequence[Token]]:
+    """Yield whatever may be a statement in SQL, also in its stored programs and its dynamic SQL.
+
+    One that follows no semicolon has only its first tokens, unless it is DML, DDL, SET, GRANT or REVOKE.
+
+    Raises:
+        RefusedStatement: the statements are nested too deeply.
+    """
+    for found in _statements(tokens):
+        if found is None or depth > MAX_DEPTH:
+            raise TOO_DEEP.error()
+        if statement := without_settings(found):
+            yield statement
+            for inner in _literal_sql(statement):
+                yield from statements_in(inner, depth + 1)
 
 
-def _statements(tokens: Sequence[Token]) -> Iterator[Sequence[Token]]:
-    for start in _statement_starts(tokens):
-        end = next(
-            (
-                number
-                for number in range(start, len(tokens))
-                if tokens[number].kind is TokenKind.SYMBOL and tokens[number].word == ";"
-            ),
-            len(tokens),
-        )
+def _statements(tokens: Sequence[Token]) -> Iterator[Sequence[Token] | None]:
+    """Yield the tokens of whatever may be a statement, or None for one that is nested too deeply.
+
+    Most of the possible starts lie inside a statement, such as after each row of an INSERT. Only a few
+    between two semicolons are read to their end, so that the time grows no faster than the SQL.
+    """
+    ends = [*(number for number, token in enumerate(tokens) if token.word == ";"), len(tokens)]
+    counts = Counter[tuple[int, str, bool]]()
+    # A keyword and the word before it may both mark one start.
+    for start in dict.fromkeys(_statement_starts(tokens)):
+        end = ends[bisect_left(ends, start)]
+        if start == end:
+            continue
+        if start and tokens[start - 1].word != ";":
+            if (verb := tokens[start].word) not in _READ_TO_THE_END:
+                end = min(end, start + _HEAD_TOKENS)
+            else:
+                is_other = _is_no_verb(tokens, start)
+                counts[end, verb, is_other] += 1
+                if counts[end, verb, is_other] > MAX_DEPTH:
+                    yield from () if is_other else (None,)
+                    continue
         yield tokens[start:end]
+
+
+def _is_no_verb(tokens: Sequence[Token], start: int) -> bool:
+    """Return whether a word is certainly a name, a function or a part of a column's definition."""
+    if tokens[start - 1].word in (".", "@") and tokens[start - 1].end == tokens[start].start:
+        return True
+    match [token.word for token in tokens[start : start + 3]]:
+        case ["SET" | "INSERT" | "REPLACE" | "TRUNCATE", "(", *_]:
+            return True
+        case ["SET", "NULL" | "DEFAULT", *rest]:
+            return rest not in (["ROLE"], ["."])
+    return False
 
 
 def _statement_starts(tokens: Sequence[Token]) -> Iterator[int]:
@@ -366,7 +418,7 @@ def _statement_starts(tokens: Sequence[Token]) -> Iterator[int]:
     changes_rows = False
     for number, token in enumerate(tokens):
         word = token.word
-        if (body := _after_clause(tokens, number)) < len(tokens):
+        if word in _CLAUSES and (body := _after_clause(tokens, number)) < len(tokens):
             yield body
         if token.kind is TokenKind.SYMBOL:
             if word not in (";", ":", ")"):
@@ -387,13 +439,13 @@ def _statement_starts(tokens: Sequence[Token]) -> Iterator[int]:
             continue
         else:
             changes_rows = False
-        if number + 1 < len(tokens):
+        if number + 1 < len(tokens) and (word != ")" or tokens[number + 1].word != ","):
             yield number + 1
 
 
 def _after_clause(tokens: Sequence[Token], start: int) -> int:
     """Return the end of a clause at `start` that a body may follow, or else the number of tokens."""
-    if tokens[start].word not in ("COMMENT", "SQL", "ROW", "HANDLER") or start + 1 == len(tokens):
+    if start + 1 == len(tokens):
         return len(tokens)
     match tokens[start].word, tokens[start + 1].word:
         case "COMMENT", _ if tokens[start + 1].kind is TokenKind.STRING:
@@ -407,7 +459,7 @@ def _after_clause(tokens: Sequence[Token], start: int) -> int:
     return len(tokens)
 
 
-def _set_refusal(tokens: Sequence[Token], node_account: str, *, nested: bool) -> Refusal | None:
+def _set_refusal(tokens: Sequence[Token], node_account: str, depth: int) -> Refusal | None:
     if starts_with(tokens, ("SESSION", "AUTHORIZATION")):
         return NODE_ACCOUNT if node_account and _names_account(tokens[2:], node_account) else None
     if starts_with(tokens, ("STATEMENT",)):
@@ -416,11 +468,11 @@ def _set_refusal(tokens: Sequence[Token], node_account: str, *, nested: bool) ->
         if any(item.name == "PATH" for item in settings or ()):
             return _PATH
         return _assignments_refusal(tokens[1:split], node_account, nested=True) or refusal_of(
-            tokens[split + 1 :], node_account, nested=True
+            tokens[split + 1 :], node_account, depth=depth + 1
         )
     if _surely_sets_path(tokens):
         return _PATH
-    return _assignments_refusal(tokens, node_account, nested=nested)
+    return _assignments_refusal(tokens, node_account, nested=depth > 0)
 
 
 def _surely_sets_path(tokens: Sequence[Token]) -> bool:
@@ -437,18 +489,17 @@ def _assignments_refusal(tokens: Sequence[Token], node_account: str, *, nested: 
     assignments = parse_assignments(tokens)
     if assignments is None:
         # The server will probably reject this SET too. In case it does not, no refused name may occur in it.
-        for item in split_list(tokens):
-            for token in item:
-                refusal = NESTED_GLOBAL if token.name == "GLOBAL" else _refused_variable(caseless(token.name))
-                if refusal is not None:
-                    return refusal
+        for token in tokens:
+            refusal = NESTED_GLOBAL if token.name == "GLOBAL" else _refused_variable(caseless(token.name))
+            if refusal is not None:
+                return refusal
         return None
     refusals = (assignment_refusal(item, node_account, nested=nested) for item in assignments)
     return next((refusal for refusal in refusals if refusal is not None), None)
 
 
 def assignment_refusal(assignment: Assignment, node_account: str, *, nested: bool) -> Refusal | None:
-    """Return the refusal for one item of a SET, if any; the other arguments are those of `refusal_of`."""
+    """Return the refusal for one item of a SET, if any; `nested` says that it is in another statement."""
     if assignment.scope in (Scope.SESSION, Scope.GLOBAL):
         refusal = _refused_variable(assignment.name)
         if refusal is not None and not _passes(assignment):
