@@ -5,11 +5,14 @@ takes no bytecodes, so a test that suspects it must also count memory.
 """
 
 import contextlib
+import functools
 import gc
 import sys
+import threading
 import tracemalloc
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass
+from types import CodeType
 
 FACTOR = 10
 """The larger input is this many times the smaller."""
@@ -20,28 +23,47 @@ _TOOL = sys.monitoring.PROFILER_ID
 
 @dataclass(kw_only=True)
 class Cost:
-    """Some work has run so many bytecodes, and has held so many more bytes at its peak than at its start."""
+    """This is the cost of some work.
+
+    Attributes:
+        bytecodes: the bytecodes in all threads.
+        own_bytecodes: those in the thread that counts, which is that of the loop.
+        peak_bytes: how much more memory was held at the peak than at the start.
+    """
 
     bytecodes: int = 0
+    own_bytecodes: int = 0
     peak_bytes: int = 0
 
 
 @contextlib.contextmanager
-def counted(*, bytecodes: bool = True) -> Iterator[Cost]:
+def counted(
+    *, bytecodes: bool = True, memory: bool = True, in_file: Callable[[str], object] = bool
+) -> Iterator[Cost]:
     """Count the cost of a block, which may await. Run the work once before, to fill the caches of patterns.
 
     Args:
-        bytecodes: whether to count bytecodes too, which makes the work some ten times as slow.
+        bytecodes: whether to count bytecodes, which makes the work some ten times as slow.
+        memory: whether to count memory; together with bytecodes it makes the work a hundred times as slow.
+        in_file: a function that says whether the bytecodes of a source file count.
     """
     cost, monitoring = Cost(), sys.monitoring
+    own, thread, in_file = threading.get_ident(), threading.get_ident, functools.cache(in_file)
 
-    def step(_code: object, _offset: int) -> None:
+    def step(code: CodeType, _offset: int) -> object:
+        if not in_file(code.co_filename):
+            return monitoring.DISABLE
         cost.bytecodes += 1
+        if thread() == own:
+            cost.own_bytecodes += 1
+        return None
 
     gc.collect(1)
     monitoring.use_tool_id(_TOOL, "growth")
     monitoring.register_callback(_TOOL, monitoring.events.INSTRUCTION, step)
-    tracemalloc.start()
+    monitoring.restart_events()
+    if memory:
+        tracemalloc.start()
     try:
         monitoring.set_events(_TOOL, monitoring.events.INSTRUCTION if bytecodes else 0)
         yield cost

@@ -4,7 +4,7 @@ import pytest
 
 from wolfscale.mysql.lexer import LexerMode
 from wolfscale.proxy.rules.classifier import Classifier
-from wolfscale.proxy.rules.long_statements import classify, shortened
+from wolfscale.proxy.rules.long_statements import MAX_EXPRESSION_BYTES, ExpressionTooLong, classify, shortened
 from wolfscale.proxy.rules.statement import Effect, Kind, Statement
 
 MODE = LexerMode()
@@ -61,3 +61,10 @@ async def test_long_text_is_refused_for_what_stands_behind_its_data(character_se
         b"CREATE PROCEDURE p() BEGIN SELECT '" + LONG + b"'; SET sql_log_bin = 0; END",
     ):
         assert (await classified(text, character_set=character_set)).refusal is not None
+
+
+async def test_expression_beyond_its_limit_is_refused_before_it_is_tokenized() -> None:
+    classifier = Classifier()
+    with pytest.raises(ExpressionTooLong):
+        await classified(b"PREPARE s FROM CONCAT(" + b"1," * MAX_EXPRESSION_BYTES + b"1)", classifier)
+    assert classifier.misses == 0

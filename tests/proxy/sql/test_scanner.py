@@ -8,7 +8,7 @@ from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 from wolfscale.mysql.lexer import LexerMode, Tokens, tokenize
-from wolfscale.proxy.rules import classification, query_tokens, traits
+from wolfscale.proxy.rules import diagnostics, query_tokens, traits
 from wolfscale.proxy.rules.classification import classify_tokens
 from wolfscale.proxy.rules.statement import Effect, Kind, Statement
 from wolfscale.proxy.sql import scanner as module
@@ -77,7 +77,7 @@ def short_texts() -> Iterator[None]:
         patch.setattr(module, "MAX_QUERY_TOKENS", 12)
         patch.setattr(query_tokens, "MAX_QUERY_TOKENS", 12)
         patch.setattr(module, "_STEPS_A_TURN", 2)
-        patch.setattr(classification, "MAX_QUERY_TOKENS", 12)
+        patch.setattr(diagnostics, "MAX_QUERY_TOKENS", 12)
         patch.setattr(traits, "MAX_QUERY_TOKENS", 12)
         yield
 

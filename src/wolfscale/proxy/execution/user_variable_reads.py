@@ -36,6 +36,7 @@ from wolfscale.proxy.rewrites.row_counts import (
     with_counts,
 )
 from wolfscale.proxy.rewrites.variable_scopes import NEEDED
+from wolfscale.proxy.rules.apart import apart
 from wolfscale.proxy.rules.statement import Effect, Statement
 from wolfscale.proxy.rules.sync_wait import REPORTED_SYNC_WAIT, SYNC_WAIT
 from wolfscale.proxy.sql.state_use import State
@@ -127,19 +128,20 @@ class UserVariableReads:
             sql: the statement's SQL.
             short: the result of `long_statements.shortened` for that SQL.
         """
-        if self._waits and not leaves_warnings(short, self._settings.mode):
+        mode = self._settings.mode
+        if self._waits and not await apart(short, lambda: leaves_warnings(short, mode)):
             await self._read(may_clear_warnings=True)
         counts, self._diagnostics.counts = self._diagnostics.counts, None
         self._diagnostics.substituted = counts
         if counts is None:
             return sql
-        if counts.found_rows is not None and leaves_found_rows(short, self._settings.mode):
+        if counts.found_rows is not None and await apart(short, lambda: leaves_found_rows(short, mode)):
             self._diagnostics.counts = StatementCounts(found_rows=counts.found_rows)
         if not mentions_counts(short):
             return sql
-        if counts.warnings is not None and not leaves_warnings(short, self._settings.mode):
+        if counts.warnings is not None and not await apart(short, lambda: leaves_warnings(short, mode)):
             counts = replace(counts, warnings=None, errors=None)  # The statement begins by clearing them.
-        return with_counts(sql, self._settings.mode, counts)
+        return await apart(sql, lambda: with_counts(sql, mode, counts))
 
     def before_retry(self, statement: Statement) -> None:
         """Drop the counts that were saved during a command, as far as its statement replaces them."""

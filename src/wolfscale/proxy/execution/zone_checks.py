@@ -9,7 +9,6 @@ import re
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 
-import trio
 from msgspec.structs import replace
 
 from wolfscale.mysql.changed_tables import TableName
@@ -24,6 +23,7 @@ from wolfscale.proxy.cluster.backends import Backends
 from wolfscale.proxy.cluster.zone_verdicts import may_make_pair
 from wolfscale.proxy.errors import ControlLost, RefusedStatement
 from wolfscale.proxy.execution.table_checks import NotAlone
+from wolfscale.proxy.rules.apart import apart
 from wolfscale.proxy.rules.digest import MAX_WHOLE_BYTES
 from wolfscale.proxy.rules.statement import Effect, Kind, Statement, Trait
 from wolfscale.proxy.sql.splitting import split_statements
@@ -33,7 +33,6 @@ MAX_BYTES = 1 << 20
 """Only so much SQL is read, since its tokens take fifty times the memory."""
 HEAD_BYTES = 1 << 10
 MAX_NAMED = 1 << 10
-_ONE_THREAD = trio.CapacityLimiter(1)
 _ZONE = b"time_zone"
 _RUNS_SQL = (Command.QUERY, Command.STMT_EXECUTE, Command.STMT_BULK_EXECUTE)
 _MAY_GENERATE = re.compile(rb"\bAS\s*\(", re.IGNORECASE)
@@ -115,11 +114,7 @@ class ZoneChecks:
             is_named = len(parts) == 1 and _shows_tables(parts[0])
             if is_named and not await refusal(_widened(writes, statement)):
                 return
-        writes, parts = (
-            read(sql)
-            if is_short
-            else await trio.to_thread.run_sync(read, sql[:MAX_BYTES], limiter=_ONE_THREAD)
-        )
+        writes, parts = await apart(sql, lambda: read(sql[:MAX_BYTES]), abandons=False)
         if len(sql) >= MAX_BYTES - 1:
             writes = _widened(writes, statement)
         if in_steps is not None:

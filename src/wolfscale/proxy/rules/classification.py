@@ -9,7 +9,6 @@ import operator
 from collections.abc import Sequence
 from dataclasses import replace
 
-from wolfscale.mysql.changed_tables import without_settings
 from wolfscale.mysql.ddl.table_definitions import LoggedTables, logged_tables, what_changes
 from wolfscale.mysql.lexer import LexerMode, Token, TokenKind, Tokens, starts_with, tokenize, words_of
 from wolfscale.proxy.rules.assignments import assigns_mode, classify_assignments, reported_names
@@ -34,7 +33,7 @@ from wolfscale.proxy.rules.statement import (
     other_statement,
 )
 from wolfscale.proxy.rules.traits import with_traits
-from wolfscale.proxy.sql.scanner import MAX_QUERY_TOKENS, QUERY_WORDS
+from wolfscale.proxy.sql.scanner import QUERY_WORDS
 from wolfscale.proxy.sql.set_statement import Assignment, parse_assignments
 from wolfscale.proxy.sql.splitting import is_compound, split_statements
 
@@ -83,17 +82,8 @@ def classify_tokens(tokens: Tokens, mode: LexerMode, node_account: str, *, parse
         cacheable=statement.cacheable and tables is None,
         asks=functools.reduce(operator.or_, map(asked_by, parts), Asked.NOTHING),
         keeps_found_rows=all(map(keeps_found_rows, parts)),
-        keeps_warnings=all(map(_keeps_warnings, parts)),
+        keeps_warnings=all(map(keeps_warnings, parts)),
     )
-
-
-def _keeps_warnings(tokens: Sequence[Token]) -> bool:
-    """Return what `keeps_warnings` does, but without the FROM that the scanner may have dropped."""
-    inner = without_settings(tokens)
-    verb = inner[0].word if inner else ""
-    if verb in WRITE_WORDS or verb in ("LOAD", "CALL"):
-        return False
-    return not (verb in QUERY_WORDS and len(inner) > MAX_QUERY_TOKENS) and keeps_warnings(tokens)
 
 
 def _writes_after_execute(parts: list[Sequence[Token]], classified: list[Statement]) -> bool:

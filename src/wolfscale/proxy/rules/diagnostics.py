@@ -8,7 +8,9 @@ these rules against MariaDB.
 from collections.abc import Sequence
 from enum import IntFlag
 
+from wolfscale.mysql.changed_tables import without_settings
 from wolfscale.mysql.lexer import Token, TokenKind, words_of
+from wolfscale.proxy.sql.scanner import MAX_QUERY_TOKENS, QUERY_WORDS
 from wolfscale.proxy.sql.splitting import is_compound
 
 
@@ -78,6 +80,15 @@ def keeps_warnings(tokens: Sequence[Token]) -> bool:
     first, second = _first_words(tokens)
     if is_compound(tokens):
         return first in ("CREATE", "ALTER") and _TABLE_WORDS.isdisjoint(_head(tokens))
+    # The scanner may have dropped the FROM of these statements.
+    inner = (without_settings(tokens) or tokens) if first == "SET" else tokens
+    verb = inner[0].word
+    if (
+        verb in _CHANGES
+        or verb in ("LOAD", "CALL")
+        or (verb in QUERY_WORDS and len(inner) > MAX_QUERY_TOKENS)
+    ):
+        return False
     if first == "SHOW" and second not in _DIRECT_SHOWS | {"COUNT"}:
         return False
     if first in _DEFINITIONS:

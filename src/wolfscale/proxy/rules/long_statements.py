@@ -8,6 +8,7 @@ prepared from an expression or a CREATE TABLE without an engine.
 """
 
 import codecs
+import re
 from collections.abc import Iterator
 from dataclasses import replace
 
@@ -27,6 +28,10 @@ from wolfscale.proxy.sql.splitting import split_statements
 
 MAX_EXPRESSION_BYTES = 4 << 20
 """SQL that prepares a statement from an expression is tokenized unshortened, up to this length."""
+_begins_with_expression = re.compile(
+    rb"\s*+(?:PREPARE\s++\w++\s++FROM|EXECUTE\s++IMMEDIATE)\s++(?:@|\w++\s*+\()", re.IGNORECASE
+).match
+"""This function recognizes the usual forms of such SQL, which can then be refused before it is tokenized."""
 _UNSEEN = frozenset(
     {
         Trait.USES_TABLES,
@@ -110,6 +115,8 @@ async def classify(
     Raises:
         ExpressionTooLong: the SQL prepares a statement from an expression and exceeds `MAX_EXPRESSION_BYTES`.
     """
+    if len(sql) > MAX_EXPRESSION_BYTES and _begins_with_expression(short):
+        raise ExpressionTooLong
     if len(short) <= MAX_WHOLE_BYTES:
         statement = classifier.classify(
             short, mode, prepared=prepared, character_set=character_set, parses=parses

@@ -12,6 +12,7 @@ import msgspec
 
 from wolfscale.mysql.lexer import Token, decode_sql, tokenize
 from wolfscale.proxy.execution.context import SessionContext
+from wolfscale.proxy.rules.apart import apart
 from wolfscale.proxy.rules.refusals import Refusal, statements_in
 from wolfscale.proxy.rules.statement import Statement
 from wolfscale.proxy.sql.splitting import is_compound, split_statements
@@ -40,14 +41,9 @@ async def events_refusal(context: SessionContext, statement: Statement, sql: byt
     """
     if not _may_show_events(sql):
         return None
-    readings = list(_readings(context, statement, sql))
-    shows = any(
-        _SHOWS.intersection(itertools.pairwise(token.word for token in each))
-        for tokens in readings
-        for each in statements_in(tokens)
-        if any(token.word == "SHOW" for token in each)
-    )
-    if not shows and not any(map(_builds_sql, readings)):
+    readings = await apart(sql, lambda: list(_readings(context, statement, sql)))
+    shows = await apart(sql, lambda: any(map(_shows_events, readings)))
+    if not shows and not await apart(sql, lambda: any(map(_builds_sql, readings))):
         return None
     # Unlike information_schema, this includes the session's role and PUBLIC.
     grants = (
@@ -70,6 +66,14 @@ def _readings(context: SessionContext, statement: Statement, sql: bytes) -> Iter
         for escapes, ansi_quotes in itertools.product((False, True), repeat=2):
             other = msgspec.structs.replace(mode, backslash_escapes=escapes, ansi_quotes=ansi_quotes)
             yield tokenize(text, other).tokens
+
+
+def _shows_events(tokens: Sequence[Token]) -> bool:
+    return any(
+        _SHOWS.intersection(itertools.pairwise(token.word for token in each))
+        for each in statements_in(tokens)
+        if any(token.word == "SHOW" for token in each)
+    )
 
 
 def _builds_sql(tokens: Sequence[Token]) -> bool:

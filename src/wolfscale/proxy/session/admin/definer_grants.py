@@ -10,8 +10,6 @@ import re
 from collections.abc import Sequence
 from dataclasses import replace
 
-import trio
-
 from wolfscale.mysql.constants import Capability, Command
 from wolfscale.mysql.ddl.table_definitions import qualified
 from wolfscale.mysql.error_numbers import Errno
@@ -27,6 +25,7 @@ from wolfscale.proxy.errors import ProxyError
 from wolfscale.proxy.execution.context import SessionContext
 from wolfscale.proxy.execution.executor import Executor
 from wolfscale.proxy.execution.table_checks import NotAlone
+from wolfscale.proxy.rules.apart import apart
 from wolfscale.proxy.rules.refusals import Refusal, statements_in
 from wolfscale.proxy.rules.statement import Kind, Statement, other_statement
 from wolfscale.proxy.sql.splitting import split_statements
@@ -96,19 +95,19 @@ async def definer_step(
         tokens = tokenize(decode_sql(sql, context.settings.character_set), context.settings.mode).tokens
         return tokens, [(each[0], head) for each in statements_in(tokens) if (head := _head(each))]
 
-    tokens, heads = await trio.to_thread.run_sync(read)
+    tokens, heads = await apart(sql, read)
     step = b""
     for first, head in heads:
         routine = _Routine(context, head)
         if await routine.is_the_creators():
             continue
-        if not is_prepared and len(split_statements(tokens)) > 1:
+        if not is_prepared and len(await apart(sql, lambda: split_statements(tokens))) > 1:
             # An earlier statement may create the account, or change the database.
             raise _NOT_ALONE.error(NotAlone)
         if not (lacking := await routine.lacking()):
             continue
         refusal = (
-            _NOT_ALONE if is_prepared or first is not tokens[0] else await _if_followed(context, sql, tokens)
+            _NOT_ALONE if is_prepared or first != tokens[0] else await _if_followed(context, sql, tokens)
         )
         if refusal is None:
             step = routine.step(lacking)
@@ -128,7 +127,7 @@ def _head(tokens: Sequence[Token]) -> re.Match[str] | None:
 async def _if_followed(context: SessionContext, sql: bytes, tokens: Sequence[Token]) -> Refusal | None:
     """Return the refusal for a query that begins with CREATE, if other statements may follow that."""
     may_have_several = context.connections.credentials.response.capabilities & Capability.MULTI_STATEMENTS
-    if not may_have_several or all(token.word != ";" for token in tokens[:-1]):
+    if not may_have_several or await apart(sql, lambda: all(token.word != ";" for token in tokens[:-1])):
         return None
     # Only MariaDB's parser knows where a body ends, and it prepares one statement only.
     try:

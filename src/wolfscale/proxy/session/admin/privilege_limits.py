@@ -5,6 +5,7 @@ MariaDB would allow both. Unlike the classifier's refusals, these depend on the 
 
 import re
 from collections.abc import Iterator, Sequence
+from functools import partial
 
 import trio
 
@@ -14,6 +15,7 @@ from wolfscale.proxy.cluster.accounts import Account, matched
 from wolfscale.proxy.errors import AccountsLost, NoLeader
 from wolfscale.proxy.execution.context import SessionContext
 from wolfscale.proxy.login.authentication import find_accounts
+from wolfscale.proxy.rules.apart import apart
 from wolfscale.proxy.rules.digest import MAX_WHOLE_BYTES
 from wolfscale.proxy.rules.own_tables import mentions_own_tables, own_tables_refusal
 from wolfscale.proxy.rules.refusals import Refusal, statements_in
@@ -45,6 +47,10 @@ async def check_limits(context: SessionContext, statement: Statement, sql: bytes
     if statement.kind is not Kind.OTHER and not (in_system_schema and statement.kind is Kind.WRITE):
         return
     settings, refusal = context.settings, None
+
+    def tokens_of(text: bytes) -> Sequence[Token]:
+        return tokenize(decode_sql(text, settings.character_set), settings.mode).tokens
+
     if in_system_schema or mentions_own_tables(short):
         schema, node_account = (
             context.journal.schema.decode(errors="replace"),
@@ -52,12 +58,11 @@ async def check_limits(context: SessionContext, statement: Statement, sql: bytes
         )
         # Long DML is shortened to what the classification needs, which does not include its table.
         for text in {short, sql[:MAX_WHOLE_BYTES]}:
-            tokens = tokenize(decode_sql(text, settings.character_set), settings.mode).tokens
-            refusal = refusal or own_tables_refusal(tokens, schema, node_account)
-    if refusal is None and _mentions_credentials(short):
-        tokens = tokenize(decode_sql(short, settings.character_set), settings.mode).tokens
-        if users := set(_identified(tokens)):
-            refusal = await _credentials_refusal(context, users)
+            tokens = await apart(text, partial(tokens_of, text))
+            refusal = refusal or await apart(text, partial(own_tables_refusal, tokens, schema, node_account))
+    may_identify = refusal is None and _mentions_credentials(short)
+    if may_identify and (users := await apart(short, lambda: set(_identified(tokens_of(short))))):
+        refusal = await _credentials_refusal(context, users)
     refusal = refusal or await events_refusal(context, statement, short)
     if refusal is not None:
         context.statistics.refused_statements += 1
