@@ -8,7 +8,6 @@ import contextlib
 import functools
 import gc
 import sys
-import threading
 import tracemalloc
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
@@ -23,16 +22,9 @@ _TOOL = sys.monitoring.PROFILER_ID
 
 @dataclass(kw_only=True)
 class Cost:
-    """This is the cost of some work.
-
-    Attributes:
-        bytecodes: the bytecodes in all threads.
-        own_bytecodes: those in the thread that counts, which is that of the loop.
-        peak_bytes: how much more memory was held at the peak than at the start.
-    """
+    """Some work has run so many bytecodes, and has held so many more bytes at its peak than at its start."""
 
     bytecodes: int = 0
-    own_bytecodes: int = 0
     peak_bytes: int = 0
 
 
@@ -48,14 +40,12 @@ def counted(
         in_file: a function that says whether the bytecodes of a source file count.
     """
     cost, monitoring = Cost(), sys.monitoring
-    own, thread, in_file = threading.get_ident(), threading.get_ident, functools.cache(in_file)
+    in_file = functools.cache(in_file)
 
     def step(code: CodeType, _offset: int) -> object:
         if not in_file(code.co_filename):
             return monitoring.DISABLE
         cost.bytecodes += 1
-        if thread() == own:
-            cost.own_bytecodes += 1
         return None
 
     gc.collect(1)

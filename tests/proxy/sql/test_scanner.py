@@ -212,3 +212,7 @@ def test_values_are_passed_only_as_far_as_the_pattern_would(text: str, mode: Lex
 def test_rows_of_a_dump_are_passed_up_to_their_last_whole_string() -> None:
     rows = r"""(1,-2.5,NULL,'it\'s; @a "\\',0xAB),(2,'select'"""
     assert past_values(f"INSERT {rows},'cut", 7, MODES[0]) == 7 + len(rows)
+
+
+def test_chunk_of_many_statements_gives_other_work_a_turn() -> None:
+    assert len(list(LongStatementScanner(MODES[0]).feeding("DO 1; " * 1000))) >= 1000 // module._STEPS_A_TURN
