@@ -5,6 +5,7 @@ stays as it is, and gets MariaDB's error.
 """
 
 import re
+from collections.abc import Sequence
 
 from wolfscale.importing.errors import ImportFailed
 from wolfscale.mysql.lexer import LexerMode, Token, TokenKind, tokenize
@@ -101,7 +102,7 @@ def translated(ddl: str, mode: LexerMode = _DEFAULT_MODE) -> str:
 class _Statement:
     """A statement is translated by changing the texts of its tokens."""
 
-    def __init__(self, tokens: tuple[Token, ...], texts: list[str]) -> None:
+    def __init__(self, tokens: Sequence[Token], texts: list[str]) -> None:
         self.texts = texts
         self._tokens = tokens
         self._lists: dict[int, list[_Part]] = {_TOP: [[]]}
@@ -123,9 +124,10 @@ class _Statement:
         has_options = kind in ("TABLE", "DATABASE", "SCHEMA", "INDEX")
         for opener, parts in self._lists.items():
             for part in parts:
+                words = set(map(self._word, part))
                 for place in part:
                     self._anywhere(place, opener)
-                    self._character_set(place, part, is_option=has_options and opener == _TOP)
+                    self._character_set(place, words, is_option=has_options and opener == _TOP)
                     if has_options:
                         (self._option if opener == _TOP else self._introducer)(place)
         first, *others = self._lists[_TOP]
@@ -165,7 +167,7 @@ class _Statement:
         elif word in _MISSING_FUNCTIONS and self._word(place + 1) == "(" and is_no_name:
             raise ImportFailed(f"MariaDB has no function {word}(): write the definition without it")
 
-    def _character_set(self, place: int, part: _Part, *, is_option: bool) -> None:
+    def _character_set(self, place: int, words: set[str], *, is_option: bool) -> None:
         """Add the collation that MySQL gives a character set which is named without one."""
         first = place - (self._word(place) == "SET")
         if self._word(first) not in (("CHARSET",) if first == place else ("CHARACTER", "CHAR")):
@@ -176,9 +178,8 @@ class _Statement:
             return
         if self._word(first - 1) == "SET" or self._word(first - 2) == "OUTFILE":
             return
-        words = [self._word(each) for each in part]
         # In a routine's header the body follows in the same part.
-        nearby = [self._word(at + 1)] if "RETURNS" in words else words
+        nearby = {self._word(at + 1)} if "RETURNS" in words else words
         if "COLLATE" not in nearby and "BINARY" not in (self._word(first - 1), self._word(at + 1)):
             self.texts[at] += f" COLLATE {_DEFAULT_COLLATIONS[name]}"
 

@@ -10,7 +10,8 @@ import sys
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
-from wolfscale.mysql.lexer import LexerMode, Token, TokenKind, starts_with, tokenize
+from wolfscale.mysql.cursor import NAME_KINDS, Cursor
+from wolfscale.mysql.lexer import LexerMode, Token, tokenize
 
 MAX_CHARACTERS = 16 * 1024
 """The tables of a longer statement are unknown, unless its first words show that it changes none."""
@@ -42,7 +43,6 @@ _BEFORE_NAME = frozenset({"TABLE", "TABLES", "SEQUENCE", "EXISTS", "TRUNCATE", "
 _WITH_LISTS = frozenset({"DROP", "RENAME", "OPTIMIZE", "REPAIR"})
 _HEAD_WORDS = 6
 """The kind of object is among this many first words, as in CREATE OR REPLACE ONLINE UNIQUE INDEX."""
-_NAMES = frozenset({TokenKind.WORD, TokenKind.QUOTED})
 _QUOTINGS = ((True, True), (True, False), (False, True))
 """These pairs say whether a backslash escapes, and whether double quotes enclose names."""
 _SECOND_BYTE = re.compile(r"[^\x00-\x7f][\\`]")
@@ -112,9 +112,8 @@ def tables_in_definition(tokens: Sequence[Token]) -> list[TableName]:
 
 def without_settings(tokens: Sequence[Token]) -> Sequence[Token]:
     """Return a statement's tokens without a leading SET STATEMENT ... FOR."""
-    if not starts_with(tokens, ("SET", "STATEMENT")):
-        return tokens
-    return tokens[next((place + 1 for place, token in enumerate(tokens) if token.word == "FOR"), 0) :]
+    cursor = Cursor(tokens)
+    return tokens[cursor.at + 1 :] if cursor.accept("SET", "STATEMENT") and cursor.seek("FOR") else tokens
 
 
 def _changes_rows(head: Sequence[str]) -> bool | None:
@@ -137,7 +136,7 @@ def _names(tokens: Sequence[Token]) -> Iterator[TableName]:
         if before.word in _BEFORE_NAME or (before.word == "," and tokens[0].word in _WITH_LISTS):
             start = place + (tokens[place].word == "=")  # RENAME = new
             match tokens[start : start + 3]:
-                case [first, Token(word="."), second] if first.kind in _NAMES:
+                case [first, Token(word="."), second] if first.kind in NAME_KINDS:
                     yield TableName(first.value, second.value)
-                case [Token(word="."), name, *_] | [name, *_] if name.kind in _NAMES:
+                case [Token(word="."), name, *_] | [name, *_] if name.kind in NAME_KINDS:
                     yield TableName("", name.value)

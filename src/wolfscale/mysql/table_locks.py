@@ -3,10 +3,8 @@
 from typing import NamedTuple
 
 from wolfscale.mysql.changed_tables import MAX_CHARACTERS, TableName, without_settings
-from wolfscale.mysql.lexer import LexerMode, Token, TokenKind, tokenize
-from wolfscale.mysql.writes import list_items
-
-_NAMES = (TokenKind.WORD, TokenKind.QUOTED)
+from wolfscale.mysql.cursor import Cursor
+from wolfscale.mysql.lexer import LexerMode, tokenize
 
 
 class TableLock(NamedTuple):
@@ -24,15 +22,10 @@ def table_locks(sql: str, schema: str, mode: LexerMode) -> tuple[TableLock, ...]
     if not tokens or tokens[0].word != "LOCK" or any(token.word == ";" for token in lexed.tokens[:-1]):
         return None
     locks = []
-    for item in list_items(tokens[2:]):
-        match item:
-            case [first, Token(word="."), name, after, *_]:
-                table, parts = TableName(first.value, name.value), [first, name, after]
-            case [name, after, *_]:
-                table, parts = TableName(schema, name.value), [name, after]
-            case _:
-                return None
-        if not table.is_valid or any(part.kind not in _NAMES for part in parts):
+    for item in filter(None, Cursor(tokens, 2).items()):
+        cursor = Cursor(item)
+        name = cursor.name(schema)
+        if name is None or cursor.name(schema) is None or not (table := TableName(*name)).is_valid:
             return None
         locks.append(TableLock(table, any(token.word == "WRITE" for token in item)))
     return tuple(locks) or None

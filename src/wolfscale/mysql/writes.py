@@ -7,12 +7,13 @@ sets from its first branch on.
 import re
 from collections.abc import Iterator, Sequence
 from enum import StrEnum, auto
-from itertools import pairwise
+from itertools import count, islice, pairwise
 
 import msgspec
 
 from wolfscale.mysql.changed_tables import TableName
-from wolfscale.mysql.lexer import LexerMode, Token, TokenKind, tokenize
+from wolfscale.mysql.cursor import LENIENT_KINDS, NAME_KINDS, Cursor, between_semicolons
+from wolfscale.mysql.lexer import LexerMode, Token, TokenKind, tokenize, words_of
 from wolfscale.mysql.names import caseless, folded, loose
 from wolfscale.mysql.zone_variables import spelling, zone_variables
 
@@ -31,6 +32,11 @@ _BEFORE_COLUMN = frozenset({"ADD", "MODIFY", "CHANGE", "COLUMN", "IF", "NOT", "E
 _begins_write = re.compile(r"\s*+(?:INSERT|REPLACE|UPDATE|DELETE|CALL)\s", re.IGNORECASE).match
 _MAX_NESTING = 8
 _MAX_ZONES = 8
+_MAX_JOINED = 64
+_MAX_ZONE_TOKENS = 8
+"""A longer value for time_zone is an expression."""
+_MAX_NESTED_RUNS = 64
+"""Dynamic SQL that has dynamic SQL itself is followed this often in one statement."""
 
 
 class Verb(StrEnum):
@@ -90,6 +96,9 @@ class WriteFinder:
         self._nesting = 0
         self._kept: dict[str, str] = {}
         self._beginnings: list[str] = []
+        self._followed: dict[tuple[str, str, str], str] = {}
+        """For dynamic SQL with its schema and zone, this has the zone that it leaves."""
+        self._nested_runs: Iterator[int] = count()
         self.named: dict[str, tuple[str, str]] = {}
         self.zones = {zone}
         self.has_set_zone = False
@@ -103,7 +112,7 @@ class WriteFinder:
 
     def writes(self, tokens: Sequence[Token]) -> list[Write]:
         """Return the writes of any number of statements."""
-        parts = [(part, _words(part)) for part in _split(tokens, ";") if part]
+        parts = [(part, _words(part)) for part in between_semicolons(tokens)]
         first, after_branch = self.zones, set[str]()
         found = list(self._of_parts(parts, after_branch))
         if len(after_branch) > 1:
@@ -116,7 +125,9 @@ class WriteFinder:
         self, parts: Sequence[tuple[Sequence[Token], list[str]]], after_branch: set[str]
     ) -> Iterator[Write]:
         """Yield the writes of statements, and add to the zones in which a branch may begin or end."""
-        has_branched = False
+        has_branched, self._followed = False, {}
+        if not self._nesting:
+            self._nested_runs = count()
         for part, words in parts:
             is_last_end = part is parts[-1][0] and words[0] == "END" and words[1] not in ("IF", "CASE")
             if not _BRANCHES.isdisjoint(words[is_last_end:]):
@@ -139,10 +150,9 @@ class WriteFinder:
             yield from self.writes(statement)
             yield from self._of_columns(statement, words)
         elif kind != "VIEW":
-            at = words.index(kind) + 1
-            while words[at] in ("BODY", "IF", "NOT", "EXISTS"):
-                at += 1
-            name = _name_at(statement[at : at + 3], self._schema)
+            cursor = Cursor(statement, words.index(kind) + 1)
+            cursor.skip(("BODY", "IF", "NOT", "EXISTS"))
+            at, name = cursor.at, _name(cursor, self._schema)
             if kind == "EVENT":
                 yield from self._of_event(name, statement[at:], words[at:])
             elif words[0] == "CREATE":
@@ -170,7 +180,7 @@ class WriteFinder:
         elif "ON" in words and "EACH" in words:
             on = words.index("ON")
             yield from finder.writes_of_program(tokens[words.index("EACH") + 2 :])
-            table = _name_at(tokens[on + 1 : on + 4], name.schema)
+            table = _name(Cursor(tokens, on + 1), name.schema)
             verbs = [verb for verb in Verb if verb.name in words[:on]]
             yield from (Write(verb, table, zone) for verb in verbs for zone in finder.zones)
 
@@ -185,28 +195,28 @@ class WriteFinder:
             at = words.index("ON") + 1
         else:
             return
-        while words[at] in ("IF", "NOT", "EXISTS"):
-            at += 1
-        rest = tokens[at + (3 if words[at + 1] == "." else 1) :]
+        cursor = Cursor(tokens, at)
+        cursor.skip(("IF", "NOT", "EXISTS"))
+        name = _name(cursor, self._schema)
         if words[0] == "ALTER":
-            text = " , ".join(_definition(_added(item)) for item in list_items(rest))
+            text = " , ".join(_definition(_added(item)) for item in cursor.items() if item)
         elif "TABLE" not in head:
-            text = f"{'UNIQUE' if 'UNIQUE' in head else 'KEY'} {_definition(rest)}"
-        elif " AS (" in (listed := _definition(_split(rest[1:], ")")[0])):
+            text = f"{'UNIQUE' if 'UNIQUE' in head else 'KEY'} {_definition(cursor.rest())}"
+        elif " AS (" in (listed := _definition(cursor.group() or ())):
             verb, text = Verb.INSERT, listed
         if " AS (" in text or not {"KEY", "INDEX", "UNIQUE"}.isdisjoint(text.split()):
-            name = _name_at(tokens[at : at + 3], self._schema)
             yield Write(verb, name, GLOBAL_ZONE, definition=text, occasion=Occasion.COLUMNS)
 
     def _of_statement(self, tokens: Sequence[Token], words: list[str]) -> Iterator[Write]:
         if words[0] == "USE":
             self._schema = tokens[-1].value
         has_verb = in_set = False
+        table = words.index("TABLE") if "TABLE" in words else -1
         for at, token in enumerate(tokens[:-1]):
             before, word, after = words[at - 1], words[at], words[at + 1]
             if word in _WRITES_NOTHING or words[0] == "DESC":
                 return
-            if not has_verb and (found := self._of_verb(tokens, words, at, in_set=in_set)) is not None:
+            if not has_verb and (found := self._of_verb(tokens, words, at, table, in_set=in_set)) is not None:
                 has_verb, in_set = True, False
                 yield from found
             elif word == "SET":
@@ -214,19 +224,24 @@ class WriteFinder:
             elif in_set and caseless(token.name) == "TIME_ZONE" and after in ("=", ":="):
                 scope = tokens[at - 2].word if before == "." else before
                 if scope in ("SET", "STATEMENT", "SESSION", "LOCAL", "@@", ","):
-                    self._zone, self.has_set_zone = self._zone_of(tokens[at + 2 :]), True
-            elif after == "(" and _is_name(token):
+                    self._zone, self.has_set_zone = (
+                        self._zone_of(tokens[at + 2 : at + 2 + _MAX_ZONE_TOKENS]),
+                        True,
+                    )
+            elif after == "(" and token.kind in NAME_KINDS:
                 yield self._write(Verb.FUNCTION, tokens[at - 2 if before == "." else at : at + 1])
 
     def _of_verb(
-        self, tokens: Sequence[Token], words: list[str], at: int, *, in_set: bool
+        self, tokens: Sequence[Token], words: list[str], at: int, table: int, *, in_set: bool
     ) -> list[Write] | None:
-        """Return the writes of the statement that begins with a token, or None if none begins there."""
+        """Return the writes of the statement that begins with a token, or None if none begins there.
+
+        `table` is the index of the first TABLE, or -1.
+        """
         match words[at]:
             case "INSERT" | "REPLACE" if words[at + 1] != "(":
                 return self._inserts(_unmodified(tokens[at + 1 :]), replaces=words[at] == "REPLACE")
-            case "LOAD" if "TABLE" in words:
-                table = words.index("TABLE")
+            case "LOAD" if table >= 0:
                 return self._inserts(tokens[table + 1 :], replaces="REPLACE" in words[at:table])
             case "UPDATE" if words[at - 1] != "FOR" or in_set:
                 return self._updates(_unmodified(tokens[at + 1 :]))
@@ -237,7 +252,7 @@ class WriteFinder:
             case "CREATE":
                 return self._creates(tokens[at:], words[at:])
             case "PREPARE" if words[at + 2] == "FROM" and words[at - 1] not in ("SELECT", ","):
-                self.named[loose(tokens[at + 1].value)] = self._schema, _literal(tokens[at + 3 :])
+                self.named[loose(tokens[at + 1].value)] = self._schema, _literal(tokens[at + 3 : at + 7])
             case "PREPARE" if words[at - 1] == "DEALLOCATE":
                 self.named.pop(loose(tokens[at + 1].value), None)
             case "EXECUTE" if words[at + 1] == "IMMEDIATE":
@@ -247,22 +262,24 @@ class WriteFinder:
         return None
 
     def _write(self, verb: Verb, name: Sequence[Token], columns: tuple[str, ...] | None = None) -> Write:
-        return Write(verb, _name_at(name, self._schema), self._zone, columns)
+        return Write(verb, _name(Cursor(name), self._schema), self._zone, columns)
 
     def _inserts(self, tokens: Sequence[Token], *, replaces: bool) -> list[Write]:
         found = [self._write(Verb.INSERT, tokens)]
         if replaces:
             found.append(self._write(Verb.DELETE, tokens))
-        for at, pair in enumerate(pairwise(_words(tokens))):
-            if pair == ("KEY", "UPDATE"):
-                columns = tuple(column for _, column in _assigned(tokens[at + 2 :]))
-                found.append(self._write(Verb.UPDATE, tokens, columns))
+        cursor = Cursor(tokens)
+        while cursor.seek("KEY") and cursor.accept("KEY"):
+            if cursor.accept("UPDATE") and tokens[cursor.at - 3].word not in (".", "@"):
+                columns = tuple(column for _, column in _assigned(cursor.rest()))
+                return [*found, self._write(Verb.UPDATE, tokens, columns)]
         return found
 
     def _updates(self, tokens: Sequence[Token]) -> list[Write]:
         tables, *rest = _split(tokens, "SET")
         assigned, found = _assigned(rest[0]) if rest else [], []
-        for alias, name in _joined_tables(tables, self._schema):
+        # A column without a table may belong to any, and MariaDB joins at most 61.
+        for alias, name in islice(_joined_tables(tables, self._schema), 2 * _MAX_JOINED):
             columns = tuple(column for table, column in assigned if table in ("", alias))
             if columns or not assigned:
                 found.append(Write(Verb.UPDATE, name, self._zone, columns or None))
@@ -287,23 +304,34 @@ class WriteFinder:
         if "TABLE" not in words[:4] or words[1] == "TEMPORARY" or "(" not in words or "SELECT" not in words:
             return []
         start = words.index("(")
-        name = _name_at(tokens[start - (3 if words[start - 2] == "." else 1) : start], self._schema)
-        text = _definition(_split(tokens[start + 1 :], ")")[0])
+        name = _name(Cursor(tokens[:start], start - (3 if words[start - 2] == "." else 1)), self._schema)
+        text = _definition(Cursor(tokens, start).group() or ())
         return [Write(Verb.INSERT, name, self._zone, definition=text)] if " AS (" in text else []
 
     def _executes(self, schema: str, sql: str) -> list[Write]:
         if self._nesting >= _MAX_NESTING:
             return []
-        if not sql:
-            # What a program builds may begin with any of its strings, and go on to assign any column.
-            built = [write for text in self._beginnings for write in self._executes(schema, text)]
-            return [msgspec.structs.replace(write, columns=None) for write in built]
-        finder = WriteFinder(schema, self._zone, self._mode)
-        finder.named, finder._nesting, finder._kept = self.named, self._nesting + 1, self._kept
-        found = list(finder.writes_of_client(tokenize(sql, self._mode).tokens))
-        self._zone = next(iter(finder.zones)) if len(finder.zones) == 1 else COMPUTED_ZONE
-        self.has_set_zone |= finder.has_set_zone
-        return found
+        key = schema, self._zone, sql
+        if key in self._followed:
+            self._zone = self._followed[key]
+            return []  # its writes have been found
+        # What a program builds may begin with any of its strings, and go on to assign any column.
+        texts = [sql] if sql else self._beginnings
+        found, is_repeatable = list[Write](), True
+        for tokens in (tokenize(text, self._mode).tokens for text in texts):
+            if not {"PREPARE", "EXECUTE"}.isdisjoint(words_of(tokens)):
+                if next(self._nested_runs) >= _MAX_NESTED_RUNS:
+                    continue
+                is_repeatable = False
+            finder = WriteFinder(schema, self._zone, self._mode)
+            finder.named, finder._nesting, finder._kept = self.named, self._nesting + 1, self._kept
+            finder._nested_runs = self._nested_runs
+            found += finder.writes_of_client(tokens)
+            self._zone = next(iter(finder.zones)) if len(finder.zones) == 1 else COMPUTED_ZONE
+            self.has_set_zone |= finder.has_set_zone
+        if is_repeatable:
+            self._followed[key] = self._zone
+        return found if sql else [msgspec.structs.replace(write, columns=None) for write in found]
 
     def _zone_of(self, tokens: Sequence[Token]) -> str:
         match _split(_split(tokens, ",")[0], "FOR")[0]:
@@ -339,31 +367,32 @@ def _defined_program(tokens: Sequence[Token]) -> str:
     return kind if words[0] in ("CREATE", "ALTER") and kind not in kinds[:2] else ""
 
 
-def _name_at(tokens: Sequence[Token], schema: str) -> TableName:
-    """Return the name with which some tokens begin."""
-    if len(tokens) > 2 and tokens[1].word == "." and _is_name(tokens[2]):
-        return TableName(tokens[0].value, tokens[2].value)
-    return TableName(schema, tokens[0].value if tokens else "")
+def _name(cursor: Cursor, schema: str) -> TableName:
+    """Pass a name and return it, or return an empty name if none comes next."""
+    return TableName(*cursor.name(schema, LENIENT_KINDS) or (schema, ""))
 
 
 def _joined_tables(tokens: Sequence[Token], schema: str) -> Iterator[tuple[str, TableName]]:
     """Yield the tables of a FROM clause with their aliases in lower case, but not those of its subqueries."""
-    words, at, is_table = _words(tokens), 0, True
-    while at < len(tokens) and (words[at] not in _AFTER_TABLES or words[at - 1] == "FOR"):
-        if words[at] == "(":
-            if not is_table or words[at + 1] in _QUERIES:
-                at, is_table = _closing(words, at), False
-        elif is_table:
-            name, end = _name_at(tokens[at : at + 3], schema), at + (3 if words[at + 1] == "." else 1)
-            end = _closing(words, end + 1) + 1 if words[end] == "PARTITION" else end
-            end += words[end] == "AS"
-            # A keyword that is taken for an alias does no harm.
-            for alias in (name.name, *(each.value for each in tokens[end : end + 1])):
-                yield folded(alias), name
+    words, cursor, is_table = _words(tokens), Cursor(tokens), True
+    while not cursor.is_at_end:
+        before, word = words[cursor.at - 1], words[cursor.at]
+        if word in _AFTER_TABLES and before != "FOR":
+            break
+        if word == "(" and not (is_table and cursor.word(1) not in _QUERIES):
+            cursor.group()
             is_table = False
+        elif is_table and word != "(":
+            name, is_table = _name(cursor, schema), False
+            if cursor.accept("PARTITION"):
+                cursor.group()
+            cursor.accept("AS")
+            # A keyword that is taken for an alias does no harm.
+            for alias in (name.name, *(each.value for each in tokens[cursor.at : cursor.at + 1])):
+                yield folded(alias), name
         else:
-            is_table = words[at] in (",", "JOIN", "STRAIGHT_JOIN") and words[at - 1] != "FOR"
-        at += 1
+            is_table = word == "(" or (word in (",", "JOIN", "STRAIGHT_JOIN") and before != "FOR")
+            cursor.at += 1
 
 
 def tables_of_view(query: Sequence[Token], schema: str) -> list[TableName]:
@@ -371,14 +400,9 @@ def tables_of_view(query: Sequence[Token], schema: str) -> list[TableName]:
     return [name for tables in _split(query, "FROM")[1:2] for _, name in _joined_tables(tables, schema)]
 
 
-def list_items(tokens: Sequence[Token]) -> list[Sequence[Token]]:
-    """Return the items of a list whose commas are outside parentheses."""
-    return [item for item in _split(tokens, ",") if item]
-
-
 def _assigned(tokens: Sequence[Token]) -> list[tuple[str, str]]:
     """Return the table, or "", and the column of each assignment, in lower case."""
-    targets = (_split(_split(item[:6], "=")[0], ":=")[0] for item in list_items(_split(tokens, "ORDER")[0]))
+    targets = (Cursor(item[:6]).until("=", ":=") for item in Cursor(_split(tokens, "ORDER")[0]).items())
     return [
         (folded(each[-3].value) if len(each) > 2 else "", folded(each[-1].value)) for each in targets if each
     ]
@@ -386,21 +410,10 @@ def _assigned(tokens: Sequence[Token]) -> list[tuple[str, str]]:
 
 def _split(tokens: Sequence[Token], word: str) -> list[Sequence[Token]]:
     """Split tokens at a word or symbol outside parentheses."""
-    depth, ends = 0, [-1]
-    for at, each in enumerate(_words(tokens)):
-        if each == word and not depth:
-            ends.append(at)
-        depth += (each == "(") - (each == ")")
-    return [tokens[start + 1 : end] for start, end in pairwise((*ends, len(tokens)))]
-
-
-def _closing(words: Sequence[str], start: int) -> int:
-    depth = 0
-    for at in range(start, len(words)):
-        depth += (words[at] == "(") - (words[at] == ")")
-        if not depth:
-            return at
-    return start
+    cursor = Cursor(tokens)
+    found = (cursor.at for token in cursor.outside() if token.word == word)
+    ends = [at for at in found if not at or tokens[at - 1].word not in (".", "@")]
+    return [tokens[start + 1 : end] for start, end in pairwise((-1, *ends, len(tokens)))]
 
 
 def _words(tokens: Sequence[Token]) -> list[str]:
@@ -411,10 +424,6 @@ def _words(tokens: Sequence[Token]) -> list[str]:
 
 def _unmodified(tokens: Sequence[Token]) -> Sequence[Token]:
     return tokens[next((at for at, each in enumerate(tokens) if each.word not in _MODIFIERS), 0) :]
-
-
-def _is_name(token: Token) -> bool:
-    return token.kind in (TokenKind.WORD, TokenKind.QUOTED)
 
 
 def _literal(tokens: Sequence[Token]) -> str:

@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Sequence
+from itertools import pairwise
 
 from wolfscale.mysql.lexer import Token
 
@@ -24,5 +25,5 @@ def zone_variables(tokens: Sequence[Token]) -> set[str]:
     """Return the `spelling` of each variable that gets the session's zone, and is used only to restore it."""
     text = f" {spelling(tokens)} ;"
     names = {"".join(forms) for forms in _SAVES.findall(text)}
-    others = _KEEPS_VALUE.sub(" ", _SAVES.sub(" ", text))
-    return {name for name in names if f" {name} " not in others}
+    others = _KEEPS_VALUE.sub(" ", _SAVES.sub(" ", text)).split(" ")
+    return names - {*others, *(f"@ {name}" for sign, name in pairwise(others) if sign == "@")}

@@ -8,11 +8,12 @@ from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 
 from wolfscale.mysql.catalog import IndexPart, TableColumn
-from wolfscale.mysql.generated_columns import depending_on_zone
+from wolfscale.mysql.cursor import Cursor
+from wolfscale.mysql.generated_columns import MARKED, depending_on_zone, marked, names_in, quoted_name
 from wolfscale.mysql.lexer import LexerMode, Token, tokenize
 from wolfscale.mysql.literals import identifier
 from wolfscale.mysql.names import folded
-from wolfscale.mysql.writes import Verb, list_items
+from wolfscale.mysql.writes import Verb
 
 _KEYS = frozenset({"KEY", "INDEX", "UNIQUE", "PRIMARY", "CONSTRAINT", "FOREIGN", "FULLTEXT"})
 
@@ -54,7 +55,9 @@ class ZonedTable:
 
 def zoned_table(columns: Sequence[TableColumn], parts: Sequence[IndexPart], *, is_shift: bool) -> ZonedTable:
     """Examine a table; `is_shift` says that the two zones are always equally far apart."""
-    reduced = [_reduced(each, columns, is_shift=is_shift) if each.expression else each for each in columns]
+    times = {quoted_name(each) for each in columns if each.type == "timestamp" and not each.expression}
+    names = {quoted_name(each): each.name for each in columns}
+    reduced = [_reduced(each, times, is_shift=is_shift) if each.expression else each for each in columns]
     zoned = depending_on_zone(reduced)
     virtual = {each.name for each in zoned if "VIRTUAL" in each.extra}
     keys = {part.key for part in parts if part.column in virtual}
@@ -63,7 +66,7 @@ def zoned_table(columns: Sequence[TableColumn], parts: Sequence[IndexPart], *, i
     # An expression can name only the generated columns before it.
     for column in reversed(columns):
         if column.name in indexed:
-            indexed |= {each.name for each in columns if _quoted(each) in folded(column.expression)}
+            indexed |= {names[name] for name in names_in(column.expression) if name in names}
     return ZonedTable(
         has_stored=len(zoned) > len(virtual),
         indexed=frozenset(folded(name) for name in indexed | primary if indexed),
@@ -72,12 +75,10 @@ def zoned_table(columns: Sequence[TableColumn], parts: Sequence[IndexPart], *, i
     )
 
 
-def _reduced(column: TableColumn, columns: Sequence[TableColumn], *, is_shift: bool) -> TableColumn:
+def _reduced(column: TableColumn, timestamps: Collection[str], *, is_shift: bool) -> TableColumn:
     """Return a column without the parts of its expression that are known to be equal in both zones."""
-    names = [re.escape(_quoted(each)) for each in columns if each.type == "timestamp" and not each.expression]
-    time = f"(?:{'|'.join(names) or '(?!)'})"
-    time = rf"(?:{time}|(?:coalesce|ifnull)\({time}(?:,{time})*\))"
-    text = folded(column.expression).replace("convert_tz(", "(")
+    time = rf"(?:{MARKED}|(?:coalesce|ifnull)\({MARKED}(?:,{MARKED})*\))"
+    text = marked(column.expression, timestamps).replace("convert_tz(", "(")
     if column.type == "timestamp" and re.fullmatch(time, text):
         return column._replace(expression="")
     free = [
@@ -90,14 +91,14 @@ def _reduced(column: TableColumn, columns: Sequence[TableColumn], *, is_shift: b
             rf"{time} [-+] interval \S+ (second|minute|hour|day|week)", text
         ):
             return column._replace(expression="")
-    return column._replace(expression=re.sub("|".join(free), "0", text))
+    return column._replace(expression=re.sub("|".join(free), "0", text).replace("T", ""))
 
 
 def declared(
     definition: str, old_columns: Sequence[TableColumn] = (), old_parts: Sequence[IndexPart] = ()
 ) -> tuple[list[TableColumn], list[IndexPart]]:
     """Return what `zoned_table` needs of a table after DDL, from `Write.definition` and what it has now."""
-    items = [item for item in list_items(tokenize(definition, LexerMode()).tokens) if len(item) > 1]
+    items = [item for item in Cursor(tokenize(definition, LexerMode()).tokens).items() if len(item) > 1]
     new = {folded(item[0].name): item[1].word.lower() for item in items if item[0].word not in _KEYS}
     types = {folded(each.name): each.type for each in old_columns} | new
     columns = [each._replace(name=name) for each in old_columns if (name := folded(each.name)) not in new]
@@ -108,9 +109,10 @@ def declared(
             extra = "STORED" if {"STORED", "PERSISTENT"} & {*words} else "VIRTUAL"
             text = _printed(item[words.index("AS") + 1 :], types) if "AS" in words else ""
             columns.append(TableColumn(name, types[name], "", "", extra, text, 0, 0, False, True, True))
-        for token in item if words[0] in _KEYS else item[: "UNIQUE" in words]:
-            is_long = "HASH" in words or types.get(folded(token.name), "").endswith(("text", "blob"))
-            kind = "HASH" if is_long and "UNIQUE" in words else "BTREE"
+        is_unique, is_hash = "UNIQUE" in words, "HASH" in words
+        for token in item if words[0] in _KEYS else item[:is_unique]:
+            is_long = is_hash or types.get(folded(token.name), "").endswith(("text", "blob"))
+            kind = "HASH" if is_long and is_unique else "BTREE"
             parts.append(IndexPart(str(number), folded(token.name), kind, 0, False, True, False, False))
     return columns, parts
 
@@ -119,7 +121,3 @@ def _printed(tokens: Sequence[Token], columns: Collection[str]) -> str:
     """Return an expression nearly as information_schema shows it."""
     text = " ".join(identifier(each.name) if folded(each.name) in columns else each.word for each in tokens)
     return re.sub(r" ?([(),]) ?", r"\1", text)
-
-
-def _quoted(column: TableColumn) -> str:
-    return folded(identifier(column.name))

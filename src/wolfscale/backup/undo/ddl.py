@@ -7,6 +7,7 @@ from typing import Final
 
 from wolfscale.mysql.binlog.events import Statement
 from wolfscale.mysql.changed_tables import TableName, changed_tables, without_settings
+from wolfscale.mysql.cursor import Cursor
 from wolfscale.mysql.lexer import LexerMode, tokenize
 from wolfscale.replication.log.group_tables import statement_of
 
@@ -72,11 +73,7 @@ def _outline(statement: Statement) -> str:
     # Where a string ends may depend on the sql_mode if it has a backslash.
     if named_tables(statement) is None or "\\" in statement.sql:
         return ""
-    words, depth = [], 0
-    for token in without_settings(tokenize(statement.sql, LexerMode(True, False, sys.maxsize)).tokens):
-        depth += token.word == "("
-        if not depth and token.word != ";":
-            words.append(token.word or "?")
-        elif token.word == ")" and not (depth := depth - 1):
-            words.append("()")
+    tokens = without_settings(tokenize(statement.sql, LexerMode(True, False, sys.maxsize)).tokens)
+    outside = (token.word for token in Cursor(tokens).outside() if token.word not in ("(", ";"))
+    words = ["()" if word == ")" else word or "?" for word in outside]
     return " ".join(words) if _MOVES_ROWS.isdisjoint(words) else ""

@@ -1,8 +1,9 @@
 """This module takes out of a table's definition all that could reach another table or its files (pure)."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
 
+from wolfscale.mysql.cursor import Cursor
 from wolfscale.mysql.lexer import LexerMode, Token, tokenize
 
 _SEQUENCE_FUNCTIONS = frozenset({"NEXTVAL", "LASTVAL", "SETVAL"})
@@ -10,7 +11,6 @@ _OF_ARIA = frozenset({"TRANSACTIONAL", "PAGE_CHECKSUM"})
 _FORMATS = frozenset({"ROW_FORMAT", "KEY_BLOCK_SIZE"})
 """InnoDB would take another engine's values for its own, with which it may cut keys or refuse rows."""
 _ADDED_KEY = "`wolfscale_auto_increment`"
-_DEPTHS = {"(": 1, ")": -1}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -29,7 +29,9 @@ class Detached:
 def detached(statement: str, *, has_history: bool = False) -> Detached:
     """Detach what SHOW CREATE TABLE has returned in the empty `sql_mode`, with quoted names."""
     tokens = tokenize(statement, LexerMode()).tokens[3:]
-    end = _closing(tokens, 0)
+    cursor = Cursor(tokens)
+    listed = Cursor(cursor.group() or ())
+    end = cursor.at - 1
     removed: dict[str, str] = {}
     edits: list[tuple[int, int, str]] = []
     # These clauses hold only in the original engine, so they share its ALTER TABLE.
@@ -38,18 +40,19 @@ def detached(statement: str, *, has_history: bool = False) -> Detached:
     def text(part: Sequence[Token]) -> str:
         return statement[part[0].start : part[-1].end]
 
-    items = list(_items(tokens[: end + 1]))
-    for comma, *item in items:
+    # Each item has the comma or the parenthesis before it.
+    items = [(tokens[listed.at - len(item)], item) for item in listed.items()]
+    for comma, item in items:
         words = [token.word for token in item]
         if words[:3] == ["CONSTRAINT", "", "FOREIGN"]:
             removed[f"the foreign key {text(item[1:2])}"] = f"ADD {text(item)}"
             edits.append((comma.start, item[-1].end, ""))
         elif "DEFAULT" in words and not _SEQUENCE_FUNCTIONS.isdisjoint(words):
             first, column = words.index("DEFAULT"), text(item[:1])
-            default = item[first : _closing(item, first) + 1]
+            default = item[first : first + len(Cursor(item, first).until(")")) + 1]
             removed[f"the default of {column}"] = f"ALTER COLUMN {column} SET {text(default)}"
             edits.append((default[0].start, default[-1].end, ""))
-        elif "AUTO_INCREMENT" in words and not any(_is_key_on(each[1:], item[0]) for each in items):
+        elif "AUTO_INCREMENT" in words and not any(_is_key_on(each, item[0]) for _, each in items):
             # MyISAM and Aria allow the column in second place, and InnoDB does not.
             edits.append((tokens[end].start, tokens[end].start, f", KEY {_ADDED_KEY} ({text(item[:1])})"))
             # Only InnoDB counts for the whole table here.
@@ -72,30 +75,11 @@ def detached(statement: str, *, has_history: bool = False) -> Detached:
         # MariaDB moves no system-versioned table out of InnoDB (error 4120).
         clause = "" if has_history else ", ".join([f"ENGINE={engine}", *of_engine.values()])
         removed[f"the engine {engine}"] = clause
-    body = statement
-    for start, stop, instead in sorted(edits, reverse=True):
-        body = body[:start] + instead + body[stop:]
-    return Detached(body=body[tokens[0].start :], removed=removed)
-
-
-def _closing(tokens: Sequence[Token], start: int) -> int:
-    """Return the place at which the first parenthesis from `start` on is closed."""
-    depth = 0
-    for at in range(start, len(tokens)):
-        depth += _DEPTHS.get(tokens[at].word, 0)
-        if tokens[at].word == ")" and not depth:
-            return at
-    raise AssertionError("MariaDB has shown a parenthesis that is not closed")
-
-
-def _items(listed: Sequence[Token]) -> Iterator[Sequence[Token]]:
-    """Yield the items of a list in parentheses, each with the comma or parenthesis before it."""
-    depth = start = 0
-    for at, token in enumerate(listed):
-        depth += _DEPTHS.get(token.word, 0)
-        if not depth or (depth == 1 and token.word == ","):
-            yield listed[start:at]
-            start = at
+    pieces, done = list[str](), tokens[0].start
+    for start, stop, instead in sorted(edits):
+        pieces += statement[done:start], instead
+        done = stop
+    return Detached(body="".join(pieces) + statement[done:], removed=removed)
 
 
 def _is_key_on(item: Sequence[Token], column: Token) -> bool:

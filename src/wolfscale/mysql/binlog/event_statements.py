@@ -1,11 +1,10 @@
 """This module reads what a logged statement does to the status of scheduled events (pure)."""
 
 import re
-from collections.abc import Sequence
 from dataclasses import dataclass
 
 from wolfscale.mysql.binlog.query import Query
-from wolfscale.mysql.lexer import Token, starts_with
+from wolfscale.mysql.cursor import LENIENT_KINDS, Cursor
 
 _MAY_CONCERN_EVENTS = re.compile(rb"EVENT|DATABASE|SCHEMA", re.IGNORECASE)
 _WITH_DEFINER = frozenset({"EVENT", "FUNCTION", "PACKAGE", "PROCEDURE", "TRIGGER", "VIEW"})
@@ -54,56 +53,45 @@ def event_change(query: Query) -> EventChange | None:
     """Return what a statement that MariaDB has executed does to events, or None if it concerns none."""
     if not _MAY_CONCERN_EVENTS.search(query.sql):
         return None
-    verb, tokens = query.tokens[:1], query.tokens[1:]
-    replaces, tokens = _after(tokens, "OR", "REPLACE")
-    if starts_with(tokens, ["DEFINER"]):
-        tokens = _from_keyword(tokens, _WITH_DEFINER)
-    kind, tokens = tokens[:1], tokens[1:]
-    if_missing, tokens = _after(tokens, "IF", "NOT", "EXISTS")
-    if not (tokens := _after(tokens, "IF", "EXISTS")[1]):
+    cursor = Cursor(query.tokens, 1)
+    replaces = cursor.accept("OR", "REPLACE")
+    if cursor.sees("DEFINER"):
+        _seek_keyword(cursor, _WITH_DEFINER)
+    kind = cursor.word()
+    cursor.at += 1
+    if_missing = cursor.accept("IF", "NOT", "EXISTS")
+    cursor.accept("IF", "EXISTS")
+    if (event := _name(cursor, query.database)) is None:
         return None
-    match verb[0].word, kind[0].word:
+    match query.tokens[0].word, kind:
         case "CREATE" | "DROP" as word, "DATABASE" | "SCHEMA" if replaces or word == "DROP":
-            return Dropped(schema=tokens[0].value, name=None)
+            return Dropped(schema=event.name, name=None)
         case "DROP", "EVENT":
-            event, _ = _name(tokens, query.database)
             return Dropped(schema=event.schema, name=event.name)
         case "CREATE", "EVENT":
-            clauses = _altered(tokens, query.database)
-            is_enabled = clauses.is_enabled is not False
-            return Created(event=clauses.event, is_enabled=is_enabled, if_missing=if_missing)
+            is_enabled = _altered(event, cursor, query.database).is_enabled is not False
+            return Created(event=event, is_enabled=is_enabled, if_missing=if_missing)
         case "ALTER", "EVENT":
-            return _altered(tokens, query.database)
+            return _altered(event, cursor, query.database)
         case _:
             return None
 
 
-def _altered(tokens: Sequence[Token], database: str) -> Altered:
-    """Read an event's name and the clauses before its body."""
-    event, tokens = _name(tokens, database)
-    renames, tokens = _after(
-        _from_keyword(tokens, frozenset({"RENAME", "ENABLE", "DISABLE", "DO"})), "RENAME", "TO"
-    )
-    new_name, tokens = _name(tokens, database) if renames and tokens else (event, tokens)
-    is_enabled = {"ENABLE": True, "DISABLE": False}.get(tokens[0].word) if tokens else None
-    return Altered(event=event, new_name=new_name, is_enabled=is_enabled)
+def _altered(event: EventName, cursor: Cursor, database: str) -> Altered:
+    """Read the clauses between an event's name and its body."""
+    _seek_keyword(cursor, frozenset({"RENAME", "ENABLE", "DISABLE", "DO"}))
+    new_name = _name(cursor, database) if cursor.accept("RENAME", "TO") else None
+    is_enabled = {"ENABLE": True, "DISABLE": False}.get(cursor.word())
+    return Altered(event=event, new_name=new_name or event, is_enabled=is_enabled)
 
 
-def _name(tokens: Sequence[Token], database: str) -> tuple[EventName, Sequence[Token]]:
-    match tokens:
-        case [schema, Token(word="."), name, *rest]:
-            return EventName(schema=schema.value, name=name.value), rest
-        case _:
-            return EventName(schema=database, name=tokens[0].value), tokens[1:]
+def _name(cursor: Cursor, database: str) -> EventName | None:
+    name = cursor.name(database, LENIENT_KINDS)
+    return EventName(schema=name[0], name=name[1]) if name else None
 
 
-def _after(tokens: Sequence[Token], *words: str) -> tuple[bool, Sequence[Token]]:
-    """Return whether the tokens begin with these words, and the tokens without them."""
-    return (True, tokens[len(words) :]) if starts_with(tokens, words) else (False, tokens)
-
-
-def _from_keyword(tokens: Sequence[Token], keywords: frozenset[str]) -> Sequence[Token]:
-    for place, token in enumerate(tokens):
-        if token.word in keywords and not (place and tokens[place - 1].word in _BEFORE_NAME):
-            return tokens[place:]
-    return ()
+def _seek_keyword(cursor: Cursor, keywords: frozenset[str]) -> None:
+    before = ""
+    while not cursor.is_at_end and (cursor.word() not in keywords or before in _BEFORE_NAME):
+        before = cursor.word()
+        cursor.at += 1

@@ -5,13 +5,15 @@ evaluates no default. `proxy.execution.leader_rows` has filled the helper column
 """
 
 import itertools
-from collections.abc import Collection, Iterator, Sequence
+from collections import Counter
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
 from wolfscale.errors import WolfScaleError
+from wolfscale.mysql.cursor import NAME_KINDS, Cursor
 from wolfscale.mysql.ddl.table_changes import depends_on_order, differs_between_servers, numbered_column
 from wolfscale.mysql.ddl.table_definitions import altered_table, qualified
-from wolfscale.mysql.lexer import Token, TokenKind, split_list, sql_of, words_of
+from wolfscale.mysql.lexer import Token, sql_of, words_of
 from wolfscale.mysql.names import as_utf8, folded, lower_case, upper_case
 
 HELPER_PREFIX = "wolfscale_helper_"
@@ -90,7 +92,7 @@ class _Clause:
 
     @property
     def is_about_column(self) -> bool:
-        is_other = any(_begins(self.body, words) for words in _NOT_COLUMNS)
+        is_other = any(itertools.starmap(Cursor(self.body).sees, _NOT_COLUMNS))
         return self.verb in ("ADD", *_CHANGES) and bool(self.body) and not is_other
 
     @property
@@ -102,10 +104,10 @@ class _Clause:
 
 def parse_alteration(text: str, tokens: Sequence[Token]) -> Alteration | None:
     """Split the tokens of one statement, or return None if it is no ALTER TABLE."""
-    if (table := altered_table(tokens, 0)) is None:
+    if (table := altered_table(tokens)) is None:
         return None
     schema, name, place = table
-    end = place + 2 * _begins(tokens[place:], ("WAIT",)) + _begins(tokens[place:], ("NOWAIT",))
+    end = place + {"WAIT": 2, "NOWAIT": 1}.get(Cursor(tokens, place).word(), 0)
     ordered = depends_on_order(tokens)
     return Alteration(
         schema=schema,
@@ -148,7 +150,7 @@ def order_of(alteration: Alteration) -> list[str]:
     if ("ORDER", "BY") not in pairs:
         return []
     return [
-        item[0].value for item in split_list(alteration.clauses[pairs.index(("ORDER", "BY")) + 2 :]) if item
+        item[0].value for item in Cursor(alteration.clauses, pairs.index(("ORDER", "BY")) + 2).items() if item
     ]
 
 
@@ -156,8 +158,8 @@ def drops_column(alteration: Alteration) -> bool:
     """Return whether an ALTER TABLE drops a column, and names no helper column itself."""
     names_helper = any(token.name.lower().startswith(HELPER_PREFIX) for token in alteration.clauses)
     return not names_helper and any(
-        _begins(item, ("DROP",)) and next(_clauses(item)).is_about_column
-        for item in split_list(alteration.clauses)
+        Cursor(item).sees("DROP") and next(_clauses(item)).is_about_column
+        for item in Cursor(alteration.clauses).items()
     )
 
 
@@ -180,7 +182,8 @@ def with_helpers(alteration: Alteration, columns: Collection[str]) -> tuple[str,
     """
     text, clauses = alteration.text, list(_clauses(alteration.clauses))
     about_columns = [clause for clause in clauses if clause.is_about_column]
-    named = [_folded(name) for clause in about_columns for name in clause.names]
+    named = Counter(_folded(name) for clause in about_columns for name in clause.names)
+    existing = {key: {key(as_utf8(each)) for each in columns} for key in (lower_case, upper_case, folded)}
     helpers: list[Helper] = []
     parts: list[str] = []
     # ADD puts a column after those that earlier clauses have appended, while CHANGE leaves it in its place.
@@ -192,9 +195,9 @@ def with_helpers(alteration: Alteration, columns: Collection[str]) -> tuple[str,
         adds, name = clause.verb == "ADD", clause.names[-1]
         attributes = _attributes(clause.body[len(clause.names) :])
         if "EXISTS" in words_of(clause.prefix):
-            if named.count(_folded(name)) > clause.names.count(name):
+            if named[_folded(name)] > clause.names.count(name):
                 raise NotExact("a column with IF [NOT] EXISTS is named twice; split the statement")
-            if adds == _exists(clause.names[0], columns):
+            if adds == _exists(clause.names[0], existing):
                 continue
         appends = adds and not attributes.keys() & {"FIRST", "AFTER"}
         if adds and differs_between_servers(clause.body) and "DEFAULT" in words_of(clause.body):
@@ -207,7 +210,7 @@ def with_helpers(alteration: Alteration, columns: Collection[str]) -> tuple[str,
     return f"{alteration.head} {', '.join(parts)}", helpers
 
 
-def _helper(name: str, text: str, attributes: dict[str, list[Token]], named: Collection[str]) -> Helper:
+def _helper(name: str, text: str, attributes: dict[str, Sequence[Token]], named: Collection[str]) -> Helper:
     value = attributes.get("DEFAULT", [])[1:]
     others = [token for word, tokens in attributes.items() if word != "DEFAULT" for token in tokens]
     if not value or differs_between_servers(others):
@@ -215,52 +218,44 @@ def _helper(name: str, text: str, attributes: dict[str, list[Token]], named: Col
     if attributes.keys() & {"REFERENCES", "PARTITION", "REMOVE"}:
         raise NotExact("REFERENCES or partitioning follows the DEFAULT; split the statement")
     for number, token in enumerate(value):
-        is_function = _begins(value[number + 1 : number + 2], ("(",))
-        is_name = token.kind in (TokenKind.WORD, TokenKind.QUOTED)
-        if is_name and not is_function and _folded(token.value) in named:
+        is_function = Cursor(value, number + 1).sees("(")
+        if token.kind in NAME_KINDS and not is_function and _folded(token.value) in named:
             raise NotExact("the DEFAULT reads a column that the statement changes; split the statement")
-    data_type = sql_of(text, attributes[""] + attributes.get("COLLATE", []))
+    data_type = sql_of(text, [*attributes[""], *attributes.get("COLLATE", ())])
     return Helper(name=name, data_type=data_type, value=sql_of(text, value))
 
 
 def _clauses(tokens: Sequence[Token]) -> Iterator[_Clause]:
     """Yield the clauses of an ALTER TABLE, with one for each item of ADD (...)."""
-    for item in split_list(tokens):
-        verb, place = item[0].word if item else "", 1
+    for item in Cursor(tokens).items():
+        verb, cursor = item[0].word if item else "", Cursor(item, 1)
         if verb not in ("ADD", *_CHANGES):
             yield _Clause(verb=verb, prefix=(), body=item)
             continue
         for words in (("COLUMN",), ("IF", "NOT", "EXISTS"), ("IF", "EXISTS")):
-            place += len(words) * _begins(item[place:], words)
-        if verb != "ADD" or not _begins(item[place:], ("(",)):
-            yield _Clause(verb=verb, prefix=item[:place], body=item[place:])
+            cursor.accept(*words)
+        prefix = item[: cursor.at]
+        if verb != "ADD" or not cursor.accept("("):
+            yield _Clause(verb=verb, prefix=prefix, body=cursor.rest())
             continue
         if words_of(item) & {"PARTITION", "PARTITIONING"}:
             raise NotExact("partitioning follows a list of columns; split the statement")
-        for body in split_list(item[place + 1 : -1]):
-            clause = _Clause(verb=verb, prefix=item[:place], body=body)
+        for body in Cursor(item[:-1], cursor.at).items():
+            clause = _Clause(verb=verb, prefix=prefix, body=body)
             yield clause if clause.is_about_column else _Clause(verb=verb, prefix=item[:1], body=body)
 
 
-def _attributes(definition: Sequence[Token]) -> dict[str, list[Token]]:
+def _attributes(definition: Sequence[Token]) -> dict[str, Sequence[Token]]:
     """Group the tokens of a column definition by the first word of each attribute, and "" for the type."""
-    current = list(definition[:1])
-    found = {"": current}
-    depth = cases = 0
-    for before, token in itertools.pairwise(definition):
-        is_name = before.word in ("@", "@@", ".") or (before.word == "AFTER" and len(current) == 1)
-        if not depth and not is_name:
+    cursor, starts, cases = Cursor(definition, 1), [0], 0
+    for token in cursor.outside():
+        before = definition[cursor.at - 1].word
+        if before not in ("@", "@@", ".") and not (before == "AFTER" and starts[-1] == cursor.at - 1):
             cases = max(0, cases + (token.word == "CASE") - (token.word == "END"))
             if not cases and token.word in _ATTRIBUTES:
-                current = found[token.word] = []
-        depth += (token.word == "(") - (token.word == ")")
-        current.append(token)
-    return found
-
-
-def _begins(tokens: Sequence[Token], words: tuple[str, ...]) -> bool:
-    """Return whether the tokens begin with these words and symbols."""
-    return tuple(token.word for token in tokens[: len(words)]) == words
+                starts.append(cursor.at)
+    spans = itertools.pairwise([*starts, len(definition)])
+    return {definition[start].word if start else "": definition[start:end] for start, end in spans}
 
 
 def _folded(name: str) -> str:
@@ -268,12 +263,9 @@ def _folded(name: str) -> str:
     return folded(as_utf8(name))
 
 
-def _exists(name: str, columns: Collection[str]) -> bool:
+def _exists(name: str, columns: Mapping[Callable[[str], str], set[str]]) -> bool:
     """Return whether a table has a column, unless that depends on the series of MariaDB."""
-    found = {
-        key(as_utf8(name)) in {key(as_utf8(each)) for each in columns}
-        for key in (lower_case, upper_case, folded)
-    }
+    found = {key(as_utf8(name)) in names for key, names in columns.items()}
     if len(found) > 1:
         raise NotExact("a name after IF [NOT] EXISTS is nearly that of a column; leave out the condition")
     return found.pop()

@@ -11,7 +11,8 @@ from collections.abc import Sequence
 from wolfscale.mysql.binlog.query import Query
 from wolfscale.mysql.binlog.status_variables import Variable
 from wolfscale.mysql.changed_tables import TableName
-from wolfscale.mysql.lexer import Token, TokenKind, split_list, tokenize
+from wolfscale.mysql.cursor import Cursor
+from wolfscale.mysql.lexer import Token, TokenKind, tokenize
 
 _LOSSY_MODES = (1 << 19) - (1 << 8)
 """These bits of sql_mode, from POSTGRESQL to ANSI, are `table_definitions.LOSSY_MODES`."""
@@ -38,7 +39,7 @@ def why_incomplete(query: Query, *, has_rows: bool) -> str:
         return "the definition is logged in UTF-8, and read in the client's character set"
     tokens = query.tokens
     start = next((place for place, token in enumerate(tokens) if token.word == "("), 0)
-    for column in split_list(tokens[start + 1 :]):
+    for column in Cursor(tokens, start + 1).items():
         if _has_replaced_characters(column):
             return "the logged definition has a '?' that may stand for another character"
         if _has_rounded_default(column):

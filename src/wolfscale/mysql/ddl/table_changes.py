@@ -7,9 +7,10 @@ in local insertion order, and replicas insert in commit order (observed on Maria
 """
 
 import itertools
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 
-from wolfscale.mysql.lexer import Token, TokenKind, split_list, words_of
+from wolfscale.mysql.cursor import Cursor
+from wolfscale.mysql.lexer import Token, TokenKind, words_of
 
 _FUNCTIONS = frozenset(
     {
@@ -34,7 +35,7 @@ _FUNCTIONS = frozenset(
     }
 )
 _TRANSACTION_TYPES = frozenset({"BIGINT", "INT8"})
-_BEFORE_NAMES = (["TABLE"], ["EXISTS"], ["."])
+_BEFORE_NAMES = ("TABLE", "EXISTS", ".")
 _END = Token(kind=TokenKind.SYMBOL, value="", word="", start=0, end=0)
 _WITHOUT_PARENTHESES = frozenset({"CURRENT_USER", "CURRENT_ROLE", "@", "@@"})
 _SEQUENCE_READS = frozenset(
@@ -54,7 +55,7 @@ def has_nondeterministic_default(tokens: Sequence[Token]) -> bool:
     head = [token.word for token in tokens[:5]]
     if head[:1] != ["ALTER"] or "TABLE" not in head:
         return False
-    for item in split_list(tokens):
+    for item in Cursor(tokens).items():
         words = [token.word for token in item]
         if "ADD" not in words or "DEFAULT" not in words:
             continue
@@ -67,7 +68,7 @@ def differs_between_servers(tokens: Sequence[Token]) -> bool:
     """Return whether the tokens contain an expression whose value differs between servers."""
     return reads_sequence(tokens) or any(
         token.word in _WITHOUT_PARENTHESES or (token.word in _FUNCTIONS and following.word == "(")
-        for token, following in itertools.pairwise([*tokens, _END])
+        for token, following in _with_following(tokens)
     )
 
 
@@ -83,15 +84,12 @@ def counts_transactions(tokens: Sequence[Token]) -> bool:
     """
     if not tokens or tokens[0].word not in ("CREATE", "ALTER"):
         return False
-    column: list[str] = []
-    for token, following in itertools.pairwise([*tokens, _END]):
-        if token.word == ",":
-            column.clear()
-        elif token.word == "ROW" and following.word in ("START", "END") and column[-1:] == ["AS"]:
-            if not _TRANSACTION_TYPES.isdisjoint(column):
-                return True
-        else:
-            column.append(token.word)
+    has_type, before = False, ""
+    for token, following in _with_following(tokens):
+        if token.word == "ROW" and following.word in ("START", "END") and before == "AS" and has_type:
+            return True
+        has_type = token.word in _TRANSACTION_TYPES or (has_type and token.word != ",")
+        before = token.word
     return False
 
 
@@ -116,7 +114,7 @@ def depends_on_order(tokens: Sequence[Token]) -> bool:
     # AUTO_INCREMENT = 5 only sets the next value for new rows.
     return any(
         token.word == "AUTO_INCREMENT" and following.word != "=" and following.kind is not TokenKind.NUMBER
-        for token, following in itertools.pairwise([*tokens, _END])
+        for token, following in _with_following(tokens)
     )
 
 
@@ -131,7 +129,7 @@ def numbered_column(tokens: Sequence[Token]) -> str | None:
     """
     if "IGNORE" in [token.word for token in tokens[:4]]:
         return None
-    columns = [_changed_column(item) for item in split_list(tokens) if depends_on_order(item)]
+    columns = [_changed_column(item) for item in Cursor(tokens).items() if depends_on_order(item)]
     # MariaDB allows only one AUTO_INCREMENT column.
     return columns[0] if len(columns) == 1 else None
 
@@ -160,12 +158,16 @@ def order_query(schema: str, name: str) -> str:
 
 def _changed_column(item: Sequence[Token]) -> str | None:
     """Return the column of a MODIFY or CHANGE clause, which may be preceded by ALTER TABLE and its name."""
-    words = [token.word for token in item]
-    for place, word in enumerate(words):
-        if word in ("MODIFY", "CHANGE") and words[place - 1 : place] not in _BEFORE_NAMES:
-            place += 2 if words[place + 1 : place + 2] == ["COLUMN"] else 1
-            place += 2 if words[place : place + 2] == ["IF", "EXISTS"] else 0
-            return item[place].value if place < len(item) else None
-        if word in ("ADD", "("):
+    for place, token in enumerate(item):
+        if token.word in ("MODIFY", "CHANGE") and not (place and item[place - 1].word in _BEFORE_NAMES):
+            cursor = Cursor(item, place + 1)
+            cursor.accept("COLUMN")
+            cursor.accept("IF", "EXISTS")
+            return None if cursor.is_at_end else item[cursor.at].value
+        if token.word in ("ADD", "("):
             break
     return None
+
+
+def _with_following(tokens: Sequence[Token]) -> Iterator[tuple[Token, Token]]:
+    return itertools.pairwise(itertools.chain(tokens, [_END]))

@@ -14,9 +14,10 @@ TABLE of a temporary table, which replicas do not have.
 """
 
 import itertools
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
 
+from wolfscale.mysql.cursor import NAME_KINDS, Cursor
 from wolfscale.mysql.ddl.table_changes import (
     depends_on_order,
     has_nondeterministic_default,
@@ -24,7 +25,7 @@ from wolfscale.mysql.ddl.table_changes import (
 )
 from wolfscale.mysql.ddl.table_engines import engine_place
 from wolfscale.mysql.ddl.versioned_cascades import cascades, is_versioned
-from wolfscale.mysql.lexer import Token, TokenKind, starts_with, words_of
+from wolfscale.mysql.lexer import Token, TokenKind, words_of
 from wolfscale.mysql.mariadb_versions import BLOCK_ENCRYPTION_MODE, Version
 
 LOSSY_MODES = (
@@ -44,6 +45,9 @@ LOSSY_MODES = (
 
 _EXPRESSION_SETTINGS = ("DEFAULT_REGEX_FLAGS", "DEFAULT_WEEK_FORMAT", "DIV_PRECISION_INCREMENT")
 _ENCRYPTION_MODE = "BLOCK_ENCRYPTION_MODE"
+_NAME_KINDS = (*NAME_KINDS, TokenKind.NUMBER)
+_MAX_OVERLAP = 8
+"""DDL is read no further than this many later heads of its kind; in valid SQL it has ended by then."""
 
 
 def expression_settings(version: Version) -> tuple[str, ...]:
@@ -129,22 +133,27 @@ class LoggedTables:
 
     def __or__(self, other: LoggedTables) -> LoggedTables:
         """Merge the table DDL of two statements of one multi-statement query."""
-        return LoggedTables(
-            copies=self.copies + other.copies,
-            from_query=self.from_query or other.from_query,
-            temporary=self.temporary | other.temporary,
-            changes_schema=self.changes_schema or other.changes_schema,
-            changes_mode=self.changes_mode or other.changes_mode,
-            renamed=self.renamed + other.renamed,
-            altered=self.altered or other.altered,
-            filled=self.filled or other.filled,
-            numbered=self.numbered + other.numbered,
-            versioned=self.versioned + other.versioned,
-            cascading=self.cascading + other.cascading,
-            default_engine=self.default_engine or other.default_engine,
-            changes_engine=self.changes_engine or other.changes_engine,
-            changes_expressions=self.changes_expressions or other.changes_expressions,
-        )
+        return merged([self, other])
+
+
+def merged(parts: Sequence[LoggedTables]) -> LoggedTables:
+    """Merge the table DDL of the statements of one multi-statement query."""
+    return LoggedTables(
+        copies=tuple(each for part in parts for each in part.copies),
+        from_query=any(part.from_query for part in parts),
+        temporary=frozenset(each for part in parts for each in part.temporary),
+        changes_schema=any(part.changes_schema for part in parts),
+        changes_mode=any(part.changes_mode for part in parts),
+        renamed=tuple(each for part in parts for each in part.renamed),
+        altered=any(part.altered for part in parts),
+        filled=any(part.filled for part in parts),
+        numbered=tuple(each for part in parts for each in part.numbered),
+        versioned=tuple(each for part in parts for each in part.versioned),
+        cascading=tuple(each for part in parts for each in part.cascading),
+        default_engine=any(part.default_engine for part in parts),
+        changes_engine=any(part.changes_engine for part in parts),
+        changes_expressions=any(part.changes_expressions for part in parts),
+    )
 
 
 def qualified(schema: str | None, name: str) -> str:
@@ -164,25 +173,22 @@ def logged_tables(tokens: Sequence[Token]) -> LoggedTables | None:
     temporary: set[str] = set()
     from_query = default_engine = False
     engine_at = None
-    for start in _creations(tokens):
-        creation = _creation(tokens, start)
-        target = _table_name(tokens, creation.place)
-        if target is None:
+    for statement in _from_heads(tokens, "CREATE", _creation):
+        cursor = Cursor(statement)
+        kind = _creation(cursor)
+        if (target := _table_name(cursor)) is None:
             continue
-        schema, name, place = target
-        if creation.temporary:
-            temporary.add(name)
+        if kind.startswith("TEMPORARY"):
+            temporary.add(target[1])
             continue
-        after_name = place
-        if place < len(tokens) and tokens[place].word == "(":
-            place += 1
-        if place < len(tokens) and tokens[place].word == "LIKE":
-            source = _table_name(tokens, place + 1)
-            if source is not None:
-                copies.append(TableCopy(schema, name, source[0], source[1]))
+        after_name = cursor.at
+        cursor.accept("(")
+        if cursor.accept("LIKE"):
+            if source := _table_name(cursor):
+                copies.append(TableCopy(*target, *source))
             continue
-        from_query |= not creation.sequence and _has_query(tokens[place:])
-        engine_at = engine_place(tokens, after_name, sequence=creation.sequence)
+        from_query |= kind == "TABLE" and _has_query(cursor)
+        engine_at = engine_place(statement, after_name, sequence=kind == "SEQUENCE")
         default_engine |= engine_at is not None
     alterations = list(_alterations(tokens)) if altered else []
     return replace(
@@ -217,45 +223,58 @@ def what_changes(tokens: Sequence[Token]) -> LoggedTables:
     )
 
 
-def altered_table(tokens: Sequence[Token], start: int) -> tuple[str | None, str, int] | None:
-    """Return the schema, the name and the index after the name if an ALTER TABLE begins at `start`."""
-    place = start + 1
-    while place < len(tokens) and tokens[place].word in ("ONLINE", "OFFLINE", "IGNORE"):
-        place += 1
-    if not starts_with(tokens[start:place], ("ALTER",)) or not starts_with(tokens[place:], ("TABLE",)):
-        return None
-    return _table_name(tokens, place + (3 if starts_with(tokens[place + 1 :], ("IF", "EXISTS")) else 1))
+def altered_table(tokens: Sequence[Token]) -> tuple[str | None, str, int] | None:
+    """Return the schema, the name and the index after the name if the tokens begin with ALTER TABLE."""
+    cursor = Cursor(tokens)
+    return (*name, cursor.at) if (name := _alteration(cursor)) else None
 
 
 def indexed_table(tokens: Sequence[Token]) -> tuple[str | None, str, int] | None:
     """Return the same as `altered_table` for a CREATE INDEX or DROP INDEX."""
-    words = [token.word for token in tokens]
-    is_index = "INDEX" in words[1:3] and words[0] in ("CREATE", "DROP") and "ON" in words
-    return _table_name(tokens, words.index("ON") + 1) if is_index else None
+    cursor = Cursor(tokens)
+    is_index = cursor.word() in ("CREATE", "DROP") and "INDEX" in (cursor.word(1), cursor.word(2))
+    name = _table_name(cursor) if is_index and cursor.seek("ON") and cursor.accept("ON") else None
+    return (*name, cursor.at) if name else None
+
+
+def _from_heads(
+    tokens: Sequence[Token], verb: str, head: Callable[[Cursor], object]
+) -> Iterator[Sequence[Token]]:
+    """Yield the tokens from each place at which a verb begins a head, without copying the rest each time."""
+    verbs = (at for at, token in enumerate(tokens) if token.word == verb)
+    starts = [at for at in verbs if not (at and tokens[at - 1].word == "SHOW") and head(Cursor(tokens, at))]
+    for start, end in itertools.zip_longest(starts, starts[_MAX_OVERLAP:]):
+        yield tokens[start:end]
+
+
+def _alteration(cursor: Cursor) -> tuple[str | None, str] | None:
+    """Pass ALTER [ONLINE] [IGNORE] TABLE [IF EXISTS] and a name, and return the name."""
+    if not cursor.accept("ALTER"):
+        return None
+    cursor.skip(("ONLINE", "OFFLINE", "IGNORE"))
+    if not cursor.accept("TABLE"):
+        return None
+    cursor.accept("IF", "EXISTS")
+    return _table_name(cursor)
 
 
 def _alterations(tokens: Sequence[Token]) -> Iterator[tuple[tuple[str | None, str], Sequence[Token]]]:
     """Yield the table and the tokens of each ALTER TABLE in the SQL."""
-    for start, token in enumerate(tokens):
-        if token.word == "ALTER" and (target := altered_table(tokens, start)) is not None:
-            yield target[:2], list(itertools.takewhile(lambda token: token.word != ";", tokens[start:]))
+    for statement in _from_heads(tokens, "ALTER", _alteration):
+        cursor = Cursor(statement)
+        if table := _alteration(cursor):
+            cursor.seek(";")
+            yield table, statement[: cursor.at]
 
 
 def _renamed(tokens: Sequence[Token]) -> Iterator[tuple[str | None, str]]:
-    for number, token in enumerate(tokens[:-1]):
-        if token.word != "RENAME" or tokens[number + 1].word not in ("TABLE", "TABLES"):
-            continue
-        place = number + 2
-        if starts_with(tokens[place:], ("IF", "EXISTS")):
-            place += 2
-        while (source := _table_name(tokens, place)) is not None:
-            yield source[:2]
-            place = source[2]
-            while place < len(tokens) and tokens[place].word not in (",", ";"):
-                place += 1
-            if place >= len(tokens) or tokens[place].word == ";":
+    for statement in _from_heads(tokens, "RENAME", lambda cursor: cursor.word(1) in ("TABLE", "TABLES")):
+        cursor = Cursor(statement, 2)
+        cursor.accept("IF", "EXISTS")
+        while source := _table_name(cursor):
+            yield source
+            if not (cursor.seek(",", ";") and cursor.accept(",")):
                 break
-            place += 1
 
 
 def _may_lose_options(tokens: Sequence[Token]) -> bool:
@@ -274,67 +293,23 @@ def _may_lose_options(tokens: Sequence[Token]) -> bool:
     return False
 
 
-def _creations(tokens: Sequence[Token]) -> Iterator[int]:
-    return (
-        number
-        for number, token in enumerate(tokens)
-        if token.kind is TokenKind.WORD
-        and token.word == "CREATE"
-        and not (number and tokens[number - 1].word == "SHOW")
-    )
+def _creation(cursor: Cursor) -> str:
+    """Pass CREATE [OR REPLACE] [TEMPORARY] {TABLE | SEQUENCE} [IF NOT EXISTS], and return the kind or ""."""
+    cursor.accept("CREATE")
+    cursor.accept("OR", "REPLACE")
+    temporary = "TEMPORARY " if cursor.accept("TEMPORARY") else ""
+    kind = next(filter(cursor.accept, ("TABLE", "SEQUENCE")), "")
+    cursor.accept("IF", "NOT", "EXISTS")
+    return kind and temporary + kind
 
 
-@dataclass(frozen=True, slots=True)
-class _Creation:
-    """In a parsed CREATE, `place` is the index of the table name, or the token count if there is no table."""
-
-    place: int
-    temporary: bool = False
-    sequence: bool = False
+def _table_name(cursor: Cursor) -> tuple[str | None, str] | None:
+    cursor.accept(".")  # in ODBC syntax, a leading dot means the default schema
+    return cursor.name(None, _NAME_KINDS)
 
 
-def _creation(tokens: Sequence[Token], start: int) -> _Creation:
-    """Parse CREATE [OR REPLACE] [TEMPORARY] {TABLE | SEQUENCE} [IF NOT EXISTS]."""
-    place, temporary = start + 1, False
-    if starts_with(tokens[place:], ("OR", "REPLACE")):
-        place += 2
-    if starts_with(tokens[place:], ("TEMPORARY",)):
-        place, temporary = place + 1, True
-    sequence = starts_with(tokens[place:], ("SEQUENCE",))
-    if not sequence and not starts_with(tokens[place:], ("TABLE",)):
-        return _Creation(len(tokens))
-    place += 1
-    if starts_with(tokens[place:], ("IF", "NOT", "EXISTS")):
-        place += 3
-    return _Creation(place, temporary, sequence)
-
-
-def _table_name(tokens: Sequence[Token], place: int) -> tuple[str | None, str, int] | None:
-    """Return the schema, the name and the index after a table name, or None if no name starts at `place`."""
-    names: list[str] = []
-    if place < len(tokens) and tokens[place].word == ".":
-        place += 1  # in ODBC syntax, a leading dot means the default schema
-    while place < len(tokens) and tokens[place].kind in (TokenKind.WORD, TokenKind.QUOTED, TokenKind.NUMBER):
-        names.append(tokens[place].value)
-        place += 1
-        if len(names) == 2 or place >= len(tokens) or tokens[place].word != ".":
-            break
-        place += 1
-    match names:
-        case [name]:
-            return None, name, place
-        case [schema, name]:
-            return schema, name, place
-    return None
-
-
-def _has_query(tokens: Sequence[Token]) -> bool:
-    for number, token in enumerate(tokens):
-        if token.kind is TokenKind.SYMBOL and token.word == ";":
-            return False
-        if token.kind is TokenKind.WORD and (
-            token.word == "SELECT"
-            or (token.word == "VALUES" and number + 1 < len(tokens) and tokens[number + 1].word == "(")
-        ):
+def _has_query(cursor: Cursor) -> bool:
+    while cursor.seek(";", "SELECT", "VALUES") and not cursor.sees(";"):
+        if cursor.accept("SELECT") or (cursor.accept("VALUES") and cursor.sees("(")):
             return True
     return False

@@ -7,7 +7,8 @@ MariaDB logs such a statement as it was sent. Replicas then use their own defaul
 import itertools
 from collections.abc import Sequence
 
-from wolfscale.mysql.lexer import Token, TokenKind
+from wolfscale.mysql.cursor import Cursor
+from wolfscale.mysql.lexer import Token
 
 REPLICAS_ENGINE = "InnoDB"
 """A server uses this default engine unless it was started with another one."""
@@ -55,23 +56,18 @@ def engine_place(tokens: Sequence[Token], after_name: int, *, sequence: bool) ->
         after_name: the index of the token after the name of the new table.
         sequence: whether the statement creates a sequence.
     """
-    place = tokens[after_name - 1].end
-    depth = 0
-    for number in range(after_name, len(tokens)):
-        token = tokens[number]
-        if token.kind is TokenKind.SYMBOL:
-            if not depth and (token.word == ";" or (token.word == "(" and _begins_query(tokens, number + 1))):
-                break
-            depth += (token.word == "(") - (token.word == ")")
-            if token.word == ")" and not depth and place == tokens[after_name - 1].end:
-                place = token.end
-        elif token.kind is TokenKind.WORD and not depth:
-            if token.word in _ENGINE_WORDS:
-                return None
-            if not sequence and (token.word == "AS" or _begins_query(tokens, number)):
-                break
-        if sequence:
-            place = token.end  # sequence options precede table options
+    cursor = Cursor(tokens, after_name)
+    place = name_end = tokens[after_name - 1].end
+    for token in cursor.outside():
+        if token.word == ";" or (token.word == "(" and _begins_query(tokens, cursor.at + 1)):
+            break
+        if token.word in _ENGINE_WORDS:
+            return None
+        if not sequence and token.word != "(" and (token.word == "AS" or _begins_query(tokens, cursor.at)):
+            break
+        # Sequence options precede table options, and so do the columns.
+        if sequence or (token.word == ")" and place == name_end):
+            place = token.end
     return place
 
 

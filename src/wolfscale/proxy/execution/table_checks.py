@@ -18,6 +18,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from wolfscale.mysql.constants import Command
+from wolfscale.mysql.cursor import Cursor
 from wolfscale.mysql.ddl.alterations import Alteration, nested_alteration, parse_alteration
 from wolfscale.mysql.ddl.table_definitions import (
     LoggedTables,
@@ -133,7 +134,7 @@ class TableChecks:
     async def alters_temporary(self, writer: BackendConnection, request: Request, sql: bytes) -> bool:
         """Return whether SQL is certainly one ALTER of a temporary table of this connection."""
         tokens = self._only_statement(writer, request, sql)
-        table = altered_table(tokens, 0) or indexed_table(tokens)
+        table = altered_table(tokens) or indexed_table(tokens)
         if table is None:
             return False
         # `ask` sets tracked variables, which a later OK would report to the client.
@@ -413,10 +414,5 @@ def _shown(schema: str | None, name: str) -> str:
 
 def _options(definition: str) -> dict[str, str]:
     """Map each word in the table options of SHOW CREATE TABLE to the word that follows it."""
-    depth = 0
-    words: list[str] = []
-    for token in tokenize(definition, _PLAIN_MODE).tokens:
-        depth += (token.word == "(") - (token.word == ")")
-        if not depth and token.kind is TokenKind.WORD:
-            words.append(token.value)
-    return dict(itertools.pairwise(words))
+    outside = Cursor(tokenize(definition, _PLAIN_MODE).tokens).outside()
+    return dict(itertools.pairwise(token.value for token in outside if token.kind is TokenKind.WORD))

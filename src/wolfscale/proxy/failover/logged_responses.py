@@ -4,12 +4,12 @@ A client needs this when the leader died before it could respond. If the rows an
 different responses, none is built: a wrong row count would be worse than an error.
 """
 
-import itertools
 from collections.abc import Sequence
 from dataclasses import dataclass
 
 from wolfscale.mysql.binlog.header import EventType
 from wolfscale.mysql.binlog.rows import ChangedRows
+from wolfscale.mysql.cursor import LENIENT_KINDS, Cursor
 from wolfscale.mysql.lexer import Token, TokenKind
 from wolfscale.mysql.names import caseless
 from wolfscale.mysql.results import Ok
@@ -25,7 +25,6 @@ _UNCLEAR_WORDS = frozenset({"RETURNING", "DUPLICATE", "LAST_INSERT_ID"})
 The response may contain rows, count rows that were matched but not changed, or report an id that no row has.
 """
 _BEFORE_TABLE = frozenset({"INSERT", "INTO", "IGNORE", "LOW_PRIORITY", "HIGH_PRIORITY", "DELAYED"})
-_AFTER_CONDITIONS = frozenset({"ORDER", "LIMIT"})
 _UINT64 = (1 << 64) - 1
 
 
@@ -132,33 +131,18 @@ def _inserted_id(
 
 def _named_columns(tokens: Sequence[Token]) -> frozenset[str] | None:
     """Return the column list of an INSERT, or None if it has none."""
-    rest = iter(tokens)
-    for token in rest:
-        if token.word in _BEFORE_TABLE:
-            continue
-        following = next(rest, None)
-        if following is None or following.word != ".":
-            break
-    if following is None or following.word != "(":
-        return None
-    return frozenset(
-        caseless(token.name) for token in itertools.takewhile(lambda token: token.word != ")", rest)
-    )
+    cursor = Cursor(tokens)
+    cursor.skip(_BEFORE_TABLE)
+    listed = cursor.group() if cursor.name("", LENIENT_KINDS) else None
+    return None if listed is None else frozenset(caseless(token.name) for token in listed)
 
 
 def _names_one_row(tokens: Sequence[Token], definition: Definition) -> bool:
     """Return whether the WHERE clause of an UPDATE fixes every column of a unique key with an equality."""
-    conditions: list[list[Token]] = [[]]
-    depth, inside = 0, False
-    for token in tokens:
-        depth += (token.word == "(") - (token.word == ")")
-        if depth == 0 and token.word in _AFTER_CONDITIONS:
-            break
-        if depth == 0 and inside and token.word == "AND":
-            conditions.append([])
-        elif inside:
-            conditions[-1].append(token)
-        inside = inside or (depth == 0 and token.word == "WHERE")
+    cursor = Cursor(Cursor(tokens).until("ORDER", "LIMIT"))
+    cursor.until("WHERE")
+    cursor.accept("WHERE")
+    conditions = list(cursor.items("AND"))
     if any(token.word in ("OR", "||", "XOR", "BETWEEN", "NOT", "!") for item in conditions for token in item):
         return False
     types = {column.name: column.type for column in definition.columns}

@@ -6,6 +6,8 @@ EXECUTE IMMEDIATE of its own, under the same SET STATEMENT as the client's. The 
 can only be a SELECT of hexadecimal digits.
 """
 
+from bisect import bisect_right
+
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.errors import ServerError
 from wolfscale.mysql.lexer import Token, Tokens
@@ -49,7 +51,7 @@ def decode_value(rows: list[tuple[bytes | None, ...]]) -> bytes | None:
 
 def has_settings(tokens: Tokens, source: tuple[int, int]) -> bool:
     """Return whether SET STATEMENT precedes the PREPARE or EXECUTE IMMEDIATE."""
-    return _verb(tokens, source[0]) is not tokens.tokens[0]
+    return _verb(tokens, source[0]) != tokens.tokens[0]
 
 
 def error_of(error: ServerError, tokens: Tokens, source: tuple[int, int]) -> ServerError:
@@ -67,5 +69,5 @@ def error_in(clause: str, error: ServerError) -> ServerError:
 
 def _verb(tokens: Tokens, start: int) -> Token:
     """Return the EXECUTE or PREPARE token of the statement whose expression starts at this offset."""
-    before = [token for token in tokens.tokens if token.end <= start]
+    before = tokens.tokens[: bisect_right(tokens.tokens, start, key=lambda token: token.end)]
     return before[-2] if before[-1].word == "IMMEDIATE" else before[-3]

@@ -12,6 +12,7 @@ import re
 from bisect import bisect_left
 from collections.abc import Iterator, Sequence
 
+from wolfscale.mysql.cursor import Cursor
 from wolfscale.mysql.lexer import LexerMode, Token, TokenKind, decode_sql, encode_sql, tokenize
 from wolfscale.proxy.rewrites.stored_programs import Edit, edited, in_literals
 from wolfscale.proxy.rules.assignments import FIXED_VALUES
@@ -100,11 +101,11 @@ def _declares(tokens: Sequence[Token], name: str) -> bool:
 
 def _set_items(tokens: Sequence[Token]) -> Iterator[Sequence[Token]]:
     """Yield the items of each SET statement, but not of the SET clauses that assign to columns."""
-    start, depth, changes_rows = 0, 0, False
-    for number, token in enumerate(tokens):
+    cursor, start, changes_rows = Cursor(tokens), 0, False
+    for token in cursor.outside():
+        number = cursor.at
         word, before = token.word, tokens[number - 1].word if number else ""
-        depth += (word == "(") - (word == ")")
-        if depth or (before in {".", "@"} and token.kind is TokenKind.WORD):
+        if before in {".", "@"} and token.kind is TokenKind.WORD:
             continue
         if start and (word == "," or word in _END_OF_LIST):
             yield tokens[start:number]
@@ -113,7 +114,7 @@ def _set_items(tokens: Sequence[Token]) -> Iterator[Sequence[Token]]:
             changes_rows = False
         elif word == ":=" and not start and number > 1 and tokens[number - 2].word in _BEFORE_STATEMENT:
             start = number - 1  # In sql_mode ORACLE an assignment needs no SET.
-        elif word != "UPDATE" and number + 1 < len(tokens) and tokens[number + 1].word == "(":
+        elif word != "UPDATE" and cursor.word(1) == "(":
             pass  # This is the type SET, or the function INSERT() or REPLACE().
         elif word in _ROW_CHANGES and before not in {"OR", "BEFORE", "AFTER"}:
             changes_rows = True

@@ -119,7 +119,7 @@ def id_template(sql: bytes, mode: LexerMode, character_set: str = "") -> IdTempl
 
 def _lexed_template(sql: bytes, mode: LexerMode, character_set: str) -> IdTemplate | None:
     if len(sql) > MAX_TEXT_BYTES:
-        if any(found.lastgroup == "call" for found in _pattern(mode).finditer(sql)):
+        if _has_call(sql, mode):
             raise _refusal(
                 f"wolfscale_id() cannot be used in a statement of more than {MAX_TEXT_BYTES >> 20} MiB, "
                 "except in a simple INSERT or REPLACE: get the ids first (GET /ids, or SET @id = "
@@ -158,6 +158,19 @@ def _calls(tokens: Sequence[Token]) -> Iterator[FunctionCall]:
                 "row"
             )
         yield call
+
+
+def _has_call(sql: bytes, mode: LexerMode) -> bool:
+    """Return whether SQL of any length has an id call before any quote or comment that is not closed."""
+    for found in _pattern(mode).finditer(sql):
+        if found.lastgroup == "call":
+            return True
+        # Each further one would be followed to the end of the SQL.
+        if found["other"] in (b"'", b'"', b"`", b"/*") and not sql.startswith(
+            (b"/*!", b"/*M!"), found.start()
+        ):
+            break
+    return False
 
 
 def _calls_in_rows(sql: bytes, mode: LexerMode) -> list[FunctionCall] | None:

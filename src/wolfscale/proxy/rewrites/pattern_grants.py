@@ -9,6 +9,7 @@ import itertools
 import re
 from collections.abc import Sequence
 
+from wolfscale.mysql.cursor import between_semicolons
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.lexer import LexerMode, Token, decode_sql, encode_sql, quoted, sql_of, tokenize, words_of
 from wolfscale.mysql.privileges import SHIELDED
@@ -53,8 +54,7 @@ def with_closed_schemas(sql: bytes, mode: LexerMode, character_set: str) -> byte
 def _rewritten(text: str, mode: LexerMode) -> str:
     tokens = tokenize(text, mode).tokens
     edits = list(in_literals(tokens, mode, lambda inner: _rewritten(inner, mode)))
-    for _, group in itertools.groupby(tokens, lambda token: token.word == ";"):
-        statement = _from_verb(list(group))
+    for statement in map(_from_verb, between_semicolons(tokens)):
         if (grant := parse_grant(statement)) is None:
             steps = with_named_grantees(text, statement, mode)
         else:

@@ -10,7 +10,7 @@ from collections.abc import Iterator, Sequence
 
 from wolfscale.mysql.lexer import LexerMode, Token, TokenKind, tokenize
 from wolfscale.proxy.cluster.processes import COLUMNS, NEWER_COLUMNS, Row
-from wolfscale.proxy.sql.function_calls import as_named, has_name, select_items
+from wolfscale.proxy.sql.function_calls import as_named, has_name, select_items, starts_in
 from wolfscale.proxy.sql.splitting import split_statements
 
 _MENTION = b"processlist"
@@ -138,7 +138,7 @@ def _names(tokens: Sequence[Token], sql: bytes, changes: Sequence[_Change]) -> I
     tables = [start for start, _, table in changes if table]
     for item in select_items(tokens) if tables else ():
         start, end = item[0].start, item[-1].end
-        if any(start <= table < end for table in tables) and has_name(item) is False:
+        if starts_in(item, tables) and has_name(item) is False:
             yield end, end, as_named(sql[start:end])
 
 

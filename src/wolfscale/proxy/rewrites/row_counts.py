@@ -9,8 +9,9 @@ import re
 from collections.abc import Sequence
 from dataclasses import dataclass
 
+from wolfscale.mysql.cursor import Cursor
 from wolfscale.mysql.error_numbers import Errno
-from wolfscale.mysql.lexer import LexerMode, Token, split_list, tokenize
+from wolfscale.mysql.lexer import LexerMode, Token, tokenize
 from wolfscale.proxy.errors import ProxyError
 from wolfscale.proxy.rules.diagnostics import keeps_found_rows, keeps_warnings
 from wolfscale.proxy.sql.function_calls import text_around_calls
@@ -77,7 +78,7 @@ def with_counts(sql: bytes, mode: LexerMode, counts: StatementCounts) -> bytes:
     if counts.row_count is not None and (assignments := _diagnostics(sql, mode, counts)):
         return assignments
     statements = split_statements(tokenize(sql.decode("latin-1"), mode).tokens)
-    given, start = b"", 0
+    given, start = list[bytes](), 0
     for part in statements:
         text = sql if len(statements) == 1 else sql[start : part[-1].end]
         end = start + len(text)
@@ -85,11 +86,11 @@ def with_counts(sql: bytes, mode: LexerMode, counts: StatementCounts) -> bytes:
             text = _put_in(text, mode, "ROW_COUNT", counts.row_count)
             text = _put_in(text, mode, "@@WARNING_COUNT", counts.warnings)
             text = _put_in(text, mode, "@@ERROR_COUNT", counts.errors)
-        given += _put_in(text, mode, "FOUND_ROWS", counts.found_rows)
+        given.append(_put_in(text, mode, "FOUND_ROWS", counts.found_rows))
         start = end
         if not keeps_found_rows(part):
             break
-    return given + sql[start:]
+    return b"".join(given) + sql[start:]
 
 
 def restoring(row_count: int, found_rows: int | None) -> bytes:
@@ -122,15 +123,15 @@ def _put_in(sql: bytes, mode: LexerMode, name: str, value: int | None) -> bytes:
 
 def _diagnostics(sql: bytes, mode: LexerMode, counts: StatementCounts) -> bytes | None:
     """Rewrite GET [CURRENT] DIAGNOSTICS @a = ROW_COUNT, @b = NUMBER as a SET; return None for other SQL."""
-    tokens = [token for token in tokenize(sql.decode("latin-1"), mode).tokens if token.word != ";"]
-    words = [token.word for token in tokens[:3]]
-    if words[:2] == ["GET", "CURRENT"]:
-        tokens = tokens[1:]
-    elif words[:1] != ["GET"]:
+    lexed = tokenize(sql.decode("latin-1"), mode).tokens
+    if next((token.word for token in lexed if token.word != ";"), "") != "GET":
         return None
+    cursor = Cursor([token for token in lexed if token.word != ";"], 1)
+    cursor.accept("CURRENT")
+    cursor.at += 1
     number = b"@@warning_count" if counts.warnings is None else b"%d" % counts.warnings
     values = {"ROW_COUNT": b"%d" % (counts.row_count or 0), "NUMBER": number}
-    parts = [_set_item(sql, item, values) for item in split_list(tokens[2:])]
+    parts = [_set_item(sql, item, values) for item in cursor.items()]
     known = [part for part in parts if part is not None]
     return b"SET " + b", ".join(known) if len(known) == len(parts) else None
 

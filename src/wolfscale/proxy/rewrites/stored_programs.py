@@ -14,7 +14,8 @@ import itertools
 import re
 from collections.abc import Callable, Iterator, Sequence
 
-from wolfscale.mysql.lexer import LexerMode, Token, TokenKind, quoted, split_list, tokenize, words_of
+from wolfscale.mysql.cursor import Cursor
+from wolfscale.mysql.lexer import LexerMode, Token, TokenKind, quoted, tokenize, words_of
 from wolfscale.mysql.names import as_utf8, lower_case
 from wolfscale.proxy.rules.system_grants import end_of_accounts
 from wolfscale.proxy.sql.splitting import is_compound, split_statements
@@ -25,7 +26,6 @@ _MARKS = re.compile(r"(?:/\*M?!\d*|\*/)+")
 _PROCEDURE = re.compile(rb"\bPROCEDURE\b", re.IGNORECASE)
 _RIGHTS = re.compile(rb"\b(?:GRANT|REVOKE)\b", re.IGNORECASE)
 _HEAD_BYTES = 1000
-_UNLESS = ["IF", "NOT", "EXISTS"]
 _WORDS = frozenset({TokenKind.WORD, TokenKind.NUMBER})
 _BEFORE_ACCOUNTS = {"GRANT": "TO", "REVOKE": "FROM"}
 _BEFORE_OPTION = frozenset({"WITH", ",", "."})
@@ -99,7 +99,7 @@ def edited(text: str, edits: Sequence[Edit]) -> str:
     return "".join([*parts, text[done:]])
 
 
-def _schema_after_end(tokens: tuple[Token, ...]) -> tuple[int, int] | None:
+def _schema_after_end(tokens: Sequence[Token]) -> tuple[int, int] | None:
     """Return the offsets of `d.` in a procedure's final `END d.p`, or None if it is absent or invalid."""
     last = tokens[:-1] if tokens[-1].word == ";" else tokens
     match last[-4:]:
@@ -108,22 +108,20 @@ def _schema_after_end(tokens: tuple[Token, ...]) -> tuple[int, int] | None:
     return None
 
 
-def _makes_procedure_in(tokens: tuple[Token, ...], schema: str) -> bool:
+def _makes_procedure_in(tokens: Sequence[Token], schema: str) -> bool:
     for number, token in enumerate(tokens[:_HEAD_TOKENS]):
         if token.word == "PROCEDURE":
-            name = (
-                number + 4
-                if [other.word for other in tokens[number + 1 : number + 4]] == _UNLESS
-                else number + 1
+            cursor = Cursor(tokens, number + 1)
+            cursor.accept("IF", "NOT", "EXISTS")
+            return cursor.word(1) != "." or lower_case(as_utf8(tokens[cursor.at].value)) == lower_case(
+                as_utf8(schema)
             )
-            qualified = len(tokens) > name + 1 and tokens[name + 1].word == "."
-            return not qualified or lower_case(as_utf8(tokens[name].value)) == lower_case(as_utf8(schema))
         if token.word in _PROGRAMS:
             break
     return False
 
 
-def _defines_program(tokens: tuple[Token, ...]) -> bool:
+def _defines_program(tokens: Sequence[Token]) -> bool:
     if not tokens or tokens[0].word not in ("CREATE", "ALTER"):
         return False
     return any(token.word in _PROGRAMS for token in tokens[1:_HEAD_TOKENS])
@@ -139,23 +137,22 @@ def one_by_one(text: str, tokens: Sequence[Token]) -> Iterator[Edit]:
         if is_compound(part):
             yield from _in_program(text, part)
         elif each := _each(text, part):
-            ends_text = tokens[-1].word == ";" and tokens[-2] is part[-1]
+            ends_text = tokens[-1].word == ";" and tokens[-2] == part[-1]
             end = tokens[-1].end if ends_text else part[-1].end
             yield part[0].start, end, f"BEGIN NOT ATOMIC {each}END"
 
 
 def _in_program(text: str, tokens: Sequence[Token]) -> Iterator[Edit]:
     """Yield edits that split each GRANT or REVOKE inside a stored program or compound statement."""
-    for number, token in enumerate(tokens):
-        before = tokens[number - 1].word if number else ""
-        after = tokens[number + 1].word if number + 1 < len(tokens) else ""
-        if token.kind is not TokenKind.WORD or token.word not in _BEFORE_ACCOUNTS:
+    cursor = Cursor(tokens)
+    while cursor.seek(*_BEFORE_ACCOUNTS):
+        start = cursor.at
+        if (start and tokens[start - 1].word in _BEFORE_OPTION) or cursor.word(1) == "OPTION":
+            cursor.at += 1
             continue
-        if before in _BEFORE_OPTION or after == "OPTION":
-            continue
-        statement = tuple(itertools.takewhile(lambda other: other.word != ";", tokens[number:]))
-        if each := _each(text, statement):
-            yield token.start, statement[-1].end, f"BEGIN {each}END"
+        cursor.seek(";")
+        if each := _each(text, tokens[start : cursor.at]):
+            yield tokens[start].start, tokens[cursor.at - 1].end, f"BEGIN {each}END"
 
 
 def _each(text: str, tokens: Sequence[Token]) -> str:
@@ -166,7 +163,7 @@ def _each(text: str, tokens: Sequence[Token]) -> str:
         return ""
     start = next(number for number, token in enumerate(tokens) if token.word == before) + 1
     end = end_of_accounts(tokens, start)
-    accounts = list(split_list(tokens[start:end]))
+    accounts = list(Cursor(tokens[start:end]).items())
     if len(accounts) < 2 or not all(accounts):
         return ""
     head, tail = text[tokens[0].start : tokens[start].start], text[tokens[end - 1].end : tokens[-1].end]

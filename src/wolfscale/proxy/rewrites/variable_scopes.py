@@ -6,6 +6,7 @@ the session's sql_mode and character set.
 """
 
 import re
+from collections.abc import Sequence
 
 from wolfscale.mysql.lexer import LexerMode, Token, TokenKind, decode_sql, encode_sql, tokenize
 from wolfscale.proxy.backend.timeouts import TIMEOUT_VARIABLES
@@ -53,7 +54,7 @@ def with_scopes(sql: bytes, mode: LexerMode, character_set: str) -> bytes:
     return encode_sql("SESSION.".join(parts), character_set)
 
 
-def _places(tokens: tuple[Token, ...]) -> list[int]:
+def _places(tokens: Sequence[Token]) -> list[int]:
     """Return the offsets of the variable names that lack a scope."""
     places: list[int] = []
     in_list, depth = False, 0

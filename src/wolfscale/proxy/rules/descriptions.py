@@ -3,6 +3,7 @@
 from collections.abc import Sequence
 
 from wolfscale.mysql.changed_tables import TableName
+from wolfscale.mysql.cursor import Cursor
 from wolfscale.mysql.lexer import Token, TokenKind, starts_with, words_of
 from wolfscale.proxy.rules.queries import classify_query, counter_read
 from wolfscale.proxy.rules.replica_safe import REPLICA_SAFE_SHOWS, SYSTEM_SCHEMAS
@@ -52,9 +53,9 @@ def _names_system_schema(tokens: Sequence[Token]) -> bool:
 
 def classify_explain(tokens: Sequence[Token], *, parses: bool) -> Statement:
     """Classify the EXPLAIN of a statement or the DESCRIBE of a table."""
-    rest = tokens[1:]
-    while rest and rest[0].word in _EXPLAIN_OPTIONS:
-        rest = rest[1:]
+    cursor = Cursor(tokens, 1)
+    cursor.skip(_EXPLAIN_OPTIONS)
+    rest = cursor.rest()
     if starts_with(rest, ("FORMAT",)) and len(rest) > 3:
         rest = rest[3:]
     if not rest:

@@ -9,6 +9,7 @@ import re
 from collections.abc import Iterator, Sequence
 
 from wolfscale.mysql.changed_tables import TableName, tables_in_definition
+from wolfscale.mysql.cursor import NAME_KINDS
 from wolfscale.mysql.lexer import Token, TokenKind, words_of
 from wolfscale.mysql.names import as_utf8, lower_case
 from wolfscale.proxy.rules.refusals import NODE_ACCOUNT, Refusal, statements_in
@@ -39,7 +40,6 @@ _SYSTEM_TABLES = _ACCOUNT_TABLES | {
 _MODIFIERS = frozenset({"LOW_PRIORITY", "HIGH_PRIORITY", "DELAYED", "QUICK", "IGNORE", "HISTORY", "INTO"})
 _BEFORE_TABLE = frozenset({",", "FROM", "USING", "JOIN", "STRAIGHT_JOIN"})
 _AFTER_TABLES = frozenset({"SET", "WHERE", "ORDER", "RETURNING", "SELECT", "ON"})
-_NAMES = frozenset({TokenKind.WORD, TokenKind.QUOTED})
 
 
 def own_tables_refusal(tokens: Sequence[Token], schema: str, node_account: str) -> Refusal | None:
@@ -51,7 +51,7 @@ def own_tables_refusal(tokens: Sequence[Token], schema: str, node_account: str) 
         node_account: the name of the node's own account.
     """
     for statement in statements_in(tokens):
-        words = [token.word for token in statement]
+        words = [token.word for token in statement[:4]]
         if words[0] == "USE" and len(statement) > 1:
             schema = statement[1].value
         removes = words[0] in ("DROP", "RENAME") or words[:3] == ["CREATE", "OR", "REPLACE"]
@@ -60,7 +60,7 @@ def own_tables_refusal(tokens: Sequence[Token], schema: str, node_account: str) 
                 return _SYSTEM_TABLE
             continue
         defined = () if words[0] in ("OPTIMIZE", "REPAIR") else tables_in_definition(statement)
-        for table in defined or _tables_of_rows(statement):
+        for table in dict.fromkeys(defined or _tables_of_rows(statement)):
             where, name = (table.schema or schema).lower(), lower_case(as_utf8(table.name))
             if where == "wolfscale" or (where, name) == ("mysql", "gtid_slave_pos"):
                 return _OWN_SCHEMA
@@ -101,5 +101,5 @@ def _tables_of_rows(tokens: Sequence[Token]) -> Iterator[TableName]:
         match tokens[start : start + 3]:
             case [schema, Token(word="."), name]:
                 yield TableName(schema.value, name.value)
-            case [name, *_] if name.kind in _NAMES:
+            case [name, *_] if name.kind in NAME_KINDS:
                 yield TableName("", name.value)

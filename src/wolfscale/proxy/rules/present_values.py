@@ -9,7 +9,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from decimal import Decimal, InvalidOperation
 
-from wolfscale.mysql.lexer import LexerMode, Token, TokenKind, split_list, sql_of, tokenize
+from wolfscale.mysql.cursor import Cursor
+from wolfscale.mysql.lexer import LexerMode, Token, TokenKind, sql_of, tokenize
 from wolfscale.mysql.own_queries import select
 from wolfscale.proxy.rules.refusals import assignment_refusal
 from wolfscale.proxy.sql.set_statement import Assignment, Scope, parse_assignments
@@ -91,7 +92,7 @@ def divided_set(text: str, mode: LexerMode) -> DividedSet | None:
     if not lexed.complete or len(statements) != 1 or statements[0][0].word != "SET":
         return None
     tokens = statements[0][1:]
-    assignments, items = parse_assignments(tokens), list(split_list(tokens))
+    assignments, items = parse_assignments(tokens), list(Cursor(tokens).items())
     if assignments is None or len(assignments) != len(items) or tokens[0].word == "STATEMENT":
         return None
     refused, others = [], []

@@ -7,13 +7,13 @@ checked its syntax, so the rules only find where each statement begins. All else
 
 from collections.abc import Sequence
 from dataclasses import dataclass
-from itertools import groupby, pairwise
+from itertools import pairwise
 
 from wolfscale.mysql.changed_tables import TableName
-from wolfscale.mysql.lexer import Token, TokenKind, split_list
+from wolfscale.mysql.cursor import NAME_KINDS, Cursor, between_semicolons
+from wolfscale.mysql.lexer import Token
 from wolfscale.proxy.rules.traits import USER_LOCK_FUNCTIONS
 
-_NAMES = (TokenKind.WORD, TokenKind.QUOTED)
 _CONSTANT_WORDS = frozenset({"NULL", "TRUE", "FALSE", "X", "_BINARY"})
 _STATELESS = frozenset(
     {
@@ -46,27 +46,21 @@ def called_procedure(tokens: Sequence[Token]) -> TableName | None:
 
     The schema is "" if the statement names none.
     """
-    if tokens[0].word != "CALL":
+    cursor = Cursor(tokens)
+    name = cursor.name("") if cursor.accept("CALL") else None
+    if name is None or not "".join(name).isascii() or not (cursor.is_at_end or cursor.sees("(")):
         return None
-    end = next((number for number, token in enumerate(tokens) if token.word == "("), len(tokens))
-    for before, token in pairwise(tokens[end:]):
+    for before, token in pairwise(cursor.rest()):
         if token.word == "(" or (
-            token.kind in _NAMES and before.word != "@" and token.word not in _CONSTANT_WORDS
+            token.kind in NAME_KINDS and before.word != "@" and token.word not in _CONSTANT_WORDS
         ):
             return None
-    if not all(token.value.isascii() for token in tokens[:end]):
-        return None
-    match tokens[1:end]:
-        case [name] if name.kind in _NAMES:
-            return TableName("", name.value)
-        case [schema, Token(word="."), name] if schema.kind in _NAMES and name.kind in _NAMES:
-            return TableName(schema.value, name.value)
-    return None
+    return TableName(*name)
 
 
 def query_mentions(tokens: Sequence[Token]) -> Mentions | None:
     """Return what the query of a view names, or None if it may leave state by itself."""
-    names = [token for token in tokens if token.kind in _NAMES]
+    names = [token for token in tokens if token.kind in NAME_KINDS]
     if any(token.word == "@" for token in tokens) or any(
         token.name in USER_LOCK_FUNCTIONS or not token.value.isascii() for token in names
     ):
@@ -74,7 +68,7 @@ def query_mentions(tokens: Sequence[Token]) -> Mentions | None:
     return Mentions(
         names=frozenset(token.value for token in names),
         qualifiers=frozenset(
-            token.value for token, after in pairwise(tokens) if token.kind in _NAMES and after.word == "."
+            token.value for token, after in pairwise(tokens) if token.kind in NAME_KINDS and after.word == "."
         ),
     )
 
@@ -84,10 +78,7 @@ def body_mentions(tokens: Sequence[Token]) -> Mentions | None:
     mentions, assigned = query_mentions(tokens), set[str]()
     if mentions is None:
         return None
-    for is_delimiter, part in groupby(tokens, lambda token: token.word == ";"):
-        if is_delimiter:
-            continue
-        statement = _without_flow_control(list(part))
+    for statement in map(_without_flow_control, between_semicolons(tokens)):
         if statement and statement[0].word == "SET":
             variables = _assigned(statement[1:])
             if variables is None:
@@ -114,59 +105,44 @@ def _is_stateless(words: list[str]) -> bool:
 def _assigned(tokens: Sequence[Token]) -> set[str] | None:
     """Return the variables in the list of a SET, or None if it has another form, such as SET ROLE."""
     names = set()
-    for item in split_list(tokens):
+    for item in Cursor(tokens).items():
         match item:
             case [Token(word="NEW"), Token(word="."), _, Token(word="=" | ":="), *_]:
                 pass
-            case [name, Token(word="=" | ":="), *_] if name.kind in _NAMES and name.name != "PASSWORD":
+            case [name, Token(word="=" | ":="), *_] if name.kind in NAME_KINDS and name.name != "PASSWORD":
                 names.add(name.name)
             case _:
                 return None
     return names
 
 
-def _without_flow_control(tokens: list[Token]) -> list[Token]:
+def _without_flow_control(tokens: Sequence[Token]) -> Sequence[Token]:
     """Return the statement that follows labels, conditions and the like; nothing if its start is unclear."""
-    words, start = [token.word for token in tokens], 0
-    while start < len(words):
-        match words[start : start + 4]:
-            case [_, ":", *_]:
-                start += 2
-            case ["BEGIN", "NOT", "ATOMIC", *_]:
-                start += 3
-            case [word, *_] if word in _BEFORE_STATEMENT:
-                start += 1
-            case [word, *_] if word in _END_OF_CONDITION:
-                start = _after_condition(words, start + 1, _END_OF_CONDITION[word])
-            case ["DECLARE", "CONTINUE" | "EXIT", "HANDLER", "FOR"]:
-                start = _after_handled(words, start + 4)
-            case _:
-                break
-    return tokens[start:]
-
-
-def _after_condition(words: list[str], start: int, last_word: str) -> int:
-    depth = 0
-    for number in range(start, len(words)):
-        word = words[number]
-        depth += (word == "(") - (word == ")")
-        if not depth and word == last_word:
-            return number + 1
-        if not depth and word == "CASE":
-            break  # Its THEN looks like that of the statement, and its END may be a name.
-    return len(words)
-
-
-def _after_handled(words: list[str], start: int) -> int:
-    """Return the index after the conditions of a DECLARE HANDLER."""
+    cursor = Cursor(tokens)
     while True:
-        match words[start : start + 2]:
-            case ["SQLSTATE", "VALUE"]:
-                start += 3
-            case ["SQLSTATE" | "NOT", _]:
-                start += 2
+        match [cursor.word(ahead) for ahead in range(4)]:
+            case [_, ":", _, _]:
+                cursor.at += 2
+            case ["BEGIN", "NOT", "ATOMIC", _]:
+                cursor.at += 3
+            case [word, *_] if word in _BEFORE_STATEMENT:
+                cursor.at += 1
+            case [word, *_] if word in _END_OF_CONDITION:
+                cursor.at += 1
+                # The THEN of a CASE looks like that of the statement, and its END may be a name.
+                cursor.until(_END_OF_CONDITION[word], "CASE")
+                if not cursor.accept(_END_OF_CONDITION[word]):
+                    return ()
+            case ["DECLARE", "CONTINUE" | "EXIT", "HANDLER", "FOR"]:
+                cursor.at += 4
+                _pass_handled(cursor)
             case _:
-                start += 1
-        if words[start : start + 1] != [","]:
-            return start
-        start += 1
+                return cursor.rest()
+
+
+def _pass_handled(cursor: Cursor) -> None:
+    """Pass the conditions of a DECLARE HANDLER."""
+    while True:
+        cursor.at += 3 if cursor.sees("SQLSTATE", "VALUE") else 1 + (cursor.word() in ("SQLSTATE", "NOT"))
+        if not cursor.accept(","):
+            return

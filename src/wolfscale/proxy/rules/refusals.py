@@ -16,6 +16,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
 from wolfscale.mysql.changed_tables import without_settings
+from wolfscale.mysql.cursor import Cursor
 from wolfscale.mysql.ddl.table_changes import (
     counts_transactions,
     exchanges_file,
@@ -25,7 +26,7 @@ from wolfscale.mysql.ddl.table_changes import (
 from wolfscale.mysql.ddl.table_engines import keeps_rows_elsewhere
 from wolfscale.mysql.ddl.versioned_cascades import cascades_in_history
 from wolfscale.mysql.error_numbers import Errno
-from wolfscale.mysql.lexer import LexerMode, Token, TokenKind, split_list, starts_with, tokenize, words_of
+from wolfscale.mysql.lexer import LexerMode, Token, TokenKind, starts_with, tokenize, words_of
 from wolfscale.mysql.names import as_utf8, ascii_upper, caseless
 from wolfscale.proxy.errors import RefusedStatement
 from wolfscale.proxy.rules.global_variables import NESTED, starts_action, why_not_global
@@ -480,7 +481,8 @@ def _surely_sets_path(tokens: Sequence[Token]) -> bool:
     if starts_with(tokens, ("PATH",)) and len(tokens) > 1 and tokens[1].kind is TokenKind.STRING:
         return True
     targets = (
-        itertools.takewhile(lambda token: token.word not in ("=", ":="), item) for item in split_list(tokens)
+        itertools.takewhile(lambda token: token.word not in ("=", ":="), item)
+        for item in Cursor(tokens).items()
     )
     return any(tuple(token.name for token in target) in _SYSTEM_PATH for target in targets)
 

@@ -11,7 +11,8 @@ import re
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from wolfscale.mysql.lexer import Token, split_list
+from wolfscale.mysql.cursor import Cursor
+from wolfscale.mysql.lexer import Token
 from wolfscale.mysql.privileges import SHIELDED
 
 _BEFORE_ACCOUNTS = {"GRANT": "TO", "REVOKE": "FROM"}
@@ -59,10 +60,10 @@ def parse_grant(tokens: Sequence[Token]) -> DatabaseGrant | None:
     if words[start - 2 : start] != ["*", _BEFORE_ACCOUNTS[words[0]]]:
         return None
     end = end_of_accounts(tokens, start)
-    accounts = list(split_list(tokens[start:end]))
+    accounts = list(Cursor(tokens[start:end]).items())
     if not accounts or not all(accounts):
         return None
-    names = (" ".join(token.word for token in item) for item in split_list(tokens[1:on]))
+    names = (" ".join(token.word for token in item) for item in Cursor(tokens[1:on]).items())
     return DatabaseGrant(
         revokes=words[0] == "REVOKE",
         privileges=frozenset(name.removesuffix(" PRIVILEGES") for name in names),

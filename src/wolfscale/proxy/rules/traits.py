@@ -7,6 +7,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from itertools import pairwise
 
+from wolfscale.mysql.cursor import Cursor
 from wolfscale.mysql.lexer import Token
 from wolfscale.proxy.rules.statement import WRITE_WORDS, Effect, Statement, Trait
 from wolfscale.proxy.sql.runs import LOCK_FUNCTIONS
@@ -45,6 +46,7 @@ _CALLS = {
     "LOAD_FILE": (Trait.USES_FILE,),
 }
 _PADDING = [""] * 4
+_START = ["START", "TRANSACTION"]
 
 
 def with_traits(statement: Statement, tokens: Sequence[Token]) -> Statement:
@@ -138,7 +140,7 @@ def _of_verb(words: Sequence[str], start: int) -> Iterator[Trait]:
             yield Trait.SETS_CHARACTERISTICS
         case ["START", "TRANSACTION", _]:
             for number in range(start, len(words)):
-                if words[number] == ";":
+                if words[number] == ";" or (number > start and words[number : number + 2] == _START):
                     break
                 if words[number] == "SNAPSHOT":
                     yield Trait.CONSISTENT_SNAPSHOT
@@ -155,12 +157,8 @@ def traits_of_read(tokens: Sequence[Token], *, has_tables: bool) -> frozenset[Tr
     """
     words = keywords(tokens)
     pairs = list(pairwise(words))
-    top: list[tuple[str, str]] = []
-    depth = 0
-    for word, after in pairs:
-        depth += (word == "(") - (word == ")")
-        if not depth:
-            top.append((word, after))
+    cursor = Cursor(tokens[:-1])
+    top = [pairs[cursor.at] for _ in cursor.outside()]
     traits = set()
     if (
         has_tables

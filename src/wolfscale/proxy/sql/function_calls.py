@@ -1,8 +1,10 @@
 """The proxy finds argumentless function calls and system variables in SQL to substitute values (pure)."""
 
+from bisect import bisect_left
 from collections.abc import Iterator, Mapping, Sequence, Set
 from dataclasses import dataclass
 
+from wolfscale.mysql.cursor import Cursor
 from wolfscale.mysql.lexer import LexerMode, Token, TokenKind, tokenize
 from wolfscale.proxy.sql.splitting import is_compound
 
@@ -77,33 +79,23 @@ def find_calls(tokens: Sequence[Token], name: str) -> Iterator[FunctionCall]:
 
 def select_items(tokens: Sequence[Token]) -> Iterator[Sequence[Token]]:
     """Yield the items of a query's outermost SELECT list; yield nothing for other statements."""
-    if not tokens or tokens[0].word != "SELECT":
+    cursor = Cursor(tokens)
+    if not cursor.accept("SELECT"):
         return
-    first = 1
-    while first < len(tokens) and tokens[first].word in _BEFORE_ITEM:
-        first += 1
-    depth = 0
-    for number in range(first, len(tokens)):
-        word = tokens[number].word
-        depth += (word == "(") - (word == ")")
-        if depth == 0 and (word in (",", ";") or word in _LIST_ENDS):
-            if first < number:
-                yield tokens[first:number]
-            if word != ",":
-                return
-            first = number + 1
-    if first < len(tokens):
-        yield tokens[first:]
+    cursor.skip(_BEFORE_ITEM)
+    yield from filter(None, Cursor(cursor.until(";", *_LIST_ENDS)).items())
+
+
+def starts_in(item: Sequence[Token], starts: Sequence[int]) -> range:
+    """Return the indexes of those of some sorted offsets that lie in an item."""
+    return range(bisect_left(starts, item[0].start), bisect_left(starts, item[-1].end))
 
 
 def has_name(item: Sequence[Token]) -> bool:
     """Return whether an item of a SELECT list has an alias."""
     words = [token.word for token in item]
-    depth = 0
-    for word in words:
-        depth += (word == "(") - (word == ")")
-        if depth == 0 and word == "AS":
-            return True
+    if any(token.word == "AS" for token in Cursor(item).outside()):
+        return True
     last = item[-1]
     if len(item) < 2 or last.kind not in (TokenKind.WORD, TokenKind.QUOTED, TokenKind.STRING):
         return False
@@ -154,10 +146,11 @@ def text_around_calls(
     ends: dict[int, bytes] = {
         call.end: as_named(sql[call.start : call.end]) for call in calls if call.is_item
     }
+    starts = [call.start for call in calls]
     for item in select_items(lexed.tokens):
         start, end = item[0].start, item[-1].end
-        inside = [call for call in calls if start <= call.start < end]
-        if not inside or (len(inside) == 1 and inside[0].is_item):
+        inside = starts_in(item, starts)
+        if not inside or (len(inside) == 1 and calls[inside[0]].is_item):
             continue
         if end - start <= _MAX_NAME and not has_name(item):
             ends[end] = as_named(sql[start:end])

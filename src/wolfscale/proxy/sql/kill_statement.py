@@ -3,6 +3,7 @@
 from collections.abc import Sequence
 from dataclasses import dataclass
 
+from wolfscale.mysql.cursor import Cursor
 from wolfscale.mysql.lexer import LexerMode, Token, TokenKind, tokenize
 from wolfscale.proxy.sql.splitting import split_statements
 
@@ -36,23 +37,16 @@ def parse_kill(sql: bytes, mode: LexerMode) -> Kill | None:
 
     The syntax is KILL [HARD | SOFT] [CONNECTION | QUERY [ID]] {expression | USER name}.
     """
-    tokens: Sequence[Token] = [
-        token for token in tokenize(sql.decode("latin-1"), mode).tokens if token.word != ";"
-    ]
-    if not tokens or tokens[0].word != "KILL":
+    cursor = Cursor([token for token in tokenize(sql.decode("latin-1"), mode).tokens if token.word != ";"])
+    if not cursor.accept("KILL"):
         return None
-    rest = tokens[1:]
-    if rest and rest[0].word in ("HARD", "SOFT"):
-        rest = rest[1:]
-    connection = by_query_id = False
-    if rest and rest[0].word == "QUERY":
-        rest = rest[1:]
-        by_query_id = len(rest) > 1 and rest[0].word == "ID"
-        rest = rest[1:] if by_query_id else rest
-    else:
-        connection = True
-        if rest and rest[0].word == "CONNECTION":
-            rest = rest[1:]
+    if not cursor.accept("HARD"):
+        cursor.accept("SOFT")
+    connection = not cursor.accept("QUERY")
+    by_query_id = not connection and len(cursor.rest()) > 1 and cursor.accept("ID")
+    if connection:
+        cursor.accept("CONNECTION")
+    rest = cursor.rest()
     if not rest:
         return None
     if rest[0].word == "USER" and not by_query_id:

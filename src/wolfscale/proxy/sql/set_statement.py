@@ -5,7 +5,8 @@ from dataclasses import dataclass
 from enum import Enum, auto
 
 from wolfscale.mysql.constants import Command
-from wolfscale.mysql.lexer import Token, TokenKind, split_list
+from wolfscale.mysql.cursor import Cursor
+from wolfscale.mysql.lexer import Token, TokenKind
 from wolfscale.mysql.names import caseless
 
 
@@ -42,7 +43,7 @@ class Assignment:
     scope: Scope
     name: str
     constant: bool
-    tokens: tuple[Token, ...] = ()
+    tokens: Sequence[Token] = ()
 
 
 NAMES_VARIABLES = frozenset(
@@ -69,10 +70,10 @@ def parse_assignments(tokens: Sequence[Token]) -> list[Assignment] | None:
     """
     assignments: list[Assignment] = []
     sticky = Scope.SESSION
-    for item in split_list(tokens):
+    for item in Cursor(tokens).items():
         if not item:
             return None
-        words = [token.name for token in item]
+        words = [token.name for token in item[:2]]
         first = item[0].kind
         if first is TokenKind.WORD and words[0] in _SCOPES and len(item) > 1:
             sticky = _SCOPES[words[0]]
@@ -80,8 +81,8 @@ def parse_assignments(tokens: Sequence[Token]) -> list[Assignment] | None:
             if words[0] == "TRANSACTION":
                 scope = Scope.TRANSACTION if sticky is Scope.SESSION else Scope.GLOBAL
                 # The rest of the list belongs to the same clause: ISOLATION LEVEL x, READ ONLY.
-                rest = tuple(tokens[tokens.index(item[0]) + 1 :])
-                for part in split_list(rest) if scope is Scope.TRANSACTION else (rest,):
+                rest = tokens[tokens.index(item[0]) + 1 :]
+                for part in Cursor(rest).items() if scope is Scope.TRANSACTION else (rest,):
                     name = "TRANSACTION " + " ".join(token.word for token in part)
                     assignments.append(Assignment(scope, name, True, part))
                 return assignments
@@ -90,14 +91,14 @@ def parse_assignments(tokens: Sequence[Token]) -> list[Assignment] | None:
             if special.scope is Scope.NEXT_TRANSACTION:
                 return assignments
             continue
-        assignment = _assignment(item, words, sticky)
+        assignment = _assignment(item, sticky)
         if assignment is None:
             return None
         assignments.append(assignment)
     return assignments
 
 
-def _special(item: tuple[Token, ...], words: list[str], tokens: Sequence[Token]) -> Assignment | None:
+def _special(item: Sequence[Token], words: list[str], tokens: Sequence[Token]) -> Assignment | None:
     following = words[1] if len(words) > 1 else ""
     if following in ("=", ":=") and words[0] != "PASSWORD":
         return None  # `names = 1` sets a stored program's variable of that name
@@ -115,22 +116,15 @@ def _special(item: tuple[Token, ...], words: list[str], tokens: Sequence[Token])
         case "PATH":
             return Assignment(Scope.SESSION, "PATH", _is_constant(item[1:]), item[1:])
         case "TRANSACTION":
-            return Assignment(Scope.NEXT_TRANSACTION, "TRANSACTION", True, tuple(tokens[1:]))
+            return Assignment(Scope.NEXT_TRANSACTION, "TRANSACTION", True, tokens[1:])
     return None
 
 
-def _assignment(item: tuple[Token, ...], words: list[str], scope: Scope) -> Assignment | None:
-    operator = next(
-        (
-            number
-            for number, token in enumerate(item)
-            if token.kind is TokenKind.SYMBOL and token.word in ("=", ":=")
-        ),
-        None,
-    )
-    if operator is None or operator == 0 or operator == len(item) - 1:
+def _assignment(item: Sequence[Token], scope: Scope) -> Assignment | None:
+    cursor = Cursor(item)
+    if not cursor.seek("=", ":=") or cursor.at in (0, len(item) - 1):
         return None
-    target, value = list(words[:operator]), item[operator + 1 :]
+    target, value = [token.name for token in item[: cursor.at]], item[cursor.at + 1 :]
     if target[0] == "@":
         return Assignment(Scope.USER, "".join(target[1:]), _is_constant(value), value)
     target = list(map(caseless, target))

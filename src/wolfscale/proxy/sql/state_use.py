@@ -5,14 +5,16 @@ needless error after a crash, while one too few would let it go on with a wrong 
 while a program runs may set and need anything, and each word may be the name of a table or a routine.
 """
 
+from collections import ChainMap
 from collections.abc import Iterable, Iterator, Sequence
 from enum import StrEnum, auto
-from itertools import groupby, pairwise
+from itertools import pairwise
 from typing import NamedTuple
 
 import msgspec
 
-from wolfscale.mysql.lexer import LexerMode, Token, TokenKind, split_list, tokenize
+from wolfscale.mysql.cursor import NAME_KINDS, Cursor, between_semicolons
+from wolfscale.mysql.lexer import LexerMode, Token, TokenKind, tokenize
 from wolfscale.mysql.names import folded
 from wolfscale.proxy.sql.set_statement import Scope, parse_assignments
 from wolfscale.proxy.sql.table_references import keywords
@@ -104,7 +106,6 @@ ANYTHING = StateUse(
     needs=frozenset(map(Piece, State)) - COUNTS,
 )
 
-_NAMES = (TokenKind.WORD, TokenKind.QUOTED)
 _EVENTS = {
     "INSERT": ("INSERT",),
     "REPLACE": ("INSERT", "DELETE"),
@@ -138,9 +139,8 @@ def state_use(tokens: Sequence[Token], schema: str, mode: LexerMode, own: Iterab
     reader = _Reader(schema, mode, set(own))
     # A handler may go on after an assignment has failed.
     is_certain = not any(token.word == "CONTINUE" for token in tokens)
-    for is_delimiter, part in groupby(tokens, lambda token: token.word == ";"):
-        if not is_delimiter:
-            reader.read(list(part), is_certain=is_certain)
+    for part in between_semicolons(tokens):
+        reader.read(part, is_certain=is_certain)
     return StateUse(
         sets=frozenset(reader.sets),
         needs=frozenset(reader.needs),
@@ -152,15 +152,14 @@ def state_use(tokens: Sequence[Token], schema: str, mode: LexerMode, own: Iterab
 def insert_of(tokens: Sequence[Token], schema: str) -> Insert | None:
     """Return the table and the columns of an INSERT or REPLACE with a list of columns and VALUES."""
     words = keywords(tokens)
-    start = next((number for number, word in enumerate(words) if word not in _BEFORE_TABLE), 0)
-    if not start or ")" not in words:
+    cursor = Cursor(
+        tokens, next((number for number, word in enumerate(words) if word not in _BEFORE_TABLE), 0)
+    )
+    table = cursor.name(schema) if cursor.at else None
+    if table is None or (listed := cursor.group()) is None or not cursor.sees("VALUES"):
         return None
-    table, length = _name_at(tokens, start, schema)
-    start, end = start + length, words.index(")")
-    if table is None or words[start : start + 1] != ["("] or words[end + 1 : end + 2] != ["VALUES"]:
-        return None
-    columns = frozenset(folded(token.value) for token in tokens[start:end] if token.kind in _NAMES)
-    return Insert(table._replace(event="INSERT"), columns)
+    columns = frozenset(folded(token.value) for token in listed if token.kind in NAME_KINDS)
+    return Insert(Name(*table, "INSERT"), columns)
 
 
 class _Reader:
@@ -176,21 +175,21 @@ class _Reader:
         self.names: set[Name] = set()
         self.inserts: set[Insert] = set()
         self._schema, self._mode, self._own = schema, mode, own
-        self._replaced: dict[Piece, Insert | None] = {}
-        self._before_branches: dict[Piece, Insert | None] | None = None
+        self._replaced = ChainMap[Piece, Insert | None]()
+        """From the first branch on, the first of two maps has what the present branch has replaced."""
 
     def read(self, part: Sequence[Token], *, is_certain: bool) -> None:
         """Read the tokens between two semicolons: labels and conditions, and then a statement."""
         words = keywords(part)
-        start = _start_of_statement(words)
+        start = _start_of_statement(part, words)
         before, statement = set(words[:start]), part[start:]
-        if before & _BRANCHES and self._before_branches is None:
-            self._before_branches = dict(self._replaced)
-        if before & _BRANCH_ENDS and self._before_branches is not None:
-            self._replaced = dict(self._before_branches)
+        if before & _BRANCHES and len(self._replaced.maps) == 1:
+            self._replaced = self._replaced.new_child()
+        if before & _BRANCH_ENDS and len(self._replaced.maps) > 1:
+            self._replaced.clear()
         if "DECLARE" in before and "HANDLER" not in before:
             declared = part[words.index("DECLARE") + 1 :]
-            self._own.update(item[0].name for item in split_list(declared) if item)
+            self._own.update(item[0].name for item in Cursor(declared).items() if item)
         self._read_names(part, words)
         self._read_calls(part, words)
         self._read_variables(part[:start])
@@ -209,13 +208,15 @@ class _Reader:
         verbs = {word for before, word in pairwise(["", *words]) if before != "FOR"}
         events = {"", *(event for verb in verbs for event in _EVENTS.get(verb, ()))}
         for number, token in enumerate(tokens):
-            if token.kind in _NAMES and (not number or words[number - 1] not in (".", "@", "@@")):
-                qualified, _ = _name_at(tokens, number, self._schema)
-                for name in filter(None, (Name(self._schema, token.value), qualified)):
-                    self.names.update(name._replace(event=event) for event in events)
+            if token.kind in NAME_KINDS and (not number or words[number - 1] not in (".", "@", "@@")):
+                for name in filter(
+                    None, ((self._schema, token.value), Cursor(tokens, number).name(self._schema))
+                ):
+                    self.names.update(Name(*name, event) for event in events)
 
     def _read_calls(self, tokens: Sequence[Token], words: list[str]) -> None:
         names = [*(token.name for token in tokens), "", ""]
+        is_diagnostics = "DIAGNOSTICS" in words
         for number in range(len(tokens)):
             before = names[number - 1]
             match names[number : number + 3]:
@@ -227,7 +228,7 @@ class _Reader:
                     self.sets.add(INSERT_ID)
                 case ["LAST_INSERT_ID" | "IDENTITY", *_] if "@@" in words[max(0, number - 3) : number]:
                     self._need(INSERT_ID)
-                case ["ROW_COUNT", after, _] if after == "(" or "DIAGNOSTICS" in words:
+                case ["ROW_COUNT", after, _] if after == "(" or is_diagnostics:
                     self._need(ROW_COUNT)
                 case ["FOUND_ROWS", "(", _]:
                     self._need(FOUND_ROWS)
@@ -238,14 +239,14 @@ class _Reader:
                     self._need(self._named(State.SEQUENCE, tokens, at))
                 case ["CURRVAL", *_] if before == ".":
                     at = number - (4 if names[number - 3] == "." else 2)
-                    self._need(self._named(State.SEQUENCE, tokens[: number - 1], at))
+                    self._need(self._named(State.SEQUENCE, tokens[at : number - 1], 0))
                 case ["TEMPORARY", "TABLE" | "SEQUENCE", after] if before in ("CREATE", "REPLACE"):
                     at = number + (5 if after == "IF" else 2)
                     self.sets.add(self._named(State.TEMPORARY_TABLE, tokens, at))
 
     def _named(self, kind: State, tokens: Sequence[Token], start: int) -> Piece:
-        found, _ = _name_at(tokens, start, self._schema)
-        return Piece(kind) if found is None else Piece(kind, found.name, found.schema)
+        found = Cursor(tokens, start).name(self._schema)
+        return Piece(kind) if found is None else Piece(kind, found[1], found[0])
 
     def _read_variables(self, tokens: Sequence[Token], *, may_assign: bool = False) -> None:
         variables = _variables(tokens)
@@ -260,8 +261,11 @@ class _Reader:
         if verb == "SET" and words[1:2] != ["STATEMENT"]:
             return dict.fromkeys(self._read_set(tokens))
         if verb == "SELECT":
-            targets = _into(tokens, words)
-            self._read_variables([token for token in tokens if token not in targets])
+            start, end = _into(words)
+            targets = tokens[start:end]
+            assigns = ":=" in words[:start] or ":=" in words[end:]
+            for part in (tokens[:start], tokens[end:]):
+                self._read_variables(part, may_assign=assigns)
             self.sets |= _variables(targets)
             replaced = dict.fromkeys(_variables(targets) if _finds_a_row(words) else ()) | {FOUND_ROWS: None}
         else:
@@ -304,25 +308,15 @@ class _Reader:
         self.names |= use.names
 
 
-def _start_of_statement(words: list[str]) -> int:
+def _start_of_statement(tokens: Sequence[Token], words: list[str]) -> int:
     """Return the index of the verb that follows labels and conditions; the length if there is none."""
-    depth = 0
-    for number, word in enumerate(words):
-        depth += (word == "(") - (word == ")")
-        is_call = words[number + 1 : number + 2] == ["("] and word in ("SET", "INSERT", "REPLACE")
-        if not depth and word in _VERBS and not is_call and words[number - 1 : number] != ["CHARACTER"]:
-            return number
-    return len(words)
-
-
-def _name_at(tokens: Sequence[Token], start: int, schema: str) -> tuple[Name | None, int]:
-    """Return the name that begins at an index, if any, and the number of its tokens."""
-    match tokens[start : start + 3]:
-        case [first, Token(word="."), second] if first.kind in _NAMES and second.kind in _NAMES:
-            return Name(first.value, second.value), 3
-        case [first, *_] if first.kind in _NAMES:
-            return Name(schema, first.value), 1
-    return None, 0
+    cursor = Cursor(tokens)
+    for _ in cursor.outside():
+        word = words[cursor.at]
+        is_call = word in ("SET", "INSERT", "REPLACE") and cursor.word(1) == "("
+        if word in _VERBS and not is_call and words[cursor.at - 1 : cursor.at] != ["CHARACTER"]:
+            break
+    return cursor.at
 
 
 def _variables(tokens: Sequence[Token]) -> set[Piece]:
@@ -330,12 +324,12 @@ def _variables(tokens: Sequence[Token]) -> set[Piece]:
     return {Piece(State.VARIABLE, name) for name in (("",) if names is None else names)}
 
 
-def _into(tokens: Sequence[Token], words: list[str]) -> Sequence[Token]:
-    """Return the targets of a SELECT ... INTO."""
+def _into(words: list[str]) -> tuple[int, int]:
+    """Return the start and the end of the targets of a SELECT ... INTO."""
     start = end = words.index("INTO") + 1 if "INTO" in words else len(words)
     while end < len(words) and words[end] not in ("FROM", "WHERE", "LIMIT", "FOR", "LOCK"):
         end += 1
-    return tokens[start:end]
+    return start, end
 
 
 def _finds_a_row(words: list[str]) -> bool:

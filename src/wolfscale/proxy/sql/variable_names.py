@@ -106,7 +106,7 @@ def _name(tokens: Sequence[Token], number: int) -> str:
         return first.name
     # A name may contain dots, so adjacent words and dots belong to it.
     name, end = first.word, first.end
-    for token in tokens[number + 1 :]:
+    for token in map(tokens.__getitem__, range(number + 1, len(tokens))):
         if token.start != end or (token.kind is TokenKind.SYMBOL and token.word != "."):
             break
         if token.kind not in (TokenKind.WORD, TokenKind.SYMBOL):
@@ -132,7 +132,7 @@ def literal_variables(sql: bytes, mode: LexerMode) -> list[UserVariable] | None:
     return found or None
 
 
-def _literal(tokens: tuple[Token, ...], text: str) -> tuple[str, bool] | None:
+def _literal(tokens: Sequence[Token], text: str) -> tuple[str, bool] | None:
     sign = ""
     if len(tokens) == 2 and tokens[0].kind is TokenKind.SYMBOL and tokens[0].word in ("+", "-"):
         sign, tokens = tokens[0].word, tokens[1:]

@@ -16,8 +16,9 @@ from dataclasses import dataclass, field, replace
 import msgspec
 
 from wolfscale.mysql.constants import Command
+from wolfscale.mysql.cursor import Cursor
 from wolfscale.mysql.error_numbers import Errno
-from wolfscale.mysql.lexer import Token, TokenKind, Tokens, starts_with, words_of
+from wolfscale.mysql.lexer import Token, Tokens, starts_with, words_of
 from wolfscale.mysql.names import ascii_lower
 from wolfscale.proxy.backend.connection import BackendConnection
 from wolfscale.proxy.errors import ProxyError
@@ -99,27 +100,11 @@ class TemporaryTables:
 
 
 def _names(tokens: Sequence[Token], place: int, schema: str) -> Iterator[_Name]:
-    """Yield the schema and name of each table in the comma-separated list that starts at `place`."""
-    for condition in (("IF", "NOT", "EXISTS"), ("IF", "EXISTS")):
-        if starts_with(tokens[place:], condition):
-            place += len(condition)
-    while True:
-        match tokens[place : place + 4]:
-            case [first, Token(word="."), second, *_] if _is_name(first) and _is_name(second):
-                yield first.value, second.value
-                place += 3
-            case [first, *_] if _is_name(first):
-                yield schema, first.value
-                place += 1
-            case _:
-                return
-        if place >= len(tokens) or tokens[place].word != ",":
-            return
-        place += 1
-
-
-def _is_name(token: Token) -> bool:
-    return token.kind in (TokenKind.WORD, TokenKind.QUOTED)
+    """Return the schema and name of each table in the comma-separated list that starts at `place`."""
+    cursor = Cursor(tokens, place)
+    cursor.accept("IF", "NOT", "EXISTS")
+    cursor.accept("IF", "EXISTS")
+    return cursor.names(schema)
 
 
 class NamedObjects:

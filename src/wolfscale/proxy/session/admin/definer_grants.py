@@ -108,7 +108,7 @@ async def definer_step(
         if not (lacking := await routine.lacking()):
             continue
         refusal = (
-            _NOT_ALONE if is_prepared or first is not tokens[0] else await _if_followed(context, sql, tokens)
+            _NOT_ALONE if is_prepared or first != tokens[0] else await _if_followed(context, sql, tokens)
         )
         if refusal is None:
             step = routine.step(lacking)

@@ -15,7 +15,10 @@
 The comment `/* wolfscale_consistency = strong */` in a query sets the level for that query alone.
 """
 
+import fnmatch
+import glob
 import re
+from bisect import bisect_right
 from collections.abc import Sequence
 from dataclasses import dataclass
 
@@ -316,7 +319,8 @@ def _selected(variable: str, tokens: Sequence[Token], text: str) -> str | None:
 def _hint(text: str, tokens: Sequence[Token]) -> Hint | None:
     for found in _HINT.finditer(text):
         # Something that looks like a hint comment may be inside a string literal.
-        if not any(token.start <= found.start() < token.end for token in tokens):
+        after = bisect_right(tokens, found.start(), key=lambda token: token.start)
+        if not after or tokens[after - 1].end <= found.start():
             return Hint(_level(found[1]))
     return None
 
@@ -324,8 +328,7 @@ def _hint(text: str, tokens: Sequence[Token]) -> Hint | None:
 def is_like(name: str, pattern: str) -> bool:
     """Return whether a name matches a LIKE pattern as in SHOW STATUS: `%`, `_`, `\\` escapes, any case."""
     parts = re.findall(r"\\.|.", pattern, re.DOTALL)
-    wildcards = {"%": ".*", "_": "."}
-    expression = "".join(
-        re.escape(part[1:]) if len(part) > 1 else wildcards.get(part, re.escape(part)) for part in parts
-    )
-    return re.fullmatch(expression, name, re.IGNORECASE | re.DOTALL) is not None
+    wildcards = {"%": "*", "_": "?"}
+    # Unlike a plain regular expression, fnmatch does not backtrack over a row of wildcards.
+    expression = "".join(wildcards.get(part) or glob.escape(part[-1]) for part in parts)
+    return fnmatch.fnmatchcase(name.lower(), expression.lower())
