@@ -30,6 +30,8 @@ BUFFER_BYTES = 1 << 20
 """The buffers of the connections and a few thousand tokens take this much for SQL of any length."""
 MEMORY_FACTOR = 15
 """The test's client has two of these copies."""
+VARIABLE_BYTES = 1024
+"""A session also keeps each variable that a SET assigns."""
 _in_proxy = re.compile(r"wolfscale/(proxy/|mysql/(?!client|transport|framing|result|buffer|commands))").search
 """The client's code is left out, since the test also polls the servers with it."""
 
@@ -87,4 +89,5 @@ async def test_long_sql_takes_little_memory_and_is_tokenized_outside_the_loop(
     sql = KINDS[kind].of(80_000 // len(KINDS[kind].term))
     cost = await cost_of(servers, sql, binary=binary, memory=True)
     assert not on_loop
-    assert cost.peak_bytes <= BUFFER_BYTES + MEMORY_FACTOR * len(sql), cost.peak_bytes // len(sql)
+    of_variables = VARIABLE_BYTES * sql.count("@") if kind == "variables" else 0
+    assert cost.peak_bytes <= BUFFER_BYTES + MEMORY_FACTOR * len(sql) + of_variables

@@ -11,7 +11,7 @@ import codecs
 import functools
 import itertools
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
 from enum import Enum, auto
 
@@ -392,22 +392,6 @@ def starts_with(tokens: Sequence[Token], words: Sequence[str]) -> bool:
 def words_of(tokens: Sequence[Token]) -> set[str]:
     """Return the unquoted words among the tokens, in upper case."""
     return {token.word for token in tokens if token.kind is TokenKind.WORD}
-
-
-def split_list(tokens: Sequence[Token]) -> Iterator[Sequence[Token]]:
-    """Split tokens at the commas that are outside parentheses."""
-    depth, first = 0, 0
-    for number, token in enumerate(tokens):
-        if token.kind is not TokenKind.SYMBOL:
-            continue
-        if token.word == "(":
-            depth += 1
-        elif token.word == ")":
-            depth -= 1
-        elif token.word == "," and depth <= 0:
-            yield tokens[first:number]
-            first = number + 1
-    yield tokens[first:]
 
 
 def sql_of(text: str, tokens: Sequence[Token]) -> str:

@@ -68,3 +68,7 @@ async def test_expression_beyond_its_limit_is_refused_before_it_is_tokenized() -
     with pytest.raises(ExpressionTooLong):
         await classified(b"PREPARE s FROM CONCAT(" + b"1," * MAX_EXPRESSION_BYTES + b"1)", classifier)
     assert classifier.misses == 0
+
+
+async def test_thousands_of_nested_settings_are_refused() -> None:
+    assert (await classified(b"SET STATEMENT a=1 FOR " * 2000 + b"DO 1")).refusal is not None

@@ -192,9 +192,7 @@ async def _programs(connection: Connection, schema: str, names: list[str]) -> As
             yield body_mentions(tokens) if tokens else None
 
 
-async def _tokens(
-    text: str, sql_mode: str, character_set: str, *, after: tuple[str, ...]
-) -> tuple[Token, ...]:
+async def _tokens(text: str, sql_mode: str, character_set: str, *, after: tuple[str, ...]) -> Sequence[Token]:
     """Return the tokens that follow some words, or none if MariaDB may read the text differently."""
     modes = sql_mode.split(",")
     if (

@@ -5,7 +5,8 @@ import itertools
 import re
 from collections.abc import Sequence
 
-from wolfscale.mysql.lexer import LexerMode, Token, starts_with, tokenize
+from wolfscale.mysql.cursor import Cursor
+from wolfscale.mysql.lexer import LexerMode, Token, tokenize
 
 _COMPOUND_WORDS = frozenset({"IF", "CASE", "LOOP", "REPEAT", "WHILE", "FOR", "DECLARE"})
 _STORED_PROGRAMS = frozenset({"PROCEDURE", "FUNCTION", "TRIGGER", "EVENT", "PACKAGE"})
@@ -74,6 +75,13 @@ def _stands_alone(text: bytes, mode: LexerMode) -> bool:
 def is_compound(tokens: Sequence[Token]) -> bool:
     """Return whether a statement may contain others: it defines a stored program or is a SQL/PSM block."""
     first = tokens[0].word
+    if first == "SET":
+        cursor = Cursor(tokens)
+        while cursor.accept("SET", "STATEMENT"):
+            if not (cursor.seek("FOR") and cursor.accept("FOR")) or cursor.is_at_end:
+                return False
+        if cursor.at:
+            return is_compound(cursor.rest())
     if first in ("CREATE", "ALTER"):
         # A table or a column may be named `event`.
         head = itertools.takewhile(lambda word: word != "TABLE", (token.word for token in tokens[:16]))
@@ -81,8 +89,5 @@ def is_compound(tokens: Sequence[Token]) -> bool:
     if first == "BEGIN":
         # This is BEGIN NOT ATOMIC, or a block in sql_mode ORACLE; anything else would be a syntax error.
         return len(tokens) > 1 and tokens[1].word != "WORK"
-    if first == "SET" and starts_with(tokens, ("SET", "STATEMENT")):
-        position = next((number for number, token in enumerate(tokens) if token.word == "FOR"), None)
-        return position is not None and position + 1 < len(tokens) and is_compound(tokens[position + 1 :])
     label = len(tokens) > 1 and tokens[1].word == ":"
     return first in _COMPOUND_WORDS or label
