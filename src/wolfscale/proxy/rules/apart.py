@@ -23,7 +23,7 @@ class _Threads:
         self.callers = 0
 
 
-_threads = trio.lowlevel.RunVar[_Threads]("threads for long SQL")
+_threads = trio.lowlevel.RunVar[_Threads | None]("threads for long SQL", None)
 
 
 async def apart[Result](sql: bytes, work: Callable[[], Result], *, abandons: bool = True) -> Result:
@@ -36,7 +36,7 @@ async def apart[Result](sql: bytes, work: Callable[[], Result], *, abandons: boo
     """
     if len(sql) <= MAX_WHOLE_BYTES:
         return work()
-    if (threads := _threads.get(None)) is None:
+    if (threads := _threads.get()) is None:
         _threads.set(threads := _Threads())
     limiter = threads.limiters[len(sql).bit_length() // 2]
     threads.callers += 1

@@ -46,7 +46,8 @@ async def check_limits(context: SessionContext, statement: Statement, sql: bytes
     in_system_schema = context.facts.system_schema
     if statement.kind is not Kind.OTHER and not (in_system_schema and statement.kind is Kind.WRITE):
         return
-    settings, refusal = context.settings, None
+    settings = context.settings
+    refusal: Refusal | None = None
 
     def tokens_of(text: bytes) -> Sequence[Token]:
         return tokenize(decode_sql(text, settings.character_set), settings.mode).tokens
@@ -59,7 +60,8 @@ async def check_limits(context: SessionContext, statement: Statement, sql: bytes
         # Long DML is shortened to what the classification needs, which does not include its table.
         for text in {short, sql[:MAX_WHOLE_BYTES]}:
             tokens = await apart(text, partial(tokens_of, text))
-            refusal = refusal or await apart(text, partial(own_tables_refusal, tokens, schema, node_account))
+            found = await apart(text, partial(own_tables_refusal, tokens, schema, node_account))
+            refusal = refusal or found
     may_identify = refusal is None and _mentions_credentials(short)
     if may_identify and (users := await apart(short, lambda: set(_identified(tokens_of(short))))):
         refusal = await _credentials_refusal(context, users)
