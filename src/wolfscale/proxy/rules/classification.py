@@ -38,6 +38,8 @@ from wolfscale.proxy.sql.set_statement import Assignment, parse_assignments
 from wolfscale.proxy.sql.splitting import is_compound, split_statements
 
 _ACCOUNT_WORDS = frozenset({"GRANT", "REVOKE"})
+_SHARED = 8
+"""A statement shares its classification with an equal one among this many before it."""
 
 SOURCE_AMONG_OTHERS = Refusal(
     "a statement that is prepared from an expression must be sent by itself, so that the proxy can check it"
@@ -56,7 +58,11 @@ def classify_tokens(tokens: Tokens, mode: LexerMode, node_account: str, *, parse
         return other_statement("empty", cacheable=False)
     is_uncertain = tokens.executable_comment or not tokens.complete
     parses = parses and len(parts) == 1 and not is_uncertain  # all other SQL stays on the leader anyway
-    classified = [_classify_one(part, mode, node_account, parses=parses) for part in parts]
+    classified: list[Statement] = []
+    for part in parts:
+        statement = _classify_one(part, mode, node_account, parses=parses)
+        # A classification takes far more memory than a short statement, and most in a long text are equal.
+        classified.append(next((each for each in classified[-_SHARED:] if each == statement), statement))
     statement = classified[0] if len(classified) == 1 else _combine(classified, tokens, mode, node_account)
     if _writes_after_execute(parts, classified):
         statement = replace(statement, traits=statement.traits | {Trait.LOCKS_FOR_WRITING})

@@ -8,6 +8,7 @@ prepared from an expression or a CREATE TABLE without an engine.
 """
 
 import codecs
+import re
 from collections.abc import Iterator
 from dataclasses import replace
 
@@ -16,6 +17,7 @@ import trio
 from wolfscale.mysql.error_numbers import Errno
 from wolfscale.mysql.lexer import REPLACE_CHARACTER, LexerMode, codec_of, decode_sql, encode_sql, tokenize
 from wolfscale.proxy.errors import ProxyError
+from wolfscale.proxy.rules.apart import apart
 from wolfscale.proxy.rules.assignments import assigns_mode
 from wolfscale.proxy.rules.classification import other_mode_refusal
 from wolfscale.proxy.rules.classifier import Classifier
@@ -26,6 +28,10 @@ from wolfscale.proxy.sql.splitting import split_statements
 
 MAX_EXPRESSION_BYTES = 4 << 20
 """SQL that prepares a statement from an expression is tokenized unshortened, up to this length."""
+_begins_with_expression = re.compile(
+    rb"\s*+(?:PREPARE\s++\w++\s++FROM|EXECUTE\s++IMMEDIATE)\s++(?:@|\w++\s*+\()", re.IGNORECASE
+).match
+"""This function recognizes the usual forms of such SQL, which can then be refused before it is tokenized."""
 _UNSEEN = frozenset(
     {
         Trait.USES_TABLES,
@@ -57,6 +63,13 @@ def text_pieces(sql: bytes) -> Iterator[bytes]:
         yield sql[start : start + PIECE_BYTES]
 
 
+async def feed_in_turns(scanner: LongStatementScanner, text: str) -> None:
+    """Scan a chunk of SQL, and let other sessions run meanwhile and afterwards."""
+    for _ in scanner.feeding(text):
+        await trio.lowlevel.checkpoint()
+    await trio.lowlevel.checkpoint()
+
+
 async def shortened(sql: bytes, mode: LexerMode, character_set: str) -> bytes:
     """Return the SQL shortened by the `LongStatementScanner`, or unchanged if it is already short.
 
@@ -70,8 +83,7 @@ async def shortened(sql: bytes, mode: LexerMode, character_set: str) -> bytes:
     scanner = LongStatementScanner(mode)
     decoder = codecs.getincrementaldecoder(codec_of(character_set))(REPLACE_CHARACTER)
     for piece in text_pieces(sql):
-        scanner.feed(decoder.decode(piece))
-        await trio.lowlevel.checkpoint()
+        await feed_in_turns(scanner, decoder.decode(piece))
     scanner.feed(decoder.decode(b"", final=True))
     return encode_sql(scanner.finish(), character_set)
 
@@ -103,6 +115,8 @@ async def classify(
     Raises:
         ExpressionTooLong: the SQL prepares a statement from an expression and exceeds `MAX_EXPRESSION_BYTES`.
     """
+    if len(sql) > MAX_EXPRESSION_BYTES and _begins_with_expression(short):
+        raise ExpressionTooLong
     if len(short) <= MAX_WHOLE_BYTES:
         statement = classifier.classify(
             short, mode, prepared=prepared, character_set=character_set, parses=parses
@@ -128,11 +142,14 @@ async def classify(
         statement = replace(statement, tables=replace(tables, engine_at=None))
     if statement.refusal is None and assigns_mode(statement.assignments):
         # The SQL was shortened in the current mode, so it is shortened again in the other mode.
-        tokens = tokenize(decode_sql(short, character_set), mode).tokens
-        if len(split_statements(tokens)) > 1:
+        parts = await apart(
+            short, lambda: len(split_statements(tokenize(decode_sql(short, character_set), mode).tokens))
+        )
+        if parts > 1:
             other = await shortened(sql, mode.with_other_escapes(), character_set)
             text = decode_sql(other, character_set)
-            statement = replace(statement, refusal=other_mode_refusal(text, mode, classifier.node_account))
+            refusal = await apart(other, lambda: other_mode_refusal(text, mode, classifier.node_account))
+            statement = replace(statement, refusal=refusal)
     return statement
 
 
