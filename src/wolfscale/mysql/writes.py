@@ -368,8 +368,8 @@ def _defined_program(tokens: Sequence[Token]) -> str:
 
 
 def _name(cursor: Cursor, schema: str) -> TableName:
-    """Pass a name and return it, or return an empty name if none comes next."""
-    return TableName(*cursor.name(schema, LENIENT_KINDS) or (schema, ""))
+    """Pass a name and return it, or return the next symbol, which names no table."""
+    return TableName(*cursor.name(schema, LENIENT_KINDS) or (schema, cursor.word()))
 
 
 def _joined_tables(tokens: Sequence[Token], schema: str) -> Iterator[tuple[str, TableName]]:

@@ -7,6 +7,7 @@ import pytest
 from wolfscale.mysql.ddl.table_definitions import logged_tables
 from wolfscale.mysql.lexer import LexerMode, tokenize
 from wolfscale.mysql.writes import WriteFinder
+from wolfscale.proxy.rewrites.new_ids import MAX_TEXT_BYTES, id_template
 from wolfscale.proxy.rewrites.stored_programs import one_by_one
 from wolfscale.proxy.rules.own_tables import own_tables_refusal
 from wolfscale.proxy.rules.refusals import compound_refusal
@@ -73,3 +74,7 @@ def test_dynamic_sql_that_runs_again_is_read_once():
     writes = WriteFinder("d", "", MODE).writes_of_program(tokens)
     assert {write.name.name for write in writes} == {f"t{number}" for number in range(50)}
     assert len(writes) <= 2 * 50
+
+
+def test_search_for_id_calls_ends_at_a_comment_that_is_not_closed():
+    assert id_template(b"SELECT " + b"/* " * MAX_TEXT_BYTES + b"wolfscale_id()", MODE) is None

@@ -136,3 +136,8 @@ def test_clauses_of_show_statements_are_understood_or_explained(words):
     else:
         with pytest.raises(ProxyError, match="at most 1000 rows"):
             parse_proxy_statement(f"SHOW WOLFSCALE STATEMENTS {clauses}".encode(), MODE)
+
+
+def test_like_pattern_with_many_wildcards_does_not_backtrack():
+    assert not is_like("refused_statements" * 2, "%" * 100 + "x")
+    assert is_like("refused_statements", "%" * 100 + "S")

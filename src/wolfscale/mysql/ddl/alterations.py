@@ -6,7 +6,7 @@ evaluates no default. `proxy.execution.leader_rows` has filled the helper column
 
 import itertools
 from collections import Counter
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass
 
 from wolfscale.errors import WolfScaleError
@@ -38,6 +38,8 @@ _NOT_COLUMNS = (
     *(("PRIMARY",), ("SPATIAL",), ("UNIQUE",), ("PERIOD", "FOR"), ("PERIOD", "IF"), ("SYSTEM", "VERSIONING")),
     *(("VECTOR", "INDEX"), ("VECTOR", "KEY"), ("VECTOR", "(")),
 )
+_NAME_KEYS = (lower_case, upper_case, folded)
+"""The series of MariaDB compare the names of columns by one of these."""
 _CHANGES = ("CHANGE", "MODIFY", "DROP", "RENAME")
 _MAY_CHANGE_TABLES = frozenset({"ALTER", "CREATE", "DROP", "RENAME", "USE", "CALL", "EXECUTE"})
 
@@ -183,7 +185,7 @@ def with_helpers(alteration: Alteration, columns: Collection[str]) -> tuple[str,
     text, clauses = alteration.text, list(_clauses(alteration.clauses))
     about_columns = [clause for clause in clauses if clause.is_about_column]
     named = Counter(_folded(name) for clause in about_columns for name in clause.names)
-    existing = {key: {key(as_utf8(each)) for each in columns} for key in (lower_case, upper_case, folded)}
+    existing = [{key(as_utf8(each)) for each in columns} for key in _NAME_KEYS]
     helpers: list[Helper] = []
     parts: list[str] = []
     # ADD puts a column after those that earlier clauses have appended, while CHANGE leaves it in its place.
@@ -263,9 +265,9 @@ def _folded(name: str) -> str:
     return folded(as_utf8(name))
 
 
-def _exists(name: str, columns: Mapping[Callable[[str], str], set[str]]) -> bool:
+def _exists(name: str, columns: Sequence[set[str]]) -> bool:
     """Return whether a table has a column, unless that depends on the series of MariaDB."""
-    found = {key(as_utf8(name)) in names for key, names in columns.items()}
+    found = {key(as_utf8(name)) in names for key, names in zip(_NAME_KEYS, columns, strict=True)}
     if len(found) > 1:
         raise NotExact("a name after IF [NOT] EXISTS is nearly that of a column; leave out the condition")
     return found.pop()
