@@ -33,7 +33,7 @@ DUMPED = (
 )
 def test_words_stay_apart(sql: str, spaced: str) -> None:
     assert loggable(sql.encode(), LexerMode()).decode() == spaced
-    assert may_be_unloggable(sql.encode())
+    assert may_be_unloggable(sql.encode()) or spaced == sql
 
 
 @pytest.mark.parametrize(

@@ -15,7 +15,7 @@ instead (`execution.statement_tags`). Only groups after `BackendConnection.commi
   That outcome is unknown too, as is one that a last resort may have kept (`members/past_writes.py`).
 """
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 
 import trio
@@ -53,6 +53,7 @@ from wolfscale.proxy.failover.logged_responses import (
 )
 from wolfscale.proxy.failover.remedies import Loss
 from wolfscale.proxy.failover.target_table import target_table
+from wolfscale.proxy.rules.apart import apart
 from wolfscale.proxy.rules.digest import MAX_WHOLE_BYTES
 from wolfscale.proxy.rules.statement import WRITE_WORDS, Kind, Statement
 from wolfscale.proxy.state.tracking import SettingsTracker
@@ -233,7 +234,7 @@ class LostResponses:
 
     async def _response_of(self, sql: bytes, group: WrittenGroup) -> Ok | None:
         """Reconstruct the leader's OK packet for logged DML or DDL, or return None if it is uncertain."""
-        tokens = self._tokens(sql)
+        tokens = await apart(sql, partial(self._tokens, sql))
         if not tokens or tokens[0].word not in ("UPDATE", "DELETE"):
             self._settings.journal.hidden.insert_id = None
         if not group.plain:
@@ -257,7 +258,7 @@ class LostResponses:
             await self._keep_insert_id(response.last_insert_id, tokens, definition)
         return response
 
-    def _tokens(self, sql: bytes) -> tuple[Token, ...]:
+    def _tokens(self, sql: bytes) -> Sequence[Token]:
         return tokenize(decode_sql(sql, self._settings.character_set), self._settings.mode).tokens
 
     async def _definition_of(self, change: ChangedRows) -> Definition | None:
@@ -291,7 +292,7 @@ class LostResponses:
             keys=[frozenset(names) for names in by_key.values()],
         )
 
-    async def _keep_insert_id(self, id: int, tokens: tuple[Token, ...], definition: Definition) -> None:
+    async def _keep_insert_id(self, id: int, tokens: Sequence[Token], definition: Definition) -> None:
         """Set LAST_INSERT_ID() on the new leader if the lost INSERT generated its ids."""
         if gives_number(tokens, definition):
             writer = await self._connections.leader()

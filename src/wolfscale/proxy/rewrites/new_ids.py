@@ -16,6 +16,7 @@ from wolfscale.mysql.lexer import LexerMode, Token, decode_sql, tokenize
 from wolfscale.proxy.cluster.backends import Backends
 from wolfscale.proxy.cluster.id_requests import MAX_IDS
 from wolfscale.proxy.errors import ControlLost, ProxyError
+from wolfscale.proxy.rules.apart import apart
 from wolfscale.proxy.sql.function_calls import FunctionCall, find_calls, split_at
 from wolfscale.proxy.sql.repeated_places import is_any_repeated
 
@@ -94,7 +95,7 @@ async def with_ids(sql: bytes, mode: LexerMode, character_set: str, backends: Ba
     Raises:
         ProxyError: a call is in a place where it is not allowed, or the node cannot supply ids now.
     """
-    template = id_template(sql, mode, character_set)
+    template = await apart(sql, lambda: id_template(sql, mode, character_set))
     if template is None:
         return sql
     return template.fill(await take_ids(backends, template.count))

@@ -25,6 +25,7 @@ _HEAD_TOKENS = 20
 _MARKS = re.compile(r"(?:/\*M?!\d*|\*/)+")
 _PROCEDURE = re.compile(rb"\bPROCEDURE\b", re.IGNORECASE)
 _RIGHTS = re.compile(rb"\b(?:GRANT|REVOKE)\b", re.IGNORECASE)
+_MAY_DEFINE = re.compile(rb"CREATE|ALTER|PREPARE|EXECUTE", re.IGNORECASE)
 _HEAD_BYTES = 1000
 _WORDS = frozenset({TokenKind.WORD, TokenKind.NUMBER})
 _BEFORE_ACCOUNTS = {"GRANT": "TO", "REVOKE": "FROM"}
@@ -36,10 +37,9 @@ Edit = tuple[int, int, str]
 
 
 def may_be_unloggable(sql: bytes) -> bool:
-    """Return whether the SQL may contain an executable comment, a procedure definition, GRANT or REVOKE."""
-    return (
-        b"/*!" in sql or b"/*M!" in sql or bool(_PROCEDURE.search(sql, 0, _HEAD_BYTES) or _RIGHTS.search(sql))
-    )
+    """Return whether the SQL may define a procedure, or a program with executable comments, or set rights."""
+    is_marked = (b"/*!" in sql or b"/*M!" in sql) and _MAY_DEFINE.search(sql)
+    return bool(is_marked or _PROCEDURE.search(sql, 0, _HEAD_BYTES) or _RIGHTS.search(sql))
 
 
 def loggable(sql: bytes, mode: LexerMode) -> bytes:

@@ -9,7 +9,8 @@ import operator
 from collections.abc import Sequence
 from dataclasses import replace
 
-from wolfscale.mysql.ddl.table_definitions import LoggedTables, logged_tables, what_changes
+from wolfscale.mysql.cursor import Cursor
+from wolfscale.mysql.ddl.table_definitions import LoggedTables, logged_tables, merged, what_changes
 from wolfscale.mysql.lexer import LexerMode, Token, TokenKind, Tokens, starts_with, tokenize, words_of
 from wolfscale.proxy.rules.assignments import assigns_mode, classify_assignments, reported_names
 from wolfscale.proxy.rules.ddl import classify_ddl
@@ -98,18 +99,15 @@ def _writes_after_execute(parts: list[Sequence[Token]], classified: list[Stateme
 
 def _tables(parts: list[Sequence[Token]], classified: list[Statement]) -> LoggedTables | None:
     """Return the tables that the statements create, including those in literals that are prepared or run."""
-    found: LoggedTables | None = None
+    found: list[LoggedTables] = []
     for part, statement in zip(parts, classified, strict=True):
         # The body of a stored program does not run now, so it is not examined.
         program = is_compound(part) and part[0].word in ("CREATE", "ALTER")
-        for tables in (None if program else logged_tables(part), statement.tables):
-            if tables is not None:
-                found = tables if found is None else found | tables
-    if found is not None and len(parts) > 1:
+        found += filter(None, (None if program else logged_tables(part), statement.tables))
+    if found and len(parts) > 1:
         # The other statements may change settings on which the tables depend.
-        for part in parts:
-            found |= what_changes(part)
-    return found
+        found += set(map(what_changes, parts))
+    return merged(found) if len(found) > 1 else next(iter(found), None)
 
 
 def _never_local(statement: Statement, tokens: Tokens) -> Statement:
@@ -342,16 +340,6 @@ def _only_limits(setting: Assignment) -> bool:
     return is_number and setting.name in ("MAX_STATEMENT_TIME", "SQL_SELECT_LIMIT")
 
 
-def _using(tokens: Sequence[Token]) -> int:
-    """Return the index of the USING of EXECUTE IMMEDIATE (not of a CONVERT), or else the number of tokens."""
-    depth = 0
-    for number, token in enumerate(tokens):
-        depth += (token.word == "(") - (token.word == ")")
-        if not depth and token.word == "USING":
-            return number
-    return len(tokens)
-
-
 def _classify_prepare(tokens: Sequence[Token], mode: LexerMode, node_account: str) -> Statement:
     """Classify PREPARE name FROM x, EXECUTE IMMEDIATE x or EXECUTE name."""
     immediate = starts_with(tokens, ("EXECUTE", "IMMEDIATE"))
@@ -368,7 +356,7 @@ def _classify_prepare(tokens: Sequence[Token], mode: LexerMode, node_account: st
         return UNKNOWN
     source = tokens[keyword + 1 :]
     if immediate:
-        source = source[: _using(source)]
+        source = Cursor(source).until("USING")
     if not source:
         return UNKNOWN
     effects = Effect.PERHAPS_TEMPORARY_TABLES if immediate else Effect.NAMED_STATEMENTS

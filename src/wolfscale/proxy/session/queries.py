@@ -5,8 +5,6 @@ from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
 from time import monotonic
 
-import trio
-
 from wolfscale.mysql.constants import Capability, Command
 from wolfscale.mysql.ddl.table_definitions import LOSSLESS
 from wolfscale.mysql.ddl.table_engines import REMOTE_ENGINES, with_engine
@@ -42,9 +40,16 @@ from wolfscale.proxy.rewrites.snapshot_position import with_own_position
 from wolfscale.proxy.rewrites.socket_path import without_socket
 from wolfscale.proxy.rewrites.stored_programs import loggable, may_be_unloggable
 from wolfscale.proxy.rewrites.variable_scopes import may_lack_scope, with_scopes
+from wolfscale.proxy.rules.apart import apart
 from wolfscale.proxy.rules.classification import SOURCE_AMONG_OTHERS, classify_tokens, other_mode_refusal
 from wolfscale.proxy.rules.classifier import Classifier
-from wolfscale.proxy.rules.long_statements import classify, classify_beginning, shortened, text_pieces
+from wolfscale.proxy.rules.long_statements import (
+    classify,
+    classify_beginning,
+    feed_in_turns,
+    shortened,
+    text_pieces,
+)
 from wolfscale.proxy.rules.nested_statements import with_dynamic_sql
 from wolfscale.proxy.rules.refusals import NESTED_GLOBAL, NESTED_KILL
 from wolfscale.proxy.rules.statement import Kind, Statement
@@ -179,7 +184,7 @@ class QueryHandler:
         if mentions_ids(short):
             with context.connections.waits.interruptible("Waiting for ids"):
                 sql = await with_ids(sql, settings.mode, settings.character_set, self._backends)
-        sql = _with_variables(sql, short, settings)
+        sql = await _with_variables(sql, short, settings)
         to_classify = for_classification(sql, settings.mode) if lists_sessions else sql
         statement = await self._classify(to_classify, short if to_classify is read else None)
         if may_divide(statement, asked, context) and await self._run_divided(statement, asked):
@@ -218,7 +223,7 @@ class QueryHandler:
         logged = sql
         if settings.loses_table_options or settings.engine:
             statement, logged = _as_logged(statement, sql, settings)
-        logged = with_own_position(_with_programs_and_grants(logged, short, settings))
+        logged = with_own_position(await _with_programs_and_grants(logged, short, settings))
         if lists_sessions:
             logged = await self._process_lists.fill(logged)
         # A long command that is sent unchanged is not copied.
@@ -287,7 +292,7 @@ class QueryHandler:
         If the rest would be refused, nothing is executed and the query is returned unchanged.
         """
         settings = self._context.settings
-        found = None if settings.character_set else first_kill(sql, settings.mode)
+        found = None if settings.character_set else await apart(sql, lambda: first_kill(sql, settings.mode))
         if found is None:
             return statement, sql
         kill, rest = found
@@ -428,20 +433,23 @@ class QueryHandler:
                 "42000",
                 f"The proxy does not prepare statements from expressions in {context.settings.character_set}",
             )
-        tokens = tokenize(sql.decode("latin-1"), mode)
+        tokens = await apart(sql, lambda: tokenize(sql.decode("latin-1"), mode))
         try:
-            rows = await context.connections.ask_leader(source_query(sql, tokens, statement.source))
+            query = await apart(sql, functools.partial(source_query, sql, tokens, statement.source))
+            rows = await context.connections.ask_leader(query)
         except ServerError as error:
             raise error_of(error, tokens, statement.source) from error
         inner_sql = decode_value(rows)
         if inner_sql is None:
             return statement, sql  # The value is NULL, which the server handles itself.
-        inner = classify_tokens(tokenize(inner_sql.decode("latin-1"), mode), mode, node_account, parses=False)
+        text = inner_sql.decode("latin-1")
+        inner = await apart(
+            inner_sql, lambda: classify_tokens(tokenize(text, mode), mode, node_account, parses=False)
+        )
         if inner.refusal is None and has_settings(tokens, statement.source):
             # SET STATEMENT sql_mode = ... applies to the inner statement too.
-            inner = replace(
-                inner, refusal=other_mode_refusal(inner_sql.decode("latin-1"), mode, node_account)
-            )
+            other = await apart(inner_sql, lambda: other_mode_refusal(text, mode, node_account))
+            inner = replace(inner, refusal=other)
         if inner.refusal is None and inner.source is not None:
             raise ProxyError(
                 Errno.NOT_SUPPORTED_YET,
@@ -455,8 +463,10 @@ class QueryHandler:
         await check_limits(context, inner, inner_sql, inner_sql)
         await definer_step(context, inner, inner_sql, is_prepared=True)
         if mentions_fixed_variables(inner_sql):
-            inner_sql = with_fixed_variables(inner_sql, inner_sql, mode, "")
-        inner_sql = _with_programs_and_grants(inner_sql, inner_sql, context.settings)
+            inner_sql = await apart(
+                inner_sql, functools.partial(with_fixed_variables, inner_sql, inner_sql, mode, "")
+            )
+        inner_sql = await _with_programs_and_grants(inner_sql, inner_sql, context.settings)
         literal = b" CONVERT(x'" + inner_sql.hex().encode() + b"' USING utf8mb4) "
         return with_dynamic_sql(replace(statement, source=None), inner), sql[:start] + literal + sql[end:]
 
@@ -480,10 +490,12 @@ class QueryHandler:
         settings = context.settings
         read, short = sql, await shortened(sql, settings.mode, settings.character_set)
         sql, lists_sessions = self._with_sessions(sql)
-        ids = id_template(sql, settings.mode, settings.character_set) if mentions_ids(short) else None
+        ids = None
+        if mentions_ids(short):
+            ids = await apart(sql, functools.partial(id_template, sql, settings.mode, settings.character_set))
         if ids is not None:
             sql = ids.example()
-        sql = _with_variables(sql, short, settings)
+        sql = await _with_variables(sql, short, settings)
         to_classify = for_classification(sql, settings.mode) if lists_sessions else sql
         statement = await self._classify(to_classify, short if to_classify is read else None, prepared=True)
         if statement.refusal is not None:
@@ -494,7 +506,7 @@ class QueryHandler:
         await definer_step(context, statement, sql, is_prepared=True)
         # Rewrite it now, whatever sql_mode it is later executed in. No CREATE TABLE contains generated ids.
         statement, sql = _as_logged(statement, sql, settings)
-        sql = _with_programs_and_grants(sql, short, settings)
+        sql = await _with_programs_and_grants(sql, short, settings)
         if (digest := self._describe(read, prepared=True)) != statement.digest:
             statement = replace(statement, digest=digest)
         renewal = None
@@ -520,8 +532,7 @@ class QueryHandler:
             return False
         scan = LongStatementScanner(settings.mode)
         for piece in text_pieces(sql):
-            scan.feed(piece.decode("latin-1"))
-            await trio.lowlevel.checkpoint()
+            await feed_in_turns(scan, piece.decode("latin-1"))
         statement = None if scan.several else classify_beginning(scan.first_word)
         short = scan.forget().encode("latin-1")
         if statement is None or mentions_ids(short):
@@ -532,18 +543,24 @@ class QueryHandler:
         return True
 
 
-def _with_variables(sql: bytes, short: bytes, settings: SettingsTracker) -> bytes:
+async def _with_variables(sql: bytes, short: bytes, settings: SettingsTracker) -> bytes:
     """Rewrite the assignments to system variables that MariaDB must get in other words."""
     if mentions_fixed_variables(short):
-        sql = with_fixed_variables(sql, short, settings.mode, settings.character_set)
-    return with_scopes(sql, settings.mode, settings.character_set) if may_lack_scope(short) else sql
+        sql = await apart(
+            sql, lambda: with_fixed_variables(sql, short, settings.mode, settings.character_set)
+        )
+    if may_lack_scope(short):
+        sql = await apart(sql, lambda: with_scopes(sql, settings.mode, settings.character_set))
+    return sql
 
 
-def _with_programs_and_grants(sql: bytes, short: bytes, settings: SettingsTracker) -> bytes:
+async def _with_programs_and_grants(sql: bytes, short: bytes, settings: SettingsTracker) -> bytes:
     """Rewrite the stored programs, GRANT and REVOKE statements that MariaDB must get in other words."""
     if may_be_unloggable(short) and not settings.character_set:
-        sql = loggable(sql, settings.mode)
-    return with_closed_schemas(sql, settings.mode, settings.character_set) if mentions_grants(short) else sql
+        sql = await apart(sql, lambda: loggable(sql, settings.mode))
+    if mentions_grants(short):
+        sql = await apart(sql, lambda: with_closed_schemas(sql, settings.mode, settings.character_set))
+    return sql
 
 
 def _adds_engine(settings: SettingsTracker) -> bool:

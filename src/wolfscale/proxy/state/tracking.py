@@ -20,13 +20,14 @@ from wolfscale.mysql.own_queries import select
 from wolfscale.proxy.backend.connection import BackendConnection
 from wolfscale.proxy.backend.tracked_variables import KEEP_TRACKING, MISREPORTED_VARIABLES
 from wolfscale.proxy.cluster.consistency import SessionConsistency
+from wolfscale.proxy.rules.apart import apart
 from wolfscale.proxy.rules.refusals import WATCHED_VARIABLES
 from wolfscale.proxy.rules.replica_safe import SYSTEM_SCHEMAS
 from wolfscale.proxy.rules.statement import Effect, Kind, Statement
 from wolfscale.proxy.rules.sync_wait import REPORTED_SYNC_WAIT, SYNC_WAIT, SYNC_WAIT_NAMES, covers_reads
 from wolfscale.proxy.sql.set_statement import Assignment, Scope
 from wolfscale.proxy.sql.state_use import NAMED_LOCK, State
-from wolfscale.proxy.sql.variable_names import literal_variables
+from wolfscale.proxy.sql.variable_names import UserVariable, literal_variables
 from wolfscale.proxy.state.dialect import dialect
 from wolfscale.proxy.state.facts import RoutingFacts
 from wolfscale.proxy.state.settings_journal import (
@@ -142,7 +143,10 @@ class SettingsTracker:
         if bool(status & _NO_BACKSLASH_ESCAPES) == self.mode.backslash_escapes:
             self.on_variables(connection)
         if connection.leader:
-            self._note_user_variables(connection, statement, sql, mode)
+            literals = None
+            if done and statement.assignments and statement.effects & Effect.USER_VARIABLES:
+                literals = await self._literals(sql, mode)
+            self._note_user_variables(connection, statement, literals)
         if statement.effects:
             self.journal.effects |= statement.effects & ~_NO_STATE
             if done and statement.effects & Effect.UNLOCKS_TABLES and not statement.leaves_write_locks:
@@ -151,13 +155,12 @@ class SettingsTracker:
             if (done and statement.effects & Effect.USER_LOCKS) or may_release:
                 await self._note_user_locks(connection)
             if statement.effects & _NAMED:
-                self.journal.named_objects.note(
-                    tokenize(decode_sql(sql, self.character_set), mode), done=done
-                )
+                named, text = self.journal.named_objects, decode_sql(sql, self.character_set)
+                await apart(sql, lambda: named.note(tokenize(text, mode), done=done), abandons=False)
                 self.journal.effects = self.journal.effects & ~_NAMED | self.journal.named_objects.effects
             self.facts.effects = self.journal.effects
         if self.journal.effects & Effect.TEMPORARY_TABLES and connection.leader:
-            self._note_temporary_tables(connection, statement, sql)
+            await self._note_temporary_tables(connection, statement, sql)
         if statement.assignments:
             await self._note_assignments(connection, statement, sql)
 
@@ -167,7 +170,7 @@ class SettingsTracker:
         For example, `SELECT ... INTO @a` fails if it finds two rows, but has assigned the first.
         """
         if statement.effects & Effect.USER_VARIABLES:
-            self._note_user_variables(connection, statement, b"", self.mode)
+            self._note_user_variables(connection, statement, None)
         if statement.effects & Effect.USER_LOCKS:
             self.journal.hidden.unread.add(NAMED_LOCK)  # A query for them would clear the error.
 
@@ -188,12 +191,16 @@ class SettingsTracker:
             self.on_hidden_changes(writer, changes.variables)
         return changes.transaction_characteristics
 
+    async def _literals(self, sql: bytes, mode: LexerMode) -> list[UserVariable] | None:
+        if len(sql) > MAX_LITERALS_BYTES or self.character_set:
+            return None
+        return await apart(sql, lambda: literal_variables(sql, mode))
+
     def _note_user_variables(
-        self, connection: BackendConnection, statement: Statement, sql: bytes, mode: LexerMode
+        self, connection: BackendConnection, statement: Statement, literals: list[UserVariable] | None
     ) -> None:
         """Record the literals that a statement assigns to user variables, or mark the variables as unread."""
         variables, tracker = self.journal.user_variables, connection.tracker
-        literals = None
         if statement.assignments and tracker.error is None:
             self.journal.hidden.on_assigned(
                 item.name for item in statement.assignments if item.scope is Scope.USER
@@ -203,9 +210,6 @@ class SettingsTracker:
             if statement.effects & Effect.USER_VARIABLES:
                 variables.assign(statement.user_variables)
         elif statement.effects & Effect.USER_VARIABLES:
-            short = len(sql) <= MAX_LITERALS_BYTES
-            if short and statement.assignments and not self.character_set and tracker.error is None:
-                literals = literal_variables(sql, mode)
             if literals is None:
                 # A statement that failed may have done some of its assignments.
                 variables.assign(statement.user_variables)
@@ -213,18 +217,20 @@ class SettingsTracker:
                 variables.keep(literals)
                 self.journal.note_user_variables(connection)
 
-    def _note_temporary_tables(self, connection: BackendConnection, statement: Statement, sql: bytes) -> None:
+    async def _note_temporary_tables(
+        self, connection: BackendConnection, statement: Statement, sql: bytes
+    ) -> None:
         """Update the list of temporary tables; a session that has dropped all of them survives a failover."""
         creates = bool(statement.effects & Effect.TEMPORARY_TABLES)
         if not (creates or statement.needs_marker or statement.effects & Effect.DROPS_TEMPORARY_TABLES):
             return
         tables, tracker = self.journal.temporary_tables, connection.tracker
-        tables.note(
-            tokenize(decode_sql(sql, self.character_set), self.mode),
-            self.journal.schema.decode("latin-1"),
-            creates=creates,
-            done=tracker.error is None,
-            warned=tracker.warnings > 0,
+        text, schema = decode_sql(sql, self.character_set), self.journal.schema.decode("latin-1")
+        done, warned = tracker.error is None, tracker.warnings > 0
+        await apart(
+            sql,
+            lambda: tables.note(tokenize(text, self.mode), schema, creates=creates, done=done, warned=warned),
+            abandons=False,
         )
         if not tables.may_exist:
             self.journal.effects &= ~Effect.TEMPORARY_TABLES
