@@ -18,6 +18,7 @@ from bench import (
     connections,
     drivers,
     everyday,
+    features,
     fresh_reads,
     machine,
     memory,
@@ -46,10 +47,11 @@ SECTIONS: dict[str, tuple[str, Callable[[Systems, Scale], Awaitable[page.Values]
     "drivers": ("Local reads of drivers and ORMs", drivers.measure),
     "shapes": ("Shapes of statements", shapes.measure),
     "connections": ("Connections", connections.measure),
-    # These six stop the shared systems, so they come last.
+    # These seven stop the shared systems, so they come last.
     "outages": ("Seconds without an acknowledged write", outages.measure),
     "catch-up": ("A follower catches up", catch_up.measure),
     "round-trips": ("Round trips between nodes", round_trips.measure),
+    "features": ("DDL, batches, HTTP and commands", features.measure),
     "transactions": ("Transactions through followers", transactions.measure),
     "fresh-reads": ("Fresh reads on every node", fresh_reads.measure),
     "capacity": (results.CAPACITY, capacity.measure),

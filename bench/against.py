@@ -3,8 +3,6 @@
 import argparse
 import json
 import os
-import shutil
-import subprocess
 import sys
 import tempfile
 from collections.abc import Sequence
@@ -18,6 +16,7 @@ import trio
 from bench import capacity_figures, cgroups, contenders, host, page, ratios, rounds
 from bench.contenders import SINGLE
 from bench.scale import FULL, QUICK, Scale
+from bench.sources import commit_of
 from bench.systems import Systems, interrupt_at_sigterm
 from bench.workloads import MIX, PACED, WORKLOADS
 from tests.support.releases import source_of
@@ -115,14 +114,7 @@ def main() -> None:
         scale = replace(scale, capacity_rounds=arguments.rounds)
     if arguments.share and not cgroups.SMALLEST_SHARE <= arguments.share <= host.LARGEST_SHARE:
         parser.error(f"--share must be 0, or from {cgroups.SMALLEST_SHARE} to {host.LARGEST_SHARE}")
-    if not shutil.which("git"):
-        parser.error(f"git is needed to extract {arguments.revision}: install it, and run this again")
-    resolve = ["git", "rev-parse", "--quiet", "--verify", "--short=8", f"{arguments.revision}^{{commit}}"]
-    commit = subprocess.run(
-        resolve, cwd=page.ROOT, text=True, capture_output=True, check=False
-    ).stdout.strip()
-    if not commit:
-        parser.error(f"{arguments.revision} is no commit of this repository")
+    commit = commit_of(arguments.revision, parser)
     works = [work for work in WORKLOADS if work in (arguments.work or WORKLOADS)]
     interrupt_at_sigterm()
     with tempfile.TemporaryDirectory(prefix="wolfscale-bench-", dir="/tmp") as directory:

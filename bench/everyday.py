@@ -17,8 +17,9 @@ INSERTS_PER_TABLE = 6
 _database_numbers = itertools.count()
 
 
-def _command(program: str, endpoint: Endpoint, *arguments: str) -> list[str]:
-    login = [f"-h{HOST}", f"-P{endpoint.ports[0]}", f"-u{USER}", f"-p{PASSWORD}", "--skip-ssl"]
+def client_command(program: str, port: int, *arguments: str) -> list[str]:
+    """Return the command line with which one of MariaDB's client programs logs in at a port."""
+    login = [f"-h{HOST}", f"-P{port}", f"-u{USER}", f"-p{PASSWORD}", "--skip-ssl"]
     return [program, "--no-defaults", *login, *arguments]
 
 
@@ -34,7 +35,9 @@ def write_dump(endpoint: Endpoint, directory: Path, scale: Scale) -> Path:
     )
     path = directory / "dump.sql"
     with path.open("wb") as file:
-        subprocess.run(_command("mariadb-dump", endpoint, DATABASE, "orders"), stdout=file, check=True)
+        subprocess.run(
+            client_command("mariadb-dump", endpoint.ports[0], DATABASE, "orders"), stdout=file, check=True
+        )
     return path
 
 
@@ -61,7 +64,7 @@ def run_file(endpoint: Endpoint, path: Path) -> float:
     endpoint.execute(f"CREATE DATABASE {database}")
     with path.open("rb") as file:
         began = time.perf_counter()
-        subprocess.run(_command("mariadb", endpoint, database), stdin=file, check=True)
+        subprocess.run(client_command("mariadb", endpoint.ports[0], database), stdin=file, check=True)
         return time.perf_counter() - began
 
 

@@ -42,7 +42,9 @@ def whole(summary: Values | None, sections: Mapping[str, str]) -> str:
 
 def _without_figures(heading: str) -> str:
     """Return a section that this run has not filled. One without placeholders is complete as it is."""
-    return f"## {heading}\nThis benchmark failed.\n" if "{" in _TEMPLATES[heading] else section(heading, {})
+    if "{" in _TEMPLATES[heading]:
+        return f"## {heading}\nThis section has no figures: its benchmark has failed, or has not run yet.\n"
+    return section(heading, {})
 
 
 def rows(table: Iterable[Sequence[object]]) -> str:

@@ -23,6 +23,7 @@ class Scale:
         driver_transactions: Each driver runs this many transactions.
         dump_rows: The dump has this many rows.
         schema_tables: The schema file creates this many tables.
+        small_tables: Each system has this many small tables while its features are timed.
         recovered_seconds: An outage is over when writes have been acknowledged for this long.
         backlog_seconds: One thread needs at least this long to apply a backlog.
         backlog_divisor: The first part of each backlog is divided by this number.
@@ -46,6 +47,7 @@ class Scale:
     driver_transactions: int
     dump_rows: int
     schema_tables: int
+    small_tables: int
     recovered_seconds: float
     backlog_seconds: float
     backlog_divisor: int
@@ -70,6 +72,7 @@ FULL = Scale(
     driver_transactions=300,
     dump_rows=100_000,
     schema_tables=20,
+    small_tables=2000,
     recovered_seconds=3,
     backlog_seconds=6,
     backlog_divisor=1,
@@ -95,6 +98,7 @@ QUICK = Scale(
     driver_transactions=100,
     dump_rows=1000,
     schema_tables=2,
+    small_tables=10,
     recovered_seconds=1,
     backlog_seconds=0.3,
     backlog_divisor=50,

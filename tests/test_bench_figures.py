@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from bench import against, capacity_figures, headlines, page, ratios, results, rounds
+from bench import against, capacity_figures, features, headlines, page, ratios, results, rounds
 from bench.contenders import GALERA_FRESH, SINGLE, WOLFSCALE
 from bench.turns import Turn
 from tests.support.paths import ROOT
@@ -202,3 +202,27 @@ def test_results_without_a_section_leave_its_rounded_table_as_it_is(tmp_path: Pa
     results.render(tmp_path)
     for name in results.HEADLINES:
         assert (tmp_path / name).read_bytes() == (ROOT / name).read_bytes()
+
+
+def test_row_of_a_feature_compares_each_system_with_the_one_before_it() -> None:
+    def costs(*elapsed_ms: float) -> list[features.Cost]:
+        return [features.Cost(elapsed_ms=each, processor_ms=2 * each) for each in elapsed_ms]
+
+    found = {"both": [costs(1, 2, 9), costs(40), costs(10)], "cluster": [[], costs(8), costs(4)]}
+    assert page.cells_of(features.table(found, ["old", "new"]))[1:] == [
+        ["both", "2.00", "40.00 (20.00)", "10.00 (0.25)", "4.00", "80.00 (20.00)", "20.00 (0.25)"],
+        ["cluster", "", "8.00", "4.00 (0.50)", "", "16.00", "8.00 (0.50)"],
+    ]
+
+
+def test_features_are_chosen_by_any_of_the_words() -> None:
+    assert list(features.chosen(["truncate", "status"])) == ["DDL: `TRUNCATE`", "command: `status`"]
+
+
+def test_comparison_of_features_with_a_word_of_no_row_names_it(
+    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    monkeypatch.setattr("sys.argv", ["features", "HEAD", "--only", "HTTP", "--only", "wolves"])
+    with pytest.raises(SystemExit):
+        features.main()
+    assert "no row has 'wolves'" in capsys.readouterr().err
