@@ -16,6 +16,9 @@ MAIN_WORKLOADS = {
     "write only": "short writes only",
 }
 """The README shows these workloads, under these descriptions."""
+SECOND_HOST = "Capacity on a second host"
+"""This section of the template has WolfScale's capacities on a host other than that of the saved results."""
+ON_BOTH = f"{WOLFSCALE}, on both hosts"
 _HARMS = {"killed": "is killed", "stopped": "stops responding"}
 
 
@@ -31,11 +34,20 @@ def in_brackets(cell: str) -> float:
     return float(cell.partition("(")[2].rstrip(")"))
 
 
+def on_both_hosts(saved: page.Values) -> dict[str, str]:
+    """Return the range of WolfScale's capacities, for each workload that also ran on the second host."""
+    ours, ranges = capacity_figures.capacities_of(saved["full"])[WOLFSCALE], {}
+    for work, *cells in page.cells_of(page.section(SECOND_HOST, {}))[1:]:
+        figures = [ours[work].value, *(float(each) for cell in cells if cell for each in cell.split(" to "))]
+        ranges[work] = f"{min(figures):.1f} to {max(figures):.1f}"
+    return ranges
+
+
 def main_capacities(saved: page.Values) -> str:
     """Return the capacities in the main workloads, beside those of a Galera whose reads are as fresh."""
-    found = capacity_figures.capacities_of(saved["full"])
+    found, ranges = capacity_figures.capacities_of(saved["full"]), on_both_hosts(saved)
     body = (
-        [description, *(rounded(found[name][work]) for name in (WOLFSCALE, GALERA_FRESH))]
+        [description, ranges.get(work) or rounded(found[WOLFSCALE][work]), rounded(found[GALERA_FRESH][work])]
         for work, description in MAIN_WORKLOADS.items()
     )
     return page.table(["load on three machines", WOLFSCALE, "Galera"], body)
@@ -43,9 +55,12 @@ def main_capacities(saved: page.Values) -> str:
 
 def capacities(saved: page.Values) -> str:
     """Return the capacities of all clusters in all workloads."""
-    found = capacity_figures.capacities_of(saved["full"])
-    body = ([work, *(rounded(row[work]) for row in found.values())] for work in saved["full"])
-    return page.table(["workload", *found], body)
+    found, ranges = capacity_figures.capacities_of(saved["full"]), on_both_hosts(saved)
+    body = (
+        [work, ranges.get(work, ""), *(rounded(row[work]) for row in found.values())]
+        for work in saved["full"]
+    )
+    return page.table(["workload", ON_BOTH, *found], body)
 
 
 def commits(saved: page.Values) -> str:

@@ -49,6 +49,7 @@ def render(root: Path) -> None:
     summary = None
     if CAPACITY in results:
         summary = results[SET_UP] | capacity_figures.of(results[CAPACITY])
+        summary["on_both"] = headlines.on_both_hosts(results[CAPACITY])
         _write(root / CHART, summary["chart"])
     _write(root / PAGE, page.whole(summary, {heading: text_of(heading, results) for heading in results}))
     for name, makers in HEADLINES.items():

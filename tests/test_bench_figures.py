@@ -124,7 +124,16 @@ def test_readme_has_the_capacities_of_the_page() -> None:
     for work, description in headlines.MAIN_WORKLOADS.items():
         for name, cell in zip((WOLFSCALE, GALERA_FRESH), shown[description], strict=True):
             figure = exact[name][exact["capacity"].index(work)]
-            assert float(cell.split()[0]) == pytest.approx(float(figure.split()[0]), abs=0.056)
+            ends = [float(each) for each in cell.partition(" (")[0].split(" to ")]
+            assert ends[0] - 0.056 <= float(figure.split()[0]) <= ends[-1] + 0.056
+
+
+@pytest.mark.parametrize(("rate", "shown"), [(170, "0.8 to 1.7"), (90, "0.8 to 1.0"), (50, "0.5 to 1.0")])
+def test_range_of_a_capacity_includes_both_hosts(rate: float, shown: str) -> None:
+    saved = results.load(ROOT)[results.CAPACITY]
+    full = saved["full"]
+    full["point select"] = {name: turns(rate) for name in full["point select"]} | {SINGLE: turns(100, 100)}
+    assert headlines.on_both_hosts(saved)["point select"] == shown
 
 
 def span(cells: Iterable[str], form: str) -> str:
@@ -158,8 +167,14 @@ def quotations() -> dict[str, list[str]]:
     )
     delay = saved["Slower disks"]["delays"][-1]
     slow = min(headlines.in_brackets(row[-1]) for row in rows_of("Slower disks") if "oltp_insert" in row[0])
+    capacity, small = (saved[heading] for heading in (results.CAPACITY, results.COMMITS))
+    releases = [re.findall(r"WolfScale (\S+)", each["run"])[0] for each in (capacity, small)]
+    processors = {each.get("cpu", saved[results.SET_UP]["cpu"]) for each in (capacity, small)}
     return {
         results.README: [
+            f"carried {headlines.on_both_hosts(capacity)['point select']} times one server's point selects",
+            f"the table is of {releases[0]}, and the small commits are of {releases[1]}"
+            + (" on another processor." if len(processors) > 1 else "."),
             f"Small commits reach {lowest} to {highest} of one server's rate",
             f"about {killed:.0f} s when the leader is killed",
             f"about {stopped:.0f} s when it stops responding",
