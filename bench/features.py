@@ -27,6 +27,9 @@ from bench.sources import commit_of
 from bench.systems import Systems, interrupt_at_sigterm
 from tests.support.releases import source_of
 
+IDLE_PERIODS = 4
+"""A system's idle use is its lowest in this many periods, since a cluster has more to do after its start."""
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Cost:
@@ -51,10 +54,14 @@ def chosen(words: Sequence[str]) -> dict[str, Feature]:
 
 def _idle_cores(systems: Sequence[System], seconds: float) -> list[float]:
     """Return how much of a core each system uses without clients."""
-    groups = [system.process_ids() for system in systems]
-    before = [seconds_of(pids) for pids in groups]
-    time.sleep(seconds)
-    return [(seconds_of(pids) - used) / seconds for pids, used in zip(groups, before, strict=True)]
+    groups, periods = [system.process_ids() for system in systems], []
+    for _ in range(IDLE_PERIODS):
+        before = [seconds_of(pids) for pids in groups]
+        time.sleep(seconds)
+        periods.append(
+            [(seconds_of(pids) - used) / seconds for pids, used in zip(groups, before, strict=True)]
+        )
+    return [min(own) for own in zip(*periods, strict=True)]
 
 
 def _take_turn(feature: Feature, system: System, idle_cores: float, tenants: int) -> Cost | None:
