@@ -13,7 +13,6 @@ READERS = (
     PacketBuffer.uint64,
     PacketBuffer.lenenc_int,
     PacketBuffer.lenenc_bytes,
-    PacketBuffer.lenenc_bytes_or_null,
     PacketBuffer.null_terminated,
     PacketBuffer.null_terminated_or_rest,
     PacketBuffer.rest,
@@ -54,9 +53,3 @@ def test_lenenc_int_cut_short_or_reserved_raises(data: bytes) -> None:
 def test_lenenc_bytes_with_a_huge_claim_allocates_nothing() -> None:
     with pytest.raises(RemoteProtocolError, match="18446744073709551615 bytes"):
         PacketBuffer(b"\xfe" + b"\xff" * 8 + b"abc").lenenc_bytes()
-
-
-def test_null_value_is_told_from_an_empty_one() -> None:
-    buffer = PacketBuffer(b"\xfb\x00")
-    assert buffer.lenenc_bytes_or_null() is None
-    assert buffer.lenenc_bytes_or_null() == b""

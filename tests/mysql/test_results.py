@@ -245,7 +245,19 @@ def test_text_row_round_trips(values: list[bytes | None]) -> None:
     assert parse_text_row(row, len(values)) == tuple(values)
 
 
-@pytest.mark.parametrize("payload", [b"", b"\x01a\x01b\x01c", b"\x05a"])
+@pytest.mark.parametrize(
+    "payload",
+    [
+        b"",
+        b"\x01a\x01b\x01c",
+        b"\x05a",
+        b"\xfb",
+        b"\xfb\x02a",
+        b"\xfb\xfc\x01",
+        b"\xfb\xff",
+        b"\xfb\xfe" + b"\xff" * 8,
+    ],
+)
 def test_text_row_of_the_wrong_length_is_refused(payload: bytes) -> None:
     with pytest.raises(RemoteProtocolError):
         parse_text_row(payload, 2)

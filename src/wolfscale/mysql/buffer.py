@@ -102,13 +102,6 @@ class PacketBuffer:
                 return self._data[start:end]
         return self.take(self.lenenc_int())
 
-    def lenenc_bytes_or_null(self) -> bytes | None:
-        """Read a value of a text-protocol row; return None for NULL (0xFB)."""
-        if self.peek() == _NULL_STRING:
-            self.position += 1
-            return None
-        return self.lenenc_bytes()
-
     def null_terminated(self) -> bytes:
         """Read a NUL-terminated string, and consume the NUL byte."""
         end = self._data.find(b"\0", self.position)

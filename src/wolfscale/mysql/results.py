@@ -23,6 +23,7 @@ from wolfscale.mysql.session_track import SessionChanges, parse_session_changes
 
 _SESSION_STATE_CHANGED = int(Status.SESSION_STATE_CHANGED)
 _SESSION_TRACK = int(Capability.SESSION_TRACK)
+_NULL_VALUE = 0xFB
 STATUS_WARNINGS = struct.Struct("<HH")
 
 OK_HEADER = 0x00
@@ -255,11 +256,23 @@ def parse_text_row(payload: bytes, columns: int) -> tuple[bytes | None, ...]:
     Raises:
         RemoteProtocolError: the row has too few values, or trailing bytes.
     """
-    buffer = PacketBuffer(payload)
-    row = tuple(buffer.lenenc_bytes_or_null() for _ in range(columns))
-    if buffer.remaining:
-        raise RemoteProtocolError(f"{buffer.remaining} bytes behind the last value of a row")
-    return row
+    row: list[bytes | None] = []
+    at, end = 0, len(payload)
+    # A call for each value would take most of the time of a wide result, such as a process list.
+    while at < end and len(row) < columns:
+        length = payload[at]
+        if length < _NULL_VALUE:
+            at += 1
+        elif length == _NULL_VALUE:
+            at += 1
+            row.append(None)
+            continue
+        else:
+            length, at = lenenc_at(payload, at, end)
+        row.append(payload[at : (at := at + length)])
+    if at != end or len(row) != columns:
+        raise RemoteProtocolError(f"malformed packet: a row of {end} bytes does not hold {columns} values")
+    return tuple(row)
 
 
 def text_rows(

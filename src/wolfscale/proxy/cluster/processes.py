@@ -6,6 +6,7 @@ proxies' sessions and its server's threads.
 """
 
 from collections.abc import Mapping, Sequence
+from operator import itemgetter
 
 import msgspec
 
@@ -37,6 +38,9 @@ Row = list[str | None]
 
 _ID, _USER, _INFO = COLUMNS.index("ID"), COLUMNS.index("USER"), COLUMNS.index("INFO")
 _COMMAND, _QUERY_ID = COLUMNS.index("COMMAND"), COLUMNS.index("QUERY_ID")
+_MEMORY_USED = COLUMNS.index("MEMORY_USED")
+_NO_PROGRESS = ("0", "0", "0.000")
+_NO_THREAD = ("0",) * len(COLUMNS)
 
 
 class NodeProcesses(msgspec.Struct, frozen=True, kw_only=True):
@@ -59,8 +63,9 @@ class NodeProcesses(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def by_id(self) -> dict[str, Row]:
         """Return the server's threads by id, each padded to all of `COLUMNS`."""
-        known = [dict(zip(self.columns, row, strict=True)) for row in self.threads]
-        return {row["ID"] or "": [row.get(name, "0") for name in COLUMNS] for row in known}
+        pick = itemgetter(*(self.columns.index(name) if name in self.columns else -1 for name in COLUMNS))
+        rows = (list(pick([*thread, "0"])) for thread in self.threads)
+        return {row[_ID] or "": row for row in rows}
 
 
 class Processes(msgspec.Struct, frozen=True, kw_only=True):
@@ -145,17 +150,14 @@ def is_ambiguous(told: Sequence[NodeProcesses], number: int) -> bool:
 
 def _row(session: Mapping[str, str], thread: Row | None) -> Row:
     """Build a process list row from the proxy's view of a session and the server's view of its thread."""
-    known: dict[str, str | None] = dict(zip(COLUMNS, thread or ["0"] * len(COLUMNS), strict=True))
-    idle = session["Command"] == "Sleep"
-    if idle or thread is None or known["COMMAND"] == "Sleep":
-        # The session is waiting in the proxy, or for the client's next statement.
-        waits = not idle and session["Runs_on"] == ""
-        known |= {"STATE": session["State"] if waits else "", "INFO": session["Info"] or None}
-        known |= {"STAGE": "0", "MAX_STAGE": "0", "PROGRESS": "0.000"}
-        known |= {"TIME": session["Time"], "TIME_MS": f"{session['Time']}.000", "COMMAND": session["Command"]}
-    known |= {name: session[name.capitalize()] for name in ("ID", "USER", "HOST")}
-    known["DB"] = session["Db"] or None
-    return [known[name] for name in COLUMNS]
+    client = session["Id"], session["User"], session["Host"], session["Db"] or None
+    command, time = session["Command"], session["Time"]
+    if command != "Sleep" and thread is not None and thread[_COMMAND] != "Sleep":
+        return [*client, *thread[_COMMAND:]]
+    # The session is waiting in the proxy, or for the client's next statement.
+    state = session["State"] if command != "Sleep" and session["Runs_on"] == "" else ""
+    activity = command, time, state, session["Info"] or None, f"{time}.000"
+    return [*client, *activity, *_NO_PROGRESS, *(thread or _NO_THREAD)[_MEMORY_USED:]]
 
 
 def _shortened(rows: list[Row]) -> list[Row]:
