@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from bench import against, capacity_figures, headlines, page, ratios, results, rounds
+from bench import against, capacity_figures, features, headlines, page, ratios, results, rounds
 from bench.contenders import GALERA_FRESH, SINGLE, WOLFSCALE
 from bench.turns import Turn
 from tests.support.paths import ROOT
@@ -124,7 +124,16 @@ def test_readme_has_the_capacities_of_the_page() -> None:
     for work, description in headlines.MAIN_WORKLOADS.items():
         for name, cell in zip((WOLFSCALE, GALERA_FRESH), shown[description], strict=True):
             figure = exact[name][exact["capacity"].index(work)]
-            assert float(cell.split()[0]) == pytest.approx(float(figure.split()[0]), abs=0.056)
+            ends = [float(each) for each in cell.partition(" (")[0].split(" to ")]
+            assert ends[0] - 0.056 <= float(figure.split()[0]) <= ends[-1] + 0.056
+
+
+@pytest.mark.parametrize(("rate", "shown"), [(170, "0.8 to 1.7"), (90, "0.8 to 1.0"), (50, "0.5 to 1.0")])
+def test_range_of_a_capacity_includes_both_hosts(rate: float, shown: str) -> None:
+    saved = results.load(ROOT)[results.CAPACITY]
+    full = saved["full"]
+    full["point select"] = {name: turns(rate) for name in full["point select"]} | {SINGLE: turns(100, 100)}
+    assert headlines.on_both_hosts(saved)["point select"] == shown
 
 
 def span(cells: Iterable[str], form: str) -> str:
@@ -158,8 +167,14 @@ def quotations() -> dict[str, list[str]]:
     )
     delay = saved["Slower disks"]["delays"][-1]
     slow = min(headlines.in_brackets(row[-1]) for row in rows_of("Slower disks") if "oltp_insert" in row[0])
+    capacity, small = (saved[heading] for heading in (results.CAPACITY, results.COMMITS))
+    releases = [re.findall(r"WolfScale (\S+)", each["run"])[0] for each in (capacity, small)]
+    processors = {each.get("cpu", saved[results.SET_UP]["cpu"]) for each in (capacity, small)}
     return {
         results.README: [
+            f"carried {headlines.on_both_hosts(capacity)['point select']} times one server's point selects",
+            f"the table is of {releases[0]}, and the small commits are of {releases[1]}"
+            + (" on another processor." if len(processors) > 1 else "."),
             f"Small commits reach {lowest} to {highest} of one server's rate",
             f"about {killed:.0f} s when the leader is killed",
             f"about {stopped:.0f} s when it stops responding",
@@ -202,3 +217,27 @@ def test_results_without_a_section_leave_its_rounded_table_as_it_is(tmp_path: Pa
     results.render(tmp_path)
     for name in results.HEADLINES:
         assert (tmp_path / name).read_bytes() == (ROOT / name).read_bytes()
+
+
+def test_row_of_a_feature_compares_each_system_with_the_one_before_it() -> None:
+    def costs(*elapsed_ms: float) -> list[features.Cost]:
+        return [features.Cost(elapsed_ms=each, processor_ms=2 * each) for each in elapsed_ms]
+
+    found = {"both": [costs(1, 2, 9), costs(40), costs(10)], "cluster": [[], costs(8), costs(4)]}
+    assert page.cells_of(features.table(found, ["old", "new"]))[1:] == [
+        ["both", "2.00", "40.00 (20.00)", "10.00 (0.25)", "4.00", "80.00 (20.00)", "20.00 (0.25)"],
+        ["cluster", "", "8.00", "4.00 (0.50)", "", "16.00", "8.00 (0.50)"],
+    ]
+
+
+def test_features_are_chosen_by_any_of_the_words() -> None:
+    assert list(features.chosen(["truncate", "status"])) == ["DDL: `TRUNCATE`", "command: `status`"]
+
+
+def test_comparison_of_features_with_a_word_of_no_row_names_it(
+    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    monkeypatch.setattr("sys.argv", ["features", "HEAD", "--only", "HTTP", "--only", "wolves"])
+    with pytest.raises(SystemExit):
+        features.main()
+    assert "no row has 'wolves'" in capsys.readouterr().err
