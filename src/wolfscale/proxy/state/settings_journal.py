@@ -342,6 +342,8 @@ class SettingsJournal:
 
     def lost_with_leader(self) -> str:
         """Describe the state that would be lost with the leader connection, or return "" if there is none."""
+        if not self.lives_on_leader:
+            return ""  # a process list asks every session
         lost = [text for effect, text in _ON_LEADER_NAMES if self.effects & effect]
         if not self.user_variables.is_complete:
             limit = f" of more than {KEPT_BYTES >> 10} KiB" if self.user_variables.is_too_large else ""
