@@ -85,6 +85,7 @@ class BackendConnection:
         version: the server's version.
         opened: when the connection was opened, by the monotonic clock.
         used: when the last command began, by the monotonic clock.
+        response_end: the last bytes of the last response that the session's task has forwarded.
         interrupted: when a client's KILL last interrupted a statement here, by the monotonic clock.
         sandboxed: the account's password has expired, and can be changed on the leader only.
         profiles: profiling is on; it is suspended for the proxy's own queries.
@@ -124,6 +125,7 @@ class BackendConnection:
         self.may_be_writable = False
         self.tracks_characteristics = False
         self.opened = self.used = time.monotonic()
+        self.response_end: bytes | bytearray = b""
         self.interrupted = 0.0
         self.sandboxed = False
         self.profiles = False

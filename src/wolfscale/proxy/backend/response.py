@@ -18,6 +18,8 @@ from wolfscale.proxy.backend.requests import CommandCutShort
 FILE_PART_BYTES = 1 << 16
 """At most this much of a LOAD DATA LOCAL file is in memory at a time."""
 _HEADER = 4
+_END_BYTES = 32
+"""This many bytes hold a row with one integer, and the packet that ends its result."""
 _CURSOR_EXISTS = int(Status.CURSOR_EXISTS)
 _CURSOR_OR_MORE = _CURSOR_EXISTS | int(Status.MORE_RESULTS_EXISTS)
 _STATE_CHANGED = int(Status.SESSION_STATE_CHANGED)
@@ -232,6 +234,7 @@ async def relay_response(
             collected += data
             data = collected
         if tracker.done:
+            backend.response_end = data[-_END_BYTES:]
             return data, sent
         if data and not whole:
             try:

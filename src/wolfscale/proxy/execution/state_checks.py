@@ -153,6 +153,8 @@ class StateChecks:
             ConnectionLost: the connection broke.
         """
         hidden, use = self._hidden, NOTHING
+        if Effect.USER_LOCKS in statement.effects:
+            self._settings.named_locks.before(writer)
         prepared_in = self._settings.facts.prepared_in
         schema = self._journal.schema if prepared_in is None else prepared_in
         if self._is_examined(statement, writer, schema):

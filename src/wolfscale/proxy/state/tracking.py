@@ -29,6 +29,7 @@ from wolfscale.proxy.sql.state_use import NAMED_LOCK, State
 from wolfscale.proxy.sql.variable_names import literal_variables
 from wolfscale.proxy.state.dialect import dialect
 from wolfscale.proxy.state.facts import RoutingFacts
+from wolfscale.proxy.state.named_locks import NamedLocks
 from wolfscale.proxy.state.settings_journal import (
     ONE_SHOT_VARIABLES,
     SettingsJournal,
@@ -86,6 +87,7 @@ class SettingsTracker:
         character_set: the session's character_set_client, or "" if the lexer can read it byte by byte.
         loses_table_options: whether the session's sql_mode makes SHOW CREATE TABLE omit options.
         engine: the session's default_storage_engine if replicas may have another default, otherwise "".
+        named_locks: the number of the session's named locks, as far as responses show it.
         on_counts: called with FOUND_ROWS() and ROW_COUNT() when one of the proxy's queries overwrites them.
     """
 
@@ -149,7 +151,7 @@ class SettingsTracker:
                 self.journal.effects &= ~Effect.TABLE_LOCKS
             may_release = self.journal.effects & Effect.USER_LOCKS and statement.is_opaque
             if (done and statement.effects & Effect.USER_LOCKS) or may_release:
-                await self._note_user_locks(connection)
+                await self._note_user_locks(connection, sql)
             if statement.effects & _NAMED:
                 self.journal.named_objects.note(
                     tokenize(decode_sql(sql, self.character_set), mode), done=done
@@ -230,12 +232,21 @@ class SettingsTracker:
             self.journal.effects &= ~Effect.TEMPORARY_TABLES
             self.facts.effects = self.journal.effects
 
-    async def _note_user_locks(self, connection: BackendConnection) -> None:
-        """Query whether the session holds named locks; a session that holds none survives a failover."""
+    def on_lock_call(self, writer: BackendConnection, sql: bytes, end: bytes | bytearray) -> bool:
+        """Record whether the session holds named locks if a response's end shows it; else return False."""
+        if (holds := self.named_locks.after(writer, sql, end)) is not None:
+            self.on_user_locks(holds)
+        return holds is not None
+
+    async def _note_user_locks(self, connection: BackendConnection, sql: bytes) -> None:
+        """Find out whether the session holds named locks; a session that holds none survives a failover."""
+        if self.on_lock_call(connection, sql, connection.response_end):
+            return
         # The plugin that lists the locks may not be installed.
         with contextlib.suppress(ServerError):
             found_rows, row_count, holds = await connection.ask(ASK_USER_LOCKS)
             self.on_counts(found_rows, row_count)
+            self.named_locks.on_asked(connection, holds=holds != b"0")
             self.on_user_locks(holds != b"0")
 
     def on_user_locks(self, holds: bool) -> None:
@@ -341,6 +352,7 @@ class SettingsTracker:
 
     def on_new_session(self, connection: BackendConnection) -> None:
         """Adopt the settings of a connection whose session has just started or been reset."""
+        self.named_locks = NamedLocks()
         self._consistency.sync_wait = covers_reads(connection.variables.get(REPORTED_SYNC_WAIT))
         self.facts.autocommit = bool(connection.tracker.status & _AUTOCOMMIT)
         self.on_variables(connection)
