@@ -2,6 +2,7 @@
 
 import datetime
 import ipaddress
+import socket
 import ssl
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
@@ -15,8 +16,10 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 
+from wolfscale.api import blocking_client
 from wolfscale.api.client import Access, ask, fetch_status
 from wolfscale.api.errors import (
+    ApiError,
     CertificateNotTrustedError,
     NodeAnswerError,
     NodeUnreachableError,
@@ -143,3 +146,38 @@ async def test_http_to_a_port_of_another_protocol_says_so() -> None:
     async with responding(b"\x15\x03\x03\x00\x02\x02\x46") as (port, _):
         with pytest.raises(NodeAnswerError, match=f"not HTTP .*https://127.0.0.1:{port}"):
             await ask(f"http://127.0.0.1:{port}", "/status")
+
+
+@pytest.mark.parametrize(
+    ("response", "scheme", "serves_tls", "is_trusted"),
+    [
+        (refusal(401), "http", False, False),
+        (refusal(403), "https", True, True),
+        (OK, "https", True, True),
+        (OK, "https", True, False),
+        (OK, "https", False, False),
+        (OK[:-3], "http", False, False),
+        (b"", "http", False, False),
+        (b"\x15\x03\x03\x00\x02\x02\x46", "http", False, False),
+    ],
+)
+async def test_blocking_client_sends_and_fails_as_the_other(
+    certificate: Path, response: bytes, scheme: str, serves_tls: bool, is_trusted: bool
+) -> None:
+    access = Access(token="a-token", ca_file=certificate if is_trusted else None)
+    context = server_context(certificate) if serves_tls else None
+    async with responding(response, context=context) as (port, requests):
+        url = f"{scheme}://127.0.0.1:{port}"
+        with pytest.raises(ApiError) as expected:
+            await fetch_status(url, access=access)
+        with pytest.raises(expected.type) as found:
+            await trio.to_thread.run_sync(partial(blocking_client.fetch_status, url, access=access))
+    assert str(found.value) == str(expected.value)
+    assert len({each for each in requests if each.startswith("GET")}) <= 1
+
+
+def test_blocking_client_gives_up_on_a_silent_port() -> None:
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        url = f"http://127.0.0.1:{silent.getsockname()[1]}"
+        with pytest.raises(NodeUnreachableError, match=r"timed out after 0\.05 s"):
+            blocking_client.fetch_status(url, access=Access(), timeout_seconds=0.05)

@@ -52,13 +52,13 @@ def responding(monkeypatch: pytest.MonkeyPatch) -> dict[str, NodeStatus]:
     """Nodes by endpoint, instead of real ones."""
     nodes: dict[str, NodeStatus] = {}
 
-    async def fetch(endpoint: str, *, access: Access) -> NodeStatus:
+    def fetch(endpoint: str, *, access: Access) -> NodeStatus:
         if endpoint not in nodes:
             raise NodeUnreachableError(endpoint, "Connection refused")
         return nodes[endpoint]
 
-    async def diagnose(endpoint: str, *, access: Access) -> Diagnosis:
-        return Diagnosis(status=await fetch(endpoint, access=access), findings=())
+    def diagnose(endpoint: str, *, access: Access) -> Diagnosis:
+        return Diagnosis(status=fetch(endpoint, access=access), findings=())
 
     monkeypatch.setattr(status, "fetch_status", fetch)
     monkeypatch.setattr(status, "fetch_diagnosis", diagnose)
@@ -176,7 +176,7 @@ def test_status_shows_each_members_progress_in_a_schema_change(
 def test_status_shows_what_is_wrong_and_what_to_do(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    async def found(endpoint: str, *, access: Access) -> Diagnosis:
+    def found(endpoint: str, *, access: Access) -> Diagnosis:
         finding = Finding(severity=Severity.WARNING, what="node-3 [lags]", next_step="wait")
         return Diagnosis(status=node(), findings=(finding,))
 
@@ -231,12 +231,12 @@ def test_info_shows_the_configuration_without_its_secrets(
 def test_errors_of_a_nursery_are_told_like_single_ones(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    def fail(*_: object) -> None:
+    def fail(*_: object, **__: object) -> None:
         raise ExceptionGroup(
             "", [CommandError("first", exit_code=Exit.USAGE, next_step="try"), WalError("second")]
         )
 
-    monkeypatch.setattr(status, "_diagnose", fail)
+    monkeypatch.setattr(status, "fetch_diagnosis", fail)
     assert run("status", "-e", "http://x:1") == Exit.USAGE
     error = capsys.readouterr().err
     assert "wolfscale: first\n  next: try" in error
@@ -244,10 +244,10 @@ def test_errors_of_a_nursery_are_told_like_single_ones(
 
 
 def test_interrupted_nursery_ends_a_command_without_a_traceback(monkeypatch: pytest.MonkeyPatch) -> None:
-    def fail(*_: object) -> None:
+    def fail(*_: object, **__: object) -> None:
         raise BaseExceptionGroup("", [ExceptionGroup("", [WalError("x")]), KeyboardInterrupt()])
 
-    monkeypatch.setattr(status, "_diagnose", fail)
+    monkeypatch.setattr(status, "fetch_diagnosis", fail)
     assert run("status", "-e", "http://x:1") == Exit.INTERRUPTED
 
 
@@ -256,10 +256,10 @@ def test_interrupted_nursery_ends_a_command_without_a_traceback(monkeypatch: pyt
     [InvariantError("broken"), ExceptionGroup("", [WalError("x"), ValueError("bug")]), ValueError("bug")],
 )
 def test_bugs_keep_their_traceback(monkeypatch: pytest.MonkeyPatch, bug: Exception) -> None:
-    def fail(*_: object) -> None:
+    def fail(*_: object, **__: object) -> None:
         raise bug
 
-    monkeypatch.setattr(status, "_diagnose", fail)
+    monkeypatch.setattr(status, "fetch_diagnosis", fail)
     with pytest.raises(type(bug)):
         main(["status", "-e", "http://x:1"])
 

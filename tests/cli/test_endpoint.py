@@ -34,14 +34,14 @@ def asked(monkeypatch: pytest.MonkeyPatch) -> list[tuple[str, Access]]:
     """What a node that wants the token `right` was asked."""
     asked: list[tuple[str, Access]] = []
 
-    async def fetch(endpoint: str, *, access: Access) -> NodeStatus:
+    def fetch(endpoint: str, *, access: Access) -> NodeStatus:
         asked.append((endpoint, access))
         if "local" in endpoint or access.token == "right":
             return follower()
         raise TokenRefusedError(endpoint, status=401, token_given=access.token is not None)
 
-    async def diagnose(endpoint: str, *, access: Access) -> Diagnosis:
-        return Diagnosis(status=await fetch(endpoint, access=access), findings=())
+    def diagnose(endpoint: str, *, access: Access) -> Diagnosis:
+        return Diagnosis(status=fetch(endpoint, access=access), findings=())
 
     monkeypatch.setattr(status, "fetch_status", fetch)
     monkeypatch.setattr(status, "fetch_diagnosis", diagnose)
@@ -215,10 +215,10 @@ def test_watched_node_is_shown_each_time_in_a_pipe(
 ) -> None:
     terms = iter([1, 2])
 
-    async def diagnose(endpoint: str, *, access: Access) -> Diagnosis:
+    def diagnose(endpoint: str, *, access: Access) -> Diagnosis:
         for term in terms:
             return Diagnosis(status=follower().model_copy(update={"term": term}), findings=())
-        raise BaseExceptionGroup("a nursery's", [KeyboardInterrupt()])
+        raise KeyboardInterrupt
 
     monkeypatch.setattr(status, "fetch_diagnosis", diagnose)
     monkeypatch.setattr(status, "_WATCH_SECONDS", 0)
@@ -233,7 +233,7 @@ def test_watched_node_that_does_not_respond_is_asked_again(
 ) -> None:
     responses = iter([None, follower(), KeyboardInterrupt])
 
-    async def fetch(endpoint: str, *, access: Access) -> NodeStatus:
+    def fetch(endpoint: str, *, access: Access) -> NodeStatus:
         response = next(responses)
         if response is None:
             raise NodeUnreachableError(endpoint, "Connection refused")

@@ -40,7 +40,7 @@ Run = Callable[..., tuple[int, list[str]]]
 @pytest.fixture
 def run(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> Run:
     def run_status(response: NodeStatus | Exception, *options: str) -> tuple[int, list[str]]:
-        async def fetch(*_: object, **__: object) -> Diagnosis:
+        def fetch(*_: object, **__: object) -> Diagnosis:
             if isinstance(response, Exception):
                 raise response
             return Diagnosis(status=response, findings=findings(response, History(), ()))

@@ -8,7 +8,8 @@ from urllib.parse import quote
 import trio
 from pydantic import BaseModel
 
-from wolfscale.api.client import Access, ask_verifier, fetch_status, switch_over
+from wolfscale.api.calls import Access
+from wolfscale.api.client import ask_verifier, fetch_status, switch_over
 from wolfscale.api.models import SkippedStatus
 from wolfscale.api.switching import NOT_SOUND, SwitchOverFailed
 from wolfscale.api.verification import (

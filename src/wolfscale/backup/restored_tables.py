@@ -10,7 +10,7 @@ from wolfscale.api.member_guard import MemberGuard
 from wolfscale.backup import sequences
 from wolfscale.backup.drill.scratch import watch_room
 from wolfscale.backup.restore import Observer, Plan, Restored, restored_copy
-from wolfscale.cluster.client.as_owner import known_addresses
+from wolfscale.cluster.client.addresses import known_addresses
 from wolfscale.cluster.client.target import SESSION, on_leader
 from wolfscale.cluster.identity import node_account, peer_dialer
 from wolfscale.config import Config, find_secret

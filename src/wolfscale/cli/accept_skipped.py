@@ -4,13 +4,8 @@ import typer
 
 from wolfscale.api.verify_client import VerifyClient
 from wolfscale.cli.common.configuration import ConfigOption
-from wolfscale.cli.common.endpoint import (
-    AuthorityOption,
-    EndpointOption,
-    TokenFileOption,
-    run_request,
-    target,
-)
+from wolfscale.cli.common.endpoint import AuthorityOption, EndpointOption, TokenFileOption, target
+from wolfscale.cli.common.requests import run_request
 from wolfscale.cli.common.transfer import printable
 
 

@@ -1,7 +1,6 @@
 """`wolfscale backup status` shows the part of the cluster's status that concerns the automatic backups."""
 
 import time
-from collections.abc import Iterator
 from functools import partial
 
 import typer
@@ -11,21 +10,14 @@ from wolfscale.api.client import fetch_status
 from wolfscale.api.dashboard_models import History, Severity
 from wolfscale.api.findings.checks import BACKUP_CHECKS
 from wolfscale.api.findings.seen import Seen
-from wolfscale.api.findings.wording import duration
 from wolfscale.api.health import cluster_summary
-from wolfscale.api.models import BackupStatus
 from wolfscale.backup.times import shown_time
+from wolfscale.cli.common.backup_lines import backup_lines
 from wolfscale.cli.common.configuration import ConfigOption
-from wolfscale.cli.common.endpoint import (
-    AuthorityOption,
-    EndpointOption,
-    TokenFileOption,
-    run_request,
-    target,
-)
+from wolfscale.cli.common.endpoint import AuthorityOption, EndpointOption, TokenFileOption, target
 from wolfscale.cli.common.exits import CommandError, Exit
 from wolfscale.cli.common.paragraphs import Paragraph, finding_paragraphs
-from wolfscale.cli.common.transfer import shown_duration, shown_size
+from wolfscale.cli.common.requests import run_request
 
 
 def command(
@@ -54,23 +46,3 @@ def command(
     Console(highlight=False).print(Group(*map(Paragraph, lines), *finding_paragraphs(found)))
     if any(finding.severity is Severity.ERROR for finding in found):
         raise typer.Exit(int(Exit.FAILED))
-
-
-def backup_lines(backup: BackupStatus) -> Iterator[str]:
-    """Yield the restorable times, the member that uploads, and the last proven restore, in words."""
-    place = ""
-    if backup.restorable_from is None or backup.restorable_to is None:
-        yield "no restorable time is known yet"
-    else:
-        yield f"restorable from {shown_time(backup.restorable_from)} to {shown_time(backup.restorable_to)}"
-        place = f" to {backup.place}"
-    if backup.copied_bytes is not None:
-        yield f"{backup.keeper} is uploading a backup{place}, {shown_size(backup.copied_bytes)} so far"
-    else:
-        yield f"{backup.keeper or 'no member'} uploads{place}"
-    if (drill := backup.proof) is None:
-        yield "no restore has been proven yet: `wolfscale backup drill`"
-    else:
-        compared = "" if drill.outcome == "compared" else ", without a comparison of all data"
-        ago = duration(max(0.0, time.time() - drill.at))
-        yield f"a restore was last proven {ago} ago{compared}, and took {shown_duration(drill.seconds)}"

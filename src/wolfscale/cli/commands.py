@@ -4,12 +4,14 @@
 command list and shell completion import no command at all, which keeps them fast.
 """
 
+import gc
 import importlib
 import keyword
 import sys
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from functools import partial
+from types import ModuleType
 from typing import Any, Final
 
 import typer
@@ -137,7 +139,7 @@ def _show_version(wanted: bool) -> None:
 def build_command(name: str) -> Any:
     """Import and build the command of this name from its module in `wolfscale.cli` (`-` becomes `_`)."""
     module = name.replace("-", "_") + "_" * keyword.iskeyword(name)
-    command = importlib.import_module(f"wolfscale.cli.{module}").command
+    command = _load(f"wolfscale.cli.{module}").command
     if isinstance(command, typer.Typer):
         built = typer.main.get_command(command)
         built.name = name
@@ -152,6 +154,18 @@ def build_command(name: str) -> Any:
     return built
 
 
+def _load(module: str) -> ModuleType:
+    """Import a module, and keep the garbage collector from its objects, since nearly all of them stay."""
+    if module in sys.modules:
+        return sys.modules[module]
+    gc.disable()
+    try:
+        return importlib.import_module(module)
+    finally:
+        gc.freeze()
+        gc.enable()
+
+
 def runnable_commands(name: str, command: Any) -> Iterator[tuple[str, Any]]:
     """Yield a command with its whole name, or each command of a group, such as "import start"."""
     if isinstance(command, typer.core.TyperGroup):
@@ -162,7 +176,7 @@ def runnable_commands(name: str, command: Any) -> Iterator[tuple[str, Any]]:
 
 
 def _run_recorded(*arguments: Any, **values: Any) -> None:
-    importlib.import_module("wolfscale.cli.common.recording").run_recorded(*arguments, **values)
+    _load("wolfscale.cli.common.recording").run_recorded(*arguments, **values)
 
 
 def build() -> Any:

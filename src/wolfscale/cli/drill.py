@@ -36,7 +36,7 @@ from wolfscale.cli.common.store import (
 )
 from wolfscale.cli.common.transfer import Steps, headed, printable, shown_duration
 from wolfscale.cli.restore import become_owner
-from wolfscale.cluster.client.as_owner import known_addresses
+from wolfscale.cluster.client.addresses import known_addresses
 from wolfscale.cluster.identity import peer_dialer
 from wolfscale.common import logs
 from wolfscale.config import Config, ConfigError, find_secret

@@ -11,14 +11,9 @@ from wolfscale.api.client import fetch_leader_changes
 from wolfscale.api.leader_changes import LeaderChange
 from wolfscale.backup.times import shown_time
 from wolfscale.cli.common.configuration import ConfigOption
-from wolfscale.cli.common.endpoint import (
-    AuthorityOption,
-    EndpointOption,
-    TokenFileOption,
-    run_request,
-    target,
-)
+from wolfscale.cli.common.endpoint import AuthorityOption, EndpointOption, TokenFileOption, target
 from wolfscale.cli.common.paragraphs import Paragraph
+from wolfscale.cli.common.requests import run_request
 
 
 def command(

@@ -5,19 +5,15 @@ from typing import Annotated
 
 import typer
 
-from wolfscale.api.client import Access, fetch_status, remove_member
+from wolfscale.api.calls import Access
+from wolfscale.api.client import fetch_status, remove_member
 from wolfscale.api.health import member_role
 from wolfscale.api.models import DatabaseState, NodeStatus, RaftRole
 from wolfscale.api.removal import MemberRemoved
 from wolfscale.cli.common.configuration import ConfigOption
 from wolfscale.cli.common.confirmation import confirm, is_interactive
-from wolfscale.cli.common.endpoint import (
-    AuthorityOption,
-    EndpointOption,
-    TokenFileOption,
-    run_request,
-    target,
-)
+from wolfscale.cli.common.endpoint import AuthorityOption, EndpointOption, TokenFileOption, target
+from wolfscale.cli.common.requests import run_request
 
 TIMEOUT_SECONDS = 180.0
 """A removal request times out after this long, more than a switchover and two membership changes take."""

@@ -23,14 +23,9 @@ from wolfscale.backup.store.clusters import read_catalog
 from wolfscale.backup.store.stored_cluster import StoredCluster
 from wolfscale.cli.common.as_owner import read_with_secret
 from wolfscale.cli.common.configuration import ConfigOption
-from wolfscale.cli.common.endpoint import (
-    AuthorityOption,
-    EndpointOption,
-    TokenFileOption,
-    run_request,
-    target,
-)
+from wolfscale.cli.common.endpoint import AuthorityOption, EndpointOption, TokenFileOption, target
 from wolfscale.cli.common.exits import CommandError, Exit
+from wolfscale.cli.common.requests import run_request
 from wolfscale.cli.common.scratch import (
     DIRECTORY,
     BufferPoolOption,

@@ -5,12 +5,12 @@ from collections.abc import Iterator
 from contextlib import nullcontext
 from typing import Annotated
 
-import trio
 import typer
 from rich.console import Console, Group
 from rich.live import Live
 
-from wolfscale.api.client import Access, Diagnosis, fetch_diagnosis, fetch_status
+from wolfscale.api.blocking_client import fetch_diagnosis, fetch_status
+from wolfscale.api.calls import Access, Diagnosis
 from wolfscale.api.errors import ApiError
 from wolfscale.api.findings.imports import import_lines
 from wolfscale.api.findings.keys import certificate_lines
@@ -18,7 +18,7 @@ from wolfscale.api.findings.wording import duration, schema_progress, schema_tab
 from wolfscale.api.findings.writes import tolerated_failures, why_writes_wait
 from wolfscale.api.health import health
 from wolfscale.api.models import NodeStatus
-from wolfscale.cli.backup_status import backup_lines
+from wolfscale.cli.common.backup_lines import backup_lines
 from wolfscale.cli.common.configuration import ConfigOption
 from wolfscale.cli.common.endpoint import (
     AuthorityOption,
@@ -27,7 +27,7 @@ from wolfscale.cli.common.endpoint import (
     no_response,
     target,
 )
-from wolfscale.cli.common.exits import CommandError, Exit, is_interrupt
+from wolfscale.cli.common.exits import CommandError, Exit
 from wolfscale.cli.common.paragraphs import Paragraph, finding_paragraphs
 from wolfscale.cli.common.tables import member_table
 from wolfscale.cli.status_check import CheckCommand, run_check
@@ -72,36 +72,27 @@ def show(
         def diagnose() -> Diagnosis:
             if watch or as_json:
                 raise CommandError("--check cannot be combined with --watch or --json")
-            return trio.run(_diagnose, *target(endpoint, config, token_file, ca_file))
+            url, credentials = target(endpoint, config, token_file, ca_file)
+            return fetch_diagnosis(url, access=credentials)
 
         run_check(diagnose)
     url, credentials = target(endpoint, config, token_file, ca_file)
     if watch:
         try:
-            trio.run(_watch_json if as_json else _watch, url, credentials)
-        except (KeyboardInterrupt, BaseExceptionGroup) as error:
-            if not is_interrupt(error):
-                raise
+            (_watch_json if as_json else _watch)(url, credentials)
+        except KeyboardInterrupt:
             raise typer.Exit(int(Exit.OK)) from None
     try:
         if as_json:
-            status = trio.run(_fetch, url, credentials)
+            status = fetch_status(url, access=credentials)
             typer.echo(status.model_dump_json(indent=2))
         else:
-            diagnosis = trio.run(_diagnose, url, credentials)
+            diagnosis = fetch_diagnosis(url, access=credentials)
             status = diagnosis.status
             Console(highlight=False).print(_shown(diagnosis))
     except ApiError as error:
         raise no_response(error) from error
     raise typer.Exit(int(Exit.OK if health(status).healthy else Exit.FAILED))
-
-
-async def _fetch(endpoint: str, credentials: Access) -> NodeStatus:
-    return await fetch_status(endpoint, access=credentials)
-
-
-async def _diagnose(endpoint: str, credentials: Access) -> Diagnosis:
-    return await fetch_diagnosis(endpoint, access=credentials)
 
 
 def _shown(diagnosis: Diagnosis) -> Group:
@@ -161,28 +152,28 @@ def _failover(status: NodeStatus) -> str:
     return f"a failover would take about {about} now, to {failover.successor}; {may_fail} more may fail"
 
 
-async def _watch(endpoint: str, credentials: Access) -> None:
+def _watch(endpoint: str, credentials: Access) -> None:
     console = Console(highlight=False)
     with Live(console=console, auto_refresh=False) if console.is_terminal else nullcontext() as live:
         while True:
             try:
-                shown = _shown(await _diagnose(endpoint, credentials))
+                shown = _shown(fetch_diagnosis(endpoint, access=credentials))
             except ApiError as error:
                 shown = Group(Paragraph(_unless_final(error), style="red"))
             if live is None:  # Output to a pipe or a file cannot be redrawn.
                 console.print(shown)
             else:
                 live.update(shown, refresh=True)
-            await trio.sleep(_WATCH_SECONDS)
+            time.sleep(_WATCH_SECONDS)
 
 
-async def _watch_json(endpoint: str, credentials: Access) -> None:
+def _watch_json(endpoint: str, credentials: Access) -> None:
     while True:
         try:
-            typer.echo((await _fetch(endpoint, credentials)).model_dump_json())
+            typer.echo(fetch_status(endpoint, access=credentials).model_dump_json())
         except ApiError as error:
             typer.echo(_unless_final(error), err=True)
-        await trio.sleep(_WATCH_SECONDS)
+        time.sleep(_WATCH_SECONDS)
 
 
 def _unless_final(error: ApiError) -> str:

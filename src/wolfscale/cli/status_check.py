@@ -12,7 +12,7 @@ from typing import Any, NoReturn
 import typer
 import typer.core
 
-from wolfscale.api.client import Diagnosis
+from wolfscale.api.calls import Diagnosis
 from wolfscale.api.dashboard_models import Severity
 from wolfscale.api.errors import ApiError, NodeUnreachableError
 from wolfscale.api.findings.wording import printable

@@ -5,17 +5,13 @@ from typing import Annotated
 import trio
 import typer
 
-from wolfscale.api.client import Access, switch_over
+from wolfscale.api.calls import Access
+from wolfscale.api.client import switch_over
 from wolfscale.api.switching import BUSY_SESSIONS, RETRY_SECONDS, TRANSIENT, SwitchedOver, SwitchOverFailed
 from wolfscale.cli.common.configuration import ConfigOption
-from wolfscale.cli.common.endpoint import (
-    AuthorityOption,
-    EndpointOption,
-    TokenFileOption,
-    run_request,
-    target,
-)
+from wolfscale.cli.common.endpoint import AuthorityOption, EndpointOption, TokenFileOption, target
 from wolfscale.cli.common.exits import CommandError
+from wolfscale.cli.common.requests import run_request
 
 TIMEOUT_SECONDS = 150.0
 """The switchover request times out after this long, which is more than any node takes to respond."""

@@ -15,10 +15,10 @@ from wolfscale.cli.common.configuration import ConfigOption, locate, read
 from wolfscale.cli.common.exits import CommandError, Exit
 from wolfscale.cluster.configured_options import configured_effects
 from wolfscale.cluster.identity import certificate_files, given_to_clients, node_account
+from wolfscale.common.reports.wording import shown_time
 from wolfscale.config import Config, DatabaseMode
 from wolfscale.config.sizes import sizes_of
 from wolfscale.errors import WolfScaleError
-from wolfscale.host.security.expiry import shown_time
 from wolfscale.mysql.mariadb_versions import is_untested, series_name, tested_series
 from wolfscale.node.peers.tls import Credentials
 from wolfscale.replication.mariadb.hardening import encryption_option, hardening_of

@@ -12,14 +12,9 @@ from wolfscale.api.findings.wording import names
 from wolfscale.api.verification import DataDifference, Named, VerifyReport, VerifyRequest
 from wolfscale.api.verify_client import VerifyClient, repair_plan
 from wolfscale.cli.common.configuration import ConfigOption
-from wolfscale.cli.common.endpoint import (
-    AuthorityOption,
-    EndpointOption,
-    TokenFileOption,
-    run_request,
-    target,
-)
+from wolfscale.cli.common.endpoint import AuthorityOption, EndpointOption, TokenFileOption, target
 from wolfscale.cli.common.exits import CommandError, Exit
+from wolfscale.cli.common.requests import run_request
 from wolfscale.cli.common.table_names import not_a_name, parse_name
 from wolfscale.cli.common.transfer import printable
 

@@ -175,7 +175,7 @@ class DatabaseMode(Enum):
 class Section(BaseModel):
     """Every configuration section is immutable, and rejects unknown keys and wrong types."""
 
-    model_config = ConfigDict(frozen=True, extra="forbid", strict=True)
+    model_config = ConfigDict(frozen=True, extra="forbid", strict=True, defer_build=True)
 
     @field_validator("*", mode="before")
     @classmethod

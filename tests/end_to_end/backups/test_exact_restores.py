@@ -22,7 +22,7 @@ from wolfscale.backup.store.clusters import cluster_directories, read_catalog
 from wolfscale.backup.store.rclone import Remote
 from wolfscale.backup.store.suspects import against
 from wolfscale.cli.common.exits import Exit
-from wolfscale.cluster.client.as_owner import known_addresses
+from wolfscale.cluster.client.addresses import known_addresses
 from wolfscale.cluster.identity import peer_dialer
 from wolfscale.config import find_secret, load
 from wolfscale.mysql.changed_tables import TableName

@@ -2,16 +2,14 @@
 
 import os
 import tomllib
-from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import Annotated, Final
 
-import trio
 import typer
 
-from wolfscale.api.client import Access
+from wolfscale.api.calls import Access
 from wolfscale.api.errors import (
     ApiError,
     AuthorityInvalidError,
@@ -20,7 +18,6 @@ from wolfscale.api.errors import (
     EndpointInvalidError,
     TokenRefusedError,
 )
-from wolfscale.api.switching import ClusterChangeFailed
 from wolfscale.cli.common.configuration import as_command_error
 from wolfscale.cli.common.exits import CommandError, Exit
 from wolfscale.config import Address, Config, ConfigError, find_config, load, parse_address
@@ -206,20 +203,6 @@ _TOKENS: Final = (
     "keeps them in the file api-tokens in its data directory, unless tokens_file in [api] names another one; "
     "on the node's own machine, run the command as root or as the node's user"
 )
-
-
-def run_request[Response](ask: Callable[[], Awaitable[Response]]) -> Response:
-    """Run an HTTP request to a node, and return its result.
-
-    Raises:
-        CommandError: no node responded, or a change of the cluster failed or has an unknown outcome.
-    """
-    try:
-        return trio.run(ask)
-    except ClusterChangeFailed as error:
-        raise CommandError(str(error), next_step="see `wolfscale status`") from error
-    except ApiError as error:
-        raise no_response(error) from error
 
 
 def no_response(error: ApiError) -> CommandError:

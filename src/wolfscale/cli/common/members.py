@@ -3,7 +3,7 @@
 from collections.abc import Awaitable, Callable
 
 from wolfscale.cli.common.exits import CommandError, Exit
-from wolfscale.cluster.client.as_owner import own_address
+from wolfscale.cluster.client.addresses import own_address
 from wolfscale.cluster.client.peer_client import with_peer_client
 from wolfscale.cluster.sites.errors import ChangeFailed, SurveyFailed
 from wolfscale.config import Config

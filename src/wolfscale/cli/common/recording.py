@@ -21,7 +21,7 @@ from msgspec.structs import replace
 
 from wolfscale.cli.common.audited import SHOWN_ARGUMENTS, Audited
 from wolfscale.cli.common.exits import CommandError, Exit, expected_errors, is_interrupt
-from wolfscale.cluster.client.as_owner import known_addresses
+from wolfscale.cluster.client.addresses import known_addresses
 from wolfscale.cluster.command_log import CommandNote, leave_for_node, tell
 from wolfscale.cluster.identity import peer_dialer
 from wolfscale.common.logs import HIDDEN

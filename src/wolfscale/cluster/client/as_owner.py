@@ -10,10 +10,11 @@ from collections.abc import Awaitable, Callable, Sequence
 
 import trio
 
+from wolfscale.cluster.client.addresses import known_addresses
 from wolfscale.cluster.client.leader_sessions import open_leader_sessions
 from wolfscale.cluster.client.target import RETRY_SECONDS, is_transient
 from wolfscale.cluster.identity import node_account, peer_dialer
-from wolfscale.config import Config, find_secret, parse_address
+from wolfscale.config import Config, find_secret
 from wolfscale.mysql.client import Connection
 from wolfscale.mysql.errors import ConnectionLost, ServerError
 
@@ -57,16 +58,3 @@ async def run_on_leader(config: Config, work: Callable[[Connection], Awaitable[S
                 if not is_transient(error) or trio.current_time() > give_up:
                     raise
             await trio.sleep(RETRY_SECONDS)
-
-
-def known_addresses(config: Config) -> tuple[str, ...]:
-    """Return the peer addresses in a node's configuration, beginning with the node's own."""
-    return own_address(config), *config.cluster.peers
-
-
-def own_address(config: Config) -> str:
-    """Return the address at which a command reaches the peer port of this machine's node."""
-    address = parse_address(config.node.bind_address)
-    if not address.is_wildcard:
-        return config.node.bind_address
-    return f"[::1]:{address.port}" if address.host == "::" else f"127.0.0.1:{address.port}"

@@ -1,5 +1,7 @@
 """This module has the wording that messages of all packages share."""
 
+import datetime
+
 
 def counted(number: int, noun: str, plural: str = "") -> str:
     """Return a number with its noun, such as "1 row" or "2 rows".
@@ -10,3 +12,8 @@ def counted(number: int, noun: str, plural: str = "") -> str:
         plural: the form for any number but 1, unless that is `noun` with an "s".
     """
     return f"{number} {noun if number == 1 else plural or f'{noun}s'}"
+
+
+def shown_time(seconds: float) -> str:
+    """Format a Unix time for people to read, in UTC so that it is the same on every machine."""
+    return f"{datetime.datetime.fromtimestamp(seconds, datetime.UTC):%Y-%m-%d %H:%M} UTC"

@@ -3,7 +3,6 @@
 The cluster's own certificates never expire.
 """
 
-import datetime
 import time
 from collections import defaultdict
 from collections.abc import Callable, Sequence
@@ -14,6 +13,7 @@ import msgspec
 from cryptography import x509
 
 from wolfscale.common import logs
+from wolfscale.common.reports.wording import shown_time
 from wolfscale.common.tasks.timers import sleep_aligned
 
 log = logs.logger("wolfscale.certificate_expiry")
@@ -74,11 +74,6 @@ def described(path: Path, content: bytes, refusal: str = "") -> Loaded:
         due=ends - min(_WARN_SECONDS, _WARN_SHARE * (ends - begins)),
         refusal=refusal,
     )
-
-
-def shown_time(seconds: float) -> str:
-    """Format a Unix time for people to read, in UTC so that it is the same on every machine."""
-    return f"{datetime.datetime.fromtimestamp(seconds, datetime.UTC):%Y-%m-%d %H:%M} UTC"
 
 
 class CertificateWatch:
