@@ -11,7 +11,7 @@ from tests.support.exact_repairs import AWKWARD, BODY, TABLES
 from wolfscale.mysql.errors import ServerError
 from wolfscale.mysql.literals import identifier
 from wolfscale.replication.comparison import remote, small_tables
-from wolfscale.replication.comparison.reader import rows_of
+from wolfscale.replication.comparison.reader import LocalReader, rows_of
 
 pytestmark = pytest.mark.faults
 
@@ -139,6 +139,13 @@ async def test_small_tables_share_a_snapshot_and_each_difference_is_found(monkey
     async def snapshots():
         return int((await unlogged(follower, "SHOW GLOBAL STATUS LIKE 'Com_savepoint'"))[0][1])
 
+    calls, scan = [], LocalReader.scan
+
+    async def noted(reader, sql, take):
+        calls.append(sql)
+        await scan(reader, sql, take)
+
+    monkeypatch.setattr(LocalReader, "scan", noted)
     monkeypatch.setattr(small_tables, "MAX_ROWS", 5)
     async with running_rig(members=2) as rig:
         follower = rig.members[2]
@@ -150,6 +157,7 @@ async def test_small_tables_share_a_snapshot_and_each_difference_is_found(monkey
         before = await snapshots()
         assert (await compared(rig)).rows == 39
         assert await snapshots() - before < 15
+        assert sum("SHOW CREATE TABLE `demo`.`t" in sql for sql in calls) == len(rig.members)
         await unlogged(
             follower, "DELETE FROM T1", "ALTER TABLE t2 ADD b INT", "DELETE FROM grown WHERE seq = 9"
         )

@@ -93,6 +93,9 @@ async def test_chunks_of_sound_indexes_equal_a_table_scan_while_rows_change(monk
                 await writer.query("DELETE FROM d.t WHERE n % 7 = 0")
             for index in indexes.all_indexes(table):
                 assert not index.name.startswith(("unread", "wolfscale"))
+                if engine == "InnoDB":  # the checksum of a small table's index shows its sequence
+                    plan = (await rows_of(reader, f"EXPLAIN {index.first_checksum(99, tag=0)}"))[-1]
+                    assert plan[5] == index.name or (index.is_clustered and not plan[5]), (definition, plan)
                 fitted = await index.fitted(reader)
                 assert not await fitted.is_out_of_order(reader, "TRUE"), (definition, index.name)
                 for cut in await cuts_of(reader, index):

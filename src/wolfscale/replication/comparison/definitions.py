@@ -138,14 +138,15 @@ async def read_files(reader: Reader, names: Sequence[TableName]) -> Sequence[Def
 
 async def read_definition(reader: Reader, name: TableName) -> Definition | None:
     """Return an object's present definition, or None if the server has no such object."""
-    return (await read_definitions(reader, [name]))[0] if name.name else await _show_create(reader, name)
+    [definition] = await (read_definitions if name.name else _show_create)(reader, [name])
+    return definition
 
 
 async def read_definitions(reader: Reader, names: Sequence[TableName]) -> list[Definition | None]:
     """Return the present definitions of tables and views of one schema, and None for each missing one."""
     # The files come first: SHOW CREATE then waits for any DDL that wrote them, so `Reader.newest` covers it.
     files = dict(zip(names, await read_files(reader, names), strict=True))
-    shown = {name: await _show_create(reader, name) for name in names}
+    shown = dict(zip(names, await _show_create(reader, names), strict=True))
     triggered = [name for name, each in files.items() if shown[name] and (each is None or each.triggers)]
     triggers = await catalog_of(reader).triggers(triggered)
     return [
@@ -154,16 +155,27 @@ async def read_definitions(reader: Reader, names: Sequence[TableName]) -> list[D
     ]
 
 
-async def _show_create(reader: Reader, name: TableName) -> Definition | None:
+async def _show_create(reader: Reader, names: Sequence[TableName]) -> list[Definition | None]:
+    """Return what SHOW CREATE shows of each object; that takes one call unless an object is missing."""
+    statements = [f"SHOW CREATE {'TABLE' if name.name else 'DATABASE'} {quoted(name)}" for name in names]
+    sql = (
+        statements[0]
+        if len(names) == 1
+        else f"BEGIN NOT ATOMIC {''.join(f'{each}; ' for each in statements)}END"
+    )
     try:
-        [shown] = await rows_of(reader, f"SHOW CREATE {'TABLE' if name.name else 'DATABASE'} {quoted(name)}")
+        shown = await rows_of(reader, sql)
     except ServerError as error:
         # Under LOCK TABLES, MariaDB gives the same error for a missing table as for one that is not locked.
         is_unlocked = error.errno == Errno.TABLE_NOT_LOCKED
-        if error.errno in _MISSING or (is_unlocked and not await list_objects(reader, name)):
-            return None
-        raise
-    return Definition(statement=shown[1] or "", collation=(shown[3] or "") if len(shown) > 2 else "")
+        if not (error.errno in _MISSING or is_unlocked):
+            raise
+        if len(names) > 1:
+            return [each for name in names for each in await _show_create(reader, [name])]
+        if is_unlocked and await list_objects(reader, names[0]):
+            raise
+        return [None]
+    return [Definition(statement=row[1] or "", collation=(row[3] or "") if row[2:] else "") for row in shown]
 
 
 def reached_by_cascades(

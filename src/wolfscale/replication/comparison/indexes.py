@@ -22,6 +22,8 @@ from wolfscale.replication.recovery.scope import SYSTEM_SCHEMA
 CHUNK_ENTRIES = 20_000
 MAX_ENTRIES = 500_000
 """A part of an index that no range divides is passed over if it is longer, to keep snapshots short."""
+HASH_BYTES = 20
+"""A hash of 60 bits and a comma take at most this many bytes as text."""
 
 _ENGINES = frozenset({"InnoDB", "MyISAM", "Aria"})
 """These engines return values from an index."""
@@ -98,18 +100,21 @@ class Index:
         return f"{prefix}SELECT COUNT(*), SUM({self.hash}) {self.source} WHERE {condition}"
 
     def first_checksum(self, limit: int, *, tag: int) -> str:
-        """Return the query for a tag, and for the count and checksum of at most `limit` entries."""
-        hashes = f"SELECT {self.hash} AS hash {self.source} LIMIT {limit}"
-        return f"SELECT {tag}, COUNT(*), SUM(hash) FROM ({hashes}) AS hashes"
+        """Return the query for a tag, the count of at most `limit` entries, and a checksum of their sequence.
 
-    def first_disorder(self, condition: str, *, tag: int = 0) -> str:
-        """Return the query for a tag, which has a row if the entries that meet a condition are out of order.
+        It needs a group_concat_max_len of `HASH_BYTES` for each entry.
+        """
+        hashes = f"SELECT {self.hash} AS hash {self.source} LIMIT {limit}"
+        return f"SELECT {tag}, COUNT(*), MD5(GROUP_CONCAT(hash)) FROM ({hashes}) AS hashes"
+
+    def first_disorder(self, condition: str) -> str:
+        """Return the query that has a row if the entries that meet a condition are out of order.
 
         The index must be fitted and have a key. The query is good for one execution.
         """
         is_early = sorts_too_early([(part.declared, part.is_descending) for part in self.key])
         having = "HAVING wolfscale_is_early"
-        return f"{self._in_order(f'{tag}, {is_early} AS wolfscale_is_early', condition, having)} LIMIT 1"
+        return f"{self._in_order(f'{is_early} AS wolfscale_is_early', condition, having)} LIMIT 1"
 
     async def is_out_of_order(self, reader: Scanner, condition: str) -> bool:
         """Return whether a server has the entries that meet a condition in another order than their key's."""

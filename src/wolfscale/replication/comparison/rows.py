@@ -171,18 +171,19 @@ class Table:
 
     def checksums(self, condition: str, group: str = "") -> str:
         """Return the query for the count and checksum of rows: of all, or for each value of an expression."""
-        sums = f"COUNT(*), SUM({self._hash})"
+        sums = f"COUNT(*), SUM({self.hash})"
         if group:
             return f"SELECT {sums}, {group} {self.source(condition)} GROUP BY 3"
         return f"SELECT {sums} {self.source(condition)}"
 
     def first_checksum(self, limit: int, *, tag: int) -> str:
         """Return the query for a tag, and for the count and checksum of at most `limit` rows."""
-        hashes = f"SELECT {self._hash} AS hash {self.source('TRUE')} LIMIT {limit}"
+        hashes = f"SELECT {self.hash} AS hash {self.source('TRUE')} LIMIT {limit}"
         return f"SELECT {tag}, COUNT(*), SUM(hash) FROM ({hashes}) AS hashes"
 
     @property
-    def _hash(self) -> str:
+    def hash(self) -> str:
+        """Return the expression that hashes a row."""
         return hash_of(self.compared)
 
     def keys(self, condition: str) -> str:
