@@ -13,7 +13,6 @@ from wolfscale.api.blocking_client import fetch_diagnosis, fetch_status
 from wolfscale.api.calls import Access, Diagnosis
 from wolfscale.api.errors import ApiError
 from wolfscale.api.findings.imports import import_lines
-from wolfscale.api.findings.keys import certificate_lines
 from wolfscale.api.findings.wording import duration, schema_progress, schema_tables
 from wolfscale.api.findings.writes import tolerated_failures, why_writes_wait
 from wolfscale.api.health import health
@@ -31,6 +30,7 @@ from wolfscale.cli.common.exits import CommandError, Exit
 from wolfscale.cli.common.paragraphs import Paragraph, finding_paragraphs
 from wolfscale.cli.common.tables import member_table
 from wolfscale.cli.status_check import CheckCommand, run_check
+from wolfscale.common.reports.wording import shown_time
 
 _WATCH_SECONDS = 1.0
 
@@ -101,7 +101,7 @@ def _shown(diagnosis: Diagnosis) -> Group:
         _summary(status),
         _failover(status),
         _verification(status),
-        *certificate_lines(status),
+        *_certificate_lines(status),
         *(backup_lines(status.backup) if status.backup else ()),
     )
     importing = import_lines(status.importing) if status.importing else ()
@@ -113,6 +113,14 @@ def _shown(diagnosis: Diagnosis) -> Group:
         *map(Paragraph, importing),
         *finding_paragraphs(diagnosis.findings),
     )
+
+
+def _certificate_lines(status: NodeStatus) -> Iterator[str]:
+    """Describe the operator's certificates that each member has loaded."""
+    for member in status.members:
+        for each in member.host.certificates if member.alive else ():
+            what = f"{each.subject}, serial {each.serial}, until {shown_time(each.ends)}" if each.ends else ""
+            yield f"{member.name} has loaded {each.file}: {what or 'its format is not known'}"
 
 
 def _schema_changes(status: NodeStatus) -> Iterator[Paragraph]:
