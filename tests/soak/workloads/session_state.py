@@ -100,7 +100,7 @@ class SessionState(Workload):
             return
         hold = Period(began=(now := time.time()), ended=now)
         self._holds.append((last_attempt().node, hold))
-        for sql in chance.choices(_WORK_UNDER_LOCK, k=3):
+        for sql in chance.choices(_WORK_UNDER_LOCK, k=chance.choice((0, 3, 3))):
             self._pause(chance)
             sent = time.time()
             rows(client, sql)
