@@ -8,7 +8,7 @@ from pydantic import BaseModel, ConfigDict, Field
 class Shown(BaseModel):
     """Every status model is immutable, and ignores unknown fields when it is parsed."""
 
-    model_config = ConfigDict(frozen=True, extra="ignore")
+    model_config = ConfigDict(frozen=True, extra="ignore", defer_build=True)
 
 
 class RaftRole(StrEnum):

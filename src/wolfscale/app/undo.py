@@ -7,7 +7,7 @@ from functools import partial
 from wolfscale.backup.store.rclone import Remote
 from wolfscale.backup.undo.log import LogReader
 from wolfscale.backup.undo.undo import Cluster
-from wolfscale.cluster.client.as_owner import known_addresses
+from wolfscale.cluster.client.addresses import known_addresses
 from wolfscale.cluster.client.leader_sessions import open_leader_sessions
 from wolfscale.cluster.identity import node_account, peer_dialer
 from wolfscale.cluster.links.leader_session import open_log

@@ -6,7 +6,7 @@ from wolfscale.api.dashboard_models import Finding
 from wolfscale.api.findings.seen import Seen
 from wolfscale.api.findings.texts.backups import Backups
 from wolfscale.api.findings.wording import duration, listed
-from wolfscale.host.security.expiry import shown_time
+from wolfscale.common.reports.wording import shown_time
 
 
 def unrestorable(seen: Seen) -> Iterator[Finding]:

@@ -6,8 +6,7 @@ from wolfscale.api.dashboard_models import Finding
 from wolfscale.api.findings.seen import Seen
 from wolfscale.api.findings.texts.machines import Machines
 from wolfscale.api.findings.wording import duration, names
-from wolfscale.api.models import NodeStatus
-from wolfscale.host.security.expiry import shown_time
+from wolfscale.common.reports.wording import shown_time
 
 CERTIFICATE_SECONDS = 30 * 86400.0
 """A certificate is due this long before it expires, unless its member reports another time."""
@@ -53,11 +52,3 @@ def changing_secret(seen: Seen) -> Iterator[Finding]:
     elif seen.cluster.writable:
         # Only a leader that takes writes knows whether there is an import.
         yield Machines.SECRET_CAN_GO.finding(nodes=names([member.name for member in holders]))
-
-
-def certificate_lines(status: NodeStatus) -> Iterator[str]:
-    """Describe the operator's certificates that each member has loaded."""
-    for member in status.members:
-        for each in member.host.certificates if member.alive else ():
-            what = f"{each.subject}, serial {each.serial}, until {shown_time(each.ends)}" if each.ends else ""
-            yield f"{member.name} has loaded {each.file}: {what or 'its format is not known'}"

@@ -3,7 +3,7 @@
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
-from wolfscale.cluster.client.as_owner import known_addresses
+from wolfscale.cluster.client.addresses import known_addresses
 from wolfscale.cluster.http_sql import api_account
 from wolfscale.cluster.identity import node_account, peer_dialer
 from wolfscale.config import Config, find_secret, previous_secret

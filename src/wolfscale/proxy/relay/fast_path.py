@@ -30,12 +30,13 @@ from wolfscale.proxy.failover.divided_queries import may_divide
 from wolfscale.proxy.relay.cached_route import CachedRoute, cached_route_for
 from wolfscale.proxy.relay.deferred import MAX_SET_BYTES, Deferral, DeferredResponses, ok_packet
 from wolfscale.proxy.relay.response_path import DONE, FALL_BACK, SEND, STEP, ResponsePath, Verdict
-from wolfscale.proxy.routing import LOCAL, NO_WAIT, Route, Wait, route, tables_to_see, wait_for_leader
+from wolfscale.proxy.routing import LOCAL, NO_WAIT, Route, Target, Wait, route, tables_to_see, wait_for_leader
 from wolfscale.proxy.rules.classifier import Classifier
 from wolfscale.proxy.rules.digest import Digests
 from wolfscale.proxy.rules.statement import Effect, Kind, Statement
 from wolfscale.proxy.split.split_transactions import SplitTransactions
 from wolfscale.proxy.sql.digest_text import DigestText
+from wolfscale.proxy.state.named_locks import lock_call
 from wolfscale.proxy.state.prepared_statement import Prepared
 from wolfscale.proxy.state.transaction.machine import SERIALIZABLE
 from wolfscale.proxy.state.transaction.states import IDLE
@@ -50,6 +51,7 @@ _OPEN = Phase.OPEN
 _READ, _WRITE, _SETTINGS, _TRANSACTION = Kind.READ, Kind.WRITE, Kind.SETTINGS, Kind.TRANSACTION
 _LOCKS = int(Effect.TABLE_LOCKS | Effect.USER_LOCKS)
 _A_SETTING = Statement(kind=Kind.SETTINGS, reason="")
+_A_LOCK_CALL = Statement(kind=Kind.OTHER, reason="")
 _WITH_ID = struct.Struct("<5xI")
 """This layout covers a prepared-statement command from its packet header to the statement id."""
 _SPLIT, _SPLIT_END, _RECEIVED, _APPLY = Wait.SPLIT, Wait.SPLIT_END, Wait.RECEIVED, Wait.APPLY
@@ -180,6 +182,8 @@ class FastPath(ResponsePath):
         if not statement.one_result and may_divide(statement, sql, self._context):
             return FALL_BACK
         connection = self._connection_for(statement)
+        if connection is None and code == _QUERY and statement.effects is Effect.USER_LOCKS:
+            connection = self._writer_for_lock_call(statement, sql)
         if connection is None:
             send = partial(self._send_text, code, statement, sql, data)
             return self._begin_steps(code, statement, self._schema, send, len(data))
@@ -296,6 +300,17 @@ class FastPath(ResponsePath):
         ):
             return None
         return connection if connection.is_relayable(context.journal.last_number) else None
+
+    def _writer_for_lock_call(self, statement: Statement, sql: bytes) -> BackendConnection | None:
+        """Return the leader's connection if a lone call of a lock function needs nothing before it."""
+        if self._keeps_diagnostics(statement) or lock_call(sql) is None:
+            return None
+        chosen = self._meter.route
+        if chosen.wait is not NO_WAIT or chosen.confirms or chosen.target is not Target.LEADER:
+            return None
+        if (writer := self._writer_for(_A_LOCK_CALL)) is not None:
+            self._context.settings.named_locks.before(writer)
+        return writer
 
     def _begin_steps(
         self, code: int, statement: Statement, schema: bytes, send: _Sender, size: int

@@ -8,7 +8,7 @@ from wolfscale.mysql.error_numbers import CLOSING_ERRORS
 from wolfscale.mysql.errors import ConnectionLost, RemoteProtocolError, ServerError
 from wolfscale.mysql.results import ERROR_HEADER
 from wolfscale.proxy.backend.connection import BackendConnection
-from wolfscale.proxy.consequences import NOTHING_DUE
+from wolfscale.proxy.consequences import NOTHING_DUE, Consequences
 from wolfscale.proxy.errors import ProxyError, is_interruption
 from wolfscale.proxy.execution.connections import Phase
 from wolfscale.proxy.execution.prepared import PreparedStatements
@@ -16,11 +16,12 @@ from wolfscale.proxy.execution.prepared_requests import PrepareRequest
 from wolfscale.proxy.execution.runner import Runner
 from wolfscale.proxy.relay.cached_route import SESSION_FLAGS, CachedRoute
 from wolfscale.proxy.relay.deferred import DeferredResponses
-from wolfscale.proxy.rules.statement import Statement
+from wolfscale.proxy.rules.statement import Effect, Statement
 from wolfscale.proxy.statistics import Statistics
 
 _STMT_EXECUTE = int(Command.STMT_EXECUTE)
 _STMT_PREPARE = int(Command.STMT_PREPARE)
+_ONLY_SESSION = Consequences(changes_session=True)
 
 
 class Verdict(Enum):
@@ -223,6 +224,8 @@ class ResponsePath:
             return self._accept()
         if due.decline is not None and (connection.leader or not self.sent):
             return self._declined(connection)
+        if due.changes_session and due == _ONLY_SESSION and self._counts_locks(connection):
+            return self._accept()
         if (
             due.changes_session
             or due.asks_transaction
@@ -235,6 +238,16 @@ class ResponsePath:
         ):
             return FALL_BACK
         return HOLD if due.awaits_commit else self._accept()
+
+    def _counts_locks(self, connection: BackendConnection) -> bool:
+        """Apply the response to a lone call of a lock function, unless the task must query something."""
+        settings = self._context.settings
+        return (
+            self.exchange.statement.effects is Effect.USER_LOCKS
+            # The task reads these as soon as the session holds no lock.
+            and not settings.journal.user_variables.is_unread
+            and settings.on_lock_call(connection, self.exchange.sql, self.data)
+        )
 
     def _declined(self, connection: BackendConnection) -> Verdict:
         """Decide how the task takes over a statement that another server should run."""
