@@ -4,7 +4,6 @@ import itertools
 import os
 import signal
 from contextlib import closing
-from pathlib import Path
 
 import pytest
 import trio
@@ -56,8 +55,7 @@ def insert(table, **values):
 
 
 def workers(cluster, number):
-    pids = cluster.process_ids(number, Part.NODE)
-    return [pid for pid in pids if b"proxies.worker" in Path(f"/proc/{pid}/cmdline").read_bytes()]
+    return set(cluster.process_ids(number, Part.NODE)) - {cluster.process_id(number)}
 
 
 @pytest.fixture
@@ -82,7 +80,7 @@ async def test_query_finds_nothing_that_another_has_left(cluster, nodes):
 async def test_trigger_finds_nothing_that_another_write_has_left(cluster, nodes):
     http = Http(cluster)
     for number, table in itertools.product(nodes, ("plain", "numbered", "leaving", "to_leaving")):
-        await http.done(number, "/write/batch", {"writes": [insert(table)]})
+        await http.done(number, "/write/batch", {"writes": [insert(table, seen=None)]})
         await until(lambda: cluster.query(nodes[0], "SELECT 1 FROM DUAL WHERE IS_FREE_LOCK('left')"))
         await http.done(number, "/write/insert", {"table": "looking", "values": {}})
     assert await http.rows(nodes[0], "SELECT seen, COUNT(*) FROM looking GROUP BY seen") == [["0,1,1", 8]]
@@ -198,10 +196,11 @@ async def test_status_responds_while_the_worker_hangs_and_its_end_is_told_honest
             nursery.start_soon(send, "/query", {"sql": "SELECT * FROM plain", "consistency": "leader"})
             waiting = "SELECT id FROM information_schema.processlist WHERE state LIKE '%table metadata lock'"
             await cluster.wait_row_count(leader, f"{waiting} AND user = 'wolfscale_api'", 2)
-            [worker] = workers(cluster, number)
-            os.kill(worker, signal.SIGSTOP)
+            for worker in workers(cluster, number):
+                os.kill(worker, signal.SIGSTOP)
             assert (await cluster.status_of(number)).proxy.sessions == 0
-            os.kill(worker, signal.SIGKILL)
+            for worker in workers(cluster, number):
+                os.kill(worker, signal.SIGKILL)
     assert problems == {"/write/insert": (504, "outcome_unknown"), "/query": (503, "connection_lost")}
     assert await http.rows(number, "SELECT COUNT(*) FROM plain") == [[0]]
 

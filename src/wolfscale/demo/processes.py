@@ -111,7 +111,9 @@ def kill_now(pids: Sequence[int]) -> None:
             os.kill(pid, signal.SIGKILL)
     for descriptor in descriptors:
         # A killed process exits as soon as it is next scheduled, so this needs no timeout.
-        select.select([descriptor], [], [])
+        ended = select.poll()
+        ended.register(descriptor, select.POLLIN)
+        ended.poll()
         os.close(descriptor)
 
 

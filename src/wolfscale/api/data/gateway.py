@@ -3,7 +3,7 @@
 The proxy routes the statements, waits for a leader, checks and rewrites DDL, and survives a failover.
 """
 
-from collections.abc import Hashable, Sequence
+from collections.abc import Callable, Hashable, Sequence
 from contextlib import AbstractAsyncContextManager
 from typing import NamedTuple, Protocol
 
@@ -181,6 +181,10 @@ class SqlGateway(Protocol):
 
     async def summarize(self, sql: str) -> StatementSummary:
         """Analyse SQL without running it, and return its summary."""
+        ...
+
+    async def apart[T](self, text: bytes, work: Callable[[], T]) -> T:
+        """Return the result of some work on a text, without delaying other sessions if it is long."""
         ...
 
     async def take_ids(self, count: int) -> list[int]:

@@ -3,10 +3,10 @@
 import json
 from collections import Counter
 from collections.abc import Sequence
+from functools import partial
 from typing import Any
 
 import msgspec
-import trio
 from pydantic import TypeAdapter, ValidationError
 
 from wolfscale.api.bodies import Body, parse_body
@@ -44,8 +44,6 @@ _MODELS: dict[str, type[Body]] = {
     "/write/ddl": DdlRequest,
 }
 _KEY = TypeAdapter[str](Key)
-_SHORT_BODY_BYTES = 16 << 10
-"""A longer body is parsed in a thread, since that would delay the worker's sessions by a millisecond."""
 
 
 class Requests:
@@ -54,7 +52,6 @@ class Requests:
     def __init__(self, gateway: SqlGateway) -> None:
         self._gateway = gateway
         self._writer = Writer(gateway)
-        self._one_parser = trio.CapacityLimiter(1)
 
     async def respond(self, request: DataRequest, describe: Describe) -> DataResponse:
         """Run a request, and return its response, which may be an error."""
@@ -72,10 +69,7 @@ class Requests:
 
     async def _run(self, request: DataRequest, describe: Describe) -> DataResponse:
         gateway = self._gateway
-        if len(request.body) <= _SHORT_BODY_BYTES:
-            body, key = parse(request)
-        else:
-            body, key = await trio.to_thread.run_sync(parse, request, limiter=self._one_parser)
+        body, key = await gateway.apart(request.body, partial(parse, request))
         match body:
             case QueryRequest():
                 return DataResponse(body=await read(gateway, body))

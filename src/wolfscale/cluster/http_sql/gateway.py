@@ -2,7 +2,7 @@
 
 import functools
 import socket
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 
 import trio
@@ -20,6 +20,7 @@ from wolfscale.mysql.literals import identifier
 from wolfscale.proxy.cluster.backends import Backends
 from wolfscale.proxy.cluster.consistency import Level
 from wolfscale.proxy.listener import Listener
+from wolfscale.proxy.rules.apart import apart
 from wolfscale.proxy.rules.digest import MAX_WHOLE_BYTES
 from wolfscale.proxy.rules.summary import StatementSummary, summarize
 from wolfscale.proxy.sql.digest_text import digest_text
@@ -86,7 +87,11 @@ class Gateway:
         """Return the summary of some SQL."""
         if len(sql) <= MAX_WHOLE_BYTES:
             return _summarize_short(sql)
-        return await trio.to_thread.run_sync(summarize, sql)
+        return await apart(sql.encode(), functools.partial(summarize, sql))
+
+    async def apart[T](self, text: bytes, work: Callable[[], T]) -> T:
+        """Return the result of some work on a text, which a thread does if the text is long."""
+        return await apart(text, work)
 
     async def take_ids(self, count: int) -> list[int]:
         """Return new ids from the node."""
