@@ -19,7 +19,7 @@ OWN_CLUSTER = True
 
 _STATE = (
     "CONCAT_WS(',', @left, LAST_INSERT_ID(), IS_USED_LOCK('left') IS NULL, LASTVAL(demo.counter), "
-    "@@foreign_key_checks)"
+    "@@foreign_key_checks + 0)"
 )
 _LEAVE = "SET @left = 1 + GET_LOCK('left', 0) + NEXTVAL(demo.counter), foreign_key_checks = 0"
 SCHEMA = [
